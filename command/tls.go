@@ -1,6 +1,9 @@
 package command
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // SettingTLS names the setting that says whether nodes of the cluster need TLS.
 const SettingTLS = "tls"
@@ -21,9 +24,11 @@ type Credential struct {
 	Votes bool
 }
 
-// Is reports whether the credential is that of a node.
+// Is reports whether the credential is that of a node. Members are known by their ids, so a certificate for a name
+// holds only for ids made of that name and a random part.
 func (c Credential) Is(h Hello) bool {
-	return c.Site == h.Site && (c.Node == h.ID || c.Node == h.Name)
+	random, named := strings.CutPrefix(h.ID, h.Name+"-")
+	return c.Site == h.Site && (c.Node == h.ID || c.Node == h.Name && named && !strings.Contains(random, "-"))
 }
 
 // ErrLearnersCertificate says that a node cannot help its site to become home.

@@ -47,6 +47,11 @@ func prove(c *conn, peer *command.Hello) error {
 	return nil
 }
 
+// onlyLearns refuses a peer with a learner's certificate the part of a voter.
+func onlyLearns(peer command.Hello) error {
+	return command.ErrWrongCertificate.With("that of %s is a learner's, and learners neither vote nor lead", peer.Name)
+}
+
 // isEncrypted reports whether a connection is: what travels on it needs no checksums then.
 func isEncrypted(nc net.Conn) bool {
 	known, ok := certifiedBeneath(nc)

@@ -190,14 +190,17 @@ func (t *Transport) welcome(c *conn) error {
 	}
 	c.purpose, c.remote = p, theirs.Hello
 	mine := t.greeting("", isEncrypted(c.Conn))
-	apart := t.checkForks(&mine, &theirs)
 	proof := prove(c, &theirs.Hello)
 	c.remote = theirs.Hello
+	var apart error
+	if proof == nil { // news of another home fences this node
+		apart = t.checkForks(&mine, &theirs)
+	}
 	switch {
 	case proof != nil:
 		err = proof
 	case p == purposeRaft && theirs.MayOnlyLearn:
-		err = command.ErrWrongCertificate.With("that of %s is a learner's, and learners neither vote nor lead", theirs.Name)
+		err = onlyLearns(theirs.Hello)
 	case p < purposeRaft || p > purposeWatch:
 		err = fmt.Errorf("connection for unknown %v", p)
 	case apart != nil:
@@ -305,6 +308,8 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 		reason := command.DecodeError(theirs.Refusal)
 		t.cfg.Node.Refused(theirs.Hello, reason)
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason}
+	case own == nil && c.purpose == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):
+		own = onlyLearns(theirs.Hello) // its answers would count as a voter's
 	case own == nil:
 		own = t.cfg.Node.Check(theirs.Hello)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Identify asks who answers at addr now, and judges nobody. Nor is this node judged: it
+// Identify asks who answers at addr now, and checks only its certificate. This node is not judged: it
 // introduces itself like one that has not opened its data directory.
 func (t *Transport) Identify(ctx context.Context, addr string) (command.Hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
@@ -29,6 +29,9 @@ func (t *Transport) Identify(ctx context.Context, addr string) (command.Hello, e
 		return command.Hello{}, dialError("", addr, err)
 	}
 	_, theirs, err := readGreeting(c)
+	if err == nil {
+		err = prove(c, &theirs.Hello)
+	}
 	if err != nil {
 		return command.Hello{}, dialError("", addr, err)
 	}

@@ -1,0 +1,127 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// shown is what all peers of a node prove to it, or why they may not talk.
+type shown struct {
+	credential command.Credential
+	refusal    error
+}
+
+func (s shown) Credential() (command.Credential, error) { return s.credential, s.refusal }
+
+type shownConn struct {
+	net.Conn
+	shown
+}
+
+type shownListener struct {
+	net.Listener
+	shown
+}
+
+func (l shownListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return shownConn{c, l.shown}, err
+}
+
+// to has a node find it on each of its connections.
+func (s shown) to(cfg Config) Config {
+	cfg.DialTimeout = patience
+	cfg.Listener = func(address string) (net.Listener, error) {
+		l, err := net.Listen("tcp", address)
+		return shownListener{l, s}, err
+	}
+	cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		if err != nil {
+			return nil, err
+		}
+		return shownConn{c, s}, nil
+	}
+	return cfg
+}
+
+// meet makes a connection, and ends it.
+func meet(t *testing.T, from, to *Transport, p purpose) error {
+	c, err := from.dial(t.Context(), p, "", to.Addr())
+	if err == nil {
+		c.Close()
+	}
+	return err
+}
+
+// News of another home fences a node for good, so only a peer that has proved itself may bring it.
+func TestAPeerWithoutProofFencesNobody(t *testing.T) {
+	for name, c := range map[string]struct {
+		shown
+		told int32
+	}{
+		"no TLS":                {shown{refusal: command.ErrTLSRequired}, 0},
+		"another's certificate": {shown{credential: command.Credential{Site: "west", Node: "w1"}}, 0},
+		"its own certificate":   {shown{credential: command.Credential{Site: "home", Node: "n2", Votes: true}}, 2},
+	} {
+		b := newBook()
+		var told, none atomic.Int32
+		cfg := c.to(testConfig(t, b, hello("n1")))
+		cfg.Node.(*testNode).newer = func([]command.Fork) { told.Add(1) }
+		n1 := start(t, b, cfg, nil)
+		n2 := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
+		if meet(t, n2, n1, purposeCall) == nil || meet(t, n1, n2, purposeCall) == nil {
+			t.Errorf("%s: they talk", name)
+		}
+		if told.Load() != c.told {
+			t.Errorf("%s: told %d times, want %d", name, told.Load(), c.told)
+		}
+	}
+}
+
+func TestACertificateIsThatOfOneNode(t *testing.T) {
+	for _, c := range []struct {
+		certified, id, name, site string
+		want                      error
+	}{
+		{"e1-01", "e1-01", "e1", "east", nil},
+		{"e1", "e1-01", "e1", "east", nil},
+		{"e1", "e1-01", "e1", "west", command.ErrWrongCertificate},
+		{"e1-01", "e1-02", "e1", "east", command.ErrWrongCertificate},
+		{"e1", "n2-01", "e1", "east", command.ErrWrongCertificate},
+		{"e1", "e1-b-01", "e1", "east", command.ErrWrongCertificate},
+		{"e1-01", "n2-01", "e1-01", "east", command.ErrWrongCertificate},
+	} {
+		b, h := newBook(), hello(c.name)
+		h.ID, h.Site = c.id, c.site
+		n1 := start(t, b, shown{credential: command.Credential{Site: "east", Node: c.certified}}.to(testConfig(t, b, hello("n1"))), nil)
+		peer := start(t, b, shown{}.to(testConfig(t, b, h)), nil)
+		_, identified := n1.Identify(t.Context(), peer.Addr())
+		for how, err := range map[string]error{"dials": meet(t, peer, n1, purposeCall), "is dialled": meet(t, n1, peer, purposeCall), "is identified": identified} {
+			if !errors.Is(err, c.want) {
+				t.Errorf("%+v %s: %v", c, how, err)
+			}
+		}
+	}
+}
+
+// Votes and acknowledgements are answers: they come over connections that the other side has dialled.
+func TestALearnersCertificateNeitherLeadsNorVotes(t *testing.T) {
+	for votes, want := range map[bool]error{false: nil, true: command.ErrWrongCertificate} {
+		b := newBook()
+		cfg := shown{credential: command.Credential{Site: "home", Node: "n2"}}.to(testConfig(t, b, hello("n1")))
+		cfg.Node.(*testNode).votes = func(string) bool { return votes }
+		n1, n2 := start(t, b, cfg, nil), start(t, b, shown{}.to(testConfig(t, b, hello("n2"))), nil)
+		if err := meet(t, n2, n1, purposeRaft); !errors.Is(err, command.ErrWrongCertificate) {
+			t.Errorf("it may send Raft's requests: %v", err)
+		}
+		if err := meet(t, n1, n2, purposeRaft); !errors.Is(err, want) {
+			t.Errorf("counted as a voter: %v; it is sent Raft's requests: %v", votes, err)
+		}
+	}
+}
