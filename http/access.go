@@ -244,11 +244,11 @@ func (access *Access) clientAddress(r *nethttp.Request) (a netip.Addr, local boo
 	// Each proxy adds who has asked it at the end. The last one that is no proxy of ours is the client.
 	named := strings.Split(strings.Join(r.Header["X-Forwarded-For"], ","), ",")
 	for i := len(named) - 1; i >= 0; i-- {
-		next, err := netip.ParseAddr(strings.TrimSpace(named[i]))
-		if err != nil {
+		next := strings.TrimSpace(named[i])
+		if next == "" {
 			break
 		}
-		a, local = next.Unmap().WithZone(""), false
+		a, local = forwardedAddress(next), false
 		if !within(proxies, a) {
 			break
 		}
@@ -256,15 +256,24 @@ func (access *Access) clientAddress(r *nethttp.Request) (a netip.Addr, local boo
 	return a, local
 }
 
+// forwardedAddress reads an address as proxies write it, some with a port. Anything else gives the zero address, which
+// is in no range.
+func forwardedAddress(text string) netip.Addr {
+	if host, _, err := net.SplitHostPort(text); err == nil {
+		text = host
+	}
+	a, _ := netip.ParseAddr(strings.Trim(text, "[]"))
+	return a.Unmap().WithZone("")
+}
+
 // checkAccess refuses a request that its client may not make.
 func (x *exchange) checkAccess() *problem {
 	access := x.s.cfg.Access()
-	if len(access.Allow) > 0 || access.Rate > 0 {
-		address, local := access.clientAddress(x.r)
-		if !local && len(access.Allow) > 0 && !within(access.Allow, address) {
-			return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s may not use this node", address), hint: "--allow-clients has the ranges that may"}
-		}
-		if !local && access.Rate > 0 {
+	if p := x.checkAddress(access); p != nil {
+		return p
+	}
+	if access.Rate > 0 {
+		if address, local := access.clientAddress(x.r); !local {
 			if wait := x.s.clients.take(address, access.Rate, x.start); wait > 0 {
 				x.w.Header()["Retry-After"] = []string{fmt.Sprint(wait)}
 				return &problem{status: nethttp.StatusTooManyRequests, code: codeTooMany, text: fmt.Sprintf("%s asks too often", address), hint: fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate)}
@@ -272,6 +281,18 @@ func (x *exchange) checkAccess() *problem {
 		}
 	}
 	return x.checkOrigin(access)
+}
+
+// checkAddress refuses a client that is in no allowed range.
+func (x *exchange) checkAddress(access *Access) *problem {
+	if len(access.Allow) == 0 {
+		return nil
+	}
+	address, local := access.clientAddress(x.r)
+	if local || within(access.Allow, address) {
+		return nil
+	}
+	return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: fmt.Sprintf("%s may not use this node", address), hint: "--allow-clients has the ranges that may"}
 }
 
 // checkOrigin refuses writes of web pages that are not this node's own. A browser runs pages of anybody, and reaches

@@ -183,3 +183,39 @@ func TestWhoSpeaksNoHTTPIsToldWhosePortThisIs(t *testing.T) {
 		}
 	}
 }
+
+// A proxy on the node's own host, or in an allowed range, lends its clients none of its rights.
+func TestAProxysClientIsNeverTakenForTheProxy(t *testing.T) {
+	access := &Access{Allow: prefixes("10.0.0.0/8", "fd00::/8"), Proxies: prefixes("127.0.0.1/32", "10.0.0.1/32")}
+	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Access = func() *Access { return access } })
+	for forwarded, status := range map[string]int{
+		"": 200, "10.1.1.1": 200, "10.1.1.1:4711": 200, "[fd00::1]:4711": 200, "[fd00::1]": 200,
+		"192.0.2.1": 403, "192.0.2.1:4711": 403, "[2001:db8::1]:4711": 403, "unknown": 403, "10.1.1.1, unknown": 403,
+	} {
+		for _, proxy := range []string{"127.0.0.1:1", "10.0.0.1:1"} {
+			r, w := httptest.NewRequest("GET", "/v1/status/leader", nil), httptest.NewRecorder()
+			r.RemoteAddr = proxy
+			r.Header.Set("X-Forwarded-For", forwarded)
+			if s.ServeHTTP(w, r); w.Code != status {
+				t.Errorf("%s for %q: %d, want %d", proxy, forwarded, w.Code, status)
+			}
+		}
+	}
+}
+
+// The connection of such a client is the proxy's, which stays welcome.
+func TestAStreamThroughAProxyEndsWhenItsClientIsLeftOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, s := liveNode(t)
+		access := &Access{Proxies: prefixes("192.0.2.1/32")}
+		s.cfg.Access = func() *Access { return access }
+		p := follow(t, s, "", "X-Forwarded-For", "10.1.1.1")
+		defer p.close()
+		p.take()
+		access = &Access{Proxies: access.Proxies, Allow: prefixes("10.2.0.0/16")}
+		put(n, "after", "v")
+		if got := p.take(); len(got) > 0 || !p.ended() {
+			t.Errorf("it goes on: %v", got)
+		}
+	})
+}

@@ -1,9 +1,14 @@
 package http
 
 import (
+	"cmp"
 	"encoding/json"
 	nethttp "net/http"
+	"strings"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // auditEntry is a line of the audit log: who asked for what, and what came of it. It has no query, which may have a
@@ -35,12 +40,15 @@ func (rt *route) audited(status int) bool {
 
 // audit notes a request that was answered.
 func (x *exchange) audit(rt *route) {
-	status := x.w.Status()
+	status := cmp.Or(x.lateStatus, x.w.Status())
 	if !rt.audited(status) {
 		return
 	}
 	client, _ := x.s.cfg.Access().clientAddress(x.r)
 	e := auditEntry{Time: x.start.UTC(), Node: x.s.node.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status}
+	if status != nethttp.StatusOK {
+		e.Path = x.failedPath()
+	}
 	if client.IsValid() {
 		e.Client = client.String()
 	}
@@ -56,4 +64,21 @@ func (x *exchange) audit(rt *route) {
 	if err != nil {
 		x.s.log.Error("the audit log cannot be written", "error", err)
 	}
+}
+
+// failedPath is the path of a request that failed, for logs. Secrets look like accessors, and people mix them up: what
+// names no token is left out.
+func (x *exchange) failedPath() string {
+	const tokens = "/v1/acl/token/"
+	named, ok := strings.CutPrefix(x.r.URL.Path, tokens)
+	if !ok || named == "" || named == "self" {
+		return x.r.URL.Path
+	}
+	if x.s.readTokens(x.r.Context(), false, func(v command.View) error {
+		_, err := acl.TokenByAccessor(v, strings.TrimSuffix(strings.ToLower(named), "/clone"))
+		return err
+	}) != nil {
+		return tokens + "hidden"
+	}
+	return x.r.URL.Path
 }

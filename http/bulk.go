@@ -375,6 +375,7 @@ func (up *upload) finish(failure error) {
 		if !known {
 			up.x.s.log.Error("bulk upload failed", "error", failure, "done", up.done)
 		}
+		up.x.lateStatus = p.status
 		b = appendProblem(b, p, true)
 	}
 	_ = up.tell(append(b, "]}\n"...)) // the client is gone; there is nobody to tell

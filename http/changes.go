@@ -214,7 +214,7 @@ func (s *Server) getChanges(x *exchange) {
 			// Up to next there is nothing, and that stays so. When the wait is
 			// over it is read once more, so that the headers speak of now.
 			c.from = c.next
-			waiting = s.awaitRevision(x.r.Context(), c.next, deadline)
+			waiting = s.awaitRevision(x.r.Context(), c.next, x.whileTokenLasts(deadline))
 			continue
 		}
 		x.readHeaders(&info, max(index, 1))

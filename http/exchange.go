@@ -47,6 +47,9 @@ type exchange struct {
 	// indenter lays the reply out while it is written; nil when it is sent as it is.
 	indenter *indenter
 
+	// lateStatus is that of a failure that came after the reply had begun with 200.
+	lateStatus int
+
 	read keyRead
 	// known is the index that a blocking read waits to see passed; 0 when the reply
 	// waits for nothing.
@@ -172,7 +175,7 @@ func (x *exchange) release() {
 	}
 	x.s, x.node, x.guard, x.w, x.r = nil, nil, nil, nil, nil
 	x.read.clear()
-	x.known, x.pending, x.indenter = 0, pending{}, nil
+	x.known, x.pending, x.indenter, x.lateStatus = 0, pending{}, nil, 0
 	if x.q.given != 0 {
 		x.q = query{}
 	}
@@ -310,9 +313,9 @@ func (x *exchange) extendWriteDeadline() {
 func (x *exchange) fail(err error) {
 	p, known := explain(err)
 	if !known {
-		x.s.log.Error("request failed", "method", x.r.Method, "path", x.r.URL.Path, "error", err)
+		x.s.log.Error("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
 	} else if p.status >= 500 && x.s.log.IsDebug() {
-		x.s.log.Debug("request failed", "method", x.r.Method, "path", x.r.URL.Path, "error", err)
+		x.s.log.Debug("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
 	}
 	x.resetReply()
 	x.indenter = nil

@@ -193,7 +193,7 @@ func (f *feed) run() error {
 	sent := time.Now()
 	silence := time.NewTimer(feedSilence)
 	defer silence.Stop()
-	for s.stopping.Err() == nil && ctx.Err() == nil {
+	for s.stopping.Err() == nil && ctx.Err() == nil && f.x.stillWelcome() {
 		buffer := feedBuffers.Get().(*[]byte)
 		b, level, err := f.gather((*buffer)[:0])
 		if err == nil && len(b) == 0 && time.Since(sent) >= feedSilence {

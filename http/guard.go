@@ -24,6 +24,8 @@ type guard struct {
 	Node
 	x     *exchange
 	found atomic.Pointer[acl.Identity]
+	// admitted is found once that is known to hold at this site and from the client's address.
+	admitted atomic.Pointer[acl.Identity]
 }
 
 // who is the client, as it was found last.
@@ -74,11 +76,11 @@ func (x *exchange) authorize(rt *route) error {
 		return nil
 	}
 	g := &guard{Node: x.s.node, x: x}
+	x.node, x.guard = g, g // the audit log names a token that is refused, too
 	if err := g.identify(); err != nil {
 		return err
 	}
 	g.who().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
-	x.node, x.guard = g, g
 	if root := g.who().Root; root != "" {
 		x.node = rooted{g, root}
 	}
@@ -113,9 +115,15 @@ func (x *exchange) secret() string {
 	return x.q.get(paramToken)
 }
 
+// current reports whether the client was admitted, and its token has neither ended nor can have changed since.
+func (g *guard) current() bool {
+	who := g.admitted.Load()
+	return who != nil && who.Changed == g.Node.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
+}
+
 // identify finds who asks, anew when tokens may have changed since.
 func (g *guard) identify() error {
-	if who := g.who(); who != nil && who.Changed == g.Node.SettingsChanged() && !who.Ended(time.Now()) {
+	if g.current() {
 		return nil
 	}
 	ctx, secret := g.x.r.Context(), g.x.secret()
@@ -146,7 +154,24 @@ func (g *guard) identify() error {
 		return err
 	}
 	g.found.Store(who)
-	return g.holdsHere(who.Token)
+	if err := g.holdsHere(who.Token); err != nil {
+		return err
+	}
+	g.admitted.Store(who)
+	return nil
+}
+
+// stillWelcome reports whether a request that lasts may go on, and brings its rights up to date.
+func (x *exchange) stillWelcome() bool {
+	return x.checkAddress(x.s.cfg.Access()) == nil && (x.guard == nil || x.guard.identify() == nil)
+}
+
+// whileTokenLasts is a deadline, or the end of the request's token if that comes first.
+func (x *exchange) whileTokenLasts(deadline time.Time) time.Time {
+	if x.guard != nil && x.guard.who().Ended(deadline) {
+		return x.guard.who().Expires
+	}
+	return deadline
 }
 
 // holdsHere refuses a token that is bound to other sites, or to other addresses than the client's.
@@ -367,8 +392,16 @@ func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, e
 	return g.Node.RenewSession(ctx, id)
 }
 
-// Read implements Node.
+// Read implements Node. A read may wait for minutes, so it is made again if the token may have changed meanwhile.
 func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+	info, err := g.read(ctx, o, fn)
+	if err == nil && !g.current() {
+		return g.read(ctx, o, fn)
+	}
+	return info, err
+}
+
+func (g *guard) read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	if err := g.identify(); err != nil {
 		return command.ReadInfo{}, err
 	}
@@ -523,6 +556,13 @@ func (v guardedView) PrefixRevision(prefix string) (uint64, error) {
 		return 0, nil
 	}
 	return v.View.PrefixRevision(prefix)
+}
+
+func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, error) {
+	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
+		return 0, nil
+	}
+	return v.View.PrefixRevisionAt(prefix, revision)
 }
 
 func (v guardedView) Session(id string) (command.Session, error) {

@@ -1,0 +1,166 @@
+package http
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// revocations are the ways in which a token loses its rights: method and body of a request about it.
+var revocations = map[string][2]string{
+	"deleted":          {"DELETE", ""},
+	"without policies": {"PUT", `{}`},
+	"bound elsewhere":  {"PUT", `{"Sites": ["east"], "Policies": [{"Name": "global-management"}]}`},
+}
+
+func (s *guarded) revoke(accessor, how string) {
+	s.t.Helper()
+	s.json(new(any), s.root, revocations[how][0], "/v1/acl/token/"+accessor, revocations[how][1])
+}
+
+const readAll = `key_prefix "" { policy = "read" }`
+
+// A stream whose client is a little behind never comes to wait.
+func TestABusyStreamEndsWithItsToken(t *testing.T) {
+	for how := range revocations {
+		synctest.Test(t, func(t *testing.T) {
+			s := newGuarded(t)
+			s.n.waits = true
+			secret, accessor := s.token(readAll)
+			p := follow(t, s.Server, "", "X-Consul-Token", secret)
+			defer p.close()
+			p.mu.Lock()
+			p.held = make(chan struct{})
+			p.mu.Unlock()
+			put(s.n, "before", "v")
+			synctest.Wait()
+			s.revoke(accessor, how)
+			put(s.n, "after", "v")
+			synctest.Wait()
+			p.release()
+			if got := fmt.Sprint(p.take()); !strings.Contains(got, "before") || strings.Contains(got, "after") {
+				t.Errorf("%s: %s", how, got)
+			}
+			if p.ended() != (how != "without policies") {
+				t.Errorf("%s: ended is %v", how, p.ended())
+			}
+		})
+	}
+}
+
+func TestWhatWaitsEndsWhenItsTokenExpires(t *testing.T) {
+	for _, path := range []string{"/v1/kv/a?index=2&wait=5m", "/v1/changes/?from=1&wait=5m", "/v1/changes/?stream"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newGuarded(t)
+			s.n.waits = true
+			var token tokenReply
+			s.json(&token, s.root, "PUT", "/v1/acl/token", `{"ExpirationTTL": "70s", "Policies": [{"Name": "global-management"}]}`)
+			began := time.Now()
+			w := ask(t, s, "GET", path, nil, "X-Consul-Token", token.SecretID)
+			if took := time.Since(began); took != 70*time.Second || w.Code != 403 && !strings.HasSuffix(path, "stream") {
+				t.Errorf("%s: %d after %v", path, w.Code, took)
+			}
+		})
+	}
+}
+
+// A read may wait for a revision for minutes. It is judged by the token as it is then.
+func TestAReadThatWaitedIsJudgedAfterwards(t *testing.T) {
+	for how := range revocations {
+		for _, path := range []string{"/v1/kv/a?min_index=", "/v1/kv/?recurse&rev=", "/v1/bulk/?rev=", "/v1/history/a?min_index="} {
+			synctest.Test(t, func(t *testing.T) {
+				s := newGuarded(t)
+				s.n.waits = true
+				secret, accessor := s.token(readAll)
+				target, answer := fmt.Sprint(path, s.n.revision+2, "&wait=5m"), make(chan *httptest.ResponseRecorder)
+				go func() { answer <- ask(t, s, "GET", target, nil, "X-Consul-Token", secret) }()
+				synctest.Wait()
+				s.revoke(accessor, how)
+				put(s.n, "a", "new")
+				if w := <-answer; w.Code >= 500 || strings.Contains(w.Body.String(), "bmV3") {
+					t.Errorf("%s, %s: %d %s", how, path, w.Code, w.Body)
+				}
+			})
+		}
+	}
+}
+
+// A transaction looks at the state before it is proposed, and goes on whatever that says.
+func TestARefusedTokenStaysRefusedWithinARequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newGuarded(t)
+		secret, accessor := s.token(readAll)
+		body, send := io.Pipe()
+		r, w := httptest.NewRequest("PUT", "/v1/txn?token="+secret, body), httptest.NewRecorder()
+		go s.ServeHTTP(w, r)
+		synctest.Wait()
+		s.revoke(accessor, "bound elsewhere")
+		fmt.Fprint(send, `[{"KV": {"Verb": "set", "Key": "a"}}, {"KV": {"Verb": "get", "Key": "a"}}]`)
+		send.Close()
+		synctest.Wait()
+		if w.Code != 403 {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+	})
+}
+
+func TestThePastOfAHiddenFolderIsHidden(t *testing.T) {
+	s := newGuarded(t)
+	put(s.n, "other/1", "v")
+	put(s.n, "app/1", "v")
+	team, _ := s.token(`key_prefix "app/" { policy = "read" }`)
+	for _, folder := range []string{"other/", "none/"} {
+		w := ask(t, s, "GET", fmt.Sprint("/v1/kv/", folder, "?keys&rev=", s.n.revision), nil, "X-Consul-Token", team)
+		want(t, w, 404, "")
+		wantHeaders(t, w, "X-Consul-Index", "1")
+	}
+}
+
+func TestTheAuditLogNamesTokensByAccessorOnly(t *testing.T) {
+	s := newGuarded(t)
+	secret, accessor := s.token(`key "a" { policy = "write" }`)
+	var audit bytes.Buffer
+	s.cfg.Audit = &audit
+	logged := func(what, text string) {
+		t.Helper()
+		if got := audit.String(); !strings.Contains(got, text) || strings.Contains(got, secret) {
+			t.Errorf("%s: %q, want %s and no secret", what, got, text)
+		}
+		audit.Reset()
+	}
+	for _, method := range []string{"GET", "PUT", "DELETE"} {
+		ask(t, s, method, "/v1/acl/token/"+secret, "{}", "X-Consul-Token", s.root)
+		logged("a secret in the place of an accessor", "/v1/acl/token/")
+	}
+	ask(t, s, "PUT", "/v1/bulk/", `{"key":"a"}{"key":"b"}`, "X-Consul-Token", secret)
+	logged("an upload that is refused halfway", `"status":403`)
+	s.revoke(accessor, "bound elsewhere")
+	logged("a token that is changed", "/v1/acl/token/"+accessor)
+	ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", secret)
+	logged("a token that is used where it does not hold", accessor)
+}
+
+func TestARestoreKeepsTheFirstTokenThoughItsClientIsGone(t *testing.T) {
+	s := newGuarded(t)
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
+	s.n.read = func(ctx context.Context, _ command.ReadOptions) error { return ctx.Err() }
+	s.n.restore = func(io.Reader) (uint64, error) {
+		clear(s.n.settings)
+		s.n.changed++
+		leave()
+		return 100, nil
+	}
+	s.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "PUT", "/v1/snapshot?token="+s.root, strings.NewReader("an archive")))
+	if w := ask(t, s, "PUT", bootstrapPath, nil); w.Code != 403 {
+		t.Errorf("a stranger gets the first token: %d", w.Code)
+	}
+}
