@@ -40,6 +40,20 @@ function withToken(headers = {}) {
   return token ? { ...headers, "X-Consul-Token": token } : headers;
 }
 
+// greet offers the field for a token where the node wants tokens, and says whose is used.
+async function greet() {
+  let name = "none";
+  let wanted = true;
+  try {
+    const token = await (await ask("/v1/acl/token/self?stale")).json();
+    name = token.Description || token.AccessorID;
+  } catch (error) {
+    wanted = error.status !== 401;
+  }
+  $("token").placeholder = name;
+  $("token-form").hidden = !wanted;
+}
+
 async function ask(path, options = {}) {
   let reply;
   try {
@@ -80,7 +94,7 @@ function readPath(path, ...parameters) {
 
 function trouble(error) {
   $("trouble").hidden = !error;
-  $("token-form").hidden = !(error && error.status === 403) && !sessionStorage.getItem(tokenName);
+  if (error && error.status === 403) $("token-form").hidden = false;
   $("trouble").textContent = error ? [error.message, error.hint].filter(Boolean).join(" — ") : "";
 }
 
@@ -148,16 +162,18 @@ function facts(list, pairs) {
 
 async function showSites(signal) {
   const [sitesReply, replicaReply] = await Promise.all([
-    ask("/v1/sites", { signal }), ask("/v1/replica/status", { signal }),
+    ask("/v1/sites", { signal }),
+    ask("/v1/replica/status", { signal }).catch((error) => { if (error.status !== 403) throw error; }),
   ]);
   const sites = await sitesReply.json();
-  const replica = await replicaReply.json();
   const asked = sitesReply.headers.get("X-Holdfast-Node");
   const servers = sites.flatMap((site) => site.Servers);
   const leader = servers.find((server) => server.Leader);
   $("summary").textContent = `${servers.length} nodes in ${sites.length} sites, ` +
     (leader ? `led by ${leader.Name}.` : "no leader known.");
   $("sites").replaceChildren(...sites.map((site) => siteTable(site, asked)));
+  if (!replicaReply) return facts($("replica"), [["Status", "not shown to this token"]]);
+  const replica = await replicaReply.json();
   const staleness = replica.Staleness >= 0 ? `at most ${seconds(replica.Staleness / 1000)}` : "unknown";
   facts($("replica"), [
     ["Status", state(replica.Status, statusTone)],
@@ -176,8 +192,7 @@ async function showSites(signal) {
 // ---- keys -----------------------------------------------------------------
 
 let folder = "";    // the prefix being listed
-let listing = [];   // its keys and folders
-let shown = 0;      // how many of them are on the page
+let listing = [];   // its keys and folders, as far as they are on the page
 let opened = null;  // the entry in the editor; null for a new key
 
 // Flags and indexes reach beyond what a JavaScript number holds, so they are
@@ -193,16 +208,20 @@ async function showKeys(prefix, signal) {
   folder = prefix;
   $("prefix").value = prefix;
   showCrumbs();
-  const path = readPath(keyPath(prefix), "keys", "separator=%2F");
-  const reply = await ask(path, { signal });
-  listing = reply.status === 404 ? [] : await reply.json();
+  listing = [];
   $("keys").replaceChildren();
-  shown = 0;
-  showMore();
+  $("count").textContent = "";
+  $("more").hidden = true;
+  await showMore(signal);
 }
 
-function showMore() {
-  const next = listing.slice(shown, shown + pageOfKeys);
+async function showMore(signal) {
+  const before = listing;
+  const after = before.slice(-1).map((key) => `after=${encodeURIComponent(key)}`);
+  const reply = await ask(readPath(keyPath(folder), "keys", "separator=%2F", `limit=${pageOfKeys}`, ...after), { signal });
+  const next = reply.status === 404 ? [] : await reply.json();
+  if (listing !== before) return; // another folder, or a second click, was faster
+  listing = before.concat(next);
   const base = folder.slice(0, folder.lastIndexOf("/") + 1);
   $("keys").append(...next.map((key) => {
     const inside = key.endsWith("/") && key !== folder;
@@ -210,10 +229,9 @@ function showMore() {
       href: (inside ? "#/keys/" : "#/key/") + encodeURIComponent(key), className: inside ? "folder" : "",
     }, key.slice(base.length) || key));
   }));
-  shown += next.length;
-  $("more").hidden = shown >= listing.length;
-  $("count").textContent = listing.length === 0 ? "No keys here."
-    : shown < listing.length ? `${shown} of ${listing.length} shown` : `${listing.length} shown`;
+  const more = reply.headers.has("X-Holdfast-More");
+  $("more").hidden = !more;
+  $("count").textContent = listing.length === 0 ? "No keys here." : `${more ? "The first " : ""}${listing.length} shown`;
   markOpened();
 }
 
@@ -266,6 +284,7 @@ function edit(entry, key) {
   $("editor").hidden = false;
   $("editor-title").textContent = entry ? "Key" : "New key";
   $("key").value = key;
+  $("reason").value = "";
   $("key").readOnly = Boolean(entry);
   $("delete").hidden = $("reload").hidden = !entry;
   $("flags").value = entry ? entry.Flags : "0";
@@ -309,7 +328,9 @@ function say(text, tone = "") {
 }
 
 async function write(method, key, parameters, body) {
-  const reply = await ask(`${keyPath(key)}?${parameters}`, { method, body });
+  const reason = String.fromCharCode(...new TextEncoder().encode($("reason").value.trim())); // headers take bytes
+  const headers = reason ? { "X-Holdfast-Reason": reason } : {};
+  const reply = await ask(`${keyPath(key)}?${parameters}`, { method, body, headers });
   const index = BigInt(reply.headers.get("X-Consul-Index") || 0);
   if (index > written) written = index;
   return (await reply.text()).trim() === "true";
@@ -364,6 +385,7 @@ async function busy(action) {
 
 let leaving = new AbortController(); // of what the present view still asks
 let timer = 0;
+let greeted = greet();
 
 async function show() {
   leaving.abort();
@@ -392,6 +414,7 @@ async function show() {
       if (parent !== folder || listing.length === 0) await showKeys(parent, signal);
       await openKey(key, signal);
     }
+    await greeted;
     if (!signal.aborted) trouble(null);
   } catch (error) {
     if (signal.aborted) return;
@@ -411,20 +434,27 @@ $("new-key").addEventListener("click", () => { edit(null, folder); $("key").focu
 $("token-form").addEventListener("submit", (event) => {
   event.preventDefault();
   const token = $("token").value.trim();
+  if (/[^ -~]/.test(token)) return trouble({ message: "This is no token.", hint: "enter the secret alone, without quotes" });
   if (token) sessionStorage.setItem(tokenName, token);
   else sessionStorage.removeItem(tokenName);
-  $("token").value = "";
+  // Nothing stays of what the token before could see.
+  $("token").value = $("value").value = "";
+  closeEditor();
+  listing = [];
+  for (const id of ["keys", "sites", "summary", "replica"]) $(id).replaceChildren();
+  greeted = greet();
   show();
 });
 $("download").addEventListener("click", async (event) => {
   if (!sessionStorage.getItem(tokenName)) return; // the browser asks by itself, and without a token
   event.preventDefault();
-  const reply = await fetch($("download").href, { headers: withToken() });
+  const reply = await ask($("download").href).catch(trouble);
+  if (!reply?.ok) return; // a refusal is not the value
   const link = element("a", { href: URL.createObjectURL(await reply.blob()), download: opened.Key.split("/").pop() });
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 1000);
 });
-$("more").addEventListener("click", showMore);
+$("more").addEventListener("click", () => showMore().catch(trouble));
 $("editor").addEventListener("submit", (event) => { event.preventDefault(); busy(saveKey); });
 $("reload").addEventListener("click", () => busy(() => openKey(opened.Key)));
 $("delete").addEventListener("click", () => busy(deleteKey));
