@@ -231,6 +231,8 @@ func printRecords(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix
 type writeReport struct {
 	OK    bool
 	Index uint64
+	// Absent says that a delete found nothing.
+	Absent bool `json:",omitempty"`
 }
 
 var errCondition = errors.New("the key is at another revision")
@@ -299,9 +301,13 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 				return err
 			}
 			if recurse {
+				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
 				meta, err := c.DeleteTree(cmd.Context(), args[0])
 				if err != nil {
 					return err
+				}
+				if uncounted == nil && keys == 0 {
+					return conn.line(cmd, writeReport{OK: true, Index: meta.Index, Absent: true}, "there were no keys under %q", args[0])
 				}
 				return reportWrite(cmd, conn, fmt.Sprintf("deleted all keys under %q", args[0]), args[0], true, meta)
 			}
@@ -309,16 +315,13 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 			if conditional {
 				opts = append(opts, client.CAS(cas))
 			}
-			var absent error
-			if !conn.json { // only people are told
-				_, _, absent = c.Get(cmd.Context(), args[0])
-			}
+			_, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
 			ok, meta, err := c.Delete(cmd.Context(), args[0], opts...)
 			if err != nil {
 				return err
 			}
 			if ok && errors.Is(absent, command.ErrKeyNotFound) {
-				return reportAbsent(cmd, c, args[0])
+				return reportAbsent(cmd, conn, c, args[0], meta)
 			}
 			return reportWrite(cmd, conn, fmt.Sprintf("deleted %s", args[0]), args[0], ok, meta)
 		},
@@ -332,14 +335,13 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 }
 
 // reportAbsent says that there was nothing to delete, and names the folder of that name.
-func reportAbsent(cmd *cobra.Command, c *client.Client, key string) error {
+func reportAbsent(cmd *cobra.Command, conn connectFlags, c *client.Client, key string, meta client.Meta) error {
+	report := writeReport{OK: true, Index: meta.Index, Absent: true}
 	folder := strings.TrimSuffix(key, "/") + "/"
-	if keys, _, err := c.Keys(cmd.Context(), folder, "/"); err == nil && len(keys) > 0 {
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "there was no key %s; holdfast kv delete --recurse %s deletes the folder\n", key, folder)
-		return err
+	if keys, _, err := c.Count(cmd.Context(), folder); err == nil && keys > 0 {
+		return conn.line(cmd, report, "there was no key %s; holdfast kv delete --recurse %s deletes the folder", key, folder)
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "there was no key %s\n", key)
-	return err
+	return conn.line(cmd, report, "there was no key %s", key)
 }
 
 // reportWrite prints what a write came to. A failed condition is a failure of

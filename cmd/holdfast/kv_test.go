@@ -545,3 +545,13 @@ func TestScriptsCanTellFailuresApart(t *testing.T) {
 		t.Errorf("an address without a port: %+v", r)
 	}
 }
+
+func TestEachDeleteSaysWhenThereWasNothing(t *testing.T) {
+	newFakeNode(t)
+	cli(t, "", "kv", "delete", "typo/", "--recurse").success(t, "there were no keys under \"typo/\"\n")
+	for _, flag := range []string{"--recurse", "--recurse=false"} {
+		if r := cli(t, "", "kv", "delete", "typo", "--json", flag); r.status != 0 || !strings.Contains(r.out, `"Absent": true`) {
+			t.Errorf("%s: %+v", flag, r)
+		}
+	}
+}
