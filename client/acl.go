@@ -45,6 +45,9 @@ type Token struct {
 	// LastUsed is when the token was used last, to the hour, and LastAddress from where; zero when it never was.
 	LastUsed    time.Time `json:",omitzero"`
 	LastAddress string    `json:",omitempty"`
+	// These do nothing here. They are kept for the tools of Consul that have set them.
+	Local                                                bool            `json:",omitempty"`
+	ServiceIdentities, NodeIdentities, TemplatedPolicies json.RawMessage `json:",omitempty"`
 }
 
 // Policy is a set of rules with a name.
@@ -54,6 +57,8 @@ type Policy struct {
 	Description string
 	// Rules are in HCL or JSON, as Consul has them.
 	Rules string
+	// Datacenters, if there are some, are those in which the rules count.
+	Datacenters []string `json:",omitempty"`
 	// Warnings name the rules that do nothing here.
 	Warnings    []string `json:",omitempty"`
 	CreateIndex uint64   `json:",omitempty"`
@@ -68,6 +73,8 @@ type Role struct {
 	Policies    []Link
 	CreateIndex uint64 `json:",omitempty"`
 	ModifyIndex uint64 `json:",omitempty"`
+	// These are kept as those of a token are.
+	ServiceIdentities, NodeIdentities, TemplatedPolicies json.RawMessage `json:",omitempty"`
 }
 
 // Permission is a question: whether a token gives access (read, list or write) to a resource, such as key or
@@ -198,16 +205,14 @@ func (c *Client) deleteACL(ctx context.Context, path string) (Meta, error) {
 	return c.ask(ctx, request{method: http.MethodDelete, path: path, write: true}, &done)
 }
 
-// EnvironmentToken is the secret in CONSUL_HTTP_TOKEN, or in the file that CONSUL_HTTP_TOKEN_FILE names; empty when
-// neither is set.
+// EnvironmentToken is the secret in the file that CONSUL_HTTP_TOKEN_FILE names, else that in CONSUL_HTTP_TOKEN, as
+// Consul's tools choose; empty when neither is set.
 func EnvironmentToken() (string, error) {
-	if token := os.Getenv("CONSUL_HTTP_TOKEN"); token != "" {
-		return token, nil
+	if path := os.Getenv("CONSUL_HTTP_TOKEN_FILE"); path != "" {
+		text, err := readText(path)
+		if token := strings.TrimSpace(string(text)); err != nil || token != "" {
+			return token, err
+		}
 	}
-	path := os.Getenv("CONSUL_HTTP_TOKEN_FILE")
-	if path == "" {
-		return "", nil
-	}
-	text, err := readText(path)
-	return strings.TrimSpace(string(text)), err
+	return os.Getenv("CONSUL_HTTP_TOKEN"), nil
 }

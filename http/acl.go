@@ -314,6 +314,9 @@ func (s *Server) authorizeAll(x *exchange) {
 		if !known {
 			continue // what there is not, nobody may use
 		}
+		if r == acl.Key {
+			a.Segment = strings.TrimLeft(a.Segment, "/") // as in all requests
+		}
 		if root := who.Root; root != "" {
 			switch {
 			case r == acl.Key && who == x.guard.who():

@@ -64,10 +64,24 @@ func namedOrID[T any](v command.View, path string, byID, byName func(acl.Records
 	return byID(v, strings.ToLower(path))
 }
 
+// absent is notFound with status 404, for the reads by which clients ask whether something is there.
+func absent(what string, err error) error {
+	err = notFound(what, err)
+	if p := new(problem); errors.As(err, &p) {
+		gone := *p
+		gone.status = nethttp.StatusNotFound
+		return &gone
+	}
+	return err
+}
+
 // getPolicy is GET /v1/acl/policy/ID and GET /v1/acl/policy/name/NAME.
 func (s *Server) getPolicy(x *exchange) {
 	x.replyACL(func(v command.View) (any, error) {
 		p, err := namedOrID(v, x.named(), acl.PolicyByID, acl.PolicyByName)
+		if err != nil && strings.HasPrefix(x.named(), "name/") {
+			return nil, absent("policy", err)
+		}
 		if err != nil {
 			return nil, notFound("policy", err)
 		}
@@ -149,6 +163,9 @@ func (s *Server) putPolicy(x *exchange) {
 	}
 	reply := policyReplyOf(p)
 	reply.Warnings = notes
+	if !p.CountsIn(s.cfg.Datacenter) {
+		reply.Warnings = append(notes, fmt.Sprintf("the policy is for the datacenters %q, and does nothing in %s", p.Datacenters, s.cfg.Datacenter))
+	}
 	x.replyValue(reply)
 }
 
@@ -192,13 +209,7 @@ func (s *Server) getRole(x *exchange) {
 	x.replyACL(func(v command.View) (any, error) {
 		r, err := namedOrID(v, x.named(), acl.RoleByID, acl.RoleByName)
 		if err != nil {
-			err = notFound("role", err)
-			if p := new(problem); errors.As(err, &p) {
-				gone := *p
-				gone.status = nethttp.StatusNotFound
-				err = &gone
-			}
-			return nil, err
+			return nil, absent("role", err)
 		}
 		policies, err := namesOfPolicies(v)
 		return roleReplyOf(r, policies), err

@@ -299,7 +299,7 @@ func TestTokensPoliciesAndRolesAreManagedAsClientsDo(t *testing.T) {
 	if read.ID != policy.ID || read.CreateIndex != policy.CreateIndex || read.ModifyIndex != renamed.ModifyIndex || read.Rules != "" {
 		t.Errorf("%+v, %+v", renamed, read)
 	}
-	want(t, ask(t, s, "GET", "/v1/acl/policy/name/one", nil, "X-Consul-Token", s.root), 403, "Requested policy does not exist: ACL not found")
+	want(t, ask(t, s, "GET", "/v1/acl/policy/name/one", nil, "X-Consul-Token", s.root), 404, "Requested policy does not exist: ACL not found")
 
 	var role, readRole roleReply
 	s.json(&role, s.root, "PUT", "/v1/acl/role", `{"Name": "r", "Policies": [{"Name": "uno"}], "ServiceIdentities": [{"ServiceName": "web"}]}`)
@@ -437,4 +437,10 @@ func TestARestoreLeavesTheFirstTokenToWhoDidIt(t *testing.T) {
 	if len(all) != 2 {
 		t.Errorf("%+v", all)
 	}
+}
+
+func TestACloneNeedsNoBody(t *testing.T) {
+	s := newGuarded(t)
+	_, accessor := s.token("")
+	s.json(new(tokenReply), s.root, "PUT", "/v1/acl/token/"+accessor+"/clone", "")
 }

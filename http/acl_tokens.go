@@ -145,6 +145,8 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	switch {
 	case r.ExpirationTTL != 0 && r.ExpirationTime != nil:
 		return badRequest("Invalid token: only one of ExpirationTTL and ExpirationTime may be given")
+	case t.Accessor == acl.Anonymous && (r.ExpirationTTL != 0 || r.ExpirationTime != nil):
+		return badRequest("Invalid token: the anonymous token cannot end").advise("take its policies away instead")
 	case r.ExpirationTTL != 0:
 		t.Expires = now.Add(time.Duration(r.ExpirationTTL))
 	case r.ExpirationTime != nil:
@@ -312,9 +314,11 @@ func (r *tokenReply) matches(q *query) bool {
 func (s *Server) putToken(x *exchange) {
 	accessor, clone := strings.CutSuffix(strings.ToLower(x.named()), "/clone")
 	var r tokenRequest
-	if err := x.readACL("Token", &r); err != nil {
-		x.fail(err)
-		return
+	if !clone || x.r.ContentLength != 0 {
+		if err := x.readACL("Token", &r); err != nil {
+			x.fail(err)
+			return
+		}
 	}
 	if accessor != "" && r.AccessorID != "" && !clone && !strings.EqualFold(accessor, r.AccessorID) {
 		x.fail(badRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID)))

@@ -1,16 +1,20 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
@@ -80,19 +84,15 @@ func newACLCan() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "can TOKEN read|list|write NAME",
 		Short: "Say whether a token may do something, and which rule decides",
-		Long: `Say whether a token may do something, and which rule decides. TOKEN is an accessor, or self for the token
-of --token. The exit status is 1 if it may not.`,
+		Long: `Say whether a token may do something, and which rule decides. TOKEN is an accessor, a secret, anonymous,
+or self for the token of --token. The exit status is 1 if it may not.`,
 		Example: `  holdfast acl can self write app/colour
   holdfast acl can 6a1253d2-1785-24fd-91c2-f8e78c745511 read app/ --resource key_prefix`,
 		Args: exactArgs(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
+			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
 			if err != nil {
 				return err
-			}
-			accessor := args[0]
-			if accessor == "self" {
-				accessor = ""
 			}
 			asked := client.Permission{Resource: resource, Access: args[1], Segment: strings.Join(args[2:], "")}
 			answers, _, err := c.Authorize(cmd.Context(), accessor, asked)
@@ -197,11 +197,11 @@ func newTokenRead() *cobra.Command {
 		Short: "Show a token, or with self the own one",
 		Args:  exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
+			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			t, _, err := c.Token(cmd.Context(), args[0])
+			t, _, err := c.Token(cmd.Context(), accessor)
 			if err != nil {
 				return err
 			}
@@ -277,7 +277,13 @@ func newTokenCreate() *cobra.Command {
 		Short:   "Make a token; its secret is shown this once",
 		Example: `  holdfast acl token create --description "deploys of app" --policy app-write --ttl 24h`,
 		Args:    exactArgs(0, 0),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return putToken(cmd, &conn, &flags, "") },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := conn.open()
+			if err != nil {
+				return err
+			}
+			return putToken(cmd, &conn, c, &flags, "")
+		},
 	}
 	flags.add(cmd)
 	cmd.Flags().StringVar(&flags.root, "root", "", "folder, such as team-a/, that the token sees as the whole store")
@@ -292,18 +298,20 @@ func newTokenUpdate() *cobra.Command {
 		Use:   "update ACCESSOR",
 		Short: "Change a token; what no flag names stays",
 		Args:  exactArgs(1, 1),
-		RunE:  func(cmd *cobra.Command, args []string) error { return putToken(cmd, &conn, &flags, args[0]) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			return putToken(cmd, &conn, c, &flags, accessor)
+		},
 	}
 	flags.add(cmd)
 	conn.add(cmd)
 	return cmd
 }
 
-func putToken(cmd *cobra.Command, conn *connectFlags, flags *tokenFlags, accessor string) error {
-	c, err := conn.open()
-	if err != nil {
-		return err
-	}
+func putToken(cmd *cobra.Command, conn *connectFlags, c *client.Client, flags *tokenFlags, accessor string) (err error) {
 	for {
 		var t client.Token
 		if accessor != "" {
@@ -332,15 +340,15 @@ func newTokenDelete() *cobra.Command {
 		Short: "End a token",
 		Args:  exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
+			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			meta, err := c.DeleteToken(cmd.Context(), args[0])
+			meta, err := c.DeleteToken(cmd.Context(), accessor)
 			if err != nil {
 				return err
 			}
-			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", args[0])
+			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", accessor)
 		},
 	}
 	conn.add(cmd)
@@ -354,10 +362,51 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 		return "", err
 	}
 	defer func() { _ = in.Close() }()
-	text, _ := decodeText(in)
-	b, err := io.ReadAll(text)
+	b, err := io.ReadAll(in)
 	if err != nil {
 		return "", fileProblem(path, err)
 	}
+	if b, err = wholeText(b); err != nil {
+		return "", refuse(saveAsUTF8, "the rules cannot be read: %w", err)
+	}
+	if len(bytes.TrimSpace(b)) == 0 { // as a pipe that failed leaves it
+		return "", refuse("write {} for a policy that is to have none", "the input has no rules")
+	}
 	return string(b), nil
+}
+
+// openForToken is open, and finds the accessor of a token that is named by that, by its secret, as self or as anonymous.
+// Secrets look like accessors, and must not get into a path, which logs keep.
+func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client.Client, accessor string, err error) {
+	if c, err = f.open(); err != nil {
+		return nil, "", err
+	}
+	switch name = asTyped(name); name {
+	case "":
+		return nil, "", refuse("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
+	case "anonymous":
+		return c, acl.Anonymous, nil
+	case "self":
+		t, _, err := c.Token(ctx, name)
+		return c, t.AccessorID, err
+	}
+	all, _, err := c.Tokens(ctx)
+	if err != nil && exitStatus(err) == unanswered {
+		return nil, "", err
+	}
+	if slices.ContainsFunc(all, func(t client.Token) bool { return strings.EqualFold(t.AccessorID, name) }) {
+		return c, name, nil
+	}
+	bearer := *f
+	bearer.token = name
+	own, err := bearer.open()
+	if err != nil {
+		return nil, "", err
+	}
+	defer own.Close()
+	t, _, err := own.Token(ctx, "self")
+	if err != nil && strings.Contains(err.Error(), acl.ErrNotFound.Error()) {
+		return c, name, nil // no secret: maybe the accessor of a token that has ended, or that we may not list
+	}
+	return c, t.AccessorID, err
 }

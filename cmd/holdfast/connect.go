@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -53,6 +54,9 @@ func (f *connectFlags) open() (*client.Client, error) {
 			return nil, refuse("correct or unset CONSUL_HTTP_TOKEN_FILE", "%w", err)
 		}
 	}
+	if token = asTyped(token); strings.ContainsFunc(token, unicode.IsControl) {
+		return nil, refuse("give the secret alone", "the token has several lines, or control characters")
+	}
 	if err := command.CheckReason(f.reason); err != nil {
 		return nil, refuse("name a ticket, or write a shorter line", "--reason cannot be kept: %w", err)
 	}
@@ -62,6 +66,9 @@ func (f *connectFlags) open() (*client.Client, error) {
 	}
 	return c, nil
 }
+
+// asTyped is a word without what $(cat FILE) leaves around it of a file saved on Windows.
+func asTyped(word string) string { return strings.TrimSpace(strings.TrimPrefix(word, "\ufeff")) }
 
 // secure is how to speak TLS, by the flags and else by Consul's variables, and the addresses with their schemes.
 func (f *connectFlags) secure() (*tls.Config, []string, error) {

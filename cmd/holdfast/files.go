@@ -4,18 +4,24 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
+
+// descriptorPath matches the names of what the shell has opened for the program. A file behind one is not ours to replace.
+var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/\d+)$`)
 
 // writeOutput writes what was asked for to a file, as replaceFile does; to standard output if
 // path is -; or into what stands there, if that is a device or a pipe. told is where people
@@ -25,18 +31,25 @@ func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	if path == "-" {
 		return cmd.ErrOrStderr(), buffered(stdout, write)
 	}
-	there, err := os.Stat(path)
-	if err != nil || there.Mode().IsRegular() || there.IsDir() {
-		return stdout, replaceFile(path, write)
+	if path == "" {
+		return stdout, refuse("name a file, or - for standard output", "the name of the file is empty")
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return stdout, fileProblem(path, err)
+	there, err := os.Stat(path)
+	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
+		return stdout, replaceFile(path, write)
 	}
 	if out, ok := stdout.(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
-			stdout = cmd.ErrOrStderr()
+			return cmd.ErrOrStderr(), buffered(stdout, write)
 		}
+	}
+	how := os.O_WRONLY
+	if there.Mode().IsRegular() {
+		how |= os.O_APPEND
+	}
+	f, err := os.OpenFile(path, how, 0)
+	if err != nil {
+		return stdout, fileProblem(path, err)
 	}
 	err = buffered(f, write)
 	if cerr := f.Close(); err == nil && cerr != nil {
@@ -108,7 +121,11 @@ func followLinks(path string) (string, error) {
 			return path, nil
 		}
 		if !filepath.IsAbs(to) {
-			to = filepath.Join(filepath.Dir(path), to)
+			dir, err := filepath.EvalSymlinks(filepath.Dir(path)) // .. counts from where the link really is
+			if err != nil {
+				return "", err
+			}
+			to = filepath.Join(dir, to)
 		}
 		path = to
 	}
@@ -130,6 +147,37 @@ func decodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
 		return in, int64(n)
 	}
 	return in, 0
+}
+
+// wholeText is decodeText for a file that was read. It refuses other encodings: JSON would replace their letters
+// silently, and name other keys than were meant.
+func wholeText(file []byte) ([]byte, error) {
+	in, _ := decodeText(bytes.NewReader(file))
+	text, err := io.ReadAll(in)
+	number := 0
+	for line := range bytes.Lines(text) {
+		if number++; !utf8.Valid(line) {
+			return nil, fmt.Errorf("line %d is not UTF-8", number)
+		}
+	}
+	return text, err
+}
+
+// saveAsUTF8 is the remedy when wholeText fails.
+const saveAsUTF8 = "save the file as UTF-8"
+
+// decodeOnly decodes a JSON value, and refuses more behind it, which would be left out silently.
+func decodeOnly(d *json.Decoder, into any) error {
+	if err := d.Decode(into); errors.Is(err, io.EOF) {
+		return errors.New("the input is empty")
+	} else if err != nil {
+		return err
+	}
+	end := d.InputOffset()
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
+		return fmt.Errorf("something follows the end at byte %d", end)
+	}
+	return nil
 }
 
 func utf16Text(r io.Reader, order unicode.Endianness) *bufio.Reader {

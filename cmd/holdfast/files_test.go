@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -219,5 +220,53 @@ func TestACommandThatWaitsForItsInputCanBeInterrupted(t *testing.T) {
 		case <-time.After(20 * time.Second):
 			t.Errorf("%q goes on", args)
 		}
+	}
+}
+
+func TestTextIsNotTakenForSomethingElse(t *testing.T) {
+	newFakeNode(t)
+	cli(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").refusal(t, "line 2 is not UTF-8")
+	cli(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").refusal(t, "line 1 is not UTF-8")
+	cli(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").refusal(t, "something follows")
+	for _, file := range []string{"{\"data-dir\": \"caf\xe9\"}", `{"node": "n1"} {"acl": true}`} {
+		if got, err := asWritten("json", []byte(file)); err == nil {
+			t.Errorf("%q is taken for %s", file, got)
+		}
+	}
+}
+
+// As in: { echo before; holdfast kv export -o /dev/stdout; echo after; } > file
+func TestAFileThatTheShellHasOpenedIsWrittenInto(t *testing.T) {
+	for _, isStdout := range []bool{true, false} {
+		f, err := os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		cmd := newRoot(nil)
+		if isStdout {
+			cmd.SetOut(f)
+		}
+		_, _ = f.WriteString("before ")
+		told, err := writeOutput(cmd, fmt.Sprint("/dev/fd/", f.Fd()), writes("data"))
+		_, _ = f.WriteString(" after")
+		if got, _ := os.ReadFile(f.Name()); err != nil || told == io.Writer(f) || string(got) != "before data after" {
+			t.Errorf("standard output %v: %q, %v", isStdout, got, err)
+		}
+	}
+}
+
+func TestALinkInALinkedDirectoryLeadsWhereTheSystemSays(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, err := range []error{
+		os.MkdirAll("disk/backups", 0o700), os.Symlink("disk/backups", "backups"), os.Symlink("../monday", "backups/latest"),
+		replaceFile("backups/latest", writes("data")),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile("backups/latest"); string(got) != "data" {
+		t.Errorf("%q, %v", got, err)
 	}
 }

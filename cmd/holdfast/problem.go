@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"syscall"
@@ -63,6 +64,7 @@ func reachRemedy(err *client.UnreachableError) string {
 			named    *client.Error
 			untold   x509.UnknownAuthorityError
 			misnamed x509.HostnameError
+			alert    *net.OpError
 		)
 		switch {
 		case errors.As(t.Err, &named) && named.Hint != "":
@@ -71,6 +73,8 @@ func reachRemedy(err *client.UnreachableError) string {
 			return "name the file of its authority with --ca-file; on a host that has the cluster's secret, holdfast operator ca prints it"
 		case errors.As(t.Err, &misnamed):
 			return "use a name that the certificate has, in --http-addr or with --tls-server-name"
+		case errors.As(t.Err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate"):
+			return "it wants a valid certificate of the authority in its --client-ca: give one with --client-cert and --client-key"
 		case errors.Is(t.Err, http.ErrSchemeMismatch):
 			return "it speaks no TLS: write http:// before the address"
 		}

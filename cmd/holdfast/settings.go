@@ -116,20 +116,23 @@ func readConfig(cmd *cobra.Command, file *viper.Viper, path string) error {
 // asWritten turns the numbers of a file into the text that stands there: a site called 0042
 // or 1e3 is no number, though YAML takes it for one.
 func asWritten(kind string, file []byte) ([]byte, error) {
-	text, _ := decodeText(bytes.NewReader(file))
+	text, err := wholeText(file)
+	if err != nil {
+		return nil, err
+	}
 	switch kind {
 	case "yaml", "yml":
 		var all yaml.Node
-		if err := yaml.NewDecoder(text).Decode(&all); err != nil && !errors.Is(err, io.EOF) {
+		if err := yaml.NewDecoder(bytes.NewReader(text)).Decode(&all); err != nil && !errors.Is(err, io.EOF) {
 			return nil, err
 		}
 		quote(&all)
 		return yaml.Marshal(&all)
 	case "json":
-		d := json.NewDecoder(text)
+		d := json.NewDecoder(bytes.NewReader(text))
 		d.UseNumber()
 		var all map[string]any
-		if err := d.Decode(&all); err != nil {
+		if err := decodeOnly(d, &all); err != nil {
 			return nil, err
 		}
 		for key, value := range all {
@@ -139,7 +142,7 @@ func asWritten(kind string, file []byte) ([]byte, error) {
 		}
 		return json.Marshal(all)
 	}
-	return io.ReadAll(text)
+	return text, nil
 }
 
 // quote makes strings of all scalars below a node.

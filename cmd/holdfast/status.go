@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,6 +78,10 @@ whether it may serve: a voter that knows a leader, a learner with a whole copy.`
 // askNode collects the report of the first node that answers.
 func askNode(ctx context.Context, c *client.Client, conn connectFlags) (nodeReport, error) {
 	replica, meta, err := c.ReplicaStatus(ctx)
+	if errors.Is(err, command.ErrNotReady) {
+		// Without a copy a node cannot judge tokens, but it tells anybody why it has none.
+		err = cmp.Or(c.Ready(ctx), err)
+	}
 	if err != nil {
 		return nodeReport{}, err
 	}

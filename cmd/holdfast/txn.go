@@ -74,10 +74,13 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 			Flags, Index       uint64
 		}
 	}
-	text, _ := decodeText(bytes.NewReader(file))
-	d := json.NewDecoder(text)
+	text, err := wholeText(file)
+	if err != nil {
+		return nil, refuse(saveAsUTF8, "the operations cannot be read: %w", err)
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	if err := d.Decode(&wire); err != nil {
+	if err := decodeOnly(d, &wire); err != nil {
 		return nil, refuse("see holdfast txn --help for the form", "the operations cannot be read: %w", err)
 	}
 	ops := make([]client.TxnOp, len(wire))

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -87,7 +88,7 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 	id := known.get(func() *Identity { return known.of[sum] })
 	if id == nil {
 		var err error
-		if id, err = r.find(ctx, known, func(v Records) (*Identity, error) { return r.identify(v, hex.EncodeToString(sum[:])) }); err != nil {
+		if id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.identify(v, hex.EncodeToString(sum[:])) }); err != nil {
 			return nil, err
 		}
 		known.put(func() { known.of[sum] = id })
@@ -101,7 +102,7 @@ func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (
 	id := known.get(func() *Identity { return known.byID[accessor] })
 	if id == nil {
 		var err error
-		if id, err = r.find(ctx, known, func(v Records) (*Identity, error) { return r.ByAccessor(v, accessor.String()) }); err != nil {
+		if id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.ByAccessor(v, accessor.String()) }); err != nil {
 			return nil, err
 		}
 		known.put(func() { known.byID[accessor] = id })
@@ -118,7 +119,7 @@ func (r *Resolver) resolveCertificate(ctx context.Context, names []string) (*Ide
 	known.get(func() *Identity { id, looked = known.byName[all]; return id })
 	if !looked {
 		var err error
-		id, err = r.find(ctx, known, func(v Records) (*Identity, error) {
+		id, err = r.find(ctx, known, func(v command.View) (*Identity, error) {
 			t, err := TokenByCertificate(v, names)
 			if err != nil {
 				return nil, err
@@ -149,7 +150,7 @@ func (r *Resolver) known() *identities {
 }
 
 // find looks in this node's state, and for what it lacks in what the leader knows: it may be too new for this copy.
-func (r *Resolver) find(ctx context.Context, known *identities, look func(v Records) (*Identity, error)) (id *Identity, err error) {
+func (r *Resolver) find(ctx context.Context, known *identities, look func(v command.View) (*Identity, error)) (id *Identity, err error) {
 	in := func(v command.View) (err error) {
 		id, err = look(v)
 		return err
@@ -172,7 +173,7 @@ func (i *Identity) unlessEnded() (*Identity, error) {
 }
 
 // ByAccessor finds what the token with an accessor may do.
-func (r *Resolver) ByAccessor(v Records, accessor string) (*Identity, error) {
+func (r *Resolver) ByAccessor(v command.View, accessor string) (*Identity, error) {
 	t, err := TokenByAccessor(v, accessor)
 	if err != nil {
 		return nil, err
@@ -185,7 +186,7 @@ func (r *Resolver) ByAccessor(v Records, accessor string) (*Identity, error) {
 }
 
 // identify gathers the rules of a token.
-func (r *Resolver) identify(v Records, hash string) (*Identity, error) {
+func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 	t, err := TokenBySecret(v, hash)
 	if err != nil {
 		return nil, err
@@ -210,6 +211,9 @@ func (r *Resolver) identify(v Records, hash string) (*Identity, error) {
 		if err != nil {
 			return nil, err
 		}
+		if !p.CountsIn(v.Cluster().Datacenter) {
+			continue
+		}
 		of, err := r.rulesOf(p)
 		if err != nil {
 			return nil, err
@@ -218,6 +222,11 @@ func (r *Resolver) identify(v Records, hash string) (*Identity, error) {
 	}
 	seen, _ := r.uses.LoadOrStore(t.Accessor, &uses{})
 	return &Identity{Token: t, Authorizer: New(rules, r.Default), ID: command.ParseUUID(t.Accessor), uses: seen.(*uses)}, nil
+}
+
+// CountsIn reports whether the rules of a policy count in a datacenter.
+func (p *Policy) CountsIn(datacenter string) bool {
+	return len(p.Datacenters) == 0 || slices.Contains(p.Datacenters, datacenter)
 }
 
 func (r *Resolver) rulesOf(p *Policy) ([]Rule, error) {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -93,10 +94,16 @@ func Parse(text string) (rules []Rule, notes []string, err error) {
 		if err := json.Unmarshal([]byte(text), new(any)); err != nil {
 			return nil, nil, fmt.Errorf("the JSON is not whole, or wrong: %w", err)
 		}
+		text = jsonString.ReplaceAllStringFunc(text, plainEscapes)
 	}
 	if deepest(text) > depth {
 		return nil, nil, fmt.Errorf("blocks lie in more than %d others", depth)
 	}
+	defer func() { // the library panics at escapes that it has let pass, such as \400
+		if p := recover(); p != nil {
+			rules, notes, err = nil, nil, fmt.Errorf("the rules cannot be read: %v", p)
+		}
+	}()
 	file, err := hcl.ParseString(text)
 	if err != nil {
 		var at *parser.PosError
@@ -114,6 +121,16 @@ func Parse(text string) (rules []Rule, notes []string, err error) {
 		return nil, nil, err
 	}
 	return p.rules, p.notes, nil
+}
+
+var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// plainEscapes writes a string of valid JSON without the escapes that the library does not know: \/ and surrogate pairs.
+func plainEscapes(quoted string) string {
+	var s string
+	_ = json.Unmarshal([]byte(quoted), &s)
+	b, _ := json.Marshal(s)
+	return string(b)
 }
 
 // depth is how many blocks may lie in each other; rules have two or three. The library's time grows with their square.
@@ -193,6 +210,9 @@ func (p *policyParser) item(names []string, value ast.Node) error {
 	case r.named() && len(names) == 3 && names[2] == "policy":
 		access, err := accessOf(value, r)
 		p.rules = append(p.rules, Rule{Resource: r, Name: names[1], Prefix: prefix, Access: access})
+		if strings.Contains(names[1], "*") {
+			p.notes = append(p.notes, wrong(at, "the * in %q is no wildcard: %v_prefix without it is about all that begin so", names[1], r).Error())
+		}
 		if name := strings.TrimLeft(names[1], "/"); r == Key && name != names[1] {
 			// Whoever asks for /a gets a. Only keys of the first release may begin with a slash.
 			p.rules = append(p.rules, Rule{Resource: r, Name: name, Prefix: prefix, Access: access})

@@ -219,3 +219,16 @@ func BenchmarkMay(b *testing.B) {
 		}
 	}
 }
+
+func TestNamesAsOtherProgramsWriteThem(t *testing.T) {
+	rules, _, err := Parse(`{"key": {"a\/\ud83d\ude00\"\\<": {"policy": "deny"}}}`)
+	if err != nil || len(rules) != 1 || rules[0].Name != "a/\U0001F600\"\\<" {
+		t.Errorf("%v, %v", rules, err)
+	}
+	if _, notes, err := Parse(`key_prefix "a/*" { policy = "deny" }`); err != nil || len(notes) != 1 {
+		t.Errorf("of a star: %q, %v", notes, err)
+	}
+	if _, _, err := Parse(`key "\400" { policy = "deny" }`); err == nil {
+		t.Error("an escape that means nothing is taken")
+	}
+}

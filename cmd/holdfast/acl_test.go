@@ -1,0 +1,129 @@
+package main
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/client"
+)
+
+// startGuarded runs a node with --acl, at which commands are pointed.
+func startGuarded(t *testing.T, flags ...string) *lone {
+	t.Helper()
+	free := freeAddresses(t, 2)
+	flags = append(flags, "--node=n1", "--site=home", "--home", "--acl", "--log-level=error",
+		"--data-dir", filepath.Join(t.TempDir(), "n1"), "--http", free[0], "--raft", free[1])
+	cfg, r := parseAgent(t, flags...)
+	if r.status != 0 {
+		t.Fatal(r.err)
+	}
+	l := &lone{t: t, cfg: cfg}
+	l.start()
+	t.Cleanup(func() { _ = l.stop() })
+	t.Setenv("HOLDFAST_HTTP_ADDR", cfg.HTTP)
+	t.Setenv("CONSUL_HTTP_TOKEN", "")
+	t.Setenv("CONSUL_HTTP_TOKEN_FILE", "")
+	return l
+}
+
+func tokenFrom(t *testing.T, args ...string) (token client.Token) {
+	t.Helper()
+	if r := cli(t, "", append(args, "--json")...); json.Unmarshal([]byte(r.out), &token) != nil {
+		t.Fatalf("%q: %+v", args, r)
+	}
+	return token
+}
+
+func TestStatusSaysWhoIsMissingBeforeThereAreTokens(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		why := "node has no complete copy yet"
+		if r.URL.Path == "/readyz" {
+			why = "1 of 3 first voters have met"
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		_ = json.NewEncoder(w).Encode(map[string]string{"error": "not_ready", "message": why, "hint": "wait"})
+	}))
+	defer node.Close()
+	cli(t, "", "status", "--http-addr", node.URL).refusal(t, "1 of 3 first voters")
+}
+
+func TestANodeThatWantsAClientCertificateIsNotCalledAbsent(t *testing.T) {
+	required := &net.OpError{Op: "remote error", Err: tls.AlertError(116)}
+	err := &client.UnreachableError{Tries: []client.Try{{Address: "https://n1:8501", Err: required}}}
+	if got := remedyFor(err); !strings.Contains(got, "--client-cert") {
+		t.Error(got)
+	}
+}
+
+func TestTokensAtTheCommandLine(t *testing.T) {
+	audit := filepath.Join(t.TempDir(), "audit")
+	l := startGuarded(t, "--bootstrap-expect=1", "--audit-log", audit)
+	l.request("GET", "/readyz", "")
+	l.waitMember()
+	root := tokenFrom(t, "acl", "bootstrap").SecretID
+	t.Setenv("CONSUL_HTTP_TOKEN", root)
+	const rule = `key_prefix "a/" { policy = "write" }`
+	cli(t, rule, "acl", "policy", "put", "a", "-").success(t, "made policy a\n")
+	team := tokenFrom(t, "acl", "token", "create", "--policy=a")
+
+	t.Run("an unset variable names no token", func(t *testing.T) {
+		cli(t, "", "acl", "token", "update", "", "--policy=a").refusal(t, "is empty")
+		cli(t, "", "acl", "can", "", "write", "b").refusal(t, "is empty")
+	})
+	t.Run("a secret names its token and stays out of the audit log", func(t *testing.T) {
+		leaked := tokenFrom(t, "acl", "token", "create", "--policy=a")
+		cli(t, "", "acl", "can", leaked.SecretID, "write", "a/x").success(t, "yes: "+rule+"\n")
+		cli(t, "", "acl", "token", "delete", leaked.SecretID).success(t, "ended "+leaked.AccessorID+"\n")
+		if b, err := os.ReadFile(audit); err != nil || strings.Contains(string(b), leaked.SecretID) {
+			t.Errorf("%v\n%s", err, b)
+		}
+	})
+	t.Run("can judges the key that a request would mean", func(t *testing.T) {
+		cli(t, "", "acl", "can", team.AccessorID, "write", "/a/x").success(t, "yes: "+rule+"\n")
+	})
+	t.Run("the anonymous token does not end", func(t *testing.T) {
+		cli(t, "", "acl", "token", "update", "anonymous", "--ttl=1h").refusal(t, "cannot end")
+	})
+	t.Run("the file counts before the variable", func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "token")
+		if err := os.WriteFile(file, []byte(team.SecretID), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		t.Setenv("CONSUL_HTTP_TOKEN_FILE", file)
+		cli(t, "", "kv", "put", "b", "1").refusal(t, team.AccessorID)
+	})
+	t.Run("a token from a file of Windows", func(t *testing.T) {
+		cli(t, "", "kv", "put", "b", "1", "--token", "\ufeff"+team.SecretID+"\r").refusal(t, team.AccessorID)
+		cli(t, "", "kv", "get", "b", "--token", "two\nlines").refusal(t, "the token has")
+	})
+	t.Run("a policy of another datacenter gives nothing", func(t *testing.T) {
+		for dc, status := range map[string]int{"dc1": 0, "dc2": 1} {
+			l.request("PUT", "/v1/acl/policy?token="+root, `{"Name": "`+dc+`", "Datacenters": ["`+dc+`"]}`)
+			if r := cli(t, rule, "acl", "policy", "put", dc, "-"); strings.Count(r.err, "does nothing") != status {
+				t.Errorf("%s: %+v", dc, r)
+			}
+			if r := cli(t, "", "kv", "put", "a/x", "1", "--token", tokenFrom(t, "acl", "token", "create", "--policy", dc).SecretID); r.status != status {
+				t.Errorf("%s: %+v", dc, r)
+			}
+		}
+	})
+	t.Run("what no flag names stays", func(t *testing.T) {
+		const id, kept = "11111111-1111-1111-1111-111111111111", `"ServiceIdentities":[{"ServiceName":"web"}],"Local":true`
+		l.request("PUT", "/v1/acl/token?token="+root, `{"AccessorID":"`+id+`",`+kept+`}`)
+		tokenFrom(t, "acl", "token", "update", id, "--description=new")
+		if got := l.request("GET", "/v1/acl/token/"+id+"?token="+root, ""); !strings.Contains(got, kept) {
+			t.Error(got)
+		}
+	})
+	t.Run("a pipe that failed empties no policy", func(t *testing.T) {
+		cli(t, "\r\n", "acl", "policy", "put", "a", "-").refusal(t, "no rules")
+	})
+}
