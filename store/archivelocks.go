@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"io"
 	"path/filepath"
 	"strings"
@@ -15,6 +16,11 @@ import (
 // sessions are left out, since they may have ended long ago, and no key in it is held; the
 // sessions there are, and the keys they hold, come last, as a change after all others. That
 // is done before the archive is put aside, and the nodes restore what they are given.
+//
+// The same holds for whether nodes need TLS: the archive's word would cut off members that
+// have none, or let in strangers.
+
+const tlsSettingKey = SpaceSettings + command.SettingTLS
 
 // SpoolRestore takes in an archive that is to be restored, as SpoolArchive does, with the
 // sessions of now. When it has come it calls ready, which sees to it that this state is the
@@ -28,8 +34,8 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if err != nil {
 			return err
 		}
-		if a.info.Sessions == 0 && len(p.records) == 0 {
-			return use(a.file, a.sum, p.held) // no key in it can be held
+		if a.info.Sessions == 0 && a.info.Settings == 0 && len(p.records) == 0 {
+			return use(a.file, a.sum, p.held) // nothing in it speaks of processes
 		}
 		file, err := nameless(filepath.Join(s.cfg.Dir, archivesName))
 		if err != nil {
@@ -52,7 +58,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 type presentLocks struct {
 	held     command.Held
 	revision uint64
-	records  []command.Record // the sessions first, then the keys
+	records  []command.Record // the sessions first, then the keys, then the setting of TLS
 }
 
 func (s *State) presentLocks() (p presentLocks, err error) {
@@ -84,6 +90,11 @@ func (s *State) presentLocks() (p presentLocks, err error) {
 		}
 		p.held.Keys[key] = p.add(rec)
 	}
+	if rec, err := v.Get(tlsSettingKey); err == nil {
+		p.add(rec)
+	} else if !errors.Is(err, command.ErrKeyNotFound) {
+		return p, err
+	}
 	return p, nil
 }
 
@@ -107,7 +118,7 @@ func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) erro
 		if _, err := readArchive(contextReader{ctx, a.file}, archiveTaker{
 			begin: func(*ArchiveInfo) error { return nil },
 			record: func(at position, rec *command.Record) error {
-				if _, held := p.held.Keys[rec.Key]; held || strings.HasPrefix(rec.Key, SpaceSessions) {
+				if _, held := p.held.Keys[rec.Key]; held || rec.Key == tlsSettingKey || strings.HasPrefix(rec.Key, SpaceSessions) {
 					return nil
 				}
 				rec.Session = ""
