@@ -340,3 +340,45 @@ func TestANodeWithoutAPlainPort(t *testing.T) {
 		t.Errorf("a certificate that stands for a token is of %s", out)
 	}
 }
+
+// When an authority is taken out, a learner no longer trusts it, and a node that has no other loses its connections.
+func TestAnAuthorityThatIsTakenOutCountsNoMore(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, threeSites)
+	secret, forgotten := c.newSecret(), filepath.Join(c.dir, "forgotten")
+	old, err := os.ReadFile(secret)
+	c.must(err)
+	c.must(os.WriteFile(forgotten, old, 0o600))
+	west := c.node("w1")
+	for _, n := range c.nodes {
+		if n == west {
+			n.args = append(n.args, "--tls", "auto", "--tls-secret-file", forgotten)
+		} else {
+			n.args = append(n.args, c.withTLS(n, secret)...)
+		}
+		c.start(n)
+	}
+	for _, n := range c.nodes {
+		c.waitReady(n)
+	}
+	next := pki.NewSecret()
+	both := next + "\n" + string(old)
+	authorities, err := pki.ParseSecrets([]byte(both))
+	c.must(err)
+	for _, text := range []string{both, next} {
+		c.must(os.WriteFile(secret, []byte(text), 0o600))
+		for _, n := range c.others(west) {
+			c.soon(fmt.Sprintf("%s follows the file", n), func() bool {
+				out, _, _ := c.run(10*time.Second, n, "status", "--json")
+				trusts := func(k int) bool { return strings.Contains(out, pki.Fingerprint(authorities[k].Cert)) }
+				return trusts(0) && trusts(1) == (text == both)
+			})
+		}
+	}
+	c.soon("the node of the old authority is cut off", func() bool {
+		out, _, _ := c.run(10*time.Second, west, "status", "--json")
+		return strings.Contains(out, "cut-off")
+	})
+	c.must(os.WriteFile(forgotten, []byte(next), 0o600))
+	c.waitLevel(30 * time.Second)
+}

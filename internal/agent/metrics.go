@@ -88,7 +88,7 @@ func (c *certificates) metrics() []http.Metric {
 		{Name: "holdfast_tls_certificate_expires_timestamp_seconds", Help: "When the node's certificate ends (Unix time).", Value: func() float64 { return max(float64(c.keeper.State().Expires.Unix()), 0) }},
 		{Name: "holdfast_tls_certificate_days_left", Help: "Days until the node's certificate ends. It is renewed after two thirds of its time.", Value: func() float64 { return max(time.Until(c.keeper.State().Expires).Hours()/24, 0) }},
 		{Name: "holdfast_tls_certificate_problem", Help: "1 while a newer certificate is due, or files are wrong: the one before stays in force.", Value: func() float64 {
-			if c.keeper.State().Problem != "" {
+			if c.state().Problem != "" {
 				return 1
 			}
 			return 0

@@ -41,8 +41,10 @@ type recovery struct {
 	// why that is not certain.
 	kept func(context.Context, Config) error
 
-	// certificate is the last one that another node has made for this one.
+	// certificate is the last one that was in force.
 	certificate atomic.Pointer[pki.Credentials]
+	// clientCA outlives a run too: its file may be unusable at the next start.
+	clientCA clientAuthorities
 
 	starts   atomic.Uint64 // for the sake of a disk that had failed
 	failedAt time.Time

@@ -3,9 +3,7 @@ package agent
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -56,6 +54,7 @@ type certificates struct {
 	net     atomic.Pointer[tlsnet.Network] // nil before there is one
 	log     hclog.Logger
 	info    *nodeInfo
+	clients *clientAuthorities
 	changed chan struct{} // holds one word when there are new ones
 	// born: the node has met its cluster with TLS, so that it never was without.
 	born bool
@@ -75,6 +74,7 @@ func (r *nodeRun) certify() error {
 	}
 	dir := filepath.Join(r.cfg.DataDir, store.CertificatesName)
 	c := &certificates{changed: make(chan struct{}, 1), log: r.log.Named("tls"), info: r.info, born: r.info.identity.ClusterID == "", marker: filepath.Join(dir, "required")}
+	c.clients = &r.recovery.clientCA
 	_, err := os.Stat(c.marker)
 	c.required.Store(err == nil)
 	keep := pki.Config{
@@ -146,12 +146,12 @@ func (c *certificates) tell() {
 // there reports whether the node has a certificate.
 func (c *certificates) there() bool { return c != nil && c.keeper.Current() != nil }
 
-// authority is the fingerprint of the one that signs now; empty without.
-func (c *certificates) authority() string {
-	if !c.there() {
-		return ""
+// authorities are the fingerprints of those that are trusted now.
+func (c *certificates) authorities() []string {
+	if c == nil {
+		return nil
 	}
-	return pki.Fingerprint(c.keeper.Current().Authorities[0])
+	return c.keeper.State().Authorities
 }
 
 // hostNames are those by which clients and nodes know the node.
@@ -174,12 +174,16 @@ func hostNames(cfg Config) []string {
 	return slices.Compact(names)
 }
 
-// memberAddresses are where a certificate may be had: those of members, then those given.
+// memberAddresses are where a certificate may be had: those of voters, of other members, then those given.
 func (r *nodeRun) memberAddresses() []string {
 	var addresses []string
 	if d := r.info.disk.Load(); d != nil {
 		for _, m := range d.state.Members() {
-			if m.ID != r.info.self.ID {
+			switch {
+			case m.ID == r.info.self.ID:
+			case m.Role.MayVote():
+				addresses = slices.Insert(addresses, 0, m.RaftAddr)
+			default:
 				addresses = append(addresses, m.RaftAddr)
 			}
 		}
@@ -282,6 +286,9 @@ func (c *certificates) barred(id string) bool {
 // state is how the certificate does, and who is refused for want of one.
 func (c *certificates) state() command.TLSState {
 	s := c.keeper.State()
+	if _, err := c.clients.current(); err != nil && s.Problem == "" {
+		s.Problem = "--client-ca: " + err.Error()
+	}
 	if n := c.net.Load(); n != nil {
 		s.Refused = n.Refused()
 	}
@@ -295,7 +302,7 @@ const agreePeriod = 2 * time.Second
 // the run.
 func (r *nodeRun) agree() {
 	c := r.certificates
-	had, authority := c.there(), c.authority()
+	had, authorities := c.there(), c.authorities()
 	var changed <-chan struct{}
 	if c != nil {
 		changed = c.changed
@@ -313,10 +320,11 @@ func (r *nodeRun) agree() {
 				had = has
 				r.transport.Drop(func(end transport.End) bool { return !end.Encrypted })
 			}
-			if now := c.authority(); now != authority {
-				// Who has no secret hears of the new authority when it connects.
-				authority = now
-				r.transport.Drop(func(end transport.End) bool { return end.MayOnlyLearn })
+			if now := c.authorities(); !slices.Equal(now, authorities) {
+				// Only at a handshake does a node without the secret hear of the change, and is one refused whose
+				// authority was taken out.
+				authorities = now
+				r.transport.Drop(func(end transport.End) bool { return end.Encrypted })
 			}
 			if required := agreed == command.TLSRequired; agreed != "" && required != c.required.Load() {
 				if err := c.remember(required); err != nil {
@@ -403,14 +411,7 @@ func (r *nodeRun) forClients() (*tls.Config, error) {
 		},
 	}
 	if file := r.cfg.TLS.ClientCAFile; file != "" {
-		b, err := pki.ReadText(file)
-		if err != nil {
-			return nil, err
-		}
-		conf.ClientCAs, conf.ClientAuth = x509.NewCertPool(), tls.RequireAndVerifyClientCert
-		if !conf.ClientCAs.AppendCertsFromPEM(b) {
-			return nil, fmt.Errorf("%s holds no certificate", file)
-		}
+		return conf, r.recovery.clientCA.require(r.ctx, conf, file, r.log.Named("tls"))
 	}
 	return conf, nil
 }

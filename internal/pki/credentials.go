@@ -7,6 +7,8 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"time"
 )
 
@@ -21,6 +23,8 @@ type Credentials struct {
 	roots       *x509.CertPool
 	// expires is when the first certificate ends of those that lead to an authority.
 	expires time.Time
+	// secrets are those that they were made by, if this node made them.
+	secrets []byte
 }
 
 // newCredentials checks that a chain, its key and the authorities fit each other.
@@ -77,6 +81,17 @@ func (c *Credentials) Expires() time.Time { return c.expires }
 // renewAt is when two thirds of the time are over.
 func (c *Credentials) renewAt() time.Time {
 	return c.expires.Add(-c.expires.Sub(c.Certificate.Leaf.NotBefore) / 3)
+}
+
+// names reports whether the certificate has all these names of a host.
+func (c *Credentials) names(hosts []string) bool {
+	leaf := c.Certificate.Leaf
+	for _, host := range hosts {
+		if host != "" && !slices.Contains(leaf.DNSNames, host) && !slices.ContainsFunc(leaf.IPAddresses, net.ParseIP(host).Equal) {
+			return false
+		}
+	}
+	return true
 }
 
 // verify checks that a certificate is of a trusted authority and valid now.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,14 @@ func Enrols(hello *tls.ClientHelloInfo) bool {
 func (k *Keeper) ForEnrolment() *tls.Config {
 	c := k.ForPeers()
 	c.NextProtos, c.ClientAuth, c.VerifyConnection = []string{enrolProtocol}, tls.RequestClientCert, nil
+	// A join token knows its authority by a hash only, and that may be one of the older ones.
+	have := k.Current()
+	shown := have.Certificate
+	shown.Certificate = slices.Clone(shown.Certificate)
+	for _, old := range have.Authorities[1:] {
+		shown.Certificate = append(shown.Certificate, old.Raw)
+	}
+	c.GetCertificate, c.Certificates = nil, []tls.Certificate{shown}
 	return c
 }
 

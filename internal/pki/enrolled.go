@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -15,6 +16,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -49,47 +51,82 @@ var errRefused = errors.New("there is none to be had")
 type enrolledSource struct {
 	cfg  *Config
 	have *Credentials
+	kept *Credentials // those in the file
 }
 
 func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
-	if s.have == nil {
-		have, err := readCredentials(s.cfg.KeptFile, now)
-		if s.cfg.Last != nil && err != nil && s.cfg.Last.Load() != nil {
-			have, err = s.cfg.Last.Load(), nil
-		}
-		switch {
-		case err == nil:
-			s.have = have
-			if s.cfg.Last != nil {
-				s.cfg.Last.Store(have)
-			}
-		case s.cfg.Token == "" && errors.Is(err, fs.ErrNotExist):
-			return nil, fmt.Errorf("%w: start it with --join-token, or with --tls-secret-file where the secret may be", errRefused)
-		case s.cfg.Token == "":
-			return nil, fmt.Errorf("%w: %w: start it with a new --join-token", errRefused, err)
+	starting := s.have == nil
+	if starting {
+		if err := s.recall(now); err != nil {
+			return nil, err
 		}
 	}
-	if s.have != nil && s.have.Name.Node == s.cfg.ID && !stale && now.Before(s.have.renewAt()) {
-		return s.have, nil
+	usable := s.have != nil && s.have.Name.Node == s.cfg.ID && now.Before(s.have.Expires())
+	due := !usable || s.cfg.Token != "" && s.cfg.Role.MayVote() && !s.have.Name.Credential().Votes
+	if !due && !starting { // a start does not wait for this: the site may be cut off
+		due = stale || !now.Before(s.have.renewAt()) || !s.have.names(s.cfg.Hosts)
 	}
-	var last error = errors.New("no address of a member is known: give one with --join")
+	var problem error
+	if due {
+		var next *Credentials
+		if next, problem = s.renew(ctx, now, stale); problem == nil {
+			s.have = next
+		} else if !usable {
+			return nil, problem
+		}
+	}
+	if s.kept == nil || !s.kept.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
+		if err := writeCredentials(s.cfg.KeptFile, s.have); err != nil {
+			return s.have, fmt.Errorf("it would be lost at a restart: %w", err)
+		}
+		s.kept = s.have
+	}
+	return s.have, problem
+}
+
+// recall finds the credentials from before this start. Those in memory are the newer ones. To have none is an error
+// only without a token.
+func (s *enrolledSource) recall(now time.Time) (err error) {
+	s.kept, err = readCredentials(s.cfg.KeptFile, now)
+	s.have = s.kept
+	if last := s.cfg.Last.Load(); last != nil && (err != nil || last.Name.Node == s.cfg.ID) {
+		s.have = last
+	}
+	switch {
+	case s.have != nil || s.cfg.Token != "":
+		return nil
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%w: start it with --join-token, or with --tls-secret-file where the secret may be", errRefused)
+	}
+	return fmt.Errorf("%w: %w: start it with a new --join-token", errRefused, err)
+}
+
+// renew asks the members in turn. It takes older authorities than it has, or when stale the same ones, only if no member
+// has better ones.
+func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
+	var best *Credentials
+	last := errors.New("no address of a member is known: give one with --join")
 	for _, address := range s.cfg.Members() {
 		next, err := s.ask(ctx, address, now)
-		if err == nil {
-			s.have = next
-			if s.cfg.Last != nil {
-				s.cfg.Last.Store(next)
+		if err != nil {
+			if last = fmt.Errorf("ask %s for a certificate: %w", address, err); errors.Is(err, errRefused) || ctx.Err() != nil {
+				break
 			}
-			return next, writeCredentials(s.cfg.KeptFile, next)
+			continue
 		}
-		if last = fmt.Errorf("ask %s for a certificate: %w", address, err); errors.Is(err, errRefused) || ctx.Err() != nil {
-			break
+		switch {
+		case s.have != nil && next.succession().behind(s.have.succession()):
+			best = cmp.Or(best, next)
+		case s.have != nil && stale && slices.Equal(next.succession(), s.have.succession()):
+			best = next
+		default:
+			return next, nil
 		}
 	}
-	if s.have != nil && now.Before(s.have.Expires()) && s.have.Name.Node == s.cfg.ID {
-		return s.have, last
+	if best == nil {
+		return nil, last
 	}
-	return nil, last
+	return best, nil
 }
 
 // ask has one node make a certificate: for the one before, or for the token. That before may be of an authority that

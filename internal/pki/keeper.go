@@ -32,7 +32,7 @@ type Config struct {
 	Token    string
 	KeptFile string
 	Members  func() []string
-	// Last, if set, has the last one over several starts of the node: the disk with KeptFile may be lost.
+	// Last, if set, has the last one over several starts of the node: its files may be lost or unusable by then.
 	Last *atomic.Pointer[Credentials]
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
@@ -54,7 +54,8 @@ const (
 	// filePeriod is how often files are looked at, and lookPeriod all else.
 	filePeriod = time.Second
 	lookPeriod = time.Minute
-	// While no node renews a certificate, they are asked again in pauses between these.
+	// While no node renews a certificate, they are asked again in pauses between these: longer than
+	// lookPeriod only after a refusal.
 	shortestPause, longestPause = 5 * time.Second, time.Hour
 	// warnBefore is from when on a certificate that nobody renews is warned of.
 	warnBefore = 7 * 24 * time.Hour
@@ -65,7 +66,7 @@ type Keeper struct {
 	cfg     Config
 	source  source
 	current atomic.Pointer[Credentials]
-	stale   chan struct{} // holds one word when a peer is of an authority that is not known here
+	stale   chan struct{} // holds one word when a peer has other authorities than this node
 
 	mu      sync.Mutex
 	problem string // guarded by mu: why there are no newer ones; empty: there need not be
@@ -74,6 +75,9 @@ type Keeper struct {
 // New returns a Keeper that has nothing yet.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, stale: make(chan struct{}, 1)}
+	if cfg.Last == nil {
+		k.cfg.Last = new(atomic.Pointer[Credentials])
+	}
 	switch {
 	case cfg.CertFile != "":
 		k.source = &fileSource{cfg: &k.cfg}
@@ -102,8 +106,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	if k.cfg.CertFile != "" || k.cfg.SecretFile != "" {
 		period, retry = filePeriod, filePeriod
 	}
-	pause, stale := period, false
-	var asked time.Time // last, because of such a word
+	pause, backoff, stale := time.Duration(0), retry, false // at once: Begin leaves what can wait
+	var asked time.Time                                     // last, because of such a word
 	if k.Current() == nil {
 		pause = retry
 	}
@@ -121,12 +125,16 @@ func (k *Keeper) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if err := k.look(ctx, stale); err == nil {
-			pause, stale = period, false
-			continue
-		}
-		if pause = max(pause, retry); period != filePeriod {
-			pause = min(2*pause, longestPause)
+		old := k.Current()
+		err := k.look(ctx, stale)
+		stale = stale && err != nil && k.Current() == old
+		switch {
+		case err == nil:
+			pause, backoff = period, retry
+		case Refused(err):
+			pause, backoff = backoff, min(2*backoff, longestPause)
+		default:
+			pause, backoff = min(backoff, period), min(2*backoff, period)
 		}
 	}
 }
@@ -137,6 +145,7 @@ func (k *Keeper) look(ctx context.Context, stale bool) error {
 	next, err := k.source.load(ctx, time.Now(), stale)
 	if next != nil && next != old {
 		k.current.Store(next)
+		k.cfg.Last.Store(next)
 		k.cfg.Log.Info("certificate in force", "name", next.Name, "until", next.Expires().UTC().Format(time.RFC3339), "authority", Fingerprint(next.Authorities[0]))
 		if k.cfg.Changed != nil {
 			k.cfg.Changed()
@@ -176,7 +185,7 @@ func (k *Keeper) State() command.TLSState {
 	return s
 }
 
-// verify checks the other side of a connection, and notes when its authority is a new one.
+// verify checks the other side of a connection, and notes when its authorities may be newer.
 func (k *Keeper) verify(cs tls.ConnectionState) error {
 	c := k.Current()
 	if len(cs.PeerCertificates) == 0 {
@@ -184,15 +193,17 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	}
 	leaf := cs.PeerCertificates[0]
 	err := c.verify(leaf, cs.PeerCertificates[1:], time.Now())
+	var name Name
+	if err == nil {
+		name, err = NameOf(leaf)
+	}
+	differs := name.Role == command.RoleVoter && !slices.Equal(shownBy(cs.PeerCertificates), c.succession())
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]
-	if last.IsCA && !slices.ContainsFunc(c.Authorities, last.Equal) {
+	if differs || last.IsCA && !slices.ContainsFunc(c.Authorities, last.Equal) {
 		select {
 		case k.stale <- struct{}{}:
 		default:
 		}
-	}
-	if err == nil {
-		_, err = NameOf(leaf)
 	}
 	return err
 }

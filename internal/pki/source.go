@@ -21,28 +21,37 @@ import (
 // A source gives a node its credentials.
 type source interface {
 	// load returns credentials for now, or those it has when nothing is new. stale says that there may
-	// be new authorities.
+	// be new authorities. Credentials that come with an error are in force all the same.
 	load(ctx context.Context, now time.Time, stale bool) (*Credentials, error)
 }
 
 // secretSource makes them by the cluster's secret.
 type secretSource struct {
 	cfg         *Config
-	text        []byte // of the secrets that authorities are of
 	authorities atomic.Pointer[Authorities]
 	have        *Credentials
 }
 
 func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credentials, error) {
 	text := []byte(s.cfg.Secret)
+	var have *Credentials
+	var err error
 	if s.cfg.SecretFile != "" {
-		var err error
-		if text, err = os.ReadFile(s.cfg.SecretFile); err != nil {
-			return nil, err
-		}
+		text, err = os.ReadFile(s.cfg.SecretFile)
 	}
+	if err == nil {
+		have, err = s.issue(text, now)
+	}
+	if last := s.cfg.Last.Load(); err != nil && last != nil {
+		have, _ = s.issue(last.secrets, now) // they stay in force
+	}
+	return have, err
+}
+
+// issue returns credentials of these secrets.
+func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	fresh := s.have != nil && now.Before(s.have.renewAt()) && now.After(s.have.Certificate.Leaf.NotBefore)
-	if fresh && bytes.Equal(text, s.text) {
+	if fresh && bytes.Equal(text, s.have.secrets) {
 		return s.have, nil
 	}
 	authorities, err := ParseSecrets(text)
@@ -67,7 +76,7 @@ func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credenti
 	if err != nil {
 		return nil, err
 	}
-	s.text, s.have = text, have
+	have.secrets, s.have = text, have
 	s.authorities.Store(&authorities)
 	return have, nil
 }
@@ -80,6 +89,14 @@ type fileSource struct {
 }
 
 func (s *fileSource) load(_ context.Context, now time.Time, _ bool) (*Credentials, error) {
+	have, err := s.readFiles(now)
+	if err != nil {
+		return s.cfg.Last.Load(), err
+	}
+	return have, nil
+}
+
+func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 	var read [3][]byte
 	same := s.have != nil
 	for i, path := range []string{s.cfg.CertFile, s.cfg.KeyFile, s.cfg.CAFile} {

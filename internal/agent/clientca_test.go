@@ -1,0 +1,51 @@
+package agent
+
+import (
+	"crypto/x509"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/internal/pki"
+)
+
+func TestTheAuthoritiesOfClientsFollowTheirFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		authorities, err := pki.ParseSecrets([]byte(pki.NewSecret() + "\n" + pki.NewSecret()))
+		must(err)
+		roots, file := authorities.Roots(), filepath.Join(t.TempDir(), "ca.pem")
+		r := &nodeRun{ctx: t.Context(), cfg: Config{TLS: TLS{ClientCAFile: file}}, log: hclog.NewNullLogger(), recovery: &recovery{}}
+		if _, err := r.forClients(); err == nil {
+			t.Error("the port opens without the file")
+		}
+		must(os.WriteFile(file, pki.EncodeCertificates(roots[:1]), 0o600))
+		port, err := r.forClients()
+		must(err)
+		want := x509.NewCertPool()
+		want.AddCert(roots[1])
+		for _, text := range [][]byte{pki.EncodeCertificates(roots[1:]), nil} {
+			must(os.WriteFile(file, text, 0o600))
+			<-time.After(5 * time.Second) // virtual
+			conf := port
+			if port.GetConfigForClient != nil {
+				conf, err = port.GetConfigForClient(nil)
+				must(err)
+			}
+			if !conf.ClientCAs.Equal(want) || conf.ClientAuth != port.ClientAuth {
+				t.Errorf("with a file of %d bytes the second authority is not the one in force", len(text))
+			}
+		}
+		_, err = r.forClients() // as after a failure of the disk
+		must(err)
+	})
+}
