@@ -17,6 +17,8 @@ import (
 type joined struct {
 	ClusterID string `json:"cluster_id"`
 	Epoch     uint64 `json:"epoch"`
+	// RefusedBy is the leader, when it has seen that the disk of who asks went back.
+	RefusedBy *command.Member `json:"refused_by,omitempty"`
 }
 
 // setMember puts a member into the members table. Errors: those of Propose;
@@ -40,6 +42,10 @@ func (n *Node) handleJoin(ctx context.Context, j join) (joined, error) {
 			return joined{}, err
 		}
 		b, err := n.parts.Transport.Call(ctx, leader, methodJoin, req)
+		if errors.As(err, new(interface{ OfPeer() bool })) {
+			// That is between this node and the leader. Who asks would take it for its own refusal, and end.
+			return joined{}, command.ErrNoLeader.With("%v", err)
+		}
 		if err != nil {
 			return joined{}, err
 		}
@@ -64,6 +70,10 @@ func (n *Node) handleJoin(ctx context.Context, j join) (joined, error) {
 	}
 	answer := joined{ClusterID: cluster.ID, Epoch: cluster.Epoch}
 	if j.Check {
+		return answer, nil
+	}
+	if n.parts.Logs.Peers()[j.Member.ID].WentBack != "" {
+		answer.RefusedBy = &n.cfg.Self
 		return answer, nil
 	}
 	return answer, n.add(ctx, j.Member, former)

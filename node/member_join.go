@@ -164,7 +164,7 @@ func (n *Node) announce(ctx context.Context) error {
 			continue
 		}
 		short, cancel := context.WithTimeout(ctx, time.Second) // it may be at a home that is no more
-		_, err = ask[joined](short, n.parts.Transport, addr, methodJoin, n.cfg.entry())
+		_, err = n.askToJoin(short, addr)
 		cancel()
 		if err == nil || permanent(err) {
 			return err
@@ -186,7 +186,7 @@ func (n *Node) recheckMembership(ctx context.Context) error {
 			continue
 		}
 		short, cancel := context.WithTimeout(ctx, time.Second)
-		_, err := ask[joined](short, n.parts.Transport, addr, methodJoin, n.cfg.entry())
+		_, err := n.askToJoin(short, addr)
 		cancel()
 		// What else is said may be by a stranger that has the address now.
 		if err == nil || errors.Is(err, command.ErrRemoved) {
@@ -211,9 +211,25 @@ func (n *Node) knownAddresses() []string {
 	return addrs
 }
 
+// askToJoin sends the member's entry to the leader by way of the node at addr.
+//
+// A node hears that its disk went back only when it connects to who knows that (Refused). The node at addr may not know
+// it, and the connection may be that of Preflight, which nobody has judged. Nor does pingVoters get as far with a
+// learner's certificate, or reach voters that the disk does not know. So the leader says when it is to be called.
+func (n *Node) askToJoin(ctx context.Context, addr string) (joined, error) {
+	answer, err := ask[joined](ctx, n.parts.Transport, addr, methodJoin, n.cfg.entry())
+	if by := answer.RefusedBy; err == nil && by != nil {
+		// By its address first, which an old disk may not have.
+		if _, err = n.parts.Transport.CallAddr(ctx, by.RaftAddr, methodTerm, nil); err == nil {
+			_, err = n.parts.Transport.Call(ctx, by.ID, methodTerm, nil)
+		}
+	}
+	return answer, err
+}
+
 // joinAt enters the cluster that the node at addr belongs to.
 func (n *Node) joinAt(ctx context.Context, addr string) error {
-	answer, err := ask[joined](ctx, n.parts.Transport, addr, methodJoin, n.cfg.entry())
+	answer, err := n.askToJoin(ctx, addr)
 	if err != nil {
 		return err
 	}
