@@ -1,8 +1,11 @@
 package main
 
 import (
+	"compress/gzip"
 	"crypto/tls"
 	"encoding/json"
+	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -121,6 +124,40 @@ func TestTokensAtTheCommandLine(t *testing.T) {
 		tokenFrom(t, "acl", "token", "update", id, "--description=new")
 		if got := l.request("GET", "/v1/acl/token/"+id+"?token="+root, ""); !strings.Contains(got, kept) {
 			t.Error(got)
+		}
+	})
+	t.Run("no secret is in an error, a metric, an archive or a file", func(t *testing.T) {
+		l.request("PUT", "/v1/kv/a/y?token="+team.SecretID, "1")
+		archive, err := gzip.NewReader(strings.NewReader(l.request("GET", "/v1/snapshot?token="+root, "")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		saved, err := io.ReadAll(archive)
+		if err != nil || !strings.Contains(string(saved), team.AccessorID) {
+			t.Fatalf("the archive's tokens cannot be searched: %v", err)
+		}
+		look := func(place, text string) {
+			if strings.Contains(text, root) || strings.Contains(text, team.SecretID) {
+				t.Errorf("a secret is in %s", place)
+			}
+		}
+		tokenFrom(t, "acl", "token", "update", "anonymous", "--policy=global-management") // for /metrics
+		defer tokenFrom(t, "acl", "token", "update", "anonymous", "--policy=")
+		look("the archive", string(saved))
+		look("a refusal", cli(t, "", "kv", "get", "b", "--token", team.SecretID).err)
+		look("an error", cli(t, "", "kv", "get", "b", "--token", team.SecretID+"x").err)
+		for _, path := range []string{"/metrics", "/v1/history/a/y", "/v1/agent/self", "/v1/acl/tokens"} {
+			look(path, l.request("GET", path+"?token="+root, ""))
+		}
+		for _, dir := range []string{l.cfg.DataDir, audit} {
+			_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
+				if f, err := os.Open(path); err == nil {
+					defer f.Close()
+					b, _ := io.ReadAll(io.LimitReader(f, 4<<20)) // the rest is room taken in advance
+					look(path, string(b))
+				}
+				return nil
+			})
 		}
 	})
 	t.Run("a pipe that failed empties no policy", func(t *testing.T) {
