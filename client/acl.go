@@ -13,6 +13,9 @@ import (
 	"time"
 )
 
+// Anonymous is the accessor of the token that requests without one have.
+const Anonymous = "00000000-0000-0000-0000-000000000002"
+
 // Link names a policy or a role. Either field finds it.
 type Link struct {
 	ID   string `json:",omitempty"`

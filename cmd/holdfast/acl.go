@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/acl"
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
@@ -385,7 +384,7 @@ func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client
 	case "":
 		return nil, "", refuse("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
 	case "anonymous":
-		return c, acl.Anonymous, nil
+		return c, client.Anonymous, nil
 	case "self":
 		t, _, err := c.Token(ctx, name)
 		return c, t.AccessorID, err
@@ -405,7 +404,7 @@ func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client
 	}
 	defer own.Close()
 	t, _, err := own.Token(ctx, "self")
-	if err != nil && strings.Contains(err.Error(), acl.ErrNotFound.Error()) {
+	if err != nil && strings.Contains(err.Error(), "ACL not found") {
 		return c, name, nil // no secret: maybe the accessor of a token that has ended, or that we may not list
 	}
 	return c, t.AccessorID, err
