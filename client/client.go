@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/multiplex"
 )
 
 // DefaultAddress is where a server listens unless told otherwise.
@@ -67,7 +68,7 @@ type Client struct {
 	// request goes first.
 	at   atomic.Int64
 	seen seen
-	// shared has the connections that requests share, by scheme and host; nil when Config.HTTP
+	// shared has the connections that requests share; nil when Config.HTTP
 	// says how requests are to travel.
 	shared *sharedConns
 }
@@ -107,7 +108,7 @@ func New(cfg Config) (*Client, error) {
 			},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
-		shared = newSharedConns(&cfg, dialTo(dialer))
+		shared = &sharedConns{cfg: cfg, dial: dialTo(dialer), pools: map[string]*multiplex.Pool{}}
 	}
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, http: cfg.HTTP, shared: shared}
 	for _, a := range cfg.Addresses {
@@ -274,14 +275,14 @@ func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
 		if err != nil {
 			return sent, err
 		}
-		meta := parseMeta(s, res.header)
-		if err := decode(meta, res.body, v); err != nil {
+		meta := parseMeta(s, &res.Fields)
+		if err := decode(meta, res.Body, v); err != nil {
 			if meta.ofNode() { // what it has done is not known
 				return true, fmt.Errorf("read the answer: %w", err)
 			}
-			return true, stranger(s, res.response(), err.Error())
+			return true, stranger(s, res.Response(), err.Error())
 		}
-		got = answer{meta: meta, next: number(res.header, "X-Holdfast-Next")}
+		got = answer{meta: meta, next: number(&res.Fields, "X-Holdfast-Next")}
 		return true, nil
 	})
 	return got, err

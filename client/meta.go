@@ -39,6 +39,10 @@ func (m Meta) ofNode() bool { return m.Index > 0 || m.Node != "" }
 
 // number reads a header that is a number; 0 when it is absent.
 func number(h header, name string) uint64 {
-	n, _ := strconv.ParseUint(h.Get(name), 10, 64)
+	text := h.Get(name)
+	if text == "" {
+		return 0 // without the cost of an error
+	}
+	n, _ := strconv.ParseUint(text, 10, 64)
 	return n
 }

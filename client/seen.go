@@ -47,7 +47,7 @@ func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (
 
 // fetch is send for an answer that is read as a whole.
 func (c *Client) fetch(ctx context.Context, s server, r request) (*reply, bool, error) {
-	return freshest(c, r, func(r request) (*reply, bool, error) { return c.fetchOnce(ctx, s, r) }, func(res *reply) header { return res.header }, func(*reply) {})
+	return freshest(c, r, func(r request) (*reply, bool, error) { return c.fetchOnce(ctx, s, r) }, func(res *reply) header { return &res.Fields }, func(*reply) {})
 }
 
 // freshest makes one try, and a second one where the answer is too old. drop is called with an answer that does not count.

@@ -1,242 +1,119 @@
 package client
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
-	"io"
-	"math"
 	"net"
 	"net/http"
+	"net/textproto"
 	"net/url"
-	"runtime"
-	"strconv"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/holdfast-db/holdfast/internal/multiplex"
 )
 
-// Requests that are under way to a server at the same time share some connections to it: see
-// package multiplex. One that is alone, waits or is long has a connection of its own, as has all
-// that goes to a server that does not know how to share one, or through a proxy. Shared
-// connections are made in the background: nothing waits for them, or fails with them.
-
-const (
-	// plainFor is how long a server that shares no connections is not asked again to do so, and
-	// retryAfter how long one to which none can be made.
-	plainFor   = time.Minute
-	retryAfter = time.Second
-	// mostShared is how many connections to one server there are at most.
-	mostShared = 4
-)
-
-// sharedConns are the shared connections of a client.
+// sharedConns are the connections that a client's short requests share: see package multiplex.
 type sharedConns struct {
-	dial    func(ctx context.Context, network, address string) (net.Conn, error)
-	tls     *tls.Config
-	timeout time.Duration // of making a connection
-	limit   time.Duration // how long a server may take nothing
-	header  http.Header   // of each request
+	cfg  Config
+	dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-	servers sync.Map // from scheme and host to *sharedServer
-	closed  atomic.Bool
+	mu    sync.RWMutex
+	pools map[string]*multiplex.Pool // guarded by mu; by the server's address, nil for one behind a proxy
 }
 
-// sharedServer has those to one server.
-type sharedServer struct {
-	base     *url.URL
-	underWay atomic.Int32 // requests
-	next     atomic.Uint32
-	plain    atomic.Int64 // until when, in Unix nanoseconds, no connection is made
-	slots    []sharedSlot
-}
-
-// sharedSlot is the place of a connection.
-type sharedSlot struct {
-	conn   atomic.Pointer[multiplex.Conn]
-	making atomic.Bool
-}
-
-func newSharedConns(cfg *Config, dial func(context.Context, string, string) (net.Conn, error)) *sharedConns {
-	h := http.Header{"Accept": {"application/json"}}
-	if cfg.Token != "" {
-		h["X-Consul-Token"] = []string{cfg.Token}
-	}
-	if cfg.Reason != "" {
-		h["X-Holdfast-Reason"] = []string{cfg.Reason}
-	}
-	return &sharedConns{dial: dial, tls: cfg.TLS, timeout: cfg.DialTimeout, limit: cfg.Timeout, header: h}
-}
-
-// suits reports whether a request may share a connection: it is answered soon, and is short.
-func (r *request) suits() bool {
-	return r.stream == nil && r.wait == 0 && r.accept == "" && r.also == 0 && len(r.body) <= multiplex.MaxBody &&
-		!r.query.Has("recurse") && !r.query.Has("keys")
-}
-
-// to finds the connections to a server; nil when requests go there in the ordinary way.
-func (c *sharedConns) to(base *url.URL) *sharedServer {
+// to is the pool of a server; nil when its requests go by HTTP alone.
+func (c *sharedConns) to(s *server) *multiplex.Pool {
 	if c == nil {
 		return nil
 	}
-	key := base.Scheme + base.Host
-	known, ok := c.servers.Load(key)
-	if !ok {
-		s := &sharedServer{base: base, slots: make([]sharedSlot, min(mostShared, runtime.GOMAXPROCS(0)))}
-		if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: base}); err != nil || proxy != nil {
-			s.plain.Store(math.MaxInt64)
-		}
-		known, _ = c.servers.LoadOrStore(key, s)
+	c.mu.RLock()
+	pool, known := c.pools[s.address]
+	c.mu.RUnlock()
+	if known {
+		return pool
 	}
-	return known.(*sharedServer)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, known := c.pools[s.address]; !known {
+		c.pools[s.address] = c.newPool(s.base)
+	}
+	return c.pools[s.address]
 }
 
-// conn gives a connection for a request that is not alone; nil when there is none yet.
-func (c *sharedConns) conn(s *sharedServer) *multiplex.Conn {
-	slot := &s.slots[int(s.next.Add(1))%len(s.slots)]
-	if conn := slot.conn.Load(); conn != nil && conn.Usable() {
-		return conn
-	}
-	if c.closed.Load() || time.Now().UnixNano() < s.plain.Load() || !slot.making.CompareAndSwap(false, true) {
+func (c *sharedConns) newPool(base url.URL) *multiplex.Pool {
+	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &base}); err != nil || proxy != nil {
 		return nil
 	}
-	go func() { // for at most the timeout of a connection
-		defer slot.making.Store(false)
-		ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
-		defer cancel()
-		conn, err := c.open(ctx, s.base)
-		switch {
-		case errors.Is(err, multiplex.ErrNotGranted):
-			s.plain.Store(time.Now().Add(plainFor).UnixNano())
-		case err != nil:
-			s.plain.Store(time.Now().Add(retryAfter).UnixNano())
-		default:
-			if slot.conn.Store(conn); c.closed.Load() {
-				conn.Leave()
-			}
-		}
-	}()
-	return nil
+	h := http.Header{"Accept": {"application/json"}}
+	if c.cfg.Token != "" {
+		h.Set("X-Consul-Token", c.cfg.Token)
+	}
+	if c.cfg.Reason != "" {
+		h.Set("X-Holdfast-Reason", c.cfg.Reason)
+	}
+	return &multiplex.Pool{
+		Dial: func(ctx context.Context) (net.Conn, error) { return c.connect(ctx, &base) },
+		Host: base.Host, Header: h, DialTimeout: c.cfg.DialTimeout, WriteTimeout: c.cfg.Timeout,
+	}
 }
 
-func (c *sharedConns) open(ctx context.Context, base *url.URL) (*multiplex.Conn, error) {
-	port := "80"
-	if base.Scheme == "https" {
-		port = "443"
+// connect makes a connection to a server. With TLS the handshake comes with its first use.
+func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, error) {
+	conn, err := c.dial(ctx, "tcp", net.JoinHostPort(base.Hostname(), cmp.Or(base.Port(), base.Scheme)))
+	if err != nil || base.Scheme != "https" {
+		return conn, err
 	}
-	address := base.Host
-	if base.Port() == "" {
-		address = net.JoinHostPort(base.Hostname(), port)
-	}
-	conn, err := c.dial(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	if base.Scheme == "https" {
-		conf := &tls.Config{}
-		if c.tls != nil {
-			conf = c.tls.Clone()
-		}
-		if conf.ServerName == "" {
-			conf.ServerName = base.Hostname()
-		}
-		conf.NextProtos = []string{"http/1.1"}
-		secured := tls.Client(conn, conf)
-		if err := secured.HandshakeContext(ctx); err != nil {
-			_ = conn.Close()
-			return nil, err
-		}
-		conn = secured
-	}
-	return multiplex.Open(ctx, conn, base.Host, c.header, c.limit)
+	conf := cmp.Or(c.cfg.TLS, &tls.Config{}).Clone()
+	conf.ServerName, conf.NextProtos = cmp.Or(conf.ServerName, base.Hostname()), []string{"http/1.1"}
+	return tls.Client(conn, conf), nil
 }
 
-// close ends the connections that wait for no answer.
+// close ends each connection once its requests are answered.
 func (c *sharedConns) close() {
 	if c == nil {
 		return
 	}
-	c.closed.Store(true)
-	c.servers.Range(func(_, known any) bool {
-		for i := range known.(*sharedServer).slots {
-			if conn := known.(*sharedServer).slots[i].conn.Swap(nil); conn != nil {
-				conn.Leave()
-			}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, pool := range c.pools {
+		if pool != nil {
+			pool.Close()
 		}
-		return true
-	})
+	}
+	clear(c.pools)
 }
 
 // reply is an answer that was read as a whole.
-type reply struct {
-	status int
-	header header
-	body   []byte
-}
-
-// response is the reply as net/http has it.
-func (r *reply) response() *http.Response {
-	h, ok := r.header.(http.Header)
-	if !ok {
-		h = http.Header{}
-		fields := r.header.(multiplex.Fields)
-		for i := 0; i+1 < len(fields); i += 2 {
-			h.Add(fields[i], fields[i+1])
-		}
-	}
-	return &http.Response{
-		StatusCode: r.status, Status: strconv.Itoa(r.status) + " " + http.StatusText(r.status), Header: h, Body: io.NopCloser(bytes.NewReader(r.body)), ContentLength: int64(len(r.body)),
-	}
-}
+type reply = multiplex.Answer
 
 // fetchOnce makes one try, over a shared connection where that can be.
 func (c *Client) fetchOnce(ctx context.Context, s server, r request) (*reply, bool, error) {
-	if shared := c.shared.to(&s.base); shared != nil && r.suits() {
-		defer shared.underWay.Add(-1)
-		var conn *multiplex.Conn
-		if shared.underWay.Add(1) > 1 {
-			conn = c.shared.conn(shared)
+	plain := func() (reply, bool, error) {
+		res, sent, err := c.sendOnce(ctx, s, r, nil)
+		if err != nil {
+			return reply{}, sent, err
 		}
-		if conn != nil {
-			res, sent, err := c.exchange(ctx, conn, s, r)
-			if !errors.Is(err, multiplex.ErrElsewhere) && (sent || !errors.Is(err, multiplex.ErrLeaving)) {
-				return res, sent, err
-			} // else in the ordinary way
-		}
+		a, err := multiplex.ReadAnswer(res)
+		return a, true, err
 	}
-	res, sent, err := c.sendOnce(ctx, s, r, nil)
-	if err != nil {
-		return nil, sent, err
+	pool := c.shared.to(&s)
+	if pool == nil || r.stream != nil || r.accept != "" {
+		a, sent, err := plain()
+		return &a, sent, err
 	}
-	defer func() { _ = res.Body.Close() }()
-	body, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, true, fmt.Errorf("read the answer: %w", err)
-	}
-	return &reply{status: res.StatusCode, header: res.Header, body: body}, true, nil
-}
-
-// exchange makes a try over a shared connection.
-func (c *Client) exchange(ctx context.Context, conn *multiplex.Conn, s server, r request) (*reply, bool, error) {
 	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body}
-	for _, f := range [...]struct{ name, value string }{{"Content-Type", r.kind}, {"Idempotency-Key", r.once}, {"Last-Event-Id", r.after}} {
-		if f.value != "" {
-			ask.Fields = append(ask.Fields, f.name, f.value)
-		}
+	if r.kind != "" {
+		ask.Fields = append(ask.Fields, "Content-Type", r.kind)
 	}
-	a, sent, err := conn.Do(ctx, &ask)
-	if err != nil {
-		return nil, sent, err
+	if r.once != "" { // HTTP drops the spaces around a value, and a repeat may go that way
+		ask.Fields = append(ask.Fields, "Idempotency-Key", textproto.TrimString(r.once))
 	}
-	res := &reply{status: a.Status, header: a.Fields, body: a.Body}
-	if a.Status >= 300 {
-		return nil, true, readError(s, res.response())
+	a, sent, err := pool.Do(ctx, &ask, plain)
+	if err == nil && a.Status >= 300 && a.Status != r.also {
+		err = readError(s, a.Response())
 	}
-	return res, true, nil
+	return &a, sent, err
 }
 
 // target is a path with a query as a request line has them.

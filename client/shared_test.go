@@ -81,7 +81,7 @@ func TestRequestsThatAreNotAloneShareConnections(t *testing.T) {
 		t.Errorf("a request that is alone has made %d connections to share", n)
 	}
 	s.crowd(t, c, 2000)
-	if n := s.lines.Load(); n > mostShared {
+	if n := s.lines.Load(); n > multiplex.MostConns {
 		t.Errorf("there are %d shared connections", n)
 	}
 	// A server that stops is left without a request that fails.
@@ -128,7 +128,7 @@ func TestWhereNothingIsSharedAllGoesOn(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if n := asked.Load(); n > mostShared {
+	if n := asked.Load(); n > multiplex.MostConns {
 		t.Errorf("it was asked %d times for a connection to share", n)
 	}
 }

@@ -62,6 +62,11 @@ func decode(meta Meta, body []byte, v any) error {
 			return fmt.Errorf("%.40q instead of nothing", body)
 		}
 		return nil
+	case *bool:
+		if string(body) == "true" {
+			*v = true
+			return nil
+		}
 	case word:
 		if string(bytes.TrimSpace(body)) != string(v) {
 			return fmt.Errorf("%.40q instead of %q", body, v)

@@ -12,7 +12,7 @@ import (
 // getMultiplex is GET /v1/multiplex: it takes the connection for many requests at the same time.
 func (s *Server) getMultiplex(x *exchange) {
 	h := x.w.Header()
-	if headerValue(x.r.Header, "Upgrade") != multiplex.Protocol || s.stopping.Err() != nil {
+	if headerValue(x.r.Header, "Upgrade") != multiplex.Protocol || proxied(x.r.Header) || s.stopping.Err() != nil {
 		h["Upgrade"] = []string{multiplex.Protocol}
 		x.fail(&problem{
 			status: nethttp.StatusUpgradeRequired, code: codeBadRequest,
@@ -45,8 +45,21 @@ func (s *Server) getMultiplex(x *exchange) {
 	s.multiplexed.Go(func() { line.Serve(conn, in.Reader) })
 }
 
+// proxied reports whether a request came through a proxy, which is to see each request.
+func proxied(h nethttp.Header) bool {
+	return h["X-Forwarded-For"] != nil || h["Forwarded"] != nil || h["Via"] != nil
+}
+
+// mostInFlight is with how many requests under way, of all clients, further ones need a connection each,
+// so that the limits on connections bound them.
+const mostInFlight = 1 << 15
+
 // answerFrame answers a request that shares its connection.
 func (s *Server) answerFrame(w *multiplex.Response, r *nethttp.Request) (whole bool) {
+	if !multiplex.Suits(r.RequestURI) || s.metrics.inFlight.Load() >= mostInFlight {
+		w.Decline()
+		return true
+	}
 	if answer := s.ofKeys[r.Method]; answer != nil && strings.HasPrefix(r.URL.Path, keyPath) {
 		return answer(w, r)
 	}

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"errors"
 	"io"
 	"maps"
 	"net"
@@ -59,9 +60,9 @@ func TestSharedConnectionsAnswerAsOthersDo(t *testing.T) {
 	address := listening(t, newTestServer(t, n, func(c *Config) { c.Linger = 0 }))
 	c := shared(t, address, nethttp.Header{"Accept": {"application/json"}})
 	for _, ask := range []struct{ method, target, body string }{
-		{"GET", "/v1/kv/a%20b", ""}, {"GET", "/v1/kv/a%20b?raw", ""}, {"GET", "/v1/kv/none", ""}, {"GET", "/v1/kv/a%20b?index=x", ""},
-		{"PUT", "/v1/kv/b?cas=0", "1"}, {"PUT", "/v1/kv/b?cas=0", "1"}, {"DELETE", "/v1/kv/none", ""}, {"GET", "/v1/status/leader", ""},
-		{"GET", "/v1/none", ""}, {"POST", "/v1/kv/b", ""}, {"PUT", "/v1/session/create", `{"TTL": "1ns"}`},
+		{"GET", "/v1/kv/a%20b", ""}, {"GET", "/v1/kv/a%20b?raw", ""}, {"GET", "/v1/kv/none", ""}, {"GET", "/v1/kv/a%20b?min_index=x", ""},
+		{"PUT", "/v1/kv/b?cas=0", "1"}, {"PUT", "/v1/kv/b?cas=0", "1"}, {"DELETE", "/v1/kv/none", ""}, {"GET", "/v1/session/list", ""},
+		{"GET", "/v1/session/none", ""}, {"POST", "/v1/kv/b", ""}, {"PUT", "/v1/session/create", `{"TTL": "1ns"}`},
 	} {
 		req, err := nethttp.NewRequest(ask.method, "http://"+address+ask.target, strings.NewReader(ask.body))
 		if err != nil {
@@ -113,5 +114,27 @@ func TestSharedConnectionsAreGuarded(t *testing.T) {
 		if a, _, err := c.Do(t.Context(), &multiplex.Request{Method: "PUT", Target: "/v1/kv/a", Body: []byte("1")}); err != nil || a.Status != want {
 			t.Errorf("with the token %q: %d %s, %v", token, a.Status, a.Body, err)
 		}
+	}
+}
+
+// The limits on connections bound streams and blocking queries only if each takes one.
+func TestWhatWaitsOrStreamsSharesNoConnection(t *testing.T) {
+	c := shared(t, listening(t, newTestServer(t, newFakeNode())), nethttp.Header{})
+	for _, target := range []string{"/v1/kv/a?index=1", "/v1/kv/a?%69ndex=1", "/v1/kv/?recurse", "/v1/changes/?stream", "/v1/snapshot", multiplex.Path} {
+		if a, sent, err := c.Do(t.Context(), &multiplex.Request{Method: "GET", Target: target}); !errors.Is(err, multiplex.ErrElsewhere) || sent {
+			t.Errorf("%s: %d, %v", target, a.Status, err)
+		}
+	}
+}
+
+func TestAConnectionThroughAProxyIsNotUpgraded(t *testing.T) {
+	address := listening(t, newTestServer(t, newFakeNode()))
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := multiplex.Open(t.Context(), conn, address, nethttp.Header{"Via": {"1.1 proxy"}}, time.Second); !errors.Is(err, multiplex.ErrNotGranted) {
+		t.Errorf("it says %v", err)
 	}
 }

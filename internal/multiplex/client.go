@@ -2,6 +2,7 @@ package multiplex
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -17,12 +18,10 @@ import (
 )
 
 var (
-	// ErrNotGranted: who answers does not know the protocol. The connection is closed.
+	// ErrNotGranted: the server does not know the protocol. The connection is closed.
 	ErrNotGranted = errors.New("the connection is not upgraded")
-	// ErrElsewhere: the answer to a read is too long for a connection that others share.
-	ErrElsewhere = errors.New("the answer needs a connection of its own")
-	// ErrLeaving: the server takes no new requests here. Nothing was sent.
-	ErrLeaving = errors.New("the server takes no new requests on this connection")
+	// ErrElsewhere: the request had no effect, and the caller is to make it by HTTP alone.
+	ErrElsewhere = errors.New("the request needs a connection of its own")
 )
 
 // Request is what is asked.
@@ -31,6 +30,8 @@ type Request struct {
 	Target string // path and query, escaped
 	Fields Fields // beside those of the connection
 	Body   []byte // at most MaxBody
+
+	alone bool // its pool has no other under way
 }
 
 // Answer is what came of it.
@@ -40,26 +41,45 @@ type Answer struct {
 	Body   []byte
 }
 
-// Conn is a client's side of a connection. Any number of goroutines may use it.
-type Conn struct {
-	line *line
-	came atomic.Int64 // how many frames
-
-	mu      sync.Mutex
-	next    uint32           // guarded by mu
-	calls   map[uint32]*call // guarded by mu
-	free    []*call          // guarded by mu; for requests to come
-	leaving bool             // guarded by mu
-	err     error            // guarded by mu; why there are no more answers
+// Response is the answer as net/http has it.
+func (a Answer) Response() *http.Response {
+	h := http.Header{}
+	for i := 0; i+1 < len(a.Fields); i += 2 {
+		h.Add(a.Fields[i], a.Fields[i+1])
+	}
+	return &http.Response{
+		StatusCode: a.Status, Status: fmt.Sprint(a.Status, " ", http.StatusText(a.Status)), Header: h,
+		Body: io.NopCloser(bytes.NewReader(a.Body)), ContentLength: int64(len(a.Body)),
+	}
 }
 
-// silence is how long a server that is asked something may send nothing before it is given up.
-const silence = 5 * time.Second
+// ReadAnswer reads a response of net/http whole, and closes its body.
+func ReadAnswer(res *http.Response) (Answer, error) {
+	defer func() { _ = res.Body.Close() }()
+	body, err := io.ReadAll(res.Body)
+	if err != nil {
+		return Answer{}, fmt.Errorf("read the answer: %w", err)
+	}
+	return Answer{Status: res.StatusCode, Fields: FieldsOf(res.Header), Body: body}, nil
+}
+
+// Conn is a client's side of a connection. Any number of goroutines may use it.
+type Conn struct {
+	line    *line
+	leaving atomic.Bool // it takes no new requests; set with mu held
+
+	mu       sync.Mutex
+	asked    uint32           // guarded by mu; how many requests were sent, and so the id of the last one
+	answered uint32           // guarded by mu; how many of them were answered
+	calls    map[uint32]*call // guarded by mu
+	free     []*call          // guarded by mu; for requests to come
+}
 
 // call is a request that waits for its answer.
 type call struct {
 	done   chan struct{} // gets one
 	kind   byte
+	pieces []byte
 	answer []byte
 	err    error
 }
@@ -75,7 +95,7 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 		r.Header.Set("Upgrade", Protocol)
 		err = r.Write(conn)
 	}
-	in := bufio.NewReaderSize(conn, 64<<10)
+	in := bufio.NewReaderSize(conn, readBuffer)
 	var res *http.Response
 	if err == nil {
 		res, err = http.ReadResponse(in, r)
@@ -96,11 +116,7 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 }
 
 // Usable reports whether the connection takes new requests.
-func (c *Conn) Usable() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return !c.leaving && c.err == nil
-}
+func (c *Conn) Usable() bool { return !c.leaving.Load() }
 
 // Close ends the connection. Requests under way fail.
 func (c *Conn) Close() { c.end(net.ErrClosed) }
@@ -108,116 +124,151 @@ func (c *Conn) Close() { c.end(net.ErrClosed) }
 // Leave ends the connection once all is answered.
 func (c *Conn) Leave() {
 	c.mu.Lock()
-	c.leaving = true
-	idle := len(c.calls) == 0
-	c.mu.Unlock()
-	if idle {
-		c.end(ErrLeaving)
+	defer c.mu.Unlock()
+	c.leaving.Store(true)
+	c.closeIfLeft()
+}
+
+// closeIfLeft ends a connection that is being left and has no calls. Called with mu held.
+func (c *Conn) closeIfLeft() {
+	if c.leaving.Load() && len(c.calls) == 0 {
+		c.line.fail(net.ErrClosed)
 	}
 }
 
 // read hands out the answers until the connection ends.
 func (c *Conn) read(in *bufio.Reader) {
 	for {
-		id, kind, payload, err := readFrame(in)
-		if err != nil {
+		switch id, kind, payload, err := readFrame(in); {
+		case err != nil:
 			c.end(err)
 			return
-		}
-		c.came.Add(1)
-		if kind == kindLeave {
+		case kind == kindLeave:
 			c.Leave()
-			continue
-		}
-		c.mu.Lock()
-		one := c.calls[id]
-		delete(c.calls, id)
-		last := c.leaving && len(c.calls) == 0
-		c.mu.Unlock()
-		if one != nil { // else nobody waits any more
-			one.kind, one.answer = kind, payload
-			one.done <- struct{}{}
-		}
-		if last {
-			c.end(ErrLeaving)
-			return
+		default:
+			if one := c.receive(id, kind, payload); one != nil {
+				one.done <- struct{}{}
+			}
 		}
 	}
 }
 
-// end fails what waits.
-func (c *Conn) end(err error) {
+// receive gives a frame to its call, and returns the call if that completes it.
+func (c *Conn) receive(id uint32, kind byte, payload []byte) *call {
 	c.mu.Lock()
-	if c.err == nil {
-		if err == io.EOF {
-			err = io.ErrUnexpectedEOF
-		}
-		c.err = err
+	defer c.mu.Unlock()
+	if kind != kindPiece {
+		c.answered++
 	}
-	waiting := c.calls
-	c.calls = nil
-	err = c.err
-	c.mu.Unlock()
+	one := c.calls[id]
+	if one == nil { // the caller gave up
+		return nil
+	}
+	if kind == kindPiece {
+		one.pieces = append(one.pieces, payload...)
+		return nil
+	}
+	one.kind, one.answer = kind, payload
+	delete(c.calls, id)
+	c.closeIfLeft()
+	return one
+}
+
+// end fails the calls that wait.
+func (c *Conn) end(err error) {
+	if err == io.EOF {
+		err = io.ErrUnexpectedEOF
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leaving.Store(true)
 	c.line.fail(err)
-	for _, one := range waiting {
+	for _, one := range c.calls {
 		one.err = err
 		one.done <- struct{}{}
 	}
+	clear(c.calls)
 }
 
-// Do sends a request and waits for its answer. sent reports, with an error, whether the server
-// may have seen it.
+// mostDirect is the size of a request that an empty socket takes without waiting.
+const mostDirect = 2 << 10
+
+// Do sends a request and waits for its answer, no longer than ctx lasts. sent reports, with an
+// error, whether the request may have had an effect.
 func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err error) {
+	if ctx.Err() != nil {
+		return Answer{}, false, context.Cause(ctx)
+	}
+	head := r.headSize()
 	c.mu.Lock()
-	if c.leaving || c.err != nil {
+	id, answered, idle := c.asked+1, c.answered, c.asked == c.answered
+	var taken, first bool
+	if c.Usable() && head <= maxHead && len(r.Body) <= MaxBody {
+		taken, first = c.line.offer(id, kindRequest, r.append)
+	}
+	if !taken {
 		c.mu.Unlock()
-		return Answer{}, false, ErrLeaving
+		return Answer{}, false, ErrElsewhere
 	}
-	var one *call
-	if n := len(c.free); n > 0 {
-		one, c.free = c.free[n-1], c.free[:n-1]
-	} else {
-		one = &call{done: make(chan struct{}, 1)}
-	}
-	c.next++
-	id := c.next
-	c.calls[id] = one
+	one := c.newCall()
+	c.asked, c.calls[id] = id, one
 	c.mu.Unlock()
-	came, began := c.came.Load(), time.Now()
-	if err := c.line.send(id, kindRequest, r.append); err != nil {
-		c.end(err)
+	// The caller writes by itself only where that cannot block.
+	if first && (!idle || !r.alone || head+len(r.Body) > mostDirect || c.line.write()) {
+		go c.line.flush()
 	}
 	select {
 	case <-one.done:
 	case <-ctx.Done():
-		if c.forget(id) {
-			if time.Since(began) > silence && c.came.Load() == came {
-				c.end(fmt.Errorf("the server is silent: %w", context.Cause(ctx)))
-			} else {
-				_ = c.line.send(id, kindCancel, nil)
-			}
+		if c.giveUp(id, answered) {
 			return Answer{}, true, context.Cause(ctx)
 		}
 		<-one.done // the answer is being handed over
 	}
-	kind, payload, err := one.kind, one.answer, one.err
+	a, err = one.decode()
 	*one = call{done: one.done}
 	c.mu.Lock()
 	c.free = append(c.free, one)
 	c.mu.Unlock()
-	if err != nil {
-		return Answer{}, true, err
-	}
-	return a, true, a.decode(kind, payload)
+	return a, err != ErrElsewhere, err
 }
 
-// forget gives up a call, and reports whether nobody else has taken it.
-func (c *Conn) forget(id uint32) bool {
+// newCall is called with mu held.
+func (c *Conn) newCall() (one *call) {
+	if n := len(c.free); n > 0 {
+		one, c.free = c.free[n-1], c.free[:n-1]
+		return one
+	}
+	return &call{done: make(chan struct{}, 1)}
+}
+
+// giveUp cancels a call that began when so many were answered, and reports false if its outcome is
+// there. A connection that was silent all that time may be dead, and gets no new requests; the
+// other calls keep their own deadlines.
+func (c *Conn) giveUp(id, answered uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, mine := c.calls[id]
+	if c.calls[id] == nil {
+		return false
+	}
 	delete(c.calls, id)
-	return mine
+	if c.answered == answered {
+		c.leaving.Store(true)
+	}
+	c.closeIfLeft()
+	if _, first := c.line.offer(id, kindCancel, nil); first {
+		go c.line.flush()
+	}
+	return true
+}
+
+// headSize is about what the request takes without its body.
+func (r *Request) headSize() int {
+	n := len(r.Method) + len(r.Target)
+	for _, text := range r.Fields {
+		n += len(text) + binary.MaxVarintLen16
+	}
+	return n
 }
 
 func (r *Request) append(b []byte) []byte {
@@ -229,19 +280,23 @@ func (r *Request) append(b []byte) []byte {
 	return append(b, r.Body...)
 }
 
-func (a *Answer) decode(kind byte, payload []byte) error {
-	switch kind {
-	case kindAnswer:
-	case kindElsewhere:
-		return ErrElsewhere
-	default:
-		return io.ErrUnexpectedEOF
+// decode is the outcome of a call that is done.
+func (c *call) decode() (a Answer, err error) {
+	switch {
+	case c.err != nil:
+		return a, c.err
+	case c.kind == kindElsewhere:
+		return a, ErrElsewhere
+	case c.kind != kindAnswer:
+		return a, io.ErrUnexpectedEOF
 	}
-	f := command.Fields{Left: payload}
+	f := command.Fields{Left: c.answer}
 	a.Status, a.Fields = int(f.Uvarint()), takeFields(&f)
-	a.Body = f.Left
 	if err := f.Err(); err != nil {
-		return fmt.Errorf("the answer is %w", err)
+		return Answer{}, fmt.Errorf("the answer is %w", err)
 	}
-	return nil
+	if a.Body = f.Left; c.pieces != nil {
+		a.Body = append(c.pieces, f.Left...)
+	}
+	return a, nil
 }

@@ -13,7 +13,8 @@
 //	request    method | target | count of fields | name, value ... | body
 //	answer     status | count of fields | name, value ... | body
 //	cancel     nobody waits for the answer any more
-//	elsewhere  the answer to a read is too long for a line that others share: ask by HTTP alone
+//	piece      a part of a long body; the answer follows with the last one
+//	elsewhere  the request had no effect: ask by HTTP alone
 //	broken     the answer broke off
 //	leave      send no new requests here
 //
@@ -22,12 +23,8 @@ package multiplex
 
 import (
 	"encoding/binary"
-	"errors"
-	"io"
-	"net"
-	"runtime"
-	"sync"
-	"time"
+	"net/http"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -48,12 +45,16 @@ const (
 	kindElsewhere
 	kindBroken
 	kindLeave
+	kindPiece
 )
 
 const (
-	frameHead = 4 + 4 + 1
+	frameHead  = 4 + 4 + 1
+	readBuffer = 32 << 10
 	// maxFrame bounds what a frame may claim to hold.
-	maxFrame = 256 << 20
+	maxFrame = MaxBody + 2*maxHead
+	// maxHead bounds the target and the fields of a request.
+	maxHead = 8 << 10
 )
 
 // Fields are the header fields of a request or an answer: names and values in turn.
@@ -67,6 +68,17 @@ func (f Fields) Get(name string) string {
 		}
 	}
 	return ""
+}
+
+// FieldsOf lists the fields of a header.
+func FieldsOf(h http.Header) Fields {
+	f := make(Fields, 0, 2*len(h))
+	for name, values := range h {
+		for _, v := range values {
+			f = append(f, name, v)
+		}
+	}
+	return f
 }
 
 func appendText[T string | []byte](b []byte, s T) []byte {
@@ -101,99 +113,22 @@ func takeFields(f *command.Fields) Fields {
 	return fields
 }
 
-// line is one side of a connection: who sends something finds others' frames in the buffer, and
-// one of them sends all of it at once.
-type line struct {
-	conn net.Conn
-	// limit is how long the other side may take none of what is sent.
-	limit time.Duration
-
-	mu      sync.Mutex
-	room    sync.Cond // of mu: something was sent
-	pending []byte    // guarded by mu
-	spare   []byte    // guarded by mu
-	sending bool      // guarded by mu
-	err     error     // guarded by mu
-}
-
-// mostPending is how much waits to be sent before senders wait, too.
-const mostPending = 256 << 10
-
-func newLine(conn net.Conn, limit time.Duration) *line {
-	l := &line{conn: conn, limit: limit}
-	l.room.L = &l.mu
-	return l
-}
-
-// send sends a frame whose payload fill appends. On return it was sent, or will be by another
-// sender, unless the line is broken.
-func (l *line) send(id uint32, kind byte, fill func(b []byte) []byte) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for len(l.pending) > mostPending && l.err == nil {
-		l.room.Wait()
+// Suits reports whether a request for a target may share a connection: it is about a key, a
+// transaction or a session, and asks neither to wait nor for a listing. The others take a connection
+// each, which is how a server bounds their number.
+func Suits(target string) bool {
+	path, query, _ := strings.Cut(target, "?")
+	if !strings.HasPrefix(path, "/v1/kv/") && path != "/v1/txn" && !strings.HasPrefix(path, "/v1/session/") {
+		return false
 	}
-	if l.err != nil {
-		return l.err
-	}
-	start := len(l.pending)
-	b := binary.BigEndian.AppendUint32(append(l.pending, 0, 0, 0, 0), id)
-	b = append(b, kind)
-	if fill != nil {
-		b = fill(b)
-	}
-	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
-	l.pending = b
-	if l.sending {
-		return nil
-	}
-	l.sending = true
-	l.mu.Unlock()
-	runtime.Gosched() // who is about to send joins
-	l.mu.Lock()
-	for len(l.pending) > 0 && l.err == nil {
-		out := l.pending
-		l.pending, l.spare = l.spare[:0], nil
-		l.room.Broadcast()
-		l.mu.Unlock()
-		_ = l.conn.SetWriteDeadline(time.Now().Add(l.limit))
-		_, err := l.conn.Write(out)
-		l.mu.Lock()
-		if cap(out) <= 4*mostPending {
-			l.spare = out[:0]
-		}
-		if err != nil {
-			l.err = err
-			_ = l.conn.Close()
+	for query != "" {
+		var parameter string
+		parameter, query, _ = strings.Cut(query, "&")
+		switch name, _, _ := strings.Cut(parameter, "="); name {
+		case "stale", "consistent", "max_stale", "min_index", "rev", "raw", "cas", "flags", "acquire", "release", "strict":
+		default:
+			return false
 		}
 	}
-	l.sending = false
-	l.room.Broadcast()
-	return l.err
-}
-
-// fail ends the line.
-func (l *line) fail(err error) {
-	_ = l.conn.Close()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.err == nil {
-		l.err = err
-	}
-	l.room.Broadcast()
-}
-
-// readFrame reads a frame. Its payload is of its own memory.
-func readFrame(r io.Reader) (id uint32, kind byte, payload []byte, err error) {
-	var head [frameHead]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return 0, 0, nil, err
-	}
-	size := binary.BigEndian.Uint32(head[:])
-	if size < frameHead-4 || size > maxFrame {
-		return 0, 0, nil, errors.New("a frame of an impossible size")
-	}
-	payload = make([]byte, size-(frameHead-4))
-	_, err = io.ReadFull(r, payload)
-	return binary.BigEndian.Uint32(head[4:]), head[8], payload, err
+	return true
 }

@@ -2,8 +2,8 @@ package multiplex
 
 import (
 	"bufio"
+	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -32,15 +32,16 @@ type Server struct {
 	Stopping <-chan struct{}
 
 	line      *line
-	dismissed atomic.Bool   // the client was told to leave
-	slots     chan struct{} // has one for each request under way
-	tasks     chan task     // for a worker that waits
+	dismissed atomic.Bool // the client was told to leave
 	running   sync.WaitGroup
-	mu        sync.Mutex
-	under     map[uint32]*worker // guarded by mu; those that answer a request, by its id
+
+	mu      sync.Mutex
+	busy    map[uint32]*worker // guarded by mu; by the id of the request that each answers
+	idle    []*worker          // guarded by mu
+	workers []*worker          // all; of the goroutine that reads
 }
 
-// mostUnderWay is how many requests of a connection are under way before more are read.
+// mostUnderWay is how many requests of a connection may be under way. Further ones are declined.
 const mostUnderWay = 1024
 
 // leavePatience is how long a client that was told to leave may take to do so.
@@ -48,94 +49,120 @@ const leavePatience = 5 * time.Second
 
 // Serve answers until the client leaves, and returns when all is answered.
 func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
-	s.line, s.slots, s.under = newLine(conn, s.WriteTimeout), make(chan struct{}, mostUnderWay), map[uint32]*worker{}
-	s.tasks = make(chan task)
+	s.line, s.busy = newLine(conn, s.WriteTimeout), map[uint32]*worker{}
 	ctx, cancel := context.WithCancel(s.Base.Context())
-	stopWatch := make(chan struct{})
-	go func() {
+	defer cancel()
+	context.AfterFunc(ctx, func() { s.line.fail(net.ErrClosed) })
+	left := make(chan struct{})
+	s.running.Go(func() {
 		select {
 		case <-s.Stopping:
 			s.dismiss()
-		case <-stopWatch:
+		case <-left:
 		}
-	}()
-	err := s.read(ctx, conn, in)
-	close(stopWatch)
-	if err != nil { // nobody hears the answers
-		cancel()
+	})
+	early, _ := in.Peek(in.Buffered())
+	if err := s.read(ctx, bufio.NewReaderSize(io.MultiReader(bytes.NewReader(early), conn), readBuffer)); err != nil {
+		cancel() // nobody hears the answers
 	}
-	close(s.tasks)
+	close(left)
+	for _, w := range s.workers {
+		close(w.tasks)
+	}
 	s.running.Wait()
-	cancel()
-	s.line.fail(net.ErrClosed)
+	s.line.flushers.Wait()
 }
 
 // dismiss has the client open no new requests here, and go once it has its answers.
 func (s *Server) dismiss() {
+	s.mu.Lock()
 	s.dismissed.Store(true)
-	_ = s.line.send(0, kindLeave, nil)
 	_ = s.line.conn.SetReadDeadline(time.Now().Add(leavePatience))
+	s.mu.Unlock()
+	_ = s.line.send(0, kindLeave, nil, true)
+}
+
+// extendDeadline gives the client the whole of IdleTimeout, unless it was dismissed.
+func (s *Server) extendDeadline() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.dismissed.Load() {
+		_ = s.line.conn.SetReadDeadline(time.Now().Add(s.IdleTimeout))
+	}
 }
 
 // read takes requests in until the client has left. An error means that it hears no answers.
-func (s *Server) read(ctx context.Context, conn net.Conn, in *bufio.Reader) error {
-	var by time.Time
-	for {
-		if now := time.Now(); !s.dismissed.Load() && by.Sub(now) < s.IdleTimeout/2 {
-			by = now.Add(s.IdleTimeout)
-			_ = conn.SetReadDeadline(by)
-		}
+func (s *Server) read(ctx context.Context, in *bufio.Reader) error {
+	s.extendDeadline()
+	for extended := time.Now(); ; {
 		if _, err := in.Peek(1); errors.Is(err, os.ErrDeadlineExceeded) {
-			switch {
-			case s.dismissed.Load():
+			if s.dismissed.Load() {
 				return nil
-			case s.busy(): // it waits for answers
-				by = time.Time{}
-			default:
-				s.dismiss()
 			}
+			s.dismiss()
 			continue
 		}
-		id, kind, payload, err := readFrame(in)
-		if err != nil {
-			return err
+		if time.Since(extended) > s.IdleTimeout/8 {
+			s.extendDeadline()
+			extended = time.Now()
 		}
-		switch kind {
-		case kindCancel:
-			s.mu.Lock()
-			if w := s.under[id]; w != nil {
-				w.end()
-			}
-			s.mu.Unlock()
-		case kindRequest:
-			s.slots <- struct{}{}
-			next := task{id, payload}
-			select {
-			case s.tasks <- next:
-			default:
-				w := &worker{s: s, parent: ctx}
-				s.running.Go(func() { w.work(next) })
-			}
+		switch id, kind, payload, err := readFrame(in); {
+		case err != nil:
+			return err
+		case kind == kindCancel:
+			s.cancel(id)
+		case kind == kindRequest && !s.dispatch(ctx, task{id, payload, in.Buffered() == 0}):
+			_ = s.line.send(id, kindElsewhere, nil, false) // a broken line fails the next read
 		}
 	}
 }
 
-func (s *Server) busy() bool {
+// cancel ends the context of a request that is under way.
+func (s *Server) cancel(id uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.under) > 0
+	if w := s.busy[id]; w != nil {
+		w.end()
+	}
+}
+
+// dispatch gives a request to a worker, and reports false if there is none for it.
+func (s *Server) dispatch(ctx context.Context, t task) bool {
+	s.mu.Lock()
+	var w *worker
+	switch n := len(s.idle); {
+	case n > 0:
+		w, s.idle = s.idle[n-1], s.idle[:n-1]
+	case len(s.workers) < mostUnderWay:
+		w = &worker{s: s, parent: ctx, tasks: make(chan task, 1)}
+		s.workers = append(s.workers, w)
+		s.running.Go(w.work)
+	default:
+		s.mu.Unlock()
+		return false
+	}
+	if w.r == nil || w.r.Context().Err() != nil {
+		w.begin()
+	}
+	t.alone = t.alone && len(s.busy) == 0
+	s.busy[t.id] = w
+	s.mu.Unlock()
+	w.tasks <- t
+	return true
 }
 
 // task is a request as it came.
 type task struct {
 	id      uint32
 	payload []byte
+	alone   bool // no other came with it or was under way
 }
 
 // worker answers one request after the other. Each finds what the one before has left: a context,
 // unless that was cancelled, and a stack as large as it takes.
 type worker struct {
 	s      *Server
+	tasks  chan task
 	parent context.Context
 	end    context.CancelFunc // of the context of r; called with Server.mu held
 	r      *http.Request
@@ -144,21 +171,13 @@ type worker struct {
 }
 
 // work answers requests until the connection ends.
-func (w *worker) work(t task) {
-	for ok := true; ok; t, ok = <-w.s.tasks {
-		if w.r == nil || w.r.Context().Err() != nil {
-			w.begin()
-		}
-		w.s.enter(t.id, w)
-		if err := w.take(t.payload); err != nil {
-			w.s.line.fail(err)
-		} else {
-			w.answer(t.id)
-		}
-		w.s.leave(t.id)
-	}
-	if w.end != nil {
-		w.end()
+func (w *worker) work() {
+	for t := range w.tasks {
+		w.answer(t)
+		w.s.mu.Lock()
+		delete(w.s.busy, t.id)
+		w.s.idle = append(w.s.idle, w)
+		w.s.mu.Unlock()
 	}
 }
 
@@ -172,25 +191,12 @@ func (w *worker) begin() {
 	}).WithContext(ctx)
 }
 
-func (s *Server) enter(id uint32, w *worker) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.under[id] = w
-}
-
-func (s *Server) leave(id uint32) {
-	s.mu.Lock()
-	delete(s.under, id)
-	s.mu.Unlock()
-	<-s.slots
-}
-
 // take makes r the request of a payload.
 func (w *worker) take(payload []byte) error {
 	f := command.Fields{Left: payload}
 	method, target := methodOf(f.Bytes()), string(f.Bytes())
 	fields := takeFields(&f)
-	if f.Failed() || len(f.Left) > 2*MaxBody || len(target) == 0 || target[0] != '/' {
+	if f.Failed() || len(f.Left) > MaxBody || len(target) == 0 || target[0] != '/' {
 		return errors.New("a request that is none")
 	}
 	r := w.r
@@ -208,7 +214,12 @@ func (w *worker) take(payload []byte) error {
 	if len(fields) > 0 {
 		r.Header = r.Header.Clone()
 		for i := 0; i+1 < len(fields); i += 2 {
-			r.Header.Set(fields[i], fields[i+1])
+			switch name := fields[i]; name {
+			case "Content-Type", "Idempotency-Key":
+				r.Header[name] = fields[i+1 : i+2 : i+2]
+			default: // the connection says who the client is
+				return errors.New("a field that only the connection may have")
+			}
 		}
 	}
 	r.Body, r.ContentLength = http.NoBody, int64(len(f.Left))
@@ -232,18 +243,25 @@ func methodOf(b []byte) string {
 	return string(b)
 }
 
-// answer answers the request that was taken.
-func (w *worker) answer(id uint32) {
+// answer answers a request. HTTP has the better words for one that is not understood.
+func (w *worker) answer(t task) {
 	out := responses.Get().(*Response)
 	defer out.release()
-	switch whole := w.s.Answer(out, w.r); {
-	case !whole:
-		_ = w.s.line.send(id, kindBroken, nil) // who is gone needs no answer
-	case w.r.Method == http.MethodGet && len(out.body) > MaxBody:
-		_ = w.s.line.send(id, kindElsewhere, nil)
-	default:
-		_ = w.s.line.send(id, kindAnswer, out.append)
+	whole := false
+	if w.take(t.payload) != nil {
+		out.Decline()
+	} else {
+		out.line, out.id, out.repeatable = w.s.line, t.id, w.r.Method == http.MethodGet
+		whole = w.s.Answer(out, w.r)
 	}
+	w.body = body{}
+	kind, fill := kindAnswer, out.append
+	if out.declined {
+		kind, fill = kindElsewhere, nil
+	} else if !whole {
+		kind, fill = kindBroken, nil
+	}
+	_ = w.s.line.send(t.id, kind, fill, t.alone) // a client that is gone needs no answer
 }
 
 // body is a request's, which has come whole.
@@ -258,75 +276,3 @@ func (b *body) Read(p []byte) (int, error) {
 }
 
 func (b *body) Close() error { return nil }
-
-// Response gathers an answer.
-type Response struct {
-	header  http.Header
-	status  int
-	written bool
-	body    []byte
-}
-
-var responses = sync.Pool{New: func() any { return &Response{header: http.Header{}} }}
-
-func (w *Response) release() {
-	clear(w.header)
-	if cap(w.body) > MaxBody {
-		w.body = nil
-	}
-	*w = Response{header: w.header, body: w.body[:0]}
-	responses.Put(w)
-}
-
-// Header implements http.ResponseWriter.
-func (w *Response) Header() http.Header { return w.header }
-
-// Status is the one set last, 200 when none was.
-func (w *Response) Status() int {
-	if w.status == 0 {
-		return http.StatusOK
-	}
-	return w.status
-}
-
-// Written reports whether the head cannot be changed any more.
-func (w *Response) Written() bool { return w.written }
-
-// WriteHeader implements http.ResponseWriter.
-func (w *Response) WriteHeader(status int) {
-	if !w.written {
-		w.status = status
-	}
-}
-
-// WriteHeaderNow makes the head final.
-func (w *Response) WriteHeaderNow() { w.written = true }
-
-// SetReadDeadline does nothing: the request has come whole.
-func (*Response) SetReadDeadline(time.Time) error { return nil }
-
-// SetWriteDeadline does nothing: the line has deadlines of its own.
-func (*Response) SetWriteDeadline(time.Time) error { return nil }
-
-// Write implements io.Writer.
-func (w *Response) Write(b []byte) (int, error) {
-	w.written = true
-	w.body = append(w.body, b...)
-	return len(b), nil
-}
-
-// append appends the payload of the answer.
-func (w *Response) append(b []byte) []byte {
-	b = binary.AppendUvarint(b, uint64(w.Status()))
-	n := 0
-	for _, values := range w.header {
-		n += len(values)
-	}
-	b = binary.AppendUvarint(b, uint64(n))
-	for name, values := range w.header {
-		for _, v := range values {
-			b = appendText(appendText(b, name), v)
-		}
-	}
-	return append(b, w.body...)
-}

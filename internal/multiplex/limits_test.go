@@ -1,0 +1,122 @@
+package multiplex
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestADeadlineHoldsWhileTheServerReadsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		go func() {
+			_, _ = http.ReadRequest(bufio.NewReader(far))
+			fmt.Fprintf(far, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: %s\r\n\r\n", Protocol)
+		}()
+		c, err := Open(t.Context(), near, "host", http.Header{}, time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var all sync.WaitGroup
+		for range 20 {
+			all.Go(func() { _, _, _ = c.Do(ctx, &Request{Method: "PUT", Target: "/", Body: make([]byte, MaxBody)}) })
+		}
+		all.Wait()
+		if took := time.Since(began); took != time.Second {
+			t.Errorf("the last request returned after %v", took)
+		}
+	})
+}
+
+// During an election a sound server is silent for seconds, just as one behind a dead link.
+func TestASilentConnectionGetsNoNewRequestsAndFailsNoOthers(t *testing.T) {
+	for _, patience := range []time.Duration{50 * time.Millisecond, 6 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			elected := make(chan struct{})
+			p := connect(t, func(*Response, *http.Request) bool { <-elected; return true })
+			other := make(chan error, 1)
+			go func() { _, _, err := p.get(t.Context(), "/other"); other <- err }()
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			if _, _, err := p.get(ctx, "/"); !errors.Is(err, context.DeadlineExceeded) || p.Usable() {
+				t.Errorf("after %v: %v, usable %v", patience, err, p.Usable())
+			}
+			close(elected)
+			if err := <-other; err != nil {
+				t.Errorf("a patient request ends with %v", err)
+			}
+			<-p.served
+		})
+	}
+}
+
+func TestSlowRequestsHoldUpNoFurtherOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		over := make(chan struct{})
+		p := connect(t, func(*Response, *http.Request) bool { <-over; return true })
+		defer close(over)
+		for range mostUnderWay {
+			go func() { _, _, _ = p.get(t.Context(), "/") }()
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, sent, err := p.get(ctx, "/"); !errors.Is(err, ErrElsewhere) || sent {
+			t.Errorf("sent %v, %v", sent, err)
+		}
+	})
+}
+
+func TestALongAnswerIsNotGatheredAtTheServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var want []byte
+		for i := range 200_000 {
+			want = fmt.Append(want, i, ",")
+		}
+		p := connect(t, func(w *Response, r *http.Request) bool {
+			_, _ = w.Write(want[:5])
+			if _, _ = w.Write(want[5:]); len(w.body) > MaxBody {
+				t.Errorf("%s: the server holds %d bytes", r.Method, len(w.body))
+			}
+			return true
+		})
+		if a, _, err := p.Do(t.Context(), &Request{Method: "PUT", Target: "/"}); err != nil || !bytes.Equal(a.Body, want) {
+			t.Errorf("%d of %d bytes, %v", len(a.Body), len(want), err)
+		}
+		if _, _, err := p.get(t.Context(), "/"); !errors.Is(err, ErrElsewhere) {
+			t.Errorf("a read: %v", err)
+		}
+	})
+}
+
+func TestAFrameThatClaimsTooMuchGetsNoMemory(t *testing.T) {
+	in := bufio.NewReader(bytes.NewReader([]byte{0, 0x10, 0, 0, 0, 0, 0, 1, kindRequest}))
+	if _, _, payload, err := readFrame(in); err == nil || payload != nil {
+		t.Errorf("%d bytes, %v", len(payload), err)
+	}
+}
+
+func TestARequestCannotChangeWhoTheClientIs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := connect(t, func(_ *Response, r *http.Request) bool {
+			t.Errorf("the handler got %v", r.Header)
+			return true
+		})
+		r := &Request{Method: "PUT", Target: "/", Fields: Fields{"X-Forwarded-For", "127.0.0.1"}}
+		if _, _, err := p.Do(t.Context(), r); !errors.Is(err, ErrElsewhere) {
+			t.Errorf("it ends with %v", err)
+		}
+	})
+}
