@@ -291,6 +291,9 @@ func (r round) run(t, disks *testing.T) {
 		faults, rewinds = append(faults, f), rewinds || f.Rewinds
 	}
 	env := &workload.Env{Nodes: s.clients(), History: h, Seed: r.seed, Think: think, Clients: 4}
+	if r.seed%2 == 0 {
+		shareConnections(t, env.Nodes)
+	}
 	all := slices.DeleteFunc(workload.All(), func(w workload.Workload) bool { return !slices.Contains(r.workloads, w.Name()) })
 	var err error
 	if run, err = workload.Start(ctx, env, all...); err != nil {
