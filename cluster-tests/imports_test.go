@@ -99,6 +99,8 @@ var importMap = []rule{
 		"what goes wrong is said without a runtime: real processes and virtual time share it, and the disks that fail"},
 	{"cluster-tests/sim", []string{"command", "store", "store/disk", "store/raftlog", "node", "internal/agent", "internal/faultfs", "internal/simnet", "cluster-tests/history", "cluster-tests/workload", "cluster-tests/fault"},
 		"it stands a whole cluster on another network and another time, and knows it from outside"},
+	{"cluster-tests/peers/etcdclient", []string{"internal/bench"},
+		"it puts the same loads on etcd, from a module of its own"},
 	{"cluster-tests/plant", nil,
 		"it changes sources as text, and compiles with none of them"},
 	{"cluster-tests/debian-ndjson", nil,

@@ -1,10 +1,9 @@
 package clustertests
 
 import (
-	"bytes"
-	"encoding/json"
 	"flag"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -18,8 +17,8 @@ import (
 )
 
 var (
-	peersRounds  = flag.Int("peers-rounds", 3, "TestMeasurePeers: how often each system has its turn")
-	peersTime    = flag.Duration("peers-time", 4*time.Second, "TestMeasurePeers: how long each load is measured")
+	peersRounds  = flag.Int("peers-rounds", 5, "TestMeasurePeers: how often each system has its turn")
+	peersTime    = flag.Duration("peers-time", 2*time.Second, "TestMeasurePeers: how long each load is measured")
 	peersSystems = flag.String("peers-systems", "", "TestMeasurePeers: measure only these, such as `Holdfast,etcd`")
 	peersLoads   = flag.String("peers-loads", "", "TestMeasurePeers: measure only loads whose names match this `regexp`")
 )
@@ -35,25 +34,53 @@ type place string
 const (
 	leaderPlace   place = "the leader"
 	followerPlace place = "a follower"
-	learnerPlace  place = "a learner" // Holdfast alone has them here
+	learnerPlace  place = "a learner" // of a peer, a follower
 )
+
+// way is how a load reaches a system.
+type way string
+
+const (
+	byHTTP   way = "HTTP"   // a connection for each request under way
+	byClient way = "client" // one Go client for all
+	byTLS    way = "TLS"    // the same, with TLS to the nodes and between them
+)
+
+// etcdClient names etcd's figures through its Go client. They stand in the rows of HTTP as well,
+// since it is the stronger peer there, too.
+const etcdClient = "etcd by gRPC"
 
 // peersLoad is one load of TestMeasurePeers.
 type peersLoad struct {
-	what        string
-	op          bench.Op
-	at          place
-	connections []int
+	what     string
+	op       bench.Op
+	at       place
+	underWay int
+	ways     []way
+	value    int // bytes; 0 for measureValue
 }
 
-var peersLoadsAll = []peersLoad{
-	{"writes", bench.Put, leaderPlace, []int{1, 64, 256}},
-	{"writes", bench.Put, followerPlace, []int{64}},
-	{"writes", bench.Put, learnerPlace, []int{64}},
-	{"linearizable reads", bench.Consistent, leaderPlace, []int{1, 64, 256}},
-	{"linearizable reads", bench.Consistent, learnerPlace, []int{64}},
-	{"stale reads", bench.Stale, followerPlace, []int{1, 64, 256}},
-	{"stale reads", bench.Stale, learnerPlace, []int{1, 64, 256}},
+var (
+	allWays       = []way{byClient, byTLS, byHTTP}
+	clientWays    = []way{byClient, byTLS}
+	peersLoadsAll = []peersLoad{
+		{"writes", bench.Put, leaderPlace, 1, clientWays, 0},
+		{"writes", bench.Put, leaderPlace, 64, allWays, 0},
+		{"writes", bench.Put, leaderPlace, 256, allWays, 0},
+		{"writes", bench.Put, followerPlace, 64, clientWays, 0},
+		{"writes", bench.Put, learnerPlace, 64, []way{byClient}, 0},
+		{"linearizable reads", bench.Consistent, leaderPlace, 1, []way{byClient}, 0},
+		{"linearizable reads", bench.Consistent, leaderPlace, 64, allWays, 0},
+		{"linearizable reads", bench.Consistent, leaderPlace, 256, allWays, 0},
+		{"stale reads", bench.Stale, learnerPlace, 64, allWays, 0},
+		{"stale reads", bench.Stale, learnerPlace, 256, allWays, 0},
+		{"writes of 64 KiB", bench.Put, leaderPlace, 64, []way{byClient}, 64 << 10},
+	}
+)
+
+// row names the load by a way.
+func (l peersLoad) row(w way) string {
+	return fmt.Sprintf("%s: %s, %s, %d", w, l.what, l.at, l.underWay)
 }
 
 // What happens after kill -9 is a row each, too.
@@ -89,16 +116,29 @@ func TestMeasurePeers(t *testing.T) {
 	result := &comparison{Absent: absent, Method: fmt.Sprintf("%d processors (load included), %s; load average before %s; rounds: %d, of %v for each load, medians; %d-byte values, %d keys",
 		runtime.NumCPU(), runtime.Version(), loadAverage(), *peersRounds, *peersTime, measureValue, measureKeys)}
 	for _, p := range all {
+		if p.name == "etcd" {
+			result.Systems = append(result.Systems, compared{Name: etcdClient})
+		}
 		result.Systems = append(result.Systems, compared{p.name, p.version})
 	}
 	for round := range *peersRounds {
 		for _, p := range all {
-			t.Run(fmt.Sprintf("round %d/%s", round+1, p.name), func(t *testing.T) {
-				turn := &peersTurn{t: t, name: p.name, system: p.start(t), seed: uint64(round + 1), chosen: chosen, result: result}
-				turn.run()
-			})
+			take := func(start func(*testing.T) system, ways ...way) {
+				t.Run(fmt.Sprintf("round %d/%s/%s", round+1, p.name, ways[0]), func(t *testing.T) {
+					turn := &peersTurn{t: t, name: p.name, system: start(t), seed: uint64(round + 1), chosen: chosen, result: result}
+					turn.run(ways)
+				})
+			}
+			take(p.start, byClient, byHTTP)
+			if p.startTLS != nil && slices.ContainsFunc(peersLoadsAll, func(l peersLoad) bool { return chosen.MatchString(l.row(byTLS)) }) {
+				take(p.startTLS, byTLS)
+			}
 		}
 	}
+	rank := func(r *measurement) int {
+		return slices.IndexFunc(allWays, func(w way) bool { return strings.HasPrefix(r.Name, string(w)) })
+	}
+	slices.SortStableFunc(result.Rows, func(a, b *measurement) int { return rank(a) - rank(b) })
 	if len(result.Rows) == 0 {
 		t.Fatal("nothing was measured")
 	}
@@ -115,34 +155,24 @@ type peersTurn struct {
 	result *comparison
 }
 
-func (p *peersTurn) run() {
+func (p *peersTurn) run(ways []way) {
 	fill := p.config(bench.Put, p.system.leader(), 64)
 	fill.Fill, fill.WarmUp, fill.Count = true, peersWarmUp, 1
 	p.bench(fill)
 	for _, l := range peersLoadsAll {
-		for _, connections := range l.connections {
-			row := fmt.Sprintf("%s, %s, %d", l.what, l.at, connections)
-			if !p.chosen.MatchString(row) {
-				continue
-			}
-			if node, ok := p.nodeAt(l.at); ok {
-				p.load(row, p.config(l.op, node, connections))
+		if l.value > 0 && slices.Contains(ways, byHTTP) {
+			p.interruptions() // before there are large values to replay
+		}
+		for _, w := range ways {
+			if slices.Contains(l.ways, w) && p.chosen.MatchString(l.row(w)) {
+				p.load(l, w)
 			}
 		}
 	}
-	for _, l := range peersLoadsAll {
-		for _, goroutines := range l.connections {
-			row := fmt.Sprintf("%s, %s, %d, by the Go client", l.what, l.at, goroutines)
-			if !p.chosen.MatchString(row) {
-				continue
-			}
-			if node, ok := p.nodeAt(l.at); ok {
-				if res := p.byClient(p.config(l.op, node, goroutines)); res != nil {
-					p.note(row, res)
-				}
-			}
-		}
-	}
+}
+
+// interruptions measures what kill -9 costs.
+func (p *peersTurn) interruptions() {
 	if p.chosen.MatchString(leaderKilled) {
 		gap, _ := leaderGoes(p.t, p.system, "killed")
 		p.result.add(leaderKilled, p.name, "interruption", millis(gap))
@@ -153,15 +183,14 @@ func (p *peersTurn) run() {
 }
 
 // nodeAt is a node at a place, once all nodes are level.
-func (p *peersTurn) nodeAt(at place) (node int, ok bool) {
-	leader := p.system.leader()
-	switch at {
-	case leaderPlace:
-		return leader, true
-	case followerPlace:
-		return (leader + 1) % 3, true
+func (p *peersTurn) nodeAt(at place) int {
+	switch leader := p.system.leader(); {
+	case at == leaderPlace:
+		return leader
+	case at == learnerPlace && len(p.system.addresses()) > 3:
+		return 3
 	default:
-		return 3, len(p.system.addresses()) > 3
+		return (leader + 1) % 3
 	}
 }
 
@@ -185,56 +214,57 @@ func (p *peersTurn) bench(cfg bench.Config) *bench.Result {
 }
 
 // load measures one load.
-func (p *peersTurn) load(row string, cfg bench.Config) { p.note(row, p.bench(cfg)) }
-
-// byClient puts a load on the system through its Go client, which all requests share, in a process
-// of its own; nil for a system whose client is not there.
-func (p *peersTurn) byClient(cfg bench.Config) *bench.Result {
-	var cmd *exec.Cmd
+func (p *peersTurn) load(l peersLoad, w way) {
+	node := p.nodeAt(l.at)
+	cfg := p.config(l.op, node, l.underWay)
+	if l.value > 0 {
+		cfg.ValueSize, cfg.Keys = l.value, 1000
+	}
+	if w == byHTTP {
+		p.note(l.row(w), p.name, p.bench(cfg))
+		return
+	}
 	switch s := p.system.(type) {
 	case *ownSystem:
-		op := ""
-		for o := range cfg.Mix {
-			op = o.String()
+		address := cfg.Addresses[0]
+		if w == byTLS {
+			address = s.https[node]
 		}
-		cmd = exec.Command(s.bin, "bench", "--client", "--json", "--http-addr", strings.Join(cfg.Addresses, ","), "--cpu-of", strings.Join(cfg.CPUOf, ","),
-			"--connections", fmt.Sprint(cfg.Connections), "--mix", op, "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
+		cmd := exec.Command(s.bin, "bench", "--client", "--json", "--http-addr", address, "--cpu-of", strings.Join(cfg.CPUOf, ","),
+			"--connections", fmt.Sprint(cfg.Connections), "--mix", l.op.String(), "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
 			"--seed", fmt.Sprint(cfg.Seed), "--warm-up", cfg.WarmUp.String(), "--duration", cfg.Duration.String(), "--fill=false")
+		cmd.Env = append(os.Environ(), "CONSUL_HTTP_SSL_VERIFY=false")
+		p.note(l.row(w), p.name, p.benchIn(cmd, cfg))
 	case etcd:
 		path, err := exec.LookPath(filepath.Join("..", "bin", "peers", "etcdclient"))
 		if err != nil {
 			p.t.Logf("left out: %v; make peers builds it", err)
-			return nil
+			return
 		}
-		b, err := json.Marshal(cfg)
-		if err != nil {
-			p.t.Fatal(err)
+		res := p.benchIn(exec.Command(path, s.grpc[node]), cfg)
+		p.note(l.row(w), etcdClient, res)
+		if w == byClient && slices.Contains(l.ways, byHTTP) && p.chosen.MatchString(l.row(byHTTP)) {
+			p.note(l.row(byHTTP), etcdClient, res)
 		}
-		cmd = exec.Command(path)
-		cmd.Stdin = bytes.NewReader(b)
-	default:
-		return nil
 	}
-	cmd.SysProcAttr = dieWithParent()
-	var errs bytes.Buffer
-	cmd.Stderr = &errs
-	out, err := cmd.Output()
-	var res bench.Result
-	if err == nil {
-		err = json.Unmarshal(out, &res)
-	}
-	if err != nil {
-		p.t.Fatalf("%s: %v\n%s", cmd, err, errs.String())
-	}
-	return &res
 }
 
-// note keeps what came of a load.
-func (p *peersTurn) note(row string, res *bench.Result) {
+// benchIn runs a load in a process of its own.
+func (p *peersTurn) benchIn(cmd *exec.Cmd, cfg bench.Config) *bench.Result {
+	cmd.SysProcAttr = dieWithParent()
+	res, err := bench.RunIn(cmd, cfg)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return res
+}
+
+// note keeps what came of a load on a system.
+func (p *peersTurn) note(row, system string, res *bench.Result) {
 	p.t.Helper()
 	o := res.Operations[0]
 	p.t.Logf("%s: %.0f/s, p50 %.2f ms, p99 %.2f ms", row, o.PerSecond, o.Milliseconds.P50, o.Milliseconds.P99)
-	for _, failure := range failures(p.name+", "+row, o) {
+	for _, failure := range failures(system+", "+row, o) {
 		p.result.Failures = append(p.result.Failures, failure)
 		if p.name == ownName {
 			p.t.Error(failure)
@@ -243,11 +273,11 @@ func (p *peersTurn) note(row string, res *bench.Result) {
 	if o.Count == 0 {
 		return
 	}
-	p.result.add(row, p.name, "throughput", o.PerSecond)
-	p.result.add(row, p.name, "p50", o.Milliseconds.P50)
-	p.result.add(row, p.name, "p99", o.Milliseconds.P99)
+	p.result.add(row, system, "throughput", o.PerSecond)
+	p.result.add(row, system, "p50", o.Milliseconds.P50)
+	p.result.add(row, system, "p99", o.Milliseconds.P99)
 	if used := res.Server.MicrosecondsPerOperation; used != nil {
-		p.result.add(row, p.name, "cpu", *used)
+		p.result.add(row, system, "cpu", *used)
 	} else {
 		p.t.Logf("%s: processor time is not known: %v", row, res.Server.Problems)
 	}

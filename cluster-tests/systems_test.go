@@ -45,6 +45,8 @@ type system interface {
 type product struct {
 	name, version string // version may be empty
 	start         func(t *testing.T) system
+	// startTLS starts it with TLS between the nodes and for its Go client; nil if that is not measured.
+	startTLS func(t *testing.T) system
 }
 
 const ownName = "Holdfast"
@@ -52,7 +54,7 @@ const ownName = "Holdfast"
 // products are Holdfast with the nodes given, and the peers whose binaries are in
 // bin/peers or in the PATH. absent says which are not, and why.
 func products(specs []spec) (found []product, absent []string) {
-	found = append(found, product{name: ownName, start: func(t *testing.T) system { return &ownSystem{startCluster(t, specs)} }})
+	found = append(found, product{name: ownName, start: func(t *testing.T) system { return &ownSystem{cluster: startCluster(t, specs)} }, startTLS: func(t *testing.T) system { return newOwnWithTLS(t, specs) }})
 	for _, p := range []struct {
 		name, binary string
 		start        func(t *testing.T, binary string) system
@@ -73,13 +75,30 @@ func products(specs []spec) (found []product, absent []string) {
 		if info, err := buildinfo.ReadFile(path); err == nil && strings.HasPrefix(info.Main.Version, "v") {
 			version = info.Main.Version
 		}
-		found = append(found, product{p.name, version, func(t *testing.T) system { return p.start(t, path) }})
+		one := product{name: p.name, version: version, start: func(t *testing.T) system { return p.start(t, path) }}
+		if p.name == "etcd" {
+			one.startTLS = func(t *testing.T) system { return startEtcd(t, path, "https") }
+		}
+		found = append(found, one)
 	}
 	return found, absent
 }
 
 // ownSystem is Holdfast.
-type ownSystem struct{ *cluster }
+type ownSystem struct {
+	*cluster
+	https []string // where each node serves clients with TLS; nil without
+}
+
+func newOwnWithTLS(t *testing.T, specs []spec) system {
+	s := &ownSystem{cluster: newCluster(t, specs, withTLSOn)}
+	for _, n := range s.nodes {
+		address := freePort(t)
+		s.https, n.args = append(s.https, "https://"+address), append(n.args, "--https", address)
+		s.start(n)
+	}
+	return s
+}
 
 func (*ownSystem) target() bench.Target { return bench.Holdfast }
 
@@ -257,24 +276,32 @@ func (p *peers) settled(ask func(node int) (member, error)) int {
 	return leader
 }
 
-// etcd is used by its HTTP gateway.
-type etcd struct{ *peers }
+// etcd is used by its HTTP gateway, and by its Go client.
+type etcd struct {
+	*peers
+	grpc [3]string // URLs
+}
 
-func newEtcd(t *testing.T, binary string) system {
-	e := etcd{newPeers(t, binary)}
+func newEtcd(t *testing.T, binary string) system { return startEtcd(t, binary, "http") }
+
+// startEtcd gives gRPC a port of its own, as etcd advises: one that it shares with HTTP is slower.
+func startEtcd(t *testing.T, binary, scheme string) system {
+	e := etcd{peers: newPeers(t, binary)}
 	var raft [3]string
 	var initial []string
 	for i := range raft {
-		raft[i] = "http://" + freePort(t)
+		raft[i], e.grpc[i] = scheme+"://"+freePort(t), scheme+"://"+freePort(t)
 		initial = append(initial, fmt.Sprintf("m%d=%s", i, raft[i]))
 	}
 	for i, client := range e.clients {
-		client = "http://" + client
 		e.args[i] = []string{
 			"--name", fmt.Sprintf("m%d", i), "--data-dir", e.data(i), "--log-level", "error",
-			"--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-client-urls", e.grpc[i], "--advertise-client-urls", e.grpc[i], "--listen-client-http-urls", "http://" + client,
 			"--listen-peer-urls", raft[i], "--initial-advertise-peer-urls", raft[i],
 			"--initial-cluster", strings.Join(initial, ","), "--initial-cluster-state", "new",
+		}
+		if scheme == "https" {
+			e.args[i] = append(e.args[i], "--auto-tls", "--peer-auto-tls")
 		}
 	}
 	e.run()

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -13,8 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/bench"
 	"github.com/holdfast-db/holdfast/internal/units"
 )
@@ -46,7 +42,8 @@ The keys begin with --prefix. They are all written once before the load begins, 
 holdfast kv delete --recurse bench/ removes them. Do not run it against data you care about.
 
 --target drives Consul, etcd and rqlite by their own HTTP APIs with the same loads. With --client the
-requests of all connections go through one Go client, as those of the goroutines of a program do.`,
+requests of all connections go through one Go client, as those of the goroutines of a program do.
+For etcd that is its gRPC client, in the program peers/etcdclient beside this one: make peers builds it.`,
 		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags := cmd.Flags()
@@ -74,24 +71,17 @@ requests of all connections go through one Go client, as those of the goroutines
 				return err
 			}
 			cfg.Token, cfg.ValueSize = conn.token, int(valueSize)
-			if library && cfg.Target != bench.Holdfast {
-				return refuse("leave --client out", "--client is for Holdfast's own client")
-			}
 			if !flags.Changed("http-addr") {
 				cfg.Addresses = []string{cfg.Target.DefaultAddress()}
 			}
 			if w := cmd.ErrOrStderr(); isTerminal(w) {
 				cfg.Progress = func(m bench.Moment) { _, _ = fmt.Fprintln(w, momentLine(m)) }
 			}
+			run := bench.Run
 			if library {
-				c, err := conn.open()
-				if err != nil {
-					return err
-				}
-				defer c.Close()
-				cfg.Library = throughClient{c}
+				run = conn.benchByClient
 			}
-			res, err := bench.Run(cmd.Context(), cfg)
+			res, err := run(cmd.Context(), cfg)
 			if err != nil {
 				return err
 			}
@@ -128,31 +118,6 @@ requests of all connections go through one Go client, as those of the goroutines
 	fs.StringVar(&watchBy, "watch-by", "", "how: stream or query (default: stream where the target has it)")
 	fs.StringSliceVar(&cfg.CPUOf, "cpu-of", nil, "servers whose processor time counts (default: all of --http-addr)")
 	return cmd
-}
-
-// throughClient has bench use the Go client.
-type throughClient struct{ *client.Client }
-
-// Put implements bench.Library.
-func (c throughClient) Put(ctx context.Context, key string, value []byte) error {
-	_, _, err := c.Client.Put(ctx, key, value)
-	if errors.Is(err, command.ErrOutcomeUnknown) {
-		err = errors.Join(err, bench.ErrOutcomeUnknown)
-	}
-	return err
-}
-
-// Get implements bench.Library.
-func (c throughClient) Get(ctx context.Context, op bench.Op, key string) error {
-	var mode []client.ReadOption
-	switch op {
-	case bench.Stale:
-		mode = append(mode, client.Stale())
-	case bench.Consistent:
-		mode = append(mode, client.Consistent())
-	}
-	_, _, err := c.Client.Get(ctx, key, mode...)
-	return err
 }
 
 func unknownName(flag, got string, known []string) error {

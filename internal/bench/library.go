@@ -1,8 +1,12 @@
 package bench
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"os/exec"
 	"time"
 )
 
@@ -54,3 +58,23 @@ func (c caller) do(ctx context.Context, r *request, timeout time.Duration) verdi
 
 func (caller) lost() bool { return false }
 func (caller) close()     {}
+
+// RunIn is Run in another program, which has a client library that this one is not to carry. The
+// program gets cfg and prints the result, both as JSON.
+func RunIn(program *exec.Cmd, cfg Config) (*Result, error) {
+	load, err := json.Marshal(cfg)
+	if err != nil {
+		return nil, err
+	}
+	var complaint bytes.Buffer
+	program.Stdin, program.Stderr = bytes.NewReader(load), &complaint
+	out, err := program.Output()
+	var res Result
+	if err == nil {
+		err = json.Unmarshal(out, &res)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w: %s", program.Path, err, bytes.TrimSpace(complaint.Bytes()))
+	}
+	return &res, nil
+}

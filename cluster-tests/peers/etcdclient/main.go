@@ -1,10 +1,12 @@
 // Etcdclient puts a load on etcd through its own Go client, as `holdfast bench --client` does on
 // Holdfast: `make peers` builds it for `make bench-peers`. It reads a bench.Config as JSON, and
 // writes the bench.Result. It has a module of its own, so that nothing else depends on that client.
+// An argument names the URL for gRPC where that has a port of its own.
 package main
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -28,7 +30,11 @@ func run() error {
 	if err := json.NewDecoder(os.Stdin).Decode(&cfg); err != nil {
 		return fmt.Errorf("read the load: %w", err)
 	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: cfg.Addresses, DialTimeout: 5 * time.Second})
+	conf := clientv3.Config{Endpoints: cfg.Addresses, DialTimeout: 5 * time.Second}
+	if len(os.Args) > 1 { // a node of make bench-peers, whose certificate is its own make
+		conf.Endpoints, conf.TLS = os.Args[1:], &tls.Config{InsecureSkipVerify: true}
+	}
+	c, err := clientv3.New(conf)
 	if err != nil {
 		return err
 	}

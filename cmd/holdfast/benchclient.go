@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/bench"
+)
+
+// benchByClient runs a load through the Go client of its target.
+func (f *connectFlags) benchByClient(ctx context.Context, cfg bench.Config) (*bench.Result, error) {
+	switch cfg.Target {
+	case bench.Holdfast:
+		c, err := f.open()
+		if err != nil {
+			return nil, err
+		}
+		defer c.Close()
+		cfg.Library = throughClient{c}
+		return bench.Run(ctx, cfg)
+	case bench.Etcd:
+		if cfg.TLS != nil || cfg.Token != "" {
+			return nil, refuse("leave them out, or --client", "etcd's Go client gets no certificates and no token from here")
+		}
+		self, err := os.Executable()
+		if err != nil {
+			return nil, err
+		}
+		program, err := exec.LookPath(filepath.Join(filepath.Dir(self), "peers", "etcdclient"))
+		if err != nil {
+			return nil, refuse("build it with make peers", "etcd's Go client is a program of its own: %v", err)
+		}
+		return bench.RunIn(exec.CommandContext(ctx, program), cfg)
+	}
+	return nil, refuse("leave --client out", "--client is for the Go clients of Holdfast and etcd")
+}
+
+// throughClient has bench use the Go client.
+type throughClient struct{ *client.Client }
+
+// Put implements bench.Library.
+func (c throughClient) Put(ctx context.Context, key string, value []byte) error {
+	_, _, err := c.Client.Put(ctx, key, value)
+	if errors.Is(err, command.ErrOutcomeUnknown) {
+		err = errors.Join(err, bench.ErrOutcomeUnknown)
+	}
+	return err
+}
+
+// Get implements bench.Library.
+func (c throughClient) Get(ctx context.Context, op bench.Op, key string) error {
+	var mode []client.ReadOption
+	switch op {
+	case bench.Stale:
+		mode = append(mode, client.Stale())
+	case bench.Consistent:
+		mode = append(mode, client.Consistent())
+	}
+	_, _, err := c.Client.Get(ctx, key, mode...)
+	return err
+}
