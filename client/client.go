@@ -269,8 +269,12 @@ func pause(ctx context.Context, d time.Duration) error {
 func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
 	var got answer
 	err := c.each(ctx, r, func(s server) (sent bool, err error) {
-		ctx, cancel := context.WithTimeout(ctx, c.timeout+r.wait)
-		defer cancel()
+		ctx := ctx
+		if end, ok := ctx.Deadline(); !ok || time.Until(end) > c.timeout+r.wait {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, c.timeout+r.wait)
+			defer cancel()
+		}
 		res, sent, err := c.fetch(ctx, s, r)
 		if err != nil {
 			return sent, err

@@ -93,7 +93,7 @@ const (
 // what came of it beside each other: make bench-peers.
 //
 // Each round gives each system its turn, in a new cluster that has the machine to itself, so that
-// what else changes on the machine meets all alike. Holdfast has two learners beside its
+// what else changes on the machine meets all alike. Holdfast has a learner beside its
 // three voters, whose work counts as its own.
 func TestMeasurePeers(t *testing.T) {
 	measured(t, "make bench-peers")
@@ -101,7 +101,7 @@ func TestMeasurePeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, absent := products(threeSites)
+	all, absent := products(threeSites[:len(voters)+1])
 	if *peersSystems != "" {
 		wanted := strings.Split(*peersSystems, ",")
 		all = slices.DeleteFunc(all, func(p product) bool { return !slices.Contains(wanted, p.name) })

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"runtime"
 	"sync"
 )
 
@@ -10,8 +11,8 @@ import (
 // callers that arrive meanwhile share the next.
 type flight[T any] struct {
 	mu      sync.Mutex
-	running *run[T] // guarded by mu
-	next    *run[T] // guarded by mu; begins when running ends
+	working bool    // guarded by mu
+	next    *run[T] // guarded by mu; has not begun
 }
 
 type run[T any] struct {
@@ -24,16 +25,13 @@ type run[T any] struct {
 // not cut short when ctx ends: others may be waiting for it.
 func (f *flight[T]) do(ctx context.Context, fn func() (T, error)) (T, error) {
 	f.mu.Lock()
-	var r *run[T]
-	if f.running == nil {
-		r = &run[T]{done: make(chan struct{})}
-		f.running = r
-		go f.work(r, fn)
-	} else {
-		if f.next == nil {
-			f.next = &run[T]{done: make(chan struct{})}
-		}
-		r = f.next
+	if f.next == nil {
+		f.next = &run[T]{done: make(chan struct{})}
+	}
+	r := f.next
+	if !f.working {
+		f.working = true
+		go f.work(fn)
 	}
 	f.mu.Unlock()
 	select {
@@ -45,15 +43,19 @@ func (f *flight[T]) do(ctx context.Context, fn func() (T, error)) (T, error) {
 	}
 }
 
-// work runs r and then whatever run was asked for meanwhile.
-func (f *flight[T]) work(r *run[T], fn func() (T, error)) {
-	for r != nil {
+// work makes runs for as long as callers ask for another one.
+func (f *flight[T]) work(fn func() (T, error)) {
+	for more := true; more; {
+		runtime.Gosched() // requests that arrived together share this run
+		f.mu.Lock()
+		r := f.next
+		f.next = nil
+		f.mu.Unlock()
 		r.value, r.err = fn()
 		f.mu.Lock()
-		f.running, f.next = f.next, nil
-		next := f.running
+		more = f.next != nil
+		f.working = more
 		f.mu.Unlock()
 		close(r.done)
-		r = next
 	}
 }

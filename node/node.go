@@ -85,8 +85,9 @@ type Node struct {
 	claimed       claimed
 	left          chan struct{} // holds one: told once it is so
 
-	unseen    unseen // see AwaitWrite
-	restoring restoring
+	lastWanted atomic.Uint64 // the index that a request last began to wait for
+	unseen     unseen        // see AwaitWrite
+	restoring  restoring
 
 	heavy   chan struct{} // holds one: the large write that is let into the log
 	joining chan struct{} // holds one: who may change the members

@@ -298,6 +298,11 @@ func (n *Node) reach(ctx context.Context, p ReadIndex) error {
 	if p.Leader == n.id {
 		return n.parts.State.WaitApplied(ctx, p.Index)
 	}
+	// The writes of one entry, and the reads of one round, wait for the same index. The first of them
+	// looks after it; the others do so only if that takes long.
+	if n.lastWanted.Swap(p.Index) == p.Index && n.waitApplied(ctx, p.Index, 10*time.Millisecond) == nil {
+		return nil
+	}
 	delivered := uint64(0) // last index of the log at the last delivery
 	began := time.Now()
 	for poll := 200 * time.Microsecond; ; poll = min(2*poll, 5*time.Millisecond) {
@@ -309,9 +314,7 @@ func (n *Node) reach(ctx context.Context, p ReadIndex) error {
 		if time.Since(began) > time.Second {
 			poll = 100 * time.Millisecond // a long catch-up: the log will bring the commit
 		}
-		short, cancel := context.WithTimeout(ctx, poll)
-		err := n.parts.State.WaitApplied(short, p.Index)
-		cancel()
+		err := n.waitApplied(ctx, p.Index, poll)
 		if err == nil || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
@@ -321,4 +324,11 @@ func (n *Node) reach(ctx context.Context, p ReadIndex) error {
 		default:
 		}
 	}
+}
+
+// waitApplied waits for the state to hold an index, no longer than limit.
+func (n *Node) waitApplied(ctx context.Context, index uint64, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return n.parts.State.WaitApplied(ctx, index)
 }
