@@ -20,6 +20,11 @@ import (
 // term that nobody leads, the one of them with the most complete log has the others
 // promise to leave it to that one, and tells its own Raft to stand for election.
 //
+// A voter finds the leader dead when the connection is lost and a new one refused, when
+// another process answers, after silentBeats missed pings, or when the leader says that it
+// does not lead, or must not. One voter's view proves nothing: just its line may be cut.
+// Among equally complete logs the highest priority decides.
+//
 // None of this bears on what Raft guarantees: an election more is all that a
 // mistake here can cause, and where nothing is found Raft's timers do it.
 

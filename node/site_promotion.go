@@ -12,8 +12,17 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// How long a member is waited for that is asked how it stands, and it for each voter
-// of the home site.
+// When another site is made home, no majority is left to decide it in the log. The seed, a learner
+// of that site, claims the next epoch at all members it reaches; each grants it to one seed only.
+// The seed stores its order and restarts. Before its Raft runs, it applies the log of the learner
+// that goes furthest, and begins the epoch as the only voter (site_epoch.go). Of two logs, the one
+// with the higher last term, then the higher last index, has every committed entry of the other.
+//
+// The fork (command.Fork) is part of the state and of every introduction. So a member of an earlier
+// epoch learns at first contact whether it holds anything beyond it, and follows or is fenced.
+
+// How long this node waits for a member's promotion status, and that member for each voter of the
+// home site.
 const (
 	standingLimit = 2 * time.Second
 	reachLimit    = time.Second

@@ -9,13 +9,13 @@ import (
 
 // The manual of the tests names every fault in the words used here.
 func TestTheTableOfFaultsIsComplete(t *testing.T) {
-	page, err := os.ReadFile("../../docs/TESTING.md")
+	page, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range All() {
 		if row := fmt.Sprintf("| `%s` | %s |", f.Name, f.What); !strings.Contains(string(page), row) {
-			t.Errorf("docs/TESTING.md lacks\n%s", row)
+			t.Errorf("README.md lacks\n%s", row)
 		}
 	}
 }
