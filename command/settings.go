@@ -85,3 +85,10 @@ func (c *SettingsChange) validate() error {
 	}
 	return nil
 }
+
+// SettingsOfTokens begins the names of the settings about access control, and SettingsOfUses those among them that say
+// when a token was used last.
+const (
+	SettingsOfTokens = "acl/"
+	SettingsOfUses   = SettingsOfTokens + "use/"
+)

@@ -42,11 +42,11 @@ func (n *Node) rememberPeers() {
 // its first connection. Later introductions may overtake one another: one that
 // was written before and arrives after says less, and means nothing.
 func (n *Node) Check(peer command.Hello) error {
-	if peer.Starts == 0 {
-		return nil // it only asks, and has not opened its data directory yet
-	}
 	if barred, err := n.barred(peer.ID); err == nil && barred {
 		return command.ErrRemoved.With("%s", peer.Name)
+	}
+	if peer.Starts == 0 {
+		return nil // it only asks, and has not opened its data directory yet
 	}
 	if n.judgedBefore(peer) {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -144,8 +145,14 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 // ofClients reports whether a command is about data. The others are about members and how the cluster works.
 func ofClients(c command.Command) bool {
 	switch c := c.(type) {
-	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn, *command.SessionCreate, *command.SessionDestroy,
-		*command.Stage, *command.Restore:
+	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn, *command.SessionCreate, *command.SessionDestroy:
+		return true
+	case *command.SettingsChange: // only when tokens were used
+		for i := range c.Changes {
+			if !strings.HasPrefix(c.Changes[i].Name, command.SettingsOfUses) {
+				return false
+			}
+		}
 		return true
 	case *command.Once:
 		return ofClients(c.Command)

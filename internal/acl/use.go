@@ -27,7 +27,7 @@ const (
 )
 
 // spaceUses has a Use under the accessor of each token that was used.
-const spaceUses = "acl/use/"
+const spaceUses = command.SettingsOfUses
 
 // uses is what one node has seen of a token.
 type uses struct {
