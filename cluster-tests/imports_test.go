@@ -79,7 +79,7 @@ var importMap = []rule{
 		"it puts load on servers of any make, and must not know more of ours than of theirs"},
 	{"internal/agent", []string{"command", "store", "store/disk", "store/raftlog", "fsm", "transport", "node", "readreplica", "http", "docs", "internal/acl", "internal/pki", "internal/tlsnet", "internal/problem"},
 		"it builds the parts of a node and puts them together, the same for the program and for tests"},
-	{"cmd/holdfast", []string{"command", "store", "store/disk", "store/raftlog", "fsm", "transport", "node", "http", "client", "internal/problem", "internal/units", "internal/pki", "internal/cutnet", "internal/devcluster", "internal/bench", "internal/agent"},
+	{"cmd/holdfast", []string{"command", "store", "store/disk", "store/raftlog", "fsm", "transport", "node", "http", "client", "internal/acl", "internal/problem", "internal/units", "internal/pki", "internal/cutnet", "internal/devcluster", "internal/bench", "internal/agent"},
 		"flags and the command line; what they say is done by others"},
 	{"cluster-tests", []string{"command", "store", "store/disk", "store/raftlog", "fsm", "transport", "node", "readreplica", "http", "client", "ui", "docs", "internal/pki", "internal/bench", "internal/agent"},
 		"it may look at everything"},

@@ -75,8 +75,11 @@ func TestARunningClusterIsUpgradedNodeByNode(t *testing.T) {
 	from := time.Now()
 	leader := c.waitLeader()
 	for i, n := range append(c.others(leader), leader) {
+		if n == leader { // the last one of the old release may start again as it is
+			restart(n, old)
+		}
 		restart(n, now)
-		if i == 1 { // one step back
+		if i == 1 || n == leader { // one step back, also from a cluster that is all new
 			restart(n, old)
 			restart(n, now)
 		}

@@ -54,7 +54,7 @@ func WithAuthor(ctx context.Context, a *Author) context.Context {
 // AuthorOf is the author that the context carries, encoded; nil when it has none.
 func AuthorOf(ctx context.Context) []byte {
 	a, ok := ctx.Value(authorKey{}).(*Author)
-	if !ok {
+	if !ok || a == nil {
 		return nil
 	}
 	return a.encode()

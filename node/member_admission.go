@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
@@ -108,14 +107,8 @@ func (n *Node) admit(ctx context.Context, j join, cluster command.Cluster, membe
 	if m.Role.MayVote() && m.Site != cluster.HomeSite {
 		return "", command.ErrNotHome.With("%s is at site %s, home is %s", m.Name, m.Site, cluster.HomeSite)
 	}
-	lowest := uint32(math.MaxUint32)
-	for _, old := range members {
-		if old.ID != m.ID {
-			lowest = min(lowest, old.Level)
-		}
-	}
-	if len(members) > 0 && m.Level < lowest {
-		return "", command.ErrCommandLevel.With("%s knows level %d, the cluster is at %d", m.Name, m.Level, lowest)
+	if err := n.checkLevel(m, members); err != nil {
+		return "", err
 	}
 	for _, old := range members {
 		// The same identity at the same address is the member itself. At another
@@ -136,6 +129,23 @@ func (n *Node) admit(ctx context.Context, j join, cluster command.Cluster, membe
 		}
 	}
 	return former, nil
+}
+
+// checkLevel refuses a node that knows fewer commands than the members do. A member may go back to
+// an earlier version for as long as the cluster has written nothing that needs a later one.
+func (n *Node) checkLevel(m command.Member, members []command.Member) error {
+	needed := n.parts.State.Level()
+	if m.Level < needed && slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID }) {
+		used, err := n.parts.State.LevelUsed()
+		if err != nil {
+			return err
+		}
+		needed = min(needed, used)
+	}
+	if m.Level < needed {
+		return command.ErrCommandLevel.With("%s knows level %d, the cluster is at %d", m.Name, m.Level, needed)
+	}
+	return nil
 }
 
 // barred reports whether a member was removed for good.
