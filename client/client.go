@@ -307,6 +307,10 @@ func (c *Client) each(ctx context.Context, r request, try func(server) (sent boo
 			return nil
 		}
 		if ctx.Err() != nil {
+			if r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				// The server may hang. A caller with less patience than Timeout would stay with it for ever.
+				c.at.CompareAndSwap(int64(n), int64((n+1)%len(servers)))
+			}
 			// The caller gave up; that is the cause, whatever came of it.
 			if r.write && sent {
 				return lostAnswer(s, context.Cause(ctx))

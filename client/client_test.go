@@ -356,3 +356,17 @@ func TestClusterCalls(t *testing.T) {
 		t.Errorf("ready: %v", err)
 	}
 }
+
+func TestAnImpatientCallerLeavesAServerThatHangs(t *testing.T) {
+	hangs := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	well := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "true") })
+	c := connect(t, hangs, well)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if _, _, err := c.Put(ctx, "a", nil); err == nil {
+		t.Fatal("a server that hangs has answered")
+	}
+	if ok, _, err := c.Put(t.Context(), "a", nil); err != nil || !ok {
+		t.Errorf("the next write: %v, %v", ok, err)
+	}
+}
