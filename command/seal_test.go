@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"errors"
+	"strconv"
 	"testing"
 )
 
@@ -23,5 +24,21 @@ func TestASealFindsEachChangedBit(t *testing.T) {
 		if err := CheckSeal(data, other); err != nil {
 			t.Errorf("extension %x, of an entry without a seal: %v", other, err)
 		}
+	}
+}
+
+// BenchmarkSeal is one check of an entry's checksum.
+func BenchmarkSeal(b *testing.B) {
+	for _, size := range []int{300, 16 << 10, 1 << 20} {
+		b.Run(strconv.Itoa(size), func(b *testing.B) {
+			data := make([]byte, size)
+			seal := Seal(data)
+			b.SetBytes(int64(size))
+			for b.Loop() {
+				if err := CheckSeal(data, seal); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
 	}
 }

@@ -33,7 +33,9 @@ type nodeReport struct {
 	// while others do.
 	Level      uint32
 	HeldBackBy []string `json:",omitempty"`
-	Replica    command.ReplicaStatus
+	// Stalled are the members that answer the leader and yet come no further.
+	Stalled []string `json:",omitempty"`
+	Replica command.ReplicaStatus
 }
 
 func newStatus() *cobra.Command {
@@ -106,6 +108,7 @@ func askNode(ctx context.Context, c *client.Client, conn connectFlags) (nodeRepo
 		return r, err
 	}
 	r.Level, r.HeldBackBy = levelOf(sites)
+	r.Stalled = stalledIn(sites)
 	var named *client.Error
 	switch err := c.Ready(ctx); {
 	case err == nil:
@@ -146,6 +149,25 @@ func levelOf(sites []command.Site) (lowest uint32, by []string) {
 	return lowest, by
 }
 
+// stalledIn names the members whose replication the leader has found to stand still.
+func stalledIn(sites []command.Site) (names []string) {
+	for _, site := range sites {
+		for _, s := range site.Servers {
+			if s.Lag.Stalled > 0 {
+				names = append(names, s.Name)
+			}
+		}
+	}
+	return names
+}
+
+func (r nodeReport) stalledRows() [][]string {
+	if len(r.Stalled) == 0 {
+		return nil
+	}
+	return [][]string{{"Stands still", strings.Join(r.Stalled, ", ") + "; the leader restarts replication, see its log"}}
+}
+
 func (r nodeReport) print(w io.Writer) error {
 	leader := "none known"
 	if r.Leader != "" {
@@ -166,6 +188,7 @@ func (r nodeReport) print(w io.Writer) error {
 		[][]string{{"Version", r.versionLine()}},
 		tlsRows(r.Replica.TLS),
 		troubleRows(r.Replica),
+		r.stalledRows(),
 	))
 }
 
