@@ -159,7 +159,7 @@ func (c *comparison) publication() publication {
 
 // The look of bars, in pixels.
 const (
-	labelWidth  = 280
+	labelWidth  = 290
 	figureWidth = 70 // right of a bar
 	barHeight   = 14
 	groupGap    = 12

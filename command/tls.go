@@ -36,6 +36,11 @@ func ErrLearnersCertificate(node string) error {
 	return ErrWrongCertificate.With("that of %s is a learner's: a site that is to become home needs the cluster's secret, in --tls-secret-file", node)
 }
 
+// ErrOfAnotherSite refuses a node the name of a member that stands elsewhere.
+func ErrOfAnotherSite(m Member) error {
+	return ErrWrongCertificate.With("%s is a member at site %s: choose another --node, or remove that member first", m.Name, m.Site)
+}
+
 // TLSState is how a node's certificate does; the zero value of a node without TLS.
 type TLSState struct {
 	// Name is what the certificate says of the node.

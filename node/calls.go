@@ -110,7 +110,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return serve(req, func(p promise) ([]byte, error) { return nil, n.accept(p) })
 	case methodJoin:
 		return serve(req, func(j join) ([]byte, error) {
-			if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Site != from.Site || m.Role != command.RoleLearner) {
+			if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
 				if m.ID == from.ID && m.Role != command.RoleLearner {
 					return nil, command.ErrWrongCertificate.With("that of %s is a learner's, and it would be a %s: give it the cluster's secret", from.Name, m.Role)
 				}

@@ -197,6 +197,8 @@ type State interface {
 	SettingsChanged() uint64
 	// Level is the lowest command level among the members.
 	Level() uint32
+	// Members lists them, ordered by id.
+	Members() []command.Member
 	// LevelUsed is the command level that the state's contents need.
 	LevelUsed() (uint32, error)
 	// Marker is the highest index the state machine was handed before the

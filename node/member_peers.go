@@ -45,6 +45,13 @@ func (n *Node) Check(peer command.Hello) error {
 	if barred, err := n.barred(peer.ID); err == nil && barred {
 		return command.ErrRemoved.With("%s", peer.Name)
 	}
+	if peer.MayOnlyLearn { // its certificate vouches for its site
+		for _, m := range n.parts.State.Members() {
+			if (m.ID == peer.ID || m.Name == peer.Name) && m.Site != peer.Site {
+				return command.ErrOfAnotherSite(m)
+			}
+		}
+	}
 	if peer.Starts == 0 {
 		return nil // it only asks, and has not opened its data directory yet
 	}

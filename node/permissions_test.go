@@ -45,3 +45,18 @@ func TestARemovedMemberIsRefusedWhateverItSaysOfItsStarts(t *testing.T) {
 		}
 	})
 }
+
+func TestALearnersCertificateSpeaksForNoMemberOfAnotherSite(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		w := c.add("w1", "west", command.RoleLearner)
+		for peer, want := range map[[3]string]error{
+			{w.id.ID, "w1", "west"}: nil, {"w1-02", "w1", "west"}: nil,
+			{w.id.ID, "e1", "east"}: command.ErrWrongCertificate, {"w1-02", "w1", "east"}: command.ErrWrongCertificate,
+		} {
+			if err := c.leader().n.Load().Check(command.Hello{ID: peer[0], Name: peer[1], Site: peer[2], MayOnlyLearn: true}); !errors.Is(err, want) {
+				t.Errorf("%v: %v", peer, err)
+			}
+		}
+	})
+}

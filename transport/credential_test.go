@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -122,6 +124,26 @@ func TestALearnersCertificateNeitherLeadsNorVotes(t *testing.T) {
 		}
 		if err := meet(t, n1, n2, purposeRaft); !errors.Is(err, want) {
 			t.Errorf("counted as a voter: %v; it is sent Raft's requests: %v", votes, err)
+		}
+	}
+}
+
+func TestRaftGetsNothingInAnothersNameAndNoChangedEntry(t *testing.T) {
+	b := newBook()
+	certified := func(name, peer string) *Transport {
+		return start(t, b, shown{credential: command.Credential{Site: "home", Node: peer, Votes: true}}.to(testConfig(t, b, hello(name))), nil)
+	}
+	n1, n2 := certified("n1", "n2"), certified("n2", "n1")
+	consume(n2, acknowledge)
+	for _, c := range []struct {
+		leader, sealed string
+		taken          bool
+	}{{"n1", "a", true}, {"n3", "a", false}, {"n1", "b", false}} {
+		req := replication(c.leader, 3, 7, []byte("a"))
+		req.Entries[0].Extensions = command.Seal([]byte(c.sealed))
+		var resp raft.AppendEntriesResponse
+		if err := n1.AppendEntries("n2", "n2", req, &resp); resp.Success != c.taken {
+			t.Errorf("%+v: %+v, %v", c, resp, err)
 		}
 	}
 }

@@ -31,6 +31,7 @@ func (t *Transport) serveRaft(c *conn) error {
 	answer := make(chan raft.RPCResponse, 1) // empty between two requests
 	var in, out []byte
 	var packed unpacker
+	certified := isEncrypted(c.Conn)
 	for {
 		var h [raftHeader]byte
 		if _, err := io.ReadFull(r, h[:]); err != nil {
@@ -81,6 +82,9 @@ func (t *Transport) serveRaft(c *conn) error {
 		}
 		if err := decodeMessage(body, rpc.Command); err != nil {
 			return err
+		}
+		if id := rpc.Command.(raft.WithRPCHeader).GetRPCHeader().ID; certified && string(id) != c.remote.ID {
+			return command.ErrWrongCertificate.With("%s sends a request of %s", c.remote.ID, id)
 		}
 		switch req := rpc.Command.(type) {
 		case *raft.AppendEntriesRequest:

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/pki"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -213,6 +214,9 @@ var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func (f agentFlags) check() (agentConfig, error) {
 	c := f.agentConfig
 	c.Version = version
+	if token, err := pki.ParseToken(c.TLS.JoinToken); err == nil && c.Site == "" {
+		c.Site = token.Site
+	}
 
 	for _, name := range []struct{ flag, value string }{{"node", c.Node}, {"site", c.Site}, {"datacenter", c.Datacenter}} {
 		if name.value == "" {

@@ -98,7 +98,7 @@ func newJoinToken() *cobra.Command {
 cluster's secret. The token says what the node may become, and by what to know the cluster. It
 is made of the secret, without a server.`,
 		Example: `  holdfast operator join-token --role learner --site east --ttl 1h --tls-secret-file /etc/holdfast/tls-secret
-  holdfast agent --tls auto --join-token hfjoin_... --join 10.0.0.1:8300 --node e1 --site east --data-dir /var/lib/holdfast`,
+  holdfast agent --tls auto --join-token hfjoin_... --join 10.0.0.1:8300 --node e1 --data-dir /var/lib/holdfast`,
 		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {

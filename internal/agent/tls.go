@@ -80,7 +80,7 @@ func (r *nodeRun) certify() error {
 	keep := pki.Config{
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg),
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
-		Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.tell, Log: c.log,
+		Cluster: r.members, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.tell, Log: c.log,
 	}
 	if cfg.Mode == TLSFiles {
 		keep.CertFile, keep.KeyFile, keep.CAFile = cfg.CertFile, cfg.KeyFile, cfg.CAFile
@@ -174,18 +174,20 @@ func hostNames(cfg Config) []string {
 	return slices.Compact(names)
 }
 
+// members are those of the node's state; none before it is open.
+func (r *nodeRun) members() []command.Member {
+	if d := r.info.disk.Load(); d != nil {
+		return d.state.Members()
+	}
+	return nil
+}
+
 // memberAddresses are where a certificate may be had: those of voters, of other members, then those given.
 func (r *nodeRun) memberAddresses() []string {
 	var addresses []string
-	if d := r.info.disk.Load(); d != nil {
-		for _, m := range d.state.Members() {
-			switch {
-			case m.ID == r.info.self.ID:
-			case m.Role.MayVote():
-				addresses = slices.Insert(addresses, 0, m.RaftAddr)
-			default:
-				addresses = append(addresses, m.RaftAddr)
-			}
+	for _, m := range r.members() {
+		if m.ID != r.info.self.ID {
+			addresses = append(addresses, m.RaftAddr)
 		}
 	}
 	for _, a := range r.cfg.Join {

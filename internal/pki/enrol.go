@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -89,7 +90,11 @@ func (k *Keeper) certify(conn *tls.Conn, ask enrolment, barred func(id string) b
 	for _, ip := range request.IPAddresses {
 		hosts = append(hosts, ip.String())
 	}
-	chain, err := authorities.Issue(request.PublicKey, name, append(hosts, request.DNSNames...), now)
+	hosts = append(hosts, request.DNSNames...)
+	if err := k.checkNames(name, hosts, conn.RemoteAddr()); err != nil {
+		return name, nil, err
+	}
+	chain, err := authorities.Issue(request.PublicKey, name, hosts, now)
 	if err != nil {
 		return name, nil, err
 	}
@@ -98,6 +103,32 @@ func (k *Keeper) certify(conn *tls.Conn, ask enrolment, barred func(id string) b
 		answer.Authorities = append(answer.Authorities, a.Cert.Raw)
 	}
 	return name, answer, nil
+}
+
+// checkNames refuses a certificate with which a node could pass for a member of another site, before nodes or clients.
+// The address that the request comes from is the node's own, whoever shares it.
+func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
+	if slices.ContainsFunc(hosts, func(host string) bool { return strings.Contains(host, "*") }) {
+		return errors.New("a certificate of a node has no wildcards")
+	}
+	if k.cfg.Cluster == nil {
+		return nil
+	}
+	own, _, _ := net.SplitHostPort(from.String())
+	for _, m := range k.cfg.Cluster() {
+		if m.Site == name.Site {
+			continue
+		}
+		if name.Node == m.Name || nameOfID(name.Node) == m.Name {
+			return command.ErrOfAnotherSite(m)
+		}
+		host, _, _ := net.SplitHostPort(m.RaftAddr)
+		if host != own && host != "localhost" && !net.ParseIP(host).IsLoopback() &&
+			slices.ContainsFunc(hosts, func(asked string) bool { return strings.EqualFold(asked, host) }) {
+			return fmt.Errorf("%s is the host of %s at site %s: give the node a host name and addresses of its own", host, m.Name, m.Site)
+		}
+	}
+	return nil
 }
 
 // mayRenew checks that who asks has a certificate of the same node. A node that enters anew has another id with

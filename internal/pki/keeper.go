@@ -36,6 +36,9 @@ type Config struct {
 	Last *atomic.Pointer[Credentials]
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
+	// Cluster, if set, lists the members. This node makes no certificate with the name of one at another site.
+	Cluster func() []command.Member
+
 	// Changed, if set, is called when there are new credentials.
 	Changed func()
 
@@ -154,11 +157,13 @@ func (k *Keeper) look(ctx context.Context, stale bool) error {
 	problem := ""
 	if err != nil {
 		problem = err.Error()
+	} else if c := k.Current(); c != nil && time.Until(c.Expires()) < warnBefore && time.Now().After(c.renewAt()) {
+		problem = "it ends soon, and no newer one is there"
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if problem != k.problem && problem != "" && old != nil {
-		k.cfg.Log.Warn("the certificate is not renewed, the one before stays in force", "until", old.Expires().UTC().Format(time.RFC3339), "error", err)
+	if problem != k.problem && problem != "" && k.Current() != nil {
+		k.cfg.Log.Warn("the certificate is not renewed, the one before stays in force", "until", k.Current().Expires().UTC().Format(time.RFC3339), "error", problem)
 	}
 	k.problem = problem
 	return err
@@ -178,9 +183,6 @@ func (k *Keeper) State() command.TLSState {
 	s := command.TLSState{Name: c.Name.String(), Expires: c.Expires(), Problem: k.problem}
 	for _, a := range c.Authorities {
 		s.Authorities = append(s.Authorities, Fingerprint(a))
-	}
-	if left := time.Until(s.Expires); s.Problem == "" && left < warnBefore && time.Now().After(c.renewAt()) {
-		s.Problem = "it ends soon, and no newer one is there"
 	}
 	return s
 }

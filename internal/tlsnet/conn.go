@@ -22,6 +22,7 @@ type Conn struct {
 	tls      *tls.Conn
 	out      *patient
 	who      command.Credential
+	removed  error // who is a member that was removed
 }
 
 func newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls.Config) *Conn {
@@ -30,10 +31,13 @@ func newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls
 }
 
 // identify notes what the certificate of the other side says.
-func (c *Conn) identify() error {
+func (c *Conn) identify(barred func(id string) bool) error {
 	c.out.lasting.Store(true)
 	name, err := pki.NameOf(c.tls.ConnectionState().PeerCertificates[0])
 	c.who = name.Credential()
+	if barred != nil && barred(name.Node) {
+		c.removed = command.ErrRemoved.With("%s", name.Node)
+	}
 	return err
 }
 
@@ -41,7 +45,7 @@ func (c *Conn) identify() error {
 func (c *Conn) NetConn() net.Conn { return c.Conn }
 
 // Credential is what the other side has proved of itself.
-func (c *Conn) Credential() (command.Credential, error) { return c.who, nil }
+func (c *Conn) Credential() (command.Credential, error) { return c.who, c.removed }
 
 // Read implements net.Conn. The end of the other side is an end, whether it said so or not: what travels here
 // says by itself when it is whole.

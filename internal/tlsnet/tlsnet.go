@@ -76,7 +76,7 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	c := newConn(raw, tls.Client, n.cfg.Keeper.ForPeers())
 	err = c.tls.HandshakeContext(ctx)
 	if err == nil {
-		return c, c.identify()
+		return c, c.identify(n.cfg.Barred)
 	}
 	_ = raw.Close()
 	var header tls.RecordHeaderError
@@ -231,7 +231,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		_ = c.tls.Close()
 		return nil, err
 	}
-	return c, c.identify()
+	return c, c.identify(n.cfg.Barred)
 }
 
 // refusedFor is how long a host is remembered whose node was refused for want of TLS.
