@@ -27,7 +27,7 @@ func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadClose
 		meta    Meta
 	)
 	err := c.each(ctx, r, func(s server) (bool, error) {
-		if err := c.greet(ctx, s); err != nil {
+		if err := c.ping(ctx, s); err != nil {
 			return false, err
 		}
 		ctx, dog := watch(ctx, snapshotPatience)
@@ -78,14 +78,14 @@ func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, erro
 	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: archive, kind: "application/x-gzip", write: true}
 	var meta Meta
 	err := c.each(ctx, r, func(s server) (bool, error) {
-		if err := c.greet(ctx, s); err != nil {
+		if err := c.ping(ctx, s); err != nil {
 			return false, err
 		}
 		ctx, dog := watch(ctx, 2*c.timeout)
 		defer dog.stop()
 		go func() {
 			for pause(ctx, c.timeout/4) == nil {
-				if c.greet(ctx, s) == nil {
+				if c.ping(ctx, s) == nil {
 					dog.moved()
 				}
 			}
@@ -102,9 +102,9 @@ func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, erro
 	return meta, err
 }
 
-// greet returns nil when the server gives a sign of life. What takes minutes is not to
+// ping returns nil when the server gives a sign of life. What takes minutes is not to
 // be waited for from one that hangs, and no archive is to go to a stranger.
-func (c *Client) greet(ctx context.Context, s server) error {
+func (c *Client) ping(ctx context.Context, s server) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	res, _, err := c.send(ctx, s, request{method: http.MethodGet, path: "/healthz"}, nil)

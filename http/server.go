@@ -130,7 +130,7 @@ type Config struct {
 
 	// SessionTTLMin is the shortest TTL of a session other than none; 10 s by default.
 	// A session is ended after twice its TTL without a renewal, so a short one must
-	// recoverPanic what a client may have to wait for a new leader.
+	// survive what a client may have to wait for a new leader.
 	SessionTTLMin time.Duration
 	// OnceRetention is how long the result of a write with an idempotency key is
 	// remembered; 15 min by default. OnceBytes bounds all that is remembered, on every

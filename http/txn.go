@@ -240,7 +240,7 @@ func (t *txn) read() {
 	t.answer(func() error { return x.pageAt(revision, t.evaluate) })
 }
 
-// judge finds out whether a transaction that only reads succeeds, and may be answered.
+// precheck finds out whether a transaction that only reads succeeds, and may be answered.
 func (t *txn) precheck(v command.View) error {
 	t.errors = nil
 	large := func(records, bytes uint64) bool {
@@ -280,7 +280,7 @@ func (t *txn) evaluate(v command.View) error {
 	return nil
 }
 
-// do gives what an operation reads, from where the page before has ended.
+// evaluateOp gives what an operation reads, from where the page before has ended.
 func (t *txn) evaluateOp(i int, v command.View) error {
 	r := &t.x.read
 	if t.ops[i].Verb == command.VerbGetTree {
@@ -306,7 +306,7 @@ func (t *txn) evaluateOp(i int, v command.View) error {
 	return nil
 }
 
-// begin begins a page of the reply of a transaction that succeeds.
+// openReply begins a page of the reply of a transaction that succeeds.
 func (t *txn) openReply() {
 	x := t.x
 	x.resetReply()
@@ -315,7 +315,7 @@ func (t *txn) openReply() {
 	}
 }
 
-// give adds a record that an operation gives, and reports whether there was room for it.
+// appendRecord adds a record that an operation gives, and reports whether there was room for it.
 func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	x := t.x
 	if x.read.goesOn = len(x.out) >= streamPiece; x.read.goesOn {
@@ -331,7 +331,7 @@ func (t *txn) appendRecord(op int, rec *command.Record) bool {
 	return true
 }
 
-// end ends the reply if no page follows.
+// closeReply ends the reply if no page follows.
 func (t *txn) closeReply() {
 	if !t.x.read.goesOn {
 		t.x.out = append(t.x.out, `],"Errors":null}`...)
@@ -347,7 +347,7 @@ func (t *txn) answer(next func() error) {
 	t.x.replyJSON(nethttp.StatusOK)
 }
 
-// refuse tells why the transaction failed.
+// appendErrors tells why the transaction failed.
 func (t *txn) appendErrors() {
 	x := t.x
 	x.resetReply()

@@ -15,33 +15,33 @@ import (
 
 // The calls nodes make to each other. Numbers are part of the protocol.
 const (
-	methodPropose      uint8 = 1 // term, encoded command -> encoded result; leader only
-	methodTerm         uint8 = 2 // nothing -> term, epoch, cluster, id
-	methodReadIndex    uint8 = 3 // nothing -> point; leader only
-	methodLeaseIndex   uint8 = 4 // the same, with lease
-	methodProbe        uint8 = 5 // Report -> point with lease; leader only
-	methodHello        uint8 = 6 // candidate -> candidate
-	methodPromise      uint8 = 7 // promise -> nothing
-	methodJoin         uint8 = 8 // join -> joined; sent on to the leader
-	methodPing         uint8 = 9 // nothing or inquiry -> pong
-	methodSites        uint8 = 10
-	methodFetch        uint8 = 11 // take a copy from the caller; answers when it is complete
-	methodLineage      uint8 = 12 // revision -> lineage there
-	methodDecided      uint8 = 13 // term, write's ID -> applied index; leader only
-	methodRenew        uint8 = 14 // session's ID -> encoded session; leader only
-	methodReplicas     uint8 = 30 // nothing -> learners as the leader sees them; leader only
-	methodHealth       uint8 = 20 // nothing -> command.Health; leader only
-	methodTransfer     uint8 = 21 // id or name of a voter -> nothing; leader only
-	methodRemove       uint8 = 22 // removal -> nothing; leader only
-	methodAssessLeader uint8 = 40 // finding -> finding; between voters
-	methodReserveTerm  uint8 = 41 // finding -> 1 if the term is left to the caller, else 0; between voters
-	methodStanding     uint8 = 50 // nothing -> command.Standing
-	methodPromote      uint8 = 51 // command.Promotion -> nothing; the caller's order to be the seed
-	methodTail         uint8 = 52 // tail -> tailPage
-	methodOrigins      uint8 = 53 // nothing -> origins
-	methodClaim        uint8 = 55 // claim -> nothing; between those who may be the seed of a new home
-	methodBuild        uint8 = 54 // building -> 1 once the state of a restore is built, else 0
-	methodStartAnew    uint8 = 60 // nothing -> nothing; from the leader, whose log does not reach the member
+	methodPropose         uint8 = 1 // term, encoded command -> encoded result; leader only
+	methodTerm            uint8 = 2 // nothing -> term, epoch, cluster, id
+	methodReadIndex       uint8 = 3 // nothing -> point; leader only
+	methodLeaseIndex      uint8 = 4 // the same, with lease
+	methodProbe           uint8 = 5 // Report -> point with lease; leader only
+	methodHello           uint8 = 6 // candidate -> candidate
+	methodPromise         uint8 = 7 // promise -> nothing
+	methodJoin            uint8 = 8 // join -> joined; sent on to the leader
+	methodPing            uint8 = 9 // nothing or inquiry -> pong
+	methodSites           uint8 = 10
+	methodFetch           uint8 = 11 // take a copy from the caller; answers when it is complete
+	methodLineage         uint8 = 12 // revision -> lineage there
+	methodDecided         uint8 = 13 // term, write's ID -> applied index; leader only
+	methodRenew           uint8 = 14 // session's ID -> encoded session; leader only
+	methodReplicas        uint8 = 30 // nothing -> learners as the leader sees them; leader only
+	methodHealth          uint8 = 20 // nothing -> command.Health; leader only
+	methodTransfer        uint8 = 21 // id or name of a voter -> nothing; leader only
+	methodRemove          uint8 = 22 // removal -> nothing; leader only
+	methodAssessLeader    uint8 = 40 // leaderView -> leaderView; between voters
+	methodReserveTerm     uint8 = 41 // leaderView -> 1 if the term is left to the caller, else 0; between voters
+	methodPromotionStatus uint8 = 50 // nothing -> command.Standing
+	methodPromote         uint8 = 51 // command.Promotion -> nothing; the caller's order to be the seed
+	methodTail            uint8 = 52 // tail -> tailPage
+	methodOrigins         uint8 = 53 // nothing -> origins
+	methodClaim           uint8 = 55 // claim -> nothing; between those who may be the seed of a new home
+	methodBuild           uint8 = 54 // building -> 1 once the state of a restore is built, else 0
+	methodStartAnew       uint8 = 60 // nothing -> nothing; from the leader, whose log does not reach the member
 )
 
 // Call serves a request of another node; it implements the transport's handler.
@@ -162,7 +162,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		})
 	case methodReserveTerm:
 		return serve(req, func(f leaderView) ([]byte, error) { return n.answerReserveTerm(from.ID, f) })
-	case methodStanding:
+	case methodPromotionStatus:
 		return encode(n.promotionStatus(ctx))
 	case methodPromote:
 		return serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.acceptPromotion(p) })

@@ -106,14 +106,14 @@ func (n *Node) syncing() (context.Context, error) {
 	return p.ctx, nil
 }
 
-// knockLimit bounds how long the voters are waited for. The leader asks once a second by
+// pingVotersLimit bounds how long the voters are waited for. The leader asks once a second by
 // itself.
-const knockLimit = time.Second
+const pingVotersLimit = time.Second
 
 // pingVoters shows the voters that this node is there: one of them leads, or says why it is
 // refused.
 func (n *Node) pingVoters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, knockLimit)
+	ctx, cancel := context.WithTimeout(ctx, pingVotersLimit)
 	defer cancel()
 	others, _ := n.voters()
 	var all sync.WaitGroup

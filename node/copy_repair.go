@@ -29,13 +29,13 @@ func (n *Node) repairLoop() {
 	again := time.After(0) // what was found before Start
 	failed := 0
 	for {
-		found, sick := n.parts.State.DamageFound(), (<-chan struct{})(n.repairNeeded)
+		found, requested := n.parts.State.DamageFound(), (<-chan struct{})(n.repairNeeded)
 		if again != nil {
-			found, sick = nil, nil // what they tell waits for its turn
+			found, requested = nil, nil // what they tell waits for its turn
 		}
 		select {
 		case <-found:
-		case <-sick:
+		case <-requested:
 		case <-again:
 		case <-n.stop:
 			return

@@ -18,9 +18,9 @@ type Counts struct {
 }
 
 // counts holds them while they grow.
-type counts struct{ indexRequests, rounds, handOvers atomic.Uint64 }
+type counts struct{ indexRequests, rounds, transfers atomic.Uint64 }
 
 // Counts says what this node has done.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.counts.indexRequests.Load(), Rounds: n.counts.rounds.Load(), HandOvers: n.counts.handOvers.Load(), Unblocked: n.watchdog.steps.Load()}
+	return Counts{IndexRequests: n.counts.indexRequests.Load(), Rounds: n.counts.rounds.Load(), HandOvers: n.counts.transfers.Load(), Unblocked: n.watchdog.steps.Load()}
 }

@@ -64,14 +64,14 @@ const (
 	ledMemory = time.Second
 	// standPatience is how long a voter that was told to stand is given to win.
 	standPatience = 300 * time.Millisecond
-	// handOverPause is the least time between two tries to hand over for the sake of a
+	// transferPause is the least time between two tries to hand over for the sake of a
 	// better disk, or the voters would hand leadership round while their disks are busy.
-	handOverPause = 10 * time.Second
+	transferPause = 10 * time.Second
 	// fullPause is the same where the disk is full: nobody can add data until another
 	// voter leads, and one with a full disk is not handed leadership back.
 	fullPause = time.Second
-	// handOverPatience is how long such a try holds writes.
-	handOverPatience = 2 * time.Second
+	// transferPatience is how long such a try holds writes.
+	transferPatience = 2 * time.Second
 )
 
 // Disk is how the node's disk does.
@@ -158,7 +158,7 @@ func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 	n.disk.follows.Store(nil)
 	n.disk.unfit.Store(nil)
 	n.disk.unsteady.Store(now.Before(w.until))
-	rest := handOverPause
+	rest := transferPause
 	if d.State == command.DiskFull {
 		rest = fullPause
 	}
@@ -377,7 +377,7 @@ func (n *Node) transferForDisk(to string, d command.Disk) {
 	n.log.Warn("leadership goes to a voter whose disk is better", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
 	n.loop(func() {
 		defer n.disk.handing.Store(false)
-		ctx, cancel := context.WithTimeout(n.ctx, handOverPatience)
+		ctx, cancel := context.WithTimeout(n.ctx, transferPatience)
 		defer cancel()
 		if err := n.transferLeadership(ctx, to); err != nil {
 			n.log.Warn("leadership was not handed over", "to", to, "error", err)

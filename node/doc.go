@@ -5,7 +5,7 @@
 // # A write
 //
 // Propose finds the leader. On the leader the write joins a group that shares
-// one log entry (group.go); elsewhere it travels to the leader on the node port
+// one log entry (package groupcommit); elsewhere it travels to the leader on the node port
 // (calls.go) and joins a group there. Raft commits the entry, the state machine
 // applies it, and the results come back on the calls that asked. When an answer
 // is lost, the node finds out from its own state machine what became of the write

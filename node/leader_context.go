@@ -35,10 +35,10 @@ func (r *leaderContext) of(leader string) context.Context {
 func (n *Node) callLeader(ctx context.Context, leader string, method uint8, req []byte) ([]byte, error) {
 	short, cancel := context.WithCancel(ctx)
 	defer cancel()
-	reign := n.leaderCtx.of(leader)
-	defer context.AfterFunc(reign, cancel)()
+	leading := n.leaderCtx.of(leader)
+	defer context.AfterFunc(leading, cancel)()
 	answer, err := n.parts.Transport.Call(short, leader, method, req)
-	if err != nil && reign.Err() != nil && ctx.Err() == nil {
+	if err != nil && leading.Err() != nil && ctx.Err() == nil {
 		return nil, command.ErrNotLeader.With("%s leads no longer", leader)
 	}
 	return answer, err

@@ -366,7 +366,7 @@ func (n *Node) pollVoters(mine leaderView, others []string, need int) (found map
 	return found, later
 }
 
-// answerAssessLeader serves methodFind: it takes in what another voter finds, and says what
+// answerAssessLeader serves methodAssessLeader: it takes in what another voter finds, and says what
 // this one does. What it hears makes it ask, if it finds the same.
 func (n *Node) answerAssessLeader(from string, theirs leaderView) (leaderView, error) {
 	if err := n.checkVoter(from); err != nil {

@@ -142,7 +142,7 @@ func (n *Node) forceElection(mine leaderView, why string, others []string, need 
 	return true
 }
 
-// answerReserveTerm serves methodYield: whether this voter leaves the term to another one.
+// answerReserveTerm serves methodReserveTerm: whether this voter leaves the term to another one.
 // It does if it finds the term leaderless too, and its Raft would vote for the other.
 func (n *Node) answerReserveTerm(from string, theirs leaderView) ([]byte, error) {
 	if err := n.checkVoter(from); err != nil {

@@ -159,7 +159,7 @@ func (n *Node) transferTo(ctx context.Context, target string) error {
 		err = n.electInstead(ctx, target)
 	}
 	if err == nil || n.raft.State() != raft.Leader {
-		n.counts.handOvers.Add(1)
+		n.counts.transfers.Add(1)
 		return nil
 	}
 	n.group.Unlock()

@@ -107,7 +107,7 @@ func (n *Node) judgeProgress(term uint64) {
 	moving = moving || n.raftLog.writes(commit+1) // who watches the disk knows what is too long
 	stands := answering > voters/2 && !moving && (commit < last || n.group.FailedWithin(n.cfg.Heartbeat))
 	n.watchdog.observe(n.id, term, commit, stands, now, n.patience(), n.renewLeader)
-	if n.watchdog.standing(n.id) > n.cfg.Heartbeat {
+	if n.watchdog.withoutProgress(n.id) > n.cfg.Heartbeat {
 		return
 	}
 	for _, m := range behind {
@@ -160,8 +160,8 @@ func (w *watchdog) observe(id string, term, index uint64, stands bool, now time.
 	}
 }
 
-// standing is for how long a member has come no further though it answers.
-func (w *watchdog) standing(id string) time.Duration {
+// withoutProgress is for how long a member has come no further though it answers.
+func (w *watchdog) withoutProgress(id string) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s := w.stalls[id]; s != nil {
@@ -172,7 +172,7 @@ func (w *watchdog) standing(id string) time.Duration {
 
 // stalled is that time, 0 when it is not long.
 func (n *Node) stalled(id string) time.Duration {
-	if t := n.watchdog.standing(id); t > n.patience() {
+	if t := n.watchdog.withoutProgress(id); t > n.patience() {
 		return t
 	}
 	return 0

@@ -63,12 +63,12 @@ type voterPlan struct {
 	well   int // how many of them are healthy
 	wanted int // how many should vote
 	// uninvited vote and must not: they asked to be learners since.
-	uninvited []raft.ServerID
-	ready     []raft.ServerID // want to vote, and can
-	spares    []raft.ServerID // can vote in the place of another
-	dead      []raft.ServerID // vote and are dead, spares last
-	acting    []raft.ServerID // spares that vote and live
-	heirs     []raft.ServerID // can lead in the place of the leader
+	uninvited          []raft.ServerID
+	ready              []raft.ServerID // want to vote, and can
+	spares             []raft.ServerID // can vote in the place of another
+	dead               []raft.ServerID // vote and are dead, spares last
+	acting             []raft.ServerID // spares that vote and live
+	transferCandidates []raft.ServerID // can lead in the place of the leader
 }
 
 func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
@@ -110,7 +110,7 @@ func newVoterPlan(c *autopilot.Config, s *autopilot.State) voterPlan {
 			e.acting = append(e.acting, id)
 		}
 		if votes && invited && !spare && srv.Health.Healthy && id != s.Leader {
-			e.heirs = append(e.heirs, id)
+			e.transferCandidates = append(e.transferCandidates, id)
 		}
 	}
 	e.dead = append(e.dead, deadSpares...)
@@ -145,8 +145,8 @@ func (e *voterPlan) takeVote(id raft.ServerID) autopilot.RaftChanges {
 	switch {
 	case id != e.leader:
 		return autopilot.RaftChanges{Demotions: []raft.ServerID{id}}
-	case len(e.heirs) > 0:
-		return autopilot.RaftChanges{Leader: e.heirs[0]}
+	case len(e.transferCandidates) > 0:
+		return autopilot.RaftChanges{Leader: e.transferCandidates[0]}
 	}
 	return autopilot.RaftChanges{}
 }

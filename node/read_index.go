@@ -26,7 +26,7 @@ type leadershipProof struct {
 	began Instant
 }
 
-// proveLeadership returns the outcome of a round that began after confirm was called,
+// proveLeadership returns the outcome of a round that began after it was called,
 // or, with lease, of one that began at most Config.Lease ago. It fails with
 // command.ErrNotLeader when leadership is not or no longer given.
 func (n *Node) proveLeadership(ctx context.Context, lease bool) (leadershipProof, error) {

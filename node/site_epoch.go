@@ -26,8 +26,8 @@ import (
 // furthest. After that it is again what it was.
 const levelLimit = time.Minute
 
-// settleLimit bounds a flush of the state.
-const settleLimit = time.Minute
+// flushLimit bounds a flush of the state.
+const flushLimit = time.Minute
 
 // enterEpoch takes the node into the epoch that it was ordered, or has learned, to enter. It
 // is a step of New: the log has been applied up to the commit marker.
@@ -134,7 +134,7 @@ func (n *Node) beginEpoch(ctx context.Context, p command.Promotion) error {
 	if voted, err := n.parts.Stable.GetUint64(stableTerm); err == nil {
 		highest = max(highest, voted)
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleLimit)
+	ctx, cancel := context.WithTimeout(ctx, flushLimit)
 	defer cancel()
 	return n.parts.State.BeginEpoch(ctx, command.EpochStart{
 		Fork: command.Fork{
@@ -200,7 +200,7 @@ func (n *Node) followEpoch(ctx context.Context) error {
 
 // dropLog drops the whole log, once what was applied of it is durable in the state.
 func (n *Node) dropLog(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settleLimit)
+	ctx, cancel := context.WithTimeout(ctx, flushLimit)
 	defer cancel()
 	if err := n.parts.State.Flush(ctx); err != nil {
 		return fmt.Errorf("make the state durable: %w", err)

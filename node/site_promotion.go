@@ -24,8 +24,8 @@ import (
 // How long this node waits for a member's promotion status, and that member for each voter of the
 // home site.
 const (
-	standingLimit = 2 * time.Second
-	reachLimit    = time.Second
+	promotionStatusLimit = 2 * time.Second
+	reachLimit           = time.Second
 )
 
 // restartGrace is how long a node that was ordered to start again waits, so that the
@@ -116,7 +116,7 @@ func siteNames(members []command.Member) (names []string) {
 
 // promotionStatuses asks all members at once, and returns them in the order of their names.
 func (n *Node) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
-	ctx, cancel := context.WithTimeout(ctx, standingLimit)
+	ctx, cancel := context.WithTimeout(ctx, promotionStatusLimit)
 	defer cancel()
 	all := make([]command.Standing, len(members))
 	var asked sync.WaitGroup
@@ -135,7 +135,7 @@ func (n *Node) promotionStatusOf(ctx context.Context, m command.Member) command.
 	}
 	s := command.Standing{ID: m.ID, Name: m.Name, Site: m.Site, Address: m.RaftAddr, Role: m.Role}
 	s.Voter = n.IsVoter(m.ID)
-	answer, err := n.parts.Transport.Call(ctx, m.ID, methodStanding, nil)
+	answer, err := n.parts.Transport.Call(ctx, m.ID, methodPromotionStatus, nil)
 	if err != nil {
 		return s
 	}

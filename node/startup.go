@@ -192,8 +192,8 @@ func (n *Node) repairAtStart(ctx context.Context, healed func() bool) error {
 
 // How long a start may wait for leap: for a member to begin, and in all.
 const (
-	leapPatience = 50 * time.Millisecond
-	leapLimit    = time.Second
+	startupDeltaPatience = 50 * time.Millisecond
+	startupDeltaLimit    = time.Second
 )
 
 // startupDelta brings a state that missed much to where another member's is (step 3 of
@@ -206,9 +206,9 @@ func (n *Node) startupDelta(ctx context.Context) error {
 	}
 	n.copying.Lock()
 	defer n.copying.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, leapLimit)
+	ctx, cancel := context.WithTimeout(ctx, startupDeltaLimit)
 	defer cancel()
-	impatient := time.AfterFunc(leapPatience, cancel)
+	impatient := time.AfterFunc(startupDeltaPatience, cancel)
 	for _, addr := range n.cfg.Join {
 		if addr == n.cfg.Self.RaftAddr || ctx.Err() != nil {
 			continue

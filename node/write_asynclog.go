@@ -40,7 +40,7 @@ type asyncLog struct {
 	// withhold is asked whether an entry is to be taken for one that is gone. Nil before
 	// Start: no.
 	withhold atomic.Pointer[func(index uint64) bool]
-	// first is the index of the first entry of coming, math.MaxUint64 when there is none.
+	// first is the index of the first entry of unsynced, math.MaxUint64 when there is none.
 	first atomic.Uint64
 
 	mu       sync.Mutex
@@ -200,7 +200,7 @@ func (l *asyncLog) end() { l.ending.Do(func() { close(l.quit) }) }
 // writeAgain is the pause before another try to write what the disk refused.
 const writeAgain = 50 * time.Millisecond
 
-// run writes what is coming, until end. What the disk refuses is tried again: it may have
+// run writes what is unsynced, until end. What the disk refuses is tried again: it may have
 // been full.
 func (l *asyncLog) run() {
 	defer close(l.ended)

@@ -22,7 +22,7 @@ import (
 //     write never happens. Its entry would be carried out in the one term only
 //     that it was meant for, and the log has no more of that;
 //   - the leader it was meant for says that it is decided or kept out for good
-//     (group.settle), and this node has applied what the leader had, without
+//     (Group.Fence), and this node has applied what the leader had, without
 //     finding it: it never happens either;
 //   - a copy was put in place of entries that may have held it: nobody knows.
 //
@@ -39,13 +39,13 @@ type pendingWrites struct {
 	term   uint64                   // guarded by mu; the highest of those entries
 }
 
-// pendingWrite is one write under way. All but id is guarded by own.mu.
+// pendingWrite is one write under way. All but id is guarded by pendingWrites.mu.
 type pendingWrite struct {
 	id      command.ID
 	term    uint64 // of the leader it is meant for
 	after   uint64 // its entry comes behind this one
 	by      uint64 // when positive: if its entry is not among those up to here, there is none
-	fate    writeOutcome
+	outcome writeOutcome
 	result  command.Result
 	doubted bool               // nobody waits for the leader's answer any more
 	cancel  context.CancelFunc // ends the call that carries it or asks for it
@@ -55,10 +55,10 @@ type pendingWrite struct {
 type writeOutcome uint8
 
 const (
-	fateOpen   writeOutcome = iota // nothing yet
-	fateDone                       // it happened
-	fateLost                       // it will never happen
-	fateHidden                     // nothing, for ever
+	outcomeOpen   writeOutcome = iota // nothing yet
+	outcomeDone                       // it happened
+	outcomeLost                       // it will never happen
+	outcomeHidden                     // nothing, for ever
 )
 
 func newPendingWrites() *pendingWrites {
@@ -96,10 +96,10 @@ func (o *pendingWrites) outcome(w *pendingWrite) (writeOutcome, command.Result) 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	w.doubted = true
-	if w.fate == fateOpen && w.by > 0 && max(o.index, w.after) >= w.by {
-		w.fate = fateLost
+	if w.outcome == outcomeOpen && w.by > 0 && max(o.index, w.after) >= w.by {
+		w.outcome = outcomeLost
 	}
-	return w.fate, w.result
+	return w.outcome, w.result
 }
 
 // askingLeader notes the call that asks for a write in doubt. It ends when something is
@@ -108,7 +108,7 @@ func (o *pendingWrites) askingLeader(w *pendingWrite, cancel context.CancelFunc)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	w.cancel = cancel
-	if w.fate != fateOpen {
+	if w.outcome != outcomeOpen {
 		cancel()
 	}
 }
@@ -153,8 +153,8 @@ func (o *pendingWrites) observe(index, term uint64, e *command.Entry, results []
 			if id.Run != o.run {
 				continue
 			}
-			if w := o.writes[id.Seq]; w != nil && w.fate == fateOpen {
-				o.decide(w, fateDone)
+			if w := o.writes[id.Seq]; w != nil && w.outcome == outcomeOpen {
+				o.decide(w, outcomeDone)
 				w.result = results[k]
 			}
 		}
@@ -164,7 +164,7 @@ func (o *pendingWrites) observe(index, term uint64, e *command.Entry, results []
 		for _, w := range o.writes {
 			if w.term < term {
 				w.doubted = true // its leader is gone, and may never answer
-				o.decide(w, fateLost)
+				o.decide(w, outcomeLost)
 			}
 		}
 	}
@@ -174,8 +174,8 @@ func (o *pendingWrites) observe(index, term uint64, e *command.Entry, results []
 
 // decide sets what is known of a write, unless that is known already.
 func (o *pendingWrites) decide(w *pendingWrite, f writeOutcome) {
-	if w.fate == fateOpen {
-		w.fate = f
+	if w.outcome == outcomeOpen {
+		w.outcome = f
 	}
 	if w.doubted && w.cancel != nil {
 		w.cancel()
@@ -194,7 +194,7 @@ func (o *pendingWrites) jumped(index uint64) {
 func (o *pendingWrites) hide(index uint64) {
 	for _, w := range o.writes {
 		if w.after < index {
-			o.decide(w, fateHidden)
+			o.decide(w, outcomeHidden)
 		}
 	}
 }
@@ -219,12 +219,12 @@ func (n *Node) stateJumped(index uint64) {
 func (n *Node) resolveOutcome(ctx context.Context, w *pendingWrite, leader string, why error) (command.Result, error) {
 	for pause := retryInterval; ; pause = min(2*pause, maxAskPause) {
 		moved := n.pendingWrites.moved.Wait()
-		switch fate, result := n.pendingWrites.outcome(w); fate {
-		case fateDone:
+		switch outcome, result := n.pendingWrites.outcome(w); outcome {
+		case outcomeDone:
 			return result, nil
-		case fateLost:
+		case outcomeLost:
 			return command.Result{}, command.ErrNotLeader.With("%v", why)
-		case fateHidden:
+		case outcomeHidden:
 			return command.Result{}, why
 		}
 		if n.Failure() != nil {

@@ -34,26 +34,26 @@ func TestTheFateOfAWriteIsReadFromTheLog(t *testing.T) {
 		events []event
 		want   writeOutcome
 	}{
-		"nothing is seen":                                        {nil, fateOpen},
-		"another write of the term":                              {[]event{other(11, term)}, fateOpen},
-		"its entry":                                              {[]event{entry(11, term, term, true)}, fateDone},
-		"its entry, then a later term":                           {[]event{entry(11, term, term, true), other(12, term+1)}, fateDone},
-		"a later term":                                           {[]event{other(11, term+1)}, fateLost},
-		"its entry in a later term":                              {[]event{entry(11, term+1, term, true)}, fateLost},
-		"an entry that a copy held":                              {[]event{skipped(11, term)}, fateHidden},
-		"a copy that held more, then a later term":               {[]event{skipped(11, term+1), other(12, term+1)}, fateHidden},
-		"an entry that a copy held before":                       {[]event{skipped(10, term)}, fateOpen},
-		"a copy in place":                                        {[]event{jumped(11)}, fateHidden},
-		"a copy that holds what was there":                       {[]event{jumped(10), other(11, term+1)}, fateLost},
-		"its entry, then a copy":                                 {[]event{entry(11, term, term, true), jumped(12)}, fateDone},
-		"decided at 12, nothing yet":                             {[]event{decided(12), other(11, term)}, fateOpen},
-		"decided at 12, without its entry":                       {[]event{decided(12), other(12, term)}, fateLost},
-		"decided at 12, its entry":                               {[]event{decided(12), entry(12, term, term, true)}, fateDone},
-		"decided before it was asked":                            {[]event{other(11, term), decided(11)}, fateLost},
-		"decided among what the state held before":               {[]event{decided(10)}, fateLost},
-		"decided at 12, and a copy in place":                     {[]event{decided(12), jumped(12), other(13, term)}, fateHidden},
-		"another process's write of the same number":             {[]event{entry(11, term, term, false)}, fateOpen},
-		"another process's write of its number, in a later term": {[]event{entry(11, term+1, term+1, false)}, fateLost},
+		"nothing is seen":                                        {nil, outcomeOpen},
+		"another write of the term":                              {[]event{other(11, term)}, outcomeOpen},
+		"its entry":                                              {[]event{entry(11, term, term, true)}, outcomeDone},
+		"its entry, then a later term":                           {[]event{entry(11, term, term, true), other(12, term+1)}, outcomeDone},
+		"a later term":                                           {[]event{other(11, term+1)}, outcomeLost},
+		"its entry in a later term":                              {[]event{entry(11, term+1, term, true)}, outcomeLost},
+		"an entry that a copy held":                              {[]event{skipped(11, term)}, outcomeHidden},
+		"a copy that held more, then a later term":               {[]event{skipped(11, term+1), other(12, term+1)}, outcomeHidden},
+		"an entry that a copy held before":                       {[]event{skipped(10, term)}, outcomeOpen},
+		"a copy in place":                                        {[]event{jumped(11)}, outcomeHidden},
+		"a copy that holds what was there":                       {[]event{jumped(10), other(11, term+1)}, outcomeLost},
+		"its entry, then a copy":                                 {[]event{entry(11, term, term, true), jumped(12)}, outcomeDone},
+		"decided at 12, nothing yet":                             {[]event{decided(12), other(11, term)}, outcomeOpen},
+		"decided at 12, without its entry":                       {[]event{decided(12), other(12, term)}, outcomeLost},
+		"decided at 12, its entry":                               {[]event{decided(12), entry(12, term, term, true)}, outcomeDone},
+		"decided before it was asked":                            {[]event{other(11, term), decided(11)}, outcomeLost},
+		"decided among what the state held before":               {[]event{decided(10)}, outcomeLost},
+		"decided at 12, and a copy in place":                     {[]event{decided(12), jumped(12), other(13, term)}, outcomeHidden},
+		"another process's write of the same number":             {[]event{entry(11, term, term, false)}, outcomeOpen},
+		"another process's write of its number, in a later term": {[]event{entry(11, term+1, term+1, false)}, outcomeLost},
 	} {
 		o := newPendingWrites()
 		w := o.begin()
@@ -65,9 +65,9 @@ func TestTheFateOfAWriteIsReadFromTheLog(t *testing.T) {
 		}
 		got, result := o.outcome(w)
 		if got != c.want {
-			t.Errorf("%s: fate %d, want %d", name, got, c.want)
+			t.Errorf("%s: outcome %d, want %d", name, got, c.want)
 		}
-		if got == fateDone && result.Revision < 11 {
+		if got == outcomeDone && result.Revision < 11 {
 			t.Errorf("%s: result %+v", name, result)
 		}
 	}

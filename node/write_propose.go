@@ -18,7 +18,7 @@ import (
 // When it returns a result, the write is on a majority's disks.
 //
 // A write whose answer was lost with the leader, or on the way to it, is handed
-// over again when it is certain that it has not happened and will not (own): a
+// over again when it is certain that it has not happened and will not (pendingWrites): a
 // second one could undo what another client wrote in between.
 //
 // Errors: command.ErrNoLeader, no leader was found and nothing happened;
@@ -31,34 +31,34 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 		return command.Result{}, err
 	}
 	var (
-		own *pendingWrite
-		w   = groupcommit.Write{Grows: grows(c), Adds: adds(c), Once: onceKey(c), Trees: treeCommand(c)}
-		res command.Result
+		pending *pendingWrite
+		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Once: onceKey(c), Trees: treeCommand(c)}
+		res     command.Result
 	)
 	author := command.AuthorOf(ctx)
 	if author != nil && n.parts.State.Level() < command.LevelTokens {
 		author = nil // a member would not understand it
 	}
 	defer func() {
-		if own != nil {
-			n.pendingWrites.end(own)
+		if pending != nil {
+			n.pendingWrites.end(pending)
 		}
 	}()
 	err := n.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		if own == nil {
-			own = n.pendingWrites.begin()
-			w.ID, w.Encoded = own.id, command.AppendProposal(nil, &command.Proposal{ID: own.id, Author: author, Command: c})
+		if pending == nil {
+			pending = n.pendingWrites.begin()
+			w.ID, w.Encoded = pending.id, command.AppendProposal(nil, &command.Proposal{ID: pending.id, Author: author, Command: c})
 		}
 		w.Term = n.leaderTerm()
-		res, err = n.sendToLeader(ctx, own, w, leader)
+		res, err = n.sendToLeader(ctx, pending, w, leader)
 		if !errors.Is(err, command.ErrOutcomeUnknown) {
 			return err
 		}
-		if res, err = n.resolveOutcome(ctx, own, leader, err); errors.Is(err, command.ErrNotLeader) {
+		if res, err = n.resolveOutcome(ctx, pending, leader, err); errors.Is(err, command.ErrNotLeader) {
 			// It never happens under this id. Another try gets another one, since a
 			// leader may have been told to keep this one out.
-			n.pendingWrites.end(own)
-			own = nil
+			n.pendingWrites.end(pending)
+			pending = nil
 		}
 		return err
 	})
@@ -66,17 +66,17 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 }
 
 // sendToLeader hands a write to the leader and waits for its answer.
-func (n *Node) sendToLeader(ctx context.Context, own *pendingWrite, w groupcommit.Write, leader string) (command.Result, error) {
+func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupcommit.Write, leader string) (command.Result, error) {
 	applied, _ := n.parts.State.Applied()
 	if leader == n.id {
-		if !n.pendingWrites.sentIn(own, w.Term, applied, nil) {
+		if !n.pendingWrites.sentIn(pending, w.Term, applied, nil) {
 			return command.Result{}, command.ErrNotLeader
 		}
 		return n.submit(ctx, w)
 	}
 	short, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if !n.pendingWrites.sentIn(own, w.Term, applied, cancel) {
+	if !n.pendingWrites.sentIn(pending, w.Term, applied, cancel) {
 		return command.Result{}, command.ErrNotLeader
 	}
 	req := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(w.Encoded)), w.Term)

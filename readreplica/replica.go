@@ -287,7 +287,7 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 		mode = command.ReadStale
 	}
 	if mode != command.ReadStale {
-		if asOf, err = r.settle(ctx, mode == command.ReadDefault); err == nil {
+		if asOf, err = r.awaitReadIndex(ctx, mode == command.ReadDefault); err == nil {
 			return asOf, true, nil
 		}
 		asOf, known = r.cert.get()
@@ -297,7 +297,7 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 	switch {
 	case o.MaxStale > 0 && (fresh || !known || age(asOf, r.clock) > o.MaxStale):
 		short, cancel := context.WithTimeout(ctx, r.cfg.BoundedWait)
-		t, err := r.settle(short, false)
+		t, err := r.awaitReadIndex(short, false)
 		cancel()
 		if err == nil {
 			return t, true, nil
@@ -311,7 +311,7 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown and the leader cannot be asked")
 	case !known && r.state.LastCertified().IsZero():
 		// Never complete: what is here may be any part of a catch-up.
-		t, err := r.settle(ctx, true)
+		t, err := r.awaitReadIndex(ctx, true)
 		if err != nil {
 			return asOf, false, command.ErrNotReady.With("%v", err)
 		}
@@ -320,9 +320,9 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 	return asOf, known, nil
 }
 
-// settle asks the leader which index is needed and waits for it, for as long
+// awaitReadIndex asks the leader which index is needed and waits for it, for as long
 // as a request may wait.
-func (r *Replica) settle(ctx context.Context, lease bool) (node.Instant, error) {
+func (r *Replica) awaitReadIndex(ctx context.Context, lease bool) (node.Instant, error) {
 	p, err := r.node.ReadIndex(ctx, lease)
 	if err != nil {
 		return node.Instant{}, err
@@ -356,7 +356,7 @@ func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) erro
 	if !o.MayCome && r.state.Revision() < o.MinRevision {
 		// Whoever names it has it of an answer, so the leader has it. Who asks the leader is
 		// sent what it lacks at once, and learns that it is committed.
-		_, _ = r.settle(short, true) // what matters is the revision
+		_, _ = r.awaitReadIndex(short, true) // what matters is the revision
 	}
 	if err := r.state.WaitRevision(short, o.MinRevision); err != nil {
 		if ctx.Err() != nil {

@@ -161,7 +161,7 @@ func (b *builder) start() {
 
 // drain waits until everything that was handed in is in the file.
 func (b *builder) drain() error {
-	b.handOver()
+	b.emit()
 	close(b.pieces)
 	b.writer.Wait()
 	b.pieces = nil
@@ -255,17 +255,17 @@ func (b *builder) pointers(page []byte) error {
 // put hands a verified page to the writer.
 func (b *builder) put(stage buildStage, page []byte) error {
 	if b.piece.stage != stage {
-		b.handOver()
+		b.emit()
 		b.piece.stage = stage
 	}
 	b.piece.pages = append(b.piece.pages, page)
 	if b.piece.bytes += len(page); b.piece.bytes >= pieceBytes {
-		b.handOver()
+		b.emit()
 	}
 	return b.err()
 }
 
-func (b *builder) handOver() {
+func (b *builder) emit() {
 	if len(b.piece.pages) > 0 {
 		b.pieces <- b.piece
 	}

@@ -300,7 +300,7 @@ func (c *change) pointer() pointer {
 	}
 }
 
-// lead is a key and where it leads to.
+// keyPointer is a key and where it leads to.
 type keyPointer struct {
 	key string
 	pointer

@@ -168,8 +168,8 @@ func (s *State) CopyRequest(full bool) []byte {
 	return mustJSON(req)
 }
 
-// leapLeast is the size in memory of a delta that the log does as well.
-const leapLeast = 8 << 20
+// leastStartupDelta is the size in memory of a delta that the log does as well.
+const leastStartupDelta = 8 << 20
 
 // LeapRequest is CopyRequest for a delta that is much but fits into memory, and for
 // nothing else. It is nil when the state is empty or damaged.
@@ -181,7 +181,7 @@ func (s *State) LeapRequest() []byte {
 	}
 	return mustJSON(copyRequest{
 		Format: stateFormat, Cluster: m.Cluster.ID, Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
-		Least: leapLeast, Most: s.keepable() / 8 * 7, // more comes while it is sent
+		Least: leastStartupDelta, Most: s.keepable() / 8 * 7, // more comes while it is sent
 	})
 }
 

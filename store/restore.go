@@ -184,13 +184,13 @@ func (r *restorer) build() (err error) {
 	if [sha256.Size]byte(r.pieces.sum.Sum(nil)) != r.checksum {
 		return command.ErrArchive.With("its pieces do not have the checksum of the whole")
 	}
-	if err := r.handOver(r.out.history); err != nil {
+	if err := r.emit(r.out.history); err != nil {
 		return err
 	}
 	if err := r.keys.each(r.pointer); err != nil {
 		return err
 	}
-	if err := r.handOver(r.out.pointers); err != nil {
+	if err := r.emit(r.out.pointers); err != nil {
 		return err
 	}
 	if err := r.out.drain(); err != nil {
@@ -289,11 +289,11 @@ func (r *restorer) put(c *change) error {
 	if len(r.page) < copyPage {
 		return nil
 	}
-	return r.handOver(r.out.history)
+	return r.emit(r.out.history)
 }
 
-// handOver gives a page to the file.
-func (r *restorer) handOver(to func(page []byte) error) error {
+// emit gives a page to the file.
+func (r *restorer) emit(to func(page []byte) error) error {
 	if err := r.state.usable(); err != nil {
 		return err
 	}
@@ -343,7 +343,7 @@ func (r *restorer) begins(b *Batch) error {
 			return err
 		}
 	}
-	return r.handOver(r.out.history)
+	return r.emit(r.out.history)
 }
 
 // pointer puts what a key leads to into the file.
@@ -352,7 +352,7 @@ func (r *restorer) pointer(pointer []byte) error {
 	if len(r.page) < copyPage {
 		return nil
 	}
-	return r.handOver(r.out.pointers)
+	return r.emit(r.out.pointers)
 }
 
 // stagedReader reads a staged archive, piece by piece, each under a view of its

@@ -711,7 +711,7 @@ var errUnflushed = errors.New("the last changes are not in the state file, for w
 // spaceRetry is how often a flush that found no space is tried again.
 const spaceRetry = time.Second
 
-// writeOnceThereIsSpace writes a immutable memtable into the file. While the disk is
+// writeOnceThereIsSpace writes an immutable memtable into the file. While the disk is
 // full, changes gather in memory, up to twice the buffer's bound; then applying
 // waits.
 func (s *State) writeOnceThereIsSpace(snap *snapshot) error {

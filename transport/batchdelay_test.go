@@ -43,7 +43,7 @@ func TestEntriesGatherForAPeerThatDoesNotVote(t *testing.T) {
 	goesOn("the next to a voter", send(1))
 	learns.Store(true)
 	goesOn("the next without entries", send(0))
-	goesOn("the next to who is behind", send(gatherMost))
+	goesOn("the next to who is behind", send(fullBatch))
 	sent := send(1)
 	select {
 	case <-sent:

@@ -111,7 +111,7 @@ func (t *Transport) hello() command.Hello {
 	return h
 }
 
-// judge applies the transport's own rules to a peer.
+// checkPeer applies the transport's own rules to a peer.
 func checkPeer(self, peer command.Hello, p purpose) error {
 	switch {
 	case peer.ID == "":
@@ -140,7 +140,7 @@ func (t *Transport) greeting(want string, encrypted bool) greeting {
 	return greeting{Hello: t.hello(), Forks: t.cfg.Node.Forks(), Want: want, Packs: true, Records: !encrypted}
 }
 
-// parted looks whether two nodes of one cluster have parted: whether one of them does
+// checkForks looks whether two nodes of one cluster have parted: whether one of them does
 // not live in the epoch yet that the other knows of, which is then told, or another
 // site became home for each of them.
 func (t *Transport) checkForks(mine, theirs *greeting) error {
@@ -165,7 +165,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 	return nil
 }
 
-// alone says what the home of an epoch has written that another one of that epoch has not,
+// wroteSince says what the home of an epoch has written that another one of that epoch has not,
 // as far as one of its nodes knows.
 func wroteSince(h command.Hello, f command.Fork) string {
 	if h.Revision < f.Begins {

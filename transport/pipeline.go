@@ -56,7 +56,7 @@ func (f *appendFuture) Start() time.Time                      { return f.start }
 func (f *appendFuture) Request() *raft.AppendEntriesRequest   { return f.args }
 func (f *appendFuture) Response() *raft.AppendEntriesResponse { return f.resp }
 
-func (f *appendFuture) settle(err error) {
+func (f *appendFuture) respond(err error) {
 	f.err = err
 	close(f.done)
 }
@@ -159,7 +159,7 @@ func (p *pipeline) read() {
 				p.rc.peer.progress.answered(f.args, f.resp)
 				err = p.t.holdAnswer(f.args, f.resp, p.rc.done)
 			}
-			f.settle(err)
+			f.respond(err)
 			if err != nil {
 				p.t.log.Debug("replication pipeline broke", "peer", p.rc.remote.ID, "error", err)
 				return

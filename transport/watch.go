@@ -64,18 +64,18 @@ type watch struct {
 	beat time.Duration
 	tell func(command.Pulse)
 
-	mu      sync.Mutex
-	process string        // guarded by mu; the incarnation that is watched
-	pulse   command.Pulse // guarded by mu
+	mu       sync.Mutex
+	process  string        // guarded by mu; the incarnation that is watched
+	liveness command.Pulse // guarded by mu
 }
 
 // update changes what is known, and tells it if that made a difference.
 func (w *watch) update(change func(p *command.Pulse)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	old := w.pulse
-	if change(&w.pulse); w.pulse != old {
-		w.tell(w.pulse)
+	old := w.liveness
+	if change(&w.liveness); w.liveness != old {
+		w.tell(w.liveness)
 	}
 }
 

@@ -34,7 +34,7 @@ const preflightPatience = 250 * time.Millisecond
 
 // How long an orderly stop gives each of its steps.
 const (
-	handOverLimit = 3 * time.Second
+	transferLimit = 3 * time.Second
 	requestsLimit = 5 * time.Second
 )
 
@@ -364,7 +364,7 @@ func (r *nodeRun) serve() {
 // stop hands leadership over while requests still find the way to the next leader, finishes
 // them, then leaves Raft. The disk is closed after that, by closeParts.
 func (r *nodeRun) stop() {
-	bounded, cancel := context.WithTimeout(context.Background(), handOverLimit)
+	bounded, cancel := context.WithTimeout(context.Background(), transferLimit)
 	if err := r.node.Leave(bounded); err != nil {
 		r.log.Warn("leadership was not handed over", "error", err)
 	}

@@ -135,16 +135,16 @@ func (g *Group) launch() {
 // ready reports whether the next entry is to leave now with what is pending. Called with
 // mu held.
 func (g *Group) ready() bool {
-	switch waiting, flying := len(g.pending), 0; {
+	switch waiting, inFlight := len(g.pending), 0; {
 	case waiting == 0 || len(g.inFlight) >= g.cfg.MaxInFlight:
 		return false
 	case waiting >= maxGroup || g.bytes >= command.MaxEntry || g.held:
 		return true
 	default:
 		for _, b := range g.inFlight {
-			flying += len(b.writes)
+			inFlight += len(b.writes)
 		}
-		return g.pacer.ready(waiting, flying)
+		return g.pacer.ready(waiting, inFlight)
 	}
 }
 
@@ -303,7 +303,7 @@ func (g *Group) FailedWithin(d time.Duration) bool {
 }
 
 // End keeps writes out until this node leads again. What no entry has taken yet
-// Has not happened.
+// has not happened.
 func (g *Group) End() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -343,7 +343,7 @@ func (g *Group) Lock() (idle <-chan struct{}) {
 	return g.idle
 }
 
-// Unlock lets writes in again after lock, if this node still leads.
+// Unlock lets writes in again after Lock, if this node still leads.
 func (g *Group) Unlock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -26,11 +26,11 @@ const longestWait = 2 * time.Millisecond
 
 // ready reports whether an entry of so many writes is to leave now that so many are on
 // their way.
-func (t *pacer) ready(waiting, flying int) bool {
-	if flying == 0 {
+func (t *pacer) ready(waiting, inFlight int) bool {
+	if inFlight == 0 {
 		return waiting >= t.awaited
 	}
-	return waiting >= flying && !t.crowded()
+	return waiting >= inFlight && !t.crowded()
 }
 
 // crowded reports whether entries hold each other up.

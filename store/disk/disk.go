@@ -51,7 +51,7 @@ const DefaultReserve = 128 << 20
 // ballast is the size of the file that is given up when space runs out.
 func (l *Limits) ballast() uint64 { return l.Reserve / 4 }
 
-// floor is the space that no append to the log and no flush of the state takes: the
+// Floor is the space that no append to the log and no flush of the state takes: the
 // rest is for terms and votes.
 func (l *Limits) Floor() uint64 { return l.Reserve / 8 }
 
@@ -105,7 +105,7 @@ func New(path string, log hclog.Logger, failed func()) *Disk {
 	return d
 }
 
-// setLimits says from now on when the disk counts as stalled, slow or full.
+// SetLimits says from now on when the disk counts as stalled, slow or full.
 func (d *Disk) SetLimits(limits Limits) { d.limits.Store(&limits) }
 
 // Look is how the disk does right now.
@@ -152,7 +152,7 @@ func (d *Disk) Probe() error {
 	return d.TryWrite()
 }
 
-// tryWrite writes something small, durably, and removes it.
+// TryWrite writes something small, durably, and removes it.
 func (d *Disk) TryWrite() error {
 	if d.full.Load() {
 		return command.ErrDiskFull
@@ -171,7 +171,7 @@ func (d *Disk) TryWrite() error {
 	return errors.Join(err, f.Close())
 }
 
-// fail notes that a write failed for good.
+// Fail notes that a write failed for good.
 func (d *Disk) Fail(err error) {
 	if d == nil {
 		return
@@ -253,7 +253,7 @@ func (d *Disk) CheckSpace() error {
 	return fmt.Errorf("%d MiB left of the %d MiB kept for votes: %w", free>>20, floor>>20, ErrNoSpace)
 }
 
-// reserve is how much space anything that can wait leaves.
+// Reserve is how much space anything that can wait leaves.
 func (d *Disk) Reserve() uint64 {
 	if d == nil {
 		return DefaultReserve
