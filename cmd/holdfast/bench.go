@@ -31,12 +31,20 @@ func newBench() *cobra.Command {
 The connections are spread over all of --http-addr; no other node is asked instead of one that fails.
 
 Without --rate each connection sends its next request when it has the answer to the one before.
+That hides stalls, in which nobody asks. On Linux this loop runs as a batch job (SCHED_BATCH), so
+that it does not interrupt nodes on the same machine.
 With it requests are due at fixed moments, and each latency counts from the moment the request
-was due: a stall counts for all requests that were due meanwhile.
+was due: a stall counts for all requests that were due meanwhile. Judge latency this way, well below
+the rate of the closed loop. Errors are in no latency; OUTCOME UNKNOWN are writes that may have happened.
 
 --mix names what is asked, with weights: put; get, a read that names no mode; stale; consistent;
 and txn, a transaction that sets --txn-ops keys. With --watchers, clients wait for changes of a key
-each, and the row "watch" is how long after the acknowledgement of a write they were told of it.
+each, and the row "watch" is how long after the acknowledgement of a write they were told of it,
+0 if before; blocking queries see only the last of several changes. Every write has another value.
+With --distribution zipf one key of 10,000 gets a tenth of all requests.
+
+All voters work for a write, so name them all in --cpu-of. Their time is process_cpu_seconds_total
+of their metrics, else that of the process behind the port on this machine.
 
 The keys begin with --prefix. They are all written once before the load begins, and stay;
 holdfast kv delete --recurse bench/ removes them. Do not run it against data you care about.
