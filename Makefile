@@ -21,6 +21,11 @@ IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /p
 IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
 unit-test sim-test cluster-test race: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
 
+# Tests are compiled as the program is, so that they, the programs that they build and `make build`
+# share compiled packages. lint runs vet; and no result is cached, since most tests draw by chance.
+unit-test sim-test cluster-test: export CGO_ENABLED := 0
+unit-test sim-test cluster-test: export GOFLAGS += -trimpath -vet=off -count=1
+
 # Clusters of processes wait for each other half of the time: two for each processor.
 WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 

@@ -30,7 +30,7 @@ func withNode(fn func() int) int {
 	}
 	defer os.RemoveAll(dir)
 	bin := filepath.Join(dir, "holdfast")
-	if out, err := exec.Command("go", "build", "-o", bin, "github.com/holdfast-db/holdfast/cmd/holdfast").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", bin, "github.com/holdfast-db/holdfast/cmd/holdfast").CombinedOutput(); err != nil {
 		log.Fatalf("%v: %s", err, out)
 	}
 	exampleAddress = freeAddress()

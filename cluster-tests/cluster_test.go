@@ -47,7 +47,7 @@ var buildDir string
 // build compiles cmd/holdfast into buildDir under the given name.
 func build(name string, flags ...string) (string, error) {
 	path := filepath.Join(buildDir, name)
-	args := append([]string{"build", "-o", path}, flags...)
+	args := append([]string{"build", "-ldflags=-w", "-o", path}, flags...)
 	if raceDetector {
 		args = append(args, "-race")
 	}

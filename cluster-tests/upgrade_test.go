@@ -23,7 +23,7 @@ var released = sync.OnceValues(func() (string, error) {
 	sources, program := filepath.Join(buildDir, "released"), filepath.Join(buildDir, "holdfast-released")
 	for _, command := range []string{
 		fmt.Sprintf("mkdir %[1]s && git archive --format tar %[2]s -- . ':!cluster-tests' | tar x -C %[1]s", sources, firstRelease),
-		fmt.Sprintf("cd %s && go build -o %s ./cmd/holdfast", sources, program),
+		fmt.Sprintf("cd %s && go build -ldflags=-w -o %s ./cmd/holdfast", sources, program),
 	} {
 		cmd := exec.Command("sh", "-c", command)
 		cmd.Dir = ".."
