@@ -355,6 +355,10 @@ func (r *nodeRun) nextAgreement(agreed string) string {
 		if r.certificates.there() && r.allEncrypted() {
 			return command.TLSRequired
 		}
+	case command.TLSRequired:
+		if r.certificates == nil { // it leads a majority without TLS, which the first node to get TLS again would refuse
+			return command.TLSMoving
+		}
 	case command.TLSOptional:
 		if !r.certificates.there() || r.someonePlain() {
 			return command.TLSMoving
