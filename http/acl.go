@@ -410,18 +410,3 @@ func identitiesOf(fields map[string]json.RawMessage) map[string]json.RawMessage 
 	}
 	return fields
 }
-
-// keepFirstToken makes a token the first one again, after an archive without any took the place of the state: else
-// whoever asks first would get one that may do everything.
-func (x *exchange) keepFirstToken(t *acl.Token) error {
-	_, err := x.changeACL(x.s.node, func(v command.View) (*command.SettingsChange, error) {
-		at, err := acl.Bootstrapped(v)
-		if err != nil || at > 0 {
-			return nil, err
-		}
-		kept := *t
-		kept.Revisions, kept.Policies = acl.Revisions{}, []string{acl.ManagementPolicy}
-		return acl.Bootstrap(0, &kept), nil
-	})
-	return err
-}

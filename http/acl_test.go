@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	nethttp "net/http"
 	"net/http/httptest"
 	"slices"
@@ -415,27 +414,6 @@ func TestATokenHearsNothingOfTheRest(t *testing.T) {
 	}
 	if raw := ask(t, s, "GET", "/v1/kv/other/1?raw", nil, "X-Consul-Token", s.root).Body.String(); raw != "v" {
 		t.Errorf("the import wrote %q", raw)
-	}
-}
-
-// An archive without tokens leaves the operator who restores it the first one, and nobody else.
-func TestARestoreLeavesTheFirstTokenToWhoDidIt(t *testing.T) {
-	s := newGuarded(t)
-	s.n.restore = func(io.Reader) (uint64, error) {
-		s.n.mu.Lock()
-		defer s.n.mu.Unlock()
-		clear(s.n.settings)
-		s.n.changed++
-		return 100, nil
-	}
-	want(t, ask(t, s, "PUT", "/v1/snapshot", "an archive", "X-Consul-Token", s.root), 200, "")
-	if w := ask(t, s, "PUT", bootstrapPath, nil); w.Code != 403 {
-		t.Errorf("a stranger gets the first token: %d %s", w.Code, w.Body)
-	}
-	var all []tokenReply
-	s.json(&all, s.root, "GET", "/v1/acl/tokens", "")
-	if len(all) != 2 {
-		t.Errorf("%+v", all)
 	}
 }
 

@@ -2,7 +2,6 @@ package http
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"net/http/httptest"
@@ -10,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/holdfast-db/holdfast/command"
 )
 
 // revocations are the ways in which a token loses its rights: method and body of a request about it.
@@ -146,21 +143,4 @@ func TestTheAuditLogNamesTokensByAccessorOnly(t *testing.T) {
 	logged("a token that is changed", "/v1/acl/token/"+accessor)
 	ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", secret)
 	logged("a token that is used where it does not hold", accessor)
-}
-
-func TestARestoreKeepsTheFirstTokenThoughItsClientIsGone(t *testing.T) {
-	s := newGuarded(t)
-	ctx, leave := context.WithCancel(t.Context())
-	defer leave()
-	s.n.read = func(ctx context.Context, _ command.ReadOptions) error { return ctx.Err() }
-	s.n.restore = func(io.Reader) (uint64, error) {
-		clear(s.n.settings)
-		s.n.changed++
-		leave()
-		return 100, nil
-	}
-	s.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "PUT", "/v1/snapshot?token="+s.root, strings.NewReader("an archive")))
-	if w := ask(t, s, "PUT", bootstrapPath, nil); w.Code != 403 {
-		t.Errorf("a stranger gets the first token: %d", w.Code)
-	}
 }

@@ -54,10 +54,6 @@ func (w streamed) Write(b []byte) (int, error) {
 func (s *Server) putSnapshot(x *exchange) {
 	body := &archiveBody{x: x}
 	revision, err := x.node.Restore(x.r.Context(), body)
-	if err == nil && x.guard != nil {
-		x.r = x.r.WithContext(s.requests) // also when the client is gone
-		err = x.keepFirstToken(x.guard.who().Token)
-	}
 	if err == nil {
 		x.indexHeader(revision)
 		x.replyEmpty(nethttp.StatusOK)

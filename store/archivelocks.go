@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -18,9 +19,14 @@ import (
 // is done before the archive is put aside, and the nodes restore what they are given.
 //
 // The same holds for whether nodes need TLS: the archive's word would cut off members that
-// have none, or let in strangers.
+// have none, or let in strangers. And an archive without tokens leaves those there are, with
+// their policies and roles: else whoever asks first would get one that may do everything.
 
-const tlsSettingKey = SpaceSettings + command.SettingTLS
+const (
+	tlsSettingKey = SpaceSettings + command.SettingTLS
+	spaceTokens   = SpaceSettings + command.SettingsOfTokens
+	spaceUses     = SpaceSettings + command.SettingsOfUses
+)
 
 // SpoolRestore takes in an archive that is to be restored, as SpoolArchive does, with the
 // sessions of now. When it has come it calls ready, which sees to it that this state is the
@@ -34,7 +40,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if err != nil {
 			return err
 		}
-		if a.info.Sessions == 0 && a.info.Settings == 0 && len(p.records) == 0 {
+		if a.info.Sessions == 0 && a.info.Settings == 0 && len(p.records)+len(p.tokens) == 0 {
 			return use(a.file, a.sum, p.held) // nothing in it speaks of processes
 		}
 		file, err := nameless(filepath.Join(s.cfg.Dir, archivesName))
@@ -59,6 +65,7 @@ type presentLocks struct {
 	held     command.Held
 	revision uint64
 	records  []command.Record // the sessions first, then the keys, then the setting of TLS
+	tokens   []command.Record // the settings of access control
 }
 
 func (s *State) presentLocks() (p presentLocks, err error) {
@@ -95,12 +102,22 @@ func (s *State) presentLocks() (p presentLocks, err error) {
 	} else if !errors.Is(err, command.ErrKeyNotFound) {
 		return p, err
 	}
-	return p, nil
+	err = v.Scan(spaceTokens, "", func(rec command.Record) bool {
+		p.tokens = append(p.tokens, outlastingView(rec))
+		return true
+	})
+	return p, err
 }
 
-// add keeps a record longer than its view is open.
-func (p *presentLocks) add(rec command.Record) command.Record {
+// outlastingView copies a record, to be kept longer than its view is open.
+func outlastingView(rec command.Record) command.Record {
 	rec.Key, rec.Session, rec.Value = strings.Clone(rec.Key), strings.Clone(rec.Session), append([]byte(nil), rec.Value...)
+	return rec
+}
+
+// add keeps a record, whatever the archive has.
+func (p *presentLocks) add(rec command.Record) command.Record {
+	rec = outlastingView(rec)
 	p.records = append(p.records, rec)
 	return rec
 }
@@ -108,18 +125,24 @@ func (p *presentLocks) add(rec command.Record) command.Record {
 // join writes an archive anew, with these sessions and locks instead of its own.
 func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) error {
 	info := ArchiveInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
-	if len(p.records) > 0 {
+	if len(p.records)+len(p.tokens) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1
 	}
 	return (&archiver{}).writeAll(info, a.meta, func(uint64) io.Writer { return out }, func(fn func(position, *command.Record) error) error {
 		if _, err := a.file.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
+		hasTokens, uses := false, map[string]bool{}
 		if _, err := readArchive(contextReader{ctx, a.file}, archiveTaker{
 			begin: func(*ArchiveInfo) error { return nil },
 			record: func(at position, rec *command.Record) error {
 				if _, held := p.held.Keys[rec.Key]; held || rec.Key == tlsSettingKey || strings.HasPrefix(rec.Key, SpaceSessions) {
 					return nil
+				}
+				if strings.HasPrefix(rec.Key, spaceUses) { // the anonymous token is used before any is made
+					uses[strings.Clone(rec.Key)] = true
+				} else if strings.HasPrefix(rec.Key, spaceTokens) {
+					hasTokens = true
 				}
 				rec.Session = ""
 				return fn(at, rec)
@@ -127,8 +150,14 @@ func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) erro
 		}); err != nil {
 			return err
 		}
-		for k := range p.records {
-			if err := fn(position{info.Revision, uint32(k)}, &p.records[k]); err != nil {
+		last := slices.Clone(p.records)
+		for _, rec := range p.tokens {
+			if !hasTokens && !uses[rec.Key] {
+				last = append(last, rec)
+			}
+		}
+		for k := range last {
+			if err := fn(position{info.Revision, uint32(k)}, &last[k]); err != nil {
 				return err
 			}
 		}
