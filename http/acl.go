@@ -20,6 +20,7 @@ const (
 	codeACLDisabled = "acl_disabled"
 	codeChanged     = "changed"
 	bootstrapPath   = "/v1/acl/bootstrap"
+	selfPath        = "/v1/acl/token/self"
 )
 
 // errACLDisabled has the words by which clients know that there is no access control.
@@ -259,6 +260,7 @@ func (s *Server) bootstrapACL(x *exchange) {
 	t.Revisions = acl.Revisions{Create: at, Modify: at}
 	reply := tokenReplyOf(t, map[string]string{acl.ManagementPolicy: "global-management"}, nil)
 	reply.SecretID = secret
+	x.object = &auditObject{t.Accessor, t.Description}
 	x.replyValue(&reply)
 }
 

@@ -135,6 +135,7 @@ func (s *Server) putPolicy(x *exchange) {
 	if id == "" {
 		p.ID = newUUID()
 	}
+	x.object = &auditObject{p.ID, p.Name}
 	at, err := x.changeACL(x.node, func(v command.View) (*command.SettingsChange, error) {
 		var old *acl.Policy
 		if id != "" {
@@ -256,6 +257,7 @@ func (s *Server) putRole(x *exchange) {
 	if id == "" {
 		role.ID = newUUID()
 	}
+	x.object = &auditObject{role.ID, role.Name}
 	var policies map[string]string
 	at, err := x.changeACL(x.node, func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Role

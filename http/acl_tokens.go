@@ -395,6 +395,7 @@ func (s *Server) putToken(x *exchange) {
 		x.fail(err)
 		return
 	}
+	x.object = &auditObject{t.Accessor, t.Description}
 	shown := reply.(*tokenReply)
 	if shown.ModifyIndex = at; shown.CreateIndex == 0 {
 		shown.CreateIndex = at

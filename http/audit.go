@@ -23,6 +23,15 @@ type auditEntry struct {
 	Method   string `json:"method"`
 	Path     string `json:"path"`
 	Status   int    `json:"status"`
+	// Login: the token was used for the first time since the node started, or asked who it is.
+	Login  bool         `json:"login,omitempty"`
+	Object *auditObject `json:"object,omitempty"`
+}
+
+// auditObject is the token, policy or role that a request has made or changed.
+type auditObject struct {
+	ID   string `json:"id"` // of a token, its accessor
+	Name string `json:"name,omitempty"`
 }
 
 // audited reports whether a request is one for the audit log: each that was refused, and each that changes how the
@@ -41,13 +50,15 @@ func (rt *route) audited(status int) bool {
 // audit notes a request that was answered.
 func (x *exchange) audit(rt *route) {
 	status := cmp.Or(x.lateStatus, x.w.Status())
-	if !rt.audited(status) {
+	if !x.login && !rt.audited(status) {
 		return
 	}
 	client, _ := x.s.cfg.Access().clientAddress(x.r)
-	e := auditEntry{Time: x.start.UTC(), Node: x.s.node.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status}
+	e := auditEntry{Time: x.start.UTC(), Node: x.s.node.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, Login: x.login}
 	if status != nethttp.StatusOK {
 		e.Path = x.failedPath()
+	} else {
+		e.Object = x.object
 	}
 	if client.IsValid() {
 		e.Client = client.String()

@@ -49,6 +49,9 @@ type exchange struct {
 
 	// lateStatus is that of a failure that came after the reply had begun with 200.
 	lateStatus int
+	// login and object are for the audit log: see auditEntry.
+	login  bool
+	object *auditObject
 
 	read keyRead
 	// known is the index that a blocking read waits to see passed; 0 when the reply
@@ -174,6 +177,7 @@ func (x *exchange) release() {
 		x.out = make([]byte, 0, usualBuffer)
 	}
 	x.s, x.node, x.guard, x.w, x.r = nil, nil, nil, nil, nil
+	x.login, x.object = false, nil
 	x.read.clear()
 	x.known, x.pending, x.indenter, x.lateStatus = 0, pending{}, nil, 0
 	if x.q.given != 0 {

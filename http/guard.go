@@ -80,7 +80,8 @@ func (x *exchange) authorize(rt *route) error {
 	if err := g.identify(); err != nil {
 		return err
 	}
-	g.who().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
+	first := g.who().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
+	x.login = (first || x.r.URL.Path == selfPath) && g.who().Accessor != acl.Anonymous
 	if root := g.who().Root; root != "" {
 		x.node = rooted{g, root}
 	}

@@ -144,3 +144,24 @@ func TestTheAuditLogNamesTokensByAccessorOnly(t *testing.T) {
 	ask(t, s, "GET", "/v1/kv/a", nil, "X-Consul-Token", secret)
 	logged("a token that is used where it does not hold", accessor)
 }
+
+func TestTheAuditLogHasLoginsAndWhatWasMade(t *testing.T) {
+	s := newGuarded(t)
+	secret, _ := s.token(readAll)
+	var audit bytes.Buffer
+	s.cfg.Audit = &audit
+	for i, path := range []string{"/v1/kv/a", "/v1/kv/a", "/v1/acl/token/self"} {
+		ask(t, s, "GET", path, nil, "X-Consul-Token", secret)
+		if strings.Contains(audit.String(), `"login":true`) != (i != 1) {
+			t.Errorf("request %d: %q", i, &audit)
+		}
+		audit.Reset()
+	}
+	for _, kind := range []string{"token", "policy", "role"} {
+		var made struct{ ID, AccessorID string }
+		s.json(&made, s.root, "PUT", "/v1/acl/"+kind, `{"Name": "n", "Description": "n"}`)
+		if !strings.Contains(audit.String(), `{"id":"`+made.ID+made.AccessorID+`","name":"n"}`) {
+			t.Errorf("%s: %s", kind, &audit)
+		}
+	}
+}

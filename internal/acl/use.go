@@ -37,15 +37,17 @@ type uses struct {
 	untold bool // guarded by mu
 }
 
-// Used notes that the token was used. address is asked for only when that is worth noting.
-func (i *Identity) Used(now time.Time, address func() netip.Addr) {
+// Used notes that the token was used, and reports whether for the first time since this node started. address is asked
+// for only when that is worth noting.
+func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 	if i.uses == nil || now.Unix()-i.uses.noted.Load() < noticePause {
-		return
+		return false
 	}
 	i.uses.mu.Lock()
 	defer i.uses.mu.Unlock()
-	i.uses.noted.Store(now.Unix())
+	first = i.uses.noted.Swap(now.Unix()) == 0
 	i.uses.last, i.uses.untold = Use{now.UTC().Truncate(time.Second), address()}, true
+	return first
 }
 
 // TellUses is the change that tells the cluster of tokens that were used at this node; nil when it knows enough. done is
