@@ -409,18 +409,24 @@ func (g *guard) read(ctx context.Context, o command.ReadOptions, fn func(command
 	return g.Node.Read(ctx, o, func(v command.View) error { return fn(guardedView{v, g}) })
 }
 
-// Export implements Node.
+// Export implements Node. It fails when the token ends or loses a key that it could read at first: an export that left
+// out the rest would pass for a whole one.
 func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	allowed, uniform := g.who().Uniform(acl.Read, acl.Key, prefix)
+	first := g.who()
+	allowed, uniform := first.Uniform(acl.Read, acl.Key, prefix)
 	if uniform && !allowed {
 		return nil
 	}
-	if uniform {
-		return g.Node.Export(ctx, prefix, revision, fn)
-	}
 	return g.Node.Export(ctx, prefix, revision, func(rec command.Record) error {
-		if !g.mayRead(rec.Key) {
+		if !uniform && !first.May(acl.Read, acl.Key, rec.Key) {
 			return nil
+		}
+		err := g.identify()
+		if err == nil && g.who() != first {
+			err = g.need(acl.Read, acl.Key, rec.Key)
+		}
+		if err != nil {
+			return err
 		}
 		return fn(rec)
 	})
@@ -431,7 +437,23 @@ func (g *guard) Archive(ctx context.Context, begin func(uint64) io.Writer) error
 	if err := g.need(acl.Write, acl.ACL, ""); err != nil {
 		return err
 	}
-	return g.Node.Archive(ctx, begin)
+	return g.Node.Archive(ctx, func(revision uint64) io.Writer { return guardedArchive{begin(revision), g} })
+}
+
+// guardedArchive passes an archive on for as long as the token may have it.
+type guardedArchive struct {
+	to io.Writer
+	g  *guard
+}
+
+func (w guardedArchive) Write(b []byte) (int, error) {
+	if err := w.g.identify(); err != nil {
+		return 0, err
+	}
+	if err := w.g.need(acl.Write, acl.ACL, ""); err != nil {
+		return 0, err
+	}
+	return w.to.Write(b)
 }
 
 // Restore implements Node.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // revocations are the ways in which a token loses its rights: method and body of a request about it.
@@ -162,6 +164,34 @@ func TestTheAuditLogHasLoginsAndWhatWasMade(t *testing.T) {
 		s.json(&made, s.root, "PUT", "/v1/acl/"+kind, `{"Name": "n", "Description": "n"}`)
 		if !strings.Contains(audit.String(), `{"id":"`+made.ID+made.AccessorID+`","name":"n"}`) {
 			t.Errorf("%s: %s", kind, &audit)
+		}
+	}
+}
+
+func TestExportsAndArchivesEndWithTheirToken(t *testing.T) {
+	for how := range revocations {
+		for _, path := range []string{"/v1/bulk/", "/v1/snapshot"} {
+			s := newGuarded(t)
+			put(s.n, "a", "v")
+			secret, accessor := s.token(readAll + ` acl = "write"`)
+			var before, after error
+			around := func(send func() error) error {
+				before = send()
+				s.revoke(accessor, how)
+				after = send()
+				return nil
+			}
+			s.n.export = func(fn func(command.Record) error) error {
+				return around(func() error { return fn(command.Record{Key: "a"}) })
+			}
+			s.n.archive = func(begin func(uint64) io.Writer) error {
+				w := begin(1)
+				return around(func() error { _, err := w.Write([]byte("a")); return err })
+			}
+			ask(t, s, "GET", path, nil, "X-Consul-Token", secret)
+			if before != nil || after == nil {
+				t.Errorf("%s, %s: before %v, after %v", path, how, before, after)
+			}
 		}
 	}
 }
