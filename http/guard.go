@@ -80,11 +80,19 @@ func (x *exchange) authorize(rt *route) error {
 	if err := g.identify(); err != nil {
 		return err
 	}
+	if err := g.seekCertificate(rt); err != nil {
+		return err
+	}
 	first := g.who().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.who().Accessor != acl.Anonymous
 	if root := g.who().Root; root != "" {
 		x.node = rooted{g, root}
 	}
+	return g.mayEnter(rt)
+}
+
+// mayEnter judges by the rule of a route.
+func (g *guard) mayEnter(rt *route) error {
 	switch rt.rule {
 	case ruleData:
 		return nil
@@ -92,7 +100,7 @@ func (x *exchange) authorize(rt *route) error {
 		if g.who().Accessor != acl.Anonymous {
 			return nil
 		}
-		return g.need(acl.Read, acl.Agent, x.s.node.Status().Name)
+		return g.need(acl.Read, acl.Agent, g.Node.Status().Name)
 	}
 	need, ok := needs[rt.rule]
 	if !ok {
@@ -100,7 +108,7 @@ func (x *exchange) authorize(rt *route) error {
 	}
 	name := ""
 	if need.resource == acl.Agent {
-		name = x.s.node.Status().Name
+		name = g.Node.Status().Name
 	}
 	return g.need(need.access, need.resource, name)
 }

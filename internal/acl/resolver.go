@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -51,7 +52,7 @@ type identities struct {
 	mu      sync.RWMutex
 	of      map[[sha256.Size]byte]*Identity // by the hash of the secret, guarded by mu
 	byID    map[command.UUID]*Identity      // by accessor, guarded by mu
-	byName  map[string]*Identity            // by the names of certificates, nil for those of nobody; guarded by mu
+	byName  map[string]*Identity            // by the names of certificates, nil for those without a token here; guarded by mu
 }
 
 func (i *identities) get(find func() *Identity) *Identity {
@@ -66,10 +67,10 @@ func (i *identities) put(keep func()) {
 	keep()
 }
 
-// parsedPolicy are the rules of a policy as it was at a revision.
+// parsedPolicy are the rules of a policy and their text. A revision would not tell: archives bring their own.
 type parsedPolicy struct {
-	revision uint64
-	rules    []Rule
+	text  string
+	rules []Rule
 }
 
 // Resolve finds who a secret stands for, or without one a client certificate with these names: without either, the
@@ -110,31 +111,47 @@ func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (
 	return id.unlessEnded()
 }
 
-// resolveCertificate is Resolve for the names of a client certificate. That nobody has given it a token is remembered
-// like a token, since its client may come as the anonymous.
+// resolveCertificate is Resolve for the names of a client certificate, by this node's state alone: its client may come
+// as the anonymous. That it has no token here is no ground for a refusal; see SeekCertificate.
 func (r *Resolver) resolveCertificate(ctx context.Context, names []string) (*Identity, error) {
 	known, all := r.known(), strings.Join(names, "\x00")
-	var id *Identity
 	var looked bool
-	known.get(func() *Identity { id, looked = known.byName[all]; return id })
+	id := known.get(func() (id *Identity) { id, looked = known.byName[all]; return id })
 	if !looked {
 		var err error
-		id, err = r.find(ctx, known, func(v command.View) (*Identity, error) {
-			t, err := TokenByCertificate(v, names)
-			if err != nil {
-				return nil, err
-			}
-			return r.identify(v, t.Secret)
-		})
-		if err != nil && !errors.Is(err, ErrNotFound) {
+		if id, err = r.readCertificate(ctx, false, names); err != nil {
 			return nil, err
 		}
-		known.put(func() { known.byName[all] = id })
 	}
 	if id == nil {
 		return nil, ErrNotFound
 	}
 	return id.unlessEnded()
+}
+
+// SeekCertificate asks the leader for the token of a client certificate, and reports whether Resolve now finds one.
+func (r *Resolver) SeekCertificate(ctx context.Context, names []string) bool {
+	id, err := r.readCertificate(ctx, true, names)
+	return err == nil && id != nil
+}
+
+// readCertificate finds and remembers the token of a client certificate; nil when it has none.
+func (r *Resolver) readCertificate(ctx context.Context, newest bool, names []string) (id *Identity, err error) {
+	known, all := r.known(), strings.Join(names, "\x00")
+	err = r.Read(ctx, newest, func(v command.View) error {
+		t, err := TokenByCertificate(v, names)
+		if err == nil {
+			id, err = r.identify(v, t.Secret)
+		}
+		return err
+	})
+	if err == nil {
+		id.Changed = known.changed
+	} else if !errors.Is(err, ErrNotFound) {
+		return nil, err
+	}
+	known.put(func() { known.byName[all] = cmp.Or(id, known.byName[all]) })
+	return id, nil
 }
 
 // known are the identities that count now.
@@ -232,7 +249,7 @@ func (p *Policy) CountsIn(datacenter string) bool {
 func (r *Resolver) rulesOf(p *Policy) ([]Rule, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if known, ok := r.parsed[p.ID]; ok && known.revision == p.Modify {
+	if known, ok := r.parsed[p.ID]; ok && known.text == p.Rules {
 		return known.rules, nil
 	}
 	rules, _, err := Parse(p.Rules)
@@ -242,6 +259,6 @@ func (r *Resolver) rulesOf(p *Policy) ([]Rule, error) {
 	if r.parsed == nil {
 		r.parsed = map[string]parsedPolicy{}
 	}
-	r.parsed[p.ID] = parsedPolicy{p.Modify, rules}
+	r.parsed[p.ID] = parsedPolicy{p.Rules, rules}
 	return rules, nil
 }
