@@ -422,3 +422,14 @@ func TestACloneNeedsNoBody(t *testing.T) {
 	_, accessor := s.token("")
 	s.json(new(tokenReply), s.root, "PUT", "/v1/acl/token/"+accessor+"/clone", "")
 }
+
+// History shows accessors to all readers, and the leader takes one of zeros for none.
+func TestAnAccessorIsNeitherTheSecretNorZero(t *testing.T) {
+	s := newGuarded(t)
+	id := newUUID()
+	for _, body := range []string{`{"AccessorID": "` + id + `", "SecretID": "` + id + `"}`, `{"AccessorID": "00000000-0000-0000-0000-000000000000"}`} {
+		if w := ask(t, s, "PUT", "/v1/acl/token", body, "X-Consul-Token", s.root); w.Code != 400 {
+			t.Errorf("%s: %d", body, w.Code)
+		}
+	}
+}

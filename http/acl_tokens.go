@@ -339,6 +339,9 @@ func (s *Server) putToken(x *exchange) {
 		if secret, err = useUUID("SecretID", r.SecretID); err != nil {
 			return nil, err
 		}
+		if strings.EqualFold(secret, t.Accessor) || command.ParseUUID(t.Accessor) == (command.UUID{}) {
+			return nil, badRequest("Invalid Token: AccessorID may be neither the SecretID nor all zeros")
+		}
 		t.Revisions, t.Secret, t.Created = acl.Revisions{}, acl.Hash(secret), now
 		if _, err := acl.TokenByAccessor(v, t.Accessor); !errors.Is(err, acl.ErrNotFound) {
 			return nil, errors.Join(err, badRequest("Invalid Token: AccessorID is already in use"))
