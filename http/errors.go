@@ -15,6 +15,8 @@ type problem struct {
 	code   string // stable, for programs
 	text   string // what was wrong: the body of a plain text reply
 	hint   string // what to do about it
+	// hintInText: a plain text reply has the hint too, behind the words that clients look for.
+	hintInText bool
 }
 
 func (p *problem) Error() string { return p.text }

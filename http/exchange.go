@@ -329,6 +329,9 @@ func (x *exchange) fail(err error) {
 		return
 	}
 	x.out = append(x.out, p.text...)
+	if p.hintInText {
+		x.out = append(x.out, " ("+p.hint+")"...)
+	}
 	x.w.Header()["X-Content-Type-Options"] = headNoSniff
 	x.reply(p.status, kindText)
 }

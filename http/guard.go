@@ -281,7 +281,7 @@ func (g *guard) refuse(permission, missing string, decided *acl.Rule, why string
 	}
 	return &problem{
 		status: nethttp.StatusForbidden, code: codeForbidden,
-		text: "Permission denied: " + text + " lacks permission '" + permission + implicit, hint: why,
+		text: "Permission denied: " + text + " lacks permission '" + permission + implicit, hint: why, hintInText: true,
 	}
 }
 

@@ -195,3 +195,9 @@ func TestExportsAndArchivesEndWithTheirToken(t *testing.T) {
 		}
 	}
 }
+
+func TestARefusalInTextNamesTheMissingRule(t *testing.T) {
+	if w := ask(t, newGuarded(t), "GET", "/v1/kv/a", nil); !strings.Contains(w.Body.String(), `key "a" { policy = "read" }`) {
+		t.Error(w.Body)
+	}
+}

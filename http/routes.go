@@ -35,7 +35,7 @@ func (rt *route) base() (path string, open bool) {
 
 // scoped reports whether the request is about a datacenter's data, so that one
 // that names another datacenter or namespace must be refused.
-func (rt *route) scoped() bool { return rt.params&paramsEverywhere != 0 }
+func (rt *route) scoped() bool { return rt.params.has(paramDC) }
 
 // routes are all there is. A key is whatever follows its path, slashes included;
 // newEngine adds the path alone, which names the empty one.
@@ -101,7 +101,7 @@ func routes() []route {
 
 		{method: get, path: "/healthz", handle: (*Server).getHealth, rule: ruleOpen},
 		{method: get, path: "/readyz", handle: (*Server).getReady, rule: ruleOpen},
-		{method: get, path: "/metrics", handle: (*Server).getMetrics, rule: ruleAgentRead},
+		{method: get, path: "/metrics", params: set(paramToken), handle: (*Server).getMetrics, rule: ruleAgentRead},
 
 		{method: get, path: "/", handle: (*Server).getRoot, rule: ruleOpen},
 		{method: get, path: "/ui/*file", handle: (*Server).getUI, rule: ruleOpen},

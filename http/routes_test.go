@@ -1,0 +1,92 @@
+package http
+
+import (
+	"cmp"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Each described operation is open, or serves the token with its rule and no weaker one.
+func TestEveryRouteIsBehindARule(t *testing.T) {
+	open := []string{
+		"/v1/status/leader", "/v1/status/peers", "/v1/catalog/datacenters", "/v1/openapi.json", "/v1/multiplex",
+		"/healthz", "/readyz", "/", "/ui/{file}", "/v1/acl/bootstrap", "/v1/acl/replication",
+	}
+	d, _ := readDescription(t)
+	for path, methods := range d.Paths {
+		for method := range methods {
+			if !slices.Contains(open, path) {
+				t.Run(method+path, func(t *testing.T) { tryTokens(t, strings.ToUpper(method), path) })
+			}
+		}
+	}
+}
+
+// rulesFor gives the least that an operation needs, and the most that is not enough. Both are empty if any token will do.
+func rulesFor(t *testing.T, method, path string) (right, weak string) {
+	area := strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1]
+	if area == "sites" || area == "replicas" || path == "/v1/agent/members" {
+		return "", ""
+	}
+	enough, less := "write", "read"
+	if method == "GET" && area != "snapshot" {
+		enough, less = "read", "deny"
+	}
+	for rule, areas := range map[string][]string{
+		`key_prefix "" { policy = "?" } `:     {"kv", "txn", "bulk", "history", "changes", "internal"},
+		`session_prefix "" { policy = "?" } `: {"session"},
+		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
+		`operator = "?" `:                     {"operator"},
+		`acl = "?" `:                          {"acl", "snapshot"},
+	} {
+		access := "write"
+		if slices.Contains(areas, area) {
+			right, access = strings.Replace(rule, "?", enough, 1), less
+		}
+		weak += strings.Replace(rule, "?", access, 1)
+	}
+	if right == "" {
+		t.Fatal("no rule is known for it")
+	}
+	return right, weak
+}
+
+func tryTokens(t *testing.T, method, path string) {
+	s := newGuarded(t)
+	id := newUUID()
+	put(s.n, "first", "v")
+	put(s.n, "planted", "v")
+	s.n.sessions = []command.Session{{ID: id, Name: "planted", Node: "n1"}}
+	s.n.renew = func(string) (command.Session, error) { return s.n.sessions[0], nil }
+	s.n.archive = func(func(uint64) io.Writer) error { return nil }
+	s.n.restore = func(io.Reader) (uint64, error) { return 1, nil }
+	body := map[string]string{
+		"/v1/txn":                    `[{"KV": {"Verb": "set", "Key": "a"}}]`,
+		"/v1/bulk/{prefix}":          `{"Key": "a"}`,
+		"/v1/internal/acl/authorize": `[{"Resource": "key", "Access": "write", "Segment": "a"}]`,
+	}[path]
+	target := strings.NewReplacer("{key}", "planted", "{prefix}", "", "{id}", id, "{name}", "n1").Replace(path)
+	area := strings.Split(path+"/", "/")[2]
+	served := func(who, secret string, want bool) {
+		w := ask(t, s, method, target+"?from=1&token="+secret, cmp.Or(body, "{}"))
+		got := !strings.Contains(w.Body.String(), "Permission denied") && !strings.Contains(w.Body.String(), `"Allow":false`)
+		if method == "GET" && slices.Contains([]string{"kv", "session", "bulk", "changes"}, area) {
+			got = got && strings.Contains(w.Body.String(), "planted") // lists leave out instead of refusing
+		}
+		if got != want {
+			t.Errorf("%s: %d %.200s", who, w.Code, w.Body)
+		}
+	}
+	served("no token", "", false)
+	right, weak := rulesFor(t, method, path)
+	if weak != "" {
+		secret, _ := s.token(weak)
+		served("too weak a token", secret, false)
+	}
+	secret, _ := s.token(right)
+	served("the right token", secret, true)
+}
