@@ -113,7 +113,7 @@ func (x *exchange) readACL(what string, into any) error {
 		return badRequest(what + " decoding failed: " + err.Error())
 	}
 	var r struct{ Description string }
-	if json.Unmarshal(body, &r) == nil && len(r.Description) > maxDescription {
+	if decode(body, &r) == nil && len(r.Description) > maxDescription {
 		return tooLarge(what+": Description is too long ("+sizesOf(int64(len(r.Description)), maxDescription)+")", "shorten it")
 	}
 	return nil

@@ -12,10 +12,21 @@ import (
 	"unicode/utf8"
 )
 
+// byteOrderMark is what programs on Windows put before UTF-8.
+var byteOrderMark = []byte("\uFEFF")
+
+var errUTF16 = errors.New("it seems to be UTF-16: send it as UTF-8")
+
+// seemsUTF16 reports whether JSON begins with that encoding's byte-order mark, or with half a character of it.
+func seemsUTF16(b []byte) bool {
+	return len(b) >= 2 && (string(b[:2]) == "\xff\xfe" || string(b[:2]) == "\xfe\xff" || (b[0] == 0) != (b[1] == 0))
+}
+
 // decode decodes a body, or a part of one, that holds one JSON value and nothing
 // else. Field names are matched whatever their case, unknown ones are left alone. The
 // error is in words for the client.
 func decode(body []byte, into any) error {
+	body = bytes.TrimPrefix(body, byteOrderMark)
 	if err := checkText(body); err != nil {
 		return err
 	}
@@ -24,6 +35,7 @@ func decode(body []byte, into any) error {
 
 // decodeStrictly is decode that refuses unknown fields.
 func decodeStrictly(body []byte, into any) error {
+	body = bytes.TrimPrefix(body, byteOrderMark)
 	if err := checkText(body); err != nil {
 		return err
 	}
@@ -42,6 +54,8 @@ func decodeStrictly(body []byte, into any) error {
 // and write another key than the client meant.
 func checkText(body []byte) error {
 	switch {
+	case seemsUTF16(body):
+		return errUTF16
 	case !utf8.Valid(body):
 		return errors.New("it is not valid UTF-8")
 	case halfEscaped(body):

@@ -83,6 +83,7 @@ type recordReader struct {
 
 	buf        []byte
 	start, end int // what of buf is still to be looked at
+	marked     int // bytes of a byte-order mark that were skipped
 	begun      bool
 	array      bool // the input is one JSON array
 	closed     bool // and it has ended
@@ -128,6 +129,12 @@ func (rr *recordReader) object() ([]byte, error) {
 			return nil, err
 		case rr.closed:
 			return nil, badRequest("the input goes on after its array")
+		case !rr.begun && rr.marked < len(byteOrderMark) && c == byteOrderMark[rr.marked]:
+			rr.marked++
+			rr.start++
+			continue
+		case !rr.begun && seemsUTF16(rr.buf[rr.start:rr.end]):
+			return nil, badRequest(errUTF16.Error())
 		case c == '[' && !rr.begun:
 			rr.begun, rr.array = true, true
 			rr.start++

@@ -1,8 +1,6 @@
 package http
 
 import (
-	"encoding/json"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -42,7 +40,11 @@ func (s *Server) putTLS(x *exchange) {
 		return
 	}
 	var setting tlsSetting
-	if err := json.Unmarshal(body, &setting); err != nil || setting.Nodes != command.TLSRequired && setting.Nodes != command.TLSOptional {
+	if err := decode(body, &setting); err != nil {
+		x.fail(badRequest("TLS setting decoding failed: " + err.Error()))
+		return
+	}
+	if setting.Nodes != command.TLSRequired && setting.Nodes != command.TLSOptional {
 		x.fail(badRequest(`Nodes is neither "required" nor "optional"`))
 		return
 	}
