@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/hex"
@@ -32,8 +33,8 @@ const (
 
 // Config says which servers a Client talks to and how patient it is.
 type Config struct {
-	// Addresses are the servers, as host:port or as URLs (http://, https://, unix:///path/of/a/socket), the
-	// preferred one first. Empty means DefaultAddress.
+	// Addresses are the servers, as host:port or as URLs (http://, https://, unix:///path/of/a/socket, and
+	// https+unix:// for a socket with TLS), the preferred one first. Empty means DefaultAddress.
 	Addresses []string
 	// TLS is for servers at https addresses: see TLS.Config. Nil trusts the authorities of the system.
 	TLS *tls.Config
@@ -100,7 +101,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.HTTP = &http.Client{
 			Transport: &http.Transport{
 				Proxy:               http.ProxyFromEnvironment,
-				DialContext:         dialTo(dialer),
+				DialContext:         dialTo(dialer, cfg.TLS),
 				TLSClientConfig:     cfg.TLS,
 				TLSHandshakeTimeout: cfg.DialTimeout,
 				MaxIdleConnsPerHost: 256,
@@ -108,7 +109,7 @@ func New(cfg Config) (*Client, error) {
 			},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
-		shared = &sharedConns{cfg: cfg, dial: dialTo(dialer), pools: map[string]*multiplex.Pool{}}
+		shared = &sharedConns{cfg: cfg, dial: dialTo(dialer, cfg.TLS), pools: map[string]*multiplex.Pool{}}
 	}
 	c := &Client{token: cfg.Token, reason: cfg.Reason, timeout: cfg.Timeout, http: cfg.HTTP, shared: shared}
 	for _, a := range cfg.Addresses {
@@ -125,12 +126,21 @@ func New(cfg Config) (*Client, error) {
 // socketHost stands for a socket in URLs: its path in hexadecimal digits, and this.
 const socketHost = ".unix"
 
+// withTLS comes before socketHost for a socket with TLS. Dialling sees to that, since no certificate has such a name.
+const withTLS = ".tls"
+
 // dialTo dials sockets by their paths, and all else as it is.
-func dialTo(d *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
+func dialTo(d *net.Dialer, conf *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		if host, _, err := net.SplitHostPort(address); err == nil {
 			if digits, ok := strings.CutSuffix(host, socketHost); ok {
+				digits, secure := strings.CutSuffix(digits, withTLS)
 				if path, err := hex.DecodeString(digits); err == nil {
+					if secure {
+						named := cmp.Or(conf, &tls.Config{}).Clone()
+						named.ServerName = cmp.Or(named.ServerName, "localhost")
+						return (&tls.Dialer{NetDialer: d, Config: named}).DialContext(ctx, "unix", string(path))
+					}
 					return d.DialContext(ctx, "unix", string(path))
 				}
 			}
@@ -143,6 +153,9 @@ func parseServer(address string) (server, error) {
 	raw := strings.TrimSpace(address)
 	if path, ok := strings.CutPrefix(raw, "unix://"); ok && path != "" {
 		return server{address: raw, base: url.URL{Scheme: "http", Host: hex.EncodeToString([]byte(path)) + socketHost}}, nil
+	}
+	if path, ok := strings.CutPrefix(raw, "https+unix://"); ok && path != "" {
+		return server{address: raw, base: url.URL{Scheme: "http", Host: hex.EncodeToString([]byte(path)) + withTLS + socketHost}}, nil
 	}
 	if !strings.Contains(raw, "://") {
 		raw = "http://" + raw

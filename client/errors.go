@@ -43,8 +43,10 @@ func (e *Error) Error() string { return e.Message }
 func (e *Error) Unwrap() error { return e.sentinel }
 
 // ofProxy reports whether a proxy answered in the place of a server. It may have passed the
-// request on.
-func (e *Error) ofProxy() bool { return e.Code == "" && e.Status >= http.StatusInternalServerError }
+// request on, unless it does not know the method.
+func (e *Error) ofProxy() bool {
+	return e.Code == "" && e.Status >= http.StatusInternalServerError && e.Status != http.StatusNotImplemented
+}
 
 // UnreachableError: no server could be reached, none answered a read, or what
 // answered is no node of Holdfast. Nothing was written.

@@ -26,6 +26,9 @@ func stranger(s server, res *http.Response, what string) error {
 	switch {
 	case strings.Contains(what, "HTTP request to an HTTPS server"): // a node's port for TLS says so, too
 		e.Message, e.Hint = "it speaks TLS", "write https:// before the address"
+		if strings.HasPrefix(s.address, "unix://") {
+			e.Hint = "write https+" + s.address
+		}
 	case !strings.HasSuffix(res.Status, what):
 		e.Message += fmt.Sprintf(", %.80s", what)
 	}

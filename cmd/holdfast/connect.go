@@ -87,9 +87,14 @@ func (f *connectFlags) secure() (*tls.Config, []string, error) {
 	for i, a := range addresses {
 		if ssl && !strings.Contains(a, "://") {
 			addresses[i] = "https://" + strings.TrimSpace(a)
+		} else if ssl && strings.HasPrefix(a, unixScheme) {
+			addresses[i] = "https+" + a
 		}
 	}
-	if !slices.ContainsFunc(addresses, func(a string) bool { return strings.HasPrefix(strings.TrimSpace(a), "https://") }) {
+	if !slices.ContainsFunc(addresses, func(a string) bool {
+		a = strings.TrimSpace(a)
+		return strings.HasPrefix(a, "https://") || strings.HasPrefix(a, "https+"+unixScheme)
+	}) {
 		return nil, addresses, nil
 	}
 	conf, err := t.Config()
