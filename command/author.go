@@ -48,7 +48,24 @@ type authorKey struct{}
 
 // WithAuthor has the writes that are proposed with the context carry who asked for them.
 func WithAuthor(ctx context.Context, a *Author) context.Context {
-	return context.WithValue(ctx, authorKey{}, a)
+	if a == nil {
+		return context.WithValue(ctx, authorKey{}, nil)
+	}
+	return &authored{ctx, *a}
+}
+
+// authored is a context and its author in one allocation.
+type authored struct {
+	context.Context
+	author Author
+}
+
+// Value implements context.Context.
+func (c *authored) Value(key any) any {
+	if key == (authorKey{}) {
+		return &c.author
+	}
+	return c.Context.Value(key)
 }
 
 // AuthorOf is the author that the context carries, encoded; nil when it has none.

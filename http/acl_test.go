@@ -26,12 +26,12 @@ func (v fakeView) Members() ([]command.Member, error) {
 // guarded is a server with access control, and the secret of its first token.
 type guarded struct {
 	*Server
-	t    *testing.T
+	t    testing.TB
 	n    *fakeNode
 	root string
 }
 
-func newGuarded(t *testing.T) *guarded {
+func newGuarded(t testing.TB) *guarded {
 	n := newFakeNode()
 	s := &guarded{Server: newTestServer(t, n, func(c *Config) { c.ACL = &ACL{Default: acl.Deny} }), t: t, n: n}
 	var first struct{ SecretID string }

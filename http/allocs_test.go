@@ -8,6 +8,8 @@ import (
 
 func TestAllocations(t *testing.T) {
 	allocs.Check(t, 500, allocs.Ceilings{
+		"BenchmarkGuard/GET":                          3,
+		"BenchmarkGuard/PUT":                          5,
 		"BenchmarkHandler/GetKey":                     3,
 		"BenchmarkHandler/GetKeyStale":                3,
 		"BenchmarkHandler/GetKeyRaw":                  3,

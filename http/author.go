@@ -12,10 +12,10 @@ import (
 const headerReason = "X-Holdfast-Reason"
 
 // author says who asks for the request's writes, and why. who is nil without access control.
-func (x *exchange) author(who *acl.Identity) (*command.Author, error) {
-	a := &command.Author{Reason: strings.TrimSpace(headerValue(x.r.Header, headerReason))}
+func (x *exchange) author(who *acl.Identity) (command.Author, error) {
+	a := command.Author{Reason: strings.TrimSpace(headerValue(x.r.Header, headerReason))}
 	if err := command.CheckReason(a.Reason); err != nil {
-		return nil, badRequest("Invalid " + headerReason + ": " + err.Error()).advise("shorten it, or name a ticket")
+		return a, badRequest("Invalid " + headerReason + ": " + err.Error()).advise("shorten it, or name a ticket")
 	}
 	a.Address, _ = x.s.cfg.Access().clientAddress(x.r)
 	if who != nil {
@@ -36,5 +36,5 @@ func (n *reasoned) Propose(ctx context.Context, c command.Command) (command.Resu
 	if err != nil {
 		return command.Result{}, err
 	}
-	return n.Node.Propose(command.WithAuthor(ctx, a), c)
+	return n.Node.Propose(command.WithAuthor(ctx, &a), c)
 }

@@ -192,3 +192,33 @@ func BenchmarkBulk(b *testing.B) {
 		checkStatus(b, w.Code, 200)
 	}
 }
+
+// BenchmarkGuard is BenchmarkHandler with a token of 1,000 rules.
+func BenchmarkGuard(b *testing.B) {
+	rules := `key_prefix "app/" { policy = "write" }`
+	for i := range 999 {
+		rules += fmt.Sprintf(` key_prefix "app/%d/" { policy = "read" }`, i)
+	}
+	for method, size := range map[string]int{"GET": 0, "PUT": 256} {
+		b.Run(method, func(b *testing.B) {
+			tokens := newGuarded(b)
+			secret, _ := tokens.token(rules)
+			n := newInstant()
+			n.fakeNode = tokens.n
+			s := newTestServer(b, n)
+			s.tokens = tokens.tokens
+			body := bytes.NewReader(make([]byte, size))
+			req := httptest.NewRequest(method, "/v1/kv/app/config/key", body)
+			req.Header.Set("X-Consul-Token", secret)
+			w := &sink{header: nethttp.Header{}}
+			s.ServeHTTP(w, req) // which parses the rules
+			b.ReportAllocs()
+			for b.Loop() {
+				_, _ = body.Seek(0, io.SeekStart)
+				w.reset()
+				s.ServeHTTP(w, req)
+			}
+			w.check(b, 200)
+		})
+	}
+}

@@ -53,6 +53,9 @@ type exchange struct {
 	login  bool
 	object *auditObject
 
+	// ownGuard is what guard points to, so that it is pooled too.
+	ownGuard guard
+
 	read keyRead
 	// known is the index that a blocking read waits to see passed; 0 when the reply
 	// waits for nothing.
@@ -178,6 +181,7 @@ func (x *exchange) release() {
 	}
 	x.s, x.node, x.guard, x.w, x.r = nil, nil, nil, nil, nil
 	x.login, x.object = false, nil
+	x.ownGuard = guard{}
 	x.read.clear()
 	x.known, x.pending, x.indenter, x.lateStatus = 0, pending{}, nil, 0
 	if x.q.given != 0 {

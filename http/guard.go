@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -75,7 +76,8 @@ func (x *exchange) authorize(rt *route) error {
 	if rt.rule == ruleOpen {
 		return nil
 	}
-	g := &guard{Node: x.s.node, x: x}
+	g := &x.ownGuard
+	g.Node, g.x = x.s.node, x
 	x.node, x.guard = g, g // the audit log names a token that is refused, too
 	if err := g.identify(); err != nil {
 		return err
@@ -307,7 +309,7 @@ func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result,
 	if err != nil {
 		return command.Result{}, err
 	}
-	return g.Node.Propose(command.WithAuthor(ctx, a), c)
+	return g.Node.Propose(command.WithAuthor(ctx, &a), c)
 }
 
 func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
@@ -414,8 +416,28 @@ func (g *guard) read(ctx context.Context, o command.ReadOptions, fn func(command
 	if err := g.identify(); err != nil {
 		return command.ReadInfo{}, err
 	}
-	return g.Node.Read(ctx, o, func(v command.View) error { return fn(guardedView{v, g}) })
+	r := guardedReads.Get().(*guardedRead)
+	r.view.g, r.fn = g, fn
+	info, err := g.Node.Read(ctx, o, r.run)
+	r.view, r.fn = guardedView{}, nil
+	guardedReads.Put(r)
+	return info, err
 }
+
+// guardedRead spares each read the allocation of a view and a closure.
+type guardedRead struct {
+	view    guardedView
+	fn, run func(command.View) error // run calls fn with the view guarded
+}
+
+var guardedReads = sync.Pool{New: func() any {
+	r := &guardedRead{}
+	r.run = func(v command.View) error {
+		r.view.View = v
+		return r.fn(&r.view)
+	}
+	return r
+}}
 
 // Export implements Node. It fails when the token ends or loses a key that it could read at first: an export that left
 // out the rest would pass for a whole one.

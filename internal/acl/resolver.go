@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"slices"
 	"strings"
@@ -84,12 +83,12 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 	if secret == "" {
 		secret = anonymousSecret
 	}
-	sum := sha256.Sum256([]byte(secret))
+	sum := sha256.Sum256(append(make([]byte, 0, 64), secret...)) // on the stack
 	known := r.known()
 	id := known.get(func() *Identity { return known.of[sum] })
 	if id == nil {
 		var err error
-		if id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.identify(v, hex.EncodeToString(sum[:])) }); err != nil {
+		if id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.identify(v, Hash(secret)) }); err != nil {
 			return nil, err
 		}
 		known.put(func() { known.of[sum] = id })
@@ -183,7 +182,7 @@ func (r *Resolver) find(ctx context.Context, known *identities, look func(v comm
 }
 
 func (i *Identity) unlessEnded() (*Identity, error) {
-	if i.Ended(time.Now()) {
+	if !i.Expires.IsZero() && i.Ended(time.Now()) {
 		return nil, ErrNotFound
 	}
 	return i, nil
