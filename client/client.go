@@ -307,6 +307,9 @@ func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
 
 // each tries the servers, the current one first, once around.
 func (c *Client) each(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx) // no server is to blame
+	}
 	var unreached UnreachableError
 	servers := *c.servers.Load()
 	first := int(c.at.Load()) % len(servers)
@@ -429,7 +432,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 // worthAsking reports whether another server may answer what this one refused.
 // Nothing was done in any of these cases.
 func worthAsking(err *Error, write bool) bool {
-	for _, e := range []error{command.ErrNoLeader, command.ErrNotLeader, command.ErrStopping, command.ErrNotReady, command.ErrPaused} {
+	for _, e := range []error{command.ErrNoLeader, command.ErrNotLeader, command.ErrStopping, command.ErrNotReady, command.ErrPaused, command.ErrFenced, command.ErrAhead} {
 		if errors.Is(err, e) {
 			return true
 		}

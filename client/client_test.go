@@ -361,12 +361,28 @@ func TestAnImpatientCallerLeavesAServerThatHangs(t *testing.T) {
 	hangs := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	well := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "true") })
 	c := connect(t, hangs, well)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if _, _, err := c.Put(ctx, "a", nil); err == nil {
-		t.Fatal("a server that hangs has answered")
+	for range 2 { // the second is too late from the start, which says nothing of a server
+		if _, _, err := c.Put(ctx, "a", nil); err == nil {
+			t.Fatal("a server that hangs has answered")
+		}
 	}
 	if ok, _, err := c.Put(t.Context(), "a", nil); err != nil || !ok {
 		t.Errorf("the next write: %v, %v", ok, err)
+	}
+}
+
+func TestANodeOfAnotherPastIsPassedBy(t *testing.T) {
+	well := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "true") })
+	for code, status := range map[string]int{"fenced": 500, "ahead": 503} {
+		old := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, `{"error":"`+code+`","message":"no"}`)
+		})
+		if ok, _, err := connect(t, old, well).Put(t.Context(), "a", nil); err != nil || !ok {
+			t.Errorf("%s: %v, %v", code, ok, err)
+		}
 	}
 }
