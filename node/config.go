@@ -349,12 +349,12 @@ type Transport interface {
 	// that changes, until ctx ends. It pings every beat; tell must not block.
 	Watch(ctx context.Context, id string, beat time.Duration, tell func(command.Pulse))
 	Disconnect(id string)
-	// Link tells what is known of the way to a member; Knock connects to one and hangs
+	// Link tells what is known of the way to a member; Announce connects to one and hangs
 	// up, so that it goes on with what it holds for this node.
 	Link(id string) command.Link
 	// Hurry sends a learner at once what gathers for it.
 	Hurry(id string)
-	Knock(ctx context.Context, id string) error
+	Announce(ctx context.Context, id string) error
 	// Replication tells how far a member has come with the log of this node, as the leader;
 	// AwaitReplicated returns when it holds the log of a term up to index.
 	Replication(id string) command.Replication

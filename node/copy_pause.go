@@ -119,7 +119,7 @@ func (n *Node) pingVoters(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, id := range others {
 		all.Go(func() {
-			if err := n.parts.Transport.Knock(ctx, id); err != nil {
+			if err := n.parts.Transport.Announce(ctx, id); err != nil {
 				n.log.Debug("a voter was not told that this node is there", "id", id, "error", err)
 			}
 		})

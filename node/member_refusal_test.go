@@ -20,8 +20,8 @@ func (u unjudged) CallAddr(ctx context.Context, addr string, method uint8, req [
 	return u.welcome.CallAddr(ctx, addr, method, req)
 }
 
-// Knock fails as it does with a learner's certificate.
-func (unjudged) Knock(context.Context, string) error { return command.ErrWrongCertificate }
+// Announce fails as it does with a learner's certificate.
+func (unjudged) Announce(context.Context, string) error { return command.ErrWrongCertificate }
 
 func TestALearnerHearsThatItsDiskWentBackOverConnectionsOfBefore(t *testing.T) {
 	simulated(t, func(t *testing.T) {

@@ -122,6 +122,9 @@ func TestALearnersCertificateNeitherLeadsNorVotes(t *testing.T) {
 		if err := meet(t, n2, n1, purposeRaft); !errors.Is(err, command.ErrWrongCertificate) {
 			t.Errorf("it may send Raft's requests: %v", err)
 		}
+		if err := n2.Announce(t.Context(), "n1"); err != nil {
+			t.Errorf("it cannot say that it is back: %v", err)
+		}
 		if err := meet(t, n1, n2, purposeRaft); !errors.Is(err, want) {
 			t.Errorf("counted as a voter: %v; it is sent Raft's requests: %v", votes, err)
 		}

@@ -145,10 +145,10 @@ func (t *Transport) untilResumed(to string, header raft.RPCHeader, term uint64) 
 	return fmt.Errorf("%s is paused", to)
 }
 
-// Knock connects to a peer and hangs up: what it holds for this node as leader goes on
+// Announce connects to a peer and hangs up: what it holds for this node as leader goes on
 // at once.
-func (t *Transport) Knock(ctx context.Context, id string) error {
-	c, err := t.dialPeer(ctx, purposeRaft, id)
+func (t *Transport) Announce(ctx context.Context, id string) error {
+	c, err := t.dialPeer(ctx, purposeCall, id) // which a learner's certificate allows
 	if err != nil {
 		return err
 	}

@@ -327,7 +327,7 @@ func TestPeerThatPausesIsHeldFor(t *testing.T) {
 	}))
 	eventually(t, "n1 knows that e1 is paused", func() bool { return n1.Link("e1").Paused })
 	had := n1.Link("e1").BytesSent
-	if err := e1.Knock(t.Context(), "n1"); err != nil { // asks, and is still refused
+	if err := e1.Announce(t.Context(), "n1"); err != nil { // asks, and is still refused
 		t.Fatal(err)
 	}
 	eventually(t, "n1 asked again", func() bool { return n1.Link("e1").BytesSent > had })
@@ -343,7 +343,7 @@ func TestPeerThatPausesIsHeldFor(t *testing.T) {
 	}
 	paused.Store(false)
 	resumed := time.Now()
-	if err := e1.Knock(t.Context(), "n1"); err != nil {
+	if err := e1.Announce(t.Context(), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	for _, w := range waiting {

@@ -18,6 +18,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // enrolProtocol is what a connection speaks that asks for a certificate, and not for the node port.
@@ -181,6 +183,9 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 	conn := tls.Client(raw, conf)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, err
+	}
+	if issuer, err := NameOf(conn.ConnectionState().PeerCertificates[0]); err != nil || issuer.Role != command.RoleVoter {
+		return nil, errors.New("it is no voter, and may neither see a token nor name authorities")
 	}
 	key, err := newKey()
 	if err != nil {

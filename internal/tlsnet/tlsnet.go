@@ -87,7 +87,7 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, fmt.Errorf("TLS with %s: %w", address, err)
 	}
 	if !n.cfg.Plain() {
-		return nil, fmt.Errorf("%s speaks no TLS, and this cluster does: start it with --tls", address)
+		return nil, fmt.Errorf("%s speaks no TLS, and this cluster does: start it with --tls; but a cluster that is still without takes a new node only without --tls", address)
 	}
 	return n.cfg.Dialer(ctx, address)
 }
