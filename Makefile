@@ -33,7 +33,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race lint bench bench-store bench-switchover bench-feed bench-watch bench-leader bench-peers bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race lint bench bench-store bench-switchover bench-feed bench-watch bench-security bench-leader bench-peers bench-growth peers image-context compose-test clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' Makefile
@@ -94,6 +94,9 @@ bench-feed: ## how soon streams of changes tell, and what idle ones cost
 
 bench-watch: ## what waiting clients cost, and how soon they are woken, as tables
 	go test -run '^TestMeasureWatch$$' -count 1 -timeout 30m -v ./cluster-tests -measure
+
+bench-security: ## what TLS and tokens cost, as a table
+	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
 bench-leader: peers ## how long no write is acknowledged when the leader goes, beside etcd, rqlite and Consul
 	go test -run '^TestMeasureLeader$$' -count 1 -timeout 1h -v ./cluster-tests -measure
