@@ -19,7 +19,7 @@ UNIT         = $$(go list ./store ./node ./transport ./... | grep -v -e /cluster
 # memory where the system offers 4 GB of it, unless TMPDIR says otherwise.
 IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /proc/mounts 2>/dev/null | tail -n 1)
 IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
-unit-test sim-test cluster-test race: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
+unit-test sim-test cluster-test race race-quick: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
 
 # Tests are compiled as the program is, so that they, the programs that they build and `make build`
 # share compiled packages. lint runs vet; and no result is cached, since most tests draw by chance.
@@ -33,7 +33,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race lint bench bench-store bench-switchover bench-feed bench-watch bench-security bench-leader bench-peers bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-security bench-leader bench-peers bench-growth peers image-context compose-test clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' Makefile
@@ -73,6 +73,10 @@ race: ## all tests under the race detector, the clusters' processes too
 	go test -race -parallel 2 -timeout 20m $(UNIT)
 	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
 	go test -race -short -timeout 20m ./cluster-tests
+
+race-quick: ## the race detector where requests meet each other, in a few minutes
+	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica ./internal/{acl,agent,multiplex,pki,tlsnet}
+	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
 
 lint: ## gofmt, go vet, staticcheck
 	@unformatted=$$(gofmt -l .); \
