@@ -38,6 +38,9 @@ func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	if err != nil {
 		t.Fatalf("apt-cache dumpavail: %v", err)
 	}
+	if testing.Short() { // a quarter, up to the end of a record
+		dump = dump[:bytes.LastIndex(dump[:len(dump)/4], []byte("\n\n"))+1]
+	}
 	convert := exec.Command(tool)
 	convert.Stdin = bytes.NewReader(dump)
 	lines, err := convert.Output()
@@ -74,8 +77,8 @@ func debianPackages(t *testing.T) (records []packageRecord, file string) {
 // cluster, while the leader is killed and the east is cut off; afterwards every
 // record is at every site.
 func TestPackageIndexThroughALearnerUnderFaults(t *testing.T) {
+	records, file := debianPackages(t) // alone: its large copies hold up the clients of other tests
 	t.Parallel()
-	records, file := debianPackages(t)
 	for _, c := range []struct{ logStore, through string }{
 		{"wal", "w1"},    // the importer's site stays joined; east has to catch up
 		{"boltdb", "e1"}, // the importer's own site is cut off in mid-import

@@ -59,7 +59,11 @@ func TestNodesKilledDuringARestoreComeOutEqual(t *testing.T) {
 	c.waitLeader()
 	e1 := c.node("e1")
 	c.waitLevel(10 * time.Second)
-	file, want := archived(t, c, e1, 20_000)
+	keys := 20_000
+	if raceDetector { // which makes the restore of these last as long
+		keys /= 10
+	}
+	file, want := archived(t, c, e1, keys)
 	r := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))
 	for round := range 3 {
 		if w := put(c.waitLeader(), "later", fmt.Sprint(round), ""); !w.ok {
