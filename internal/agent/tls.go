@@ -385,7 +385,8 @@ func (c *certificates) remember(required bool) error {
 		}
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(c.marker), 0o700); err != nil {
+	// Not the data directory itself: one that is missing is away, and must find its place free.
+	if err := os.Mkdir(filepath.Dir(c.marker), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
 	return os.WriteFile(c.marker, nil, 0o600)

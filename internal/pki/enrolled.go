@@ -78,7 +78,7 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 		}
 	}
 	if s.kept == nil || !s.kept.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
-		if err := writeCredentials(s.cfg.KeptFile, s.have); err != nil {
+		if err := writeCredentials(s.cfg.KeptFile, s.have, starting); err != nil {
 			return s.have, fmt.Errorf("it would be lost at a restart: %w", err)
 		}
 		s.kept = s.have
@@ -270,8 +270,9 @@ const (
 	authorityBlock = "TRUSTED CERTIFICATE"
 )
 
-// writeCredentials puts credentials into one file, so that its parts always fit each other.
-func writeCredentials(path string, c *Credentials) error {
+// writeCredentials puts credentials into one file, so that its parts always fit each other. Only a start makes the
+// data directory above its folder: later, one that is missing is away and may come back.
+func writeCredentials(path string, c *Credentials, starting bool) error {
 	key, err := x509.MarshalPKCS8PrivateKey(c.Certificate.PrivateKey)
 	if err != nil {
 		return err
@@ -285,7 +286,11 @@ func writeCredentials(path string, c *Credentials) error {
 	for _, a := range c.Authorities {
 		block(authorityBlock, a.Raw)
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	mkdir := os.Mkdir
+	if starting {
+		mkdir = os.MkdirAll
+	}
+	if err := mkdir(filepath.Dir(path), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
