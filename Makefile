@@ -44,19 +44,20 @@ build: ## bin/holdfast
 dev: build ## a three-site cluster on this machine; Ctrl-C ends it
 	bin/holdfast dev
 
-# Clusters of processes wait half of the time, and want the processors at once when they do not. The
-# rest of the tests takes what they leave.
+# Clusters of processes wait half of the time, and want the processors at once when they do not. Those
+# in virtual time take what they leave. Tests of packages have real deadlines, and come afterwards.
 test: ## everything but the compose file; within 15 minutes on two cores
-	nice $(MAKE) --no-print-directory unit-test sim-test & rest=$$!; \
+	nice $(MAKE) --no-print-directory sim-test & rest=$$!; \
 	clusters=0; $(MAKE) --no-print-directory cluster-test || clusters=$$?; \
 	wait $$rest && exit $$clusters
+	$(MAKE) --no-print-directory unit-test
 
 unit-test: ## the packages' own tests
-	go test -timeout 15m $(UNIT)
+	go test -timeout 15m -p 3 $(UNIT)
 
 sim-test: ## some hundred clusters in virtual time, each with other faults
-	go test -timeout 10m ./cluster-tests/sim
-	go test -timeout 10m -overlay "$$(go run ./cluster-tests/plant)" -tags planted -run TestPlanted ./cluster-tests/sim
+	go test -timeout 20m ./cluster-tests/sim
+	go test -timeout 20m -overlay "$$(go run ./cluster-tests/plant)" -tags planted -run TestPlanted ./cluster-tests/sim
 
 sim: ## SEEDS clusters in virtual time, from SEED on
 	go test -run '^TestSim' -count 1 -timeout 24h -v ./cluster-tests/sim -seeds $(SEEDS) -seed $(SEED) -length 60s | grep -v -e '^=== ' -e '--- PASS: TestSim/'

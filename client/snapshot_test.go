@@ -1,12 +1,15 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -109,16 +112,30 @@ func TestAnArchiveDoesNotWaitForAServerThatHangs(t *testing.T) {
 	}
 }
 
-func TestARestoreMayTakeLongWhileTheServerAnswers(t *testing.T) {
-	var c *Client
-	long := serve(t, alive(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		time.Sleep(5 * c.timeout)
-		w.Header().Set("X-Consul-Index", "12")
-	}))
-	c = connect(t, long)
-	c.timeout = 200 * time.Millisecond
-	if meta, err := c.Restore(t.Context(), strings.NewReader("archive")); err != nil || meta.Index != 12 {
-		t.Errorf("%+v, %v", meta, err)
+// direct has a handler answer without a network, so that a test can run in virtual time.
+type direct http.HandlerFunc
+
+func (h direct) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	if h(w, r); r.Context().Err() != nil {
+		return nil, context.Cause(r.Context())
 	}
+	return w.Result(), nil
+}
+
+func TestARestoreMayTakeLongWhileTheServerAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		long := direct(alive(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			time.Sleep(5 * DefaultTimeout)
+			w.Header().Set("X-Consul-Index", "12")
+		}))
+		c, err := New(Config{HTTP: &http.Client{Transport: long}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if meta, err := c.Restore(t.Context(), strings.NewReader("archive")); err != nil || meta.Index != 12 {
+			t.Errorf("%+v, %v", meta, err)
+		}
+	})
 }
