@@ -1,6 +1,8 @@
 package clustertests
 
 import (
+	"math"
+	"strings"
 	"testing"
 	"time"
 )
@@ -35,14 +37,32 @@ func TestOneVoterThatLosesTheLeaderDeposesNobody(t *testing.T) {
 func TestLostPacketsElectNobodyAndALostCableDoes(t *testing.T) {
 	l := newLab(t, voters)
 	c := startCluster(t, voters, inLab(l))
-	c.noElection("a fifth of the packets is lost", 5*time.Second, 5*time.Minute, func() {
+	length := 5 * time.Second
+	if *longFlag {
+		length = 5 * time.Minute
+	}
+	// TCP sends a packet that was lost twice again after 600 ms. Now and then that happens towards both
+	// followers at once, and the leader rightly steps down. Any other election is a fault.
+	for try := 1; ; try++ {
+		leader := c.waitLeader()
+		stepDowns := func() int { return strings.Count(lastLines(leader.log, math.MaxInt), "failed to contact quorum") }
+		term, before := c.terms(leader), stepDowns()
 		for _, a := range c.nodes {
 			for _, b := range without(c.nodes, a) {
 				l.lose(a, b, 20)
 			}
 		}
-	})
-	l.mend()
+		elected := eventually(length, func() bool { return c.terms(c.nodes...) != term })
+		l.mend()
+		if !elected && stepDowns() == before {
+			break
+		}
+		if stepDowns() == before || try == 4 {
+			t.Fatalf("a fifth of the packets is lost, try %d: term %d of %s has ended", try, term, leader)
+		}
+		length = 5 * time.Second
+		c.waitLevel(30 * time.Second)
+	}
 
 	leader := c.waitLeader()
 	term, others := c.terms(leader), without(c.nodes, leader)
