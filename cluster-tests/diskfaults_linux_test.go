@@ -577,9 +577,21 @@ var plantedDiskBugs = []plantedDiskBug{
 		for _, n := range s.nodes {
 			s.start(n)
 		}
-		s.waitLeader()
-		s.w.awaitWrites(100)
-		return nil
+		// Voters that had noted how far the others were see the loss before any client does.
+		var found error
+		s.wait(30*time.Second, "a voter leads, or is refused", func() bool {
+			return slices.ContainsFunc(s.voters(), func(n *node) bool {
+				if strings.Contains(lastLines(n.log, 20), "older than what peers have seen") {
+					found = fmt.Errorf("%s has lost entries that it had acknowledged", n)
+				}
+				status, _ := n.status()
+				return found != nil || status.Mode == "leader"
+			})
+		})
+		if found == nil {
+			s.w.awaitWrites(100)
+		}
+		return found
 	}},
 	{"rolled-back-let-in", "a peer whose disk went back is let in, and its vote counts", func(s *onSickDisks) error {
 		leader := s.waitLeader()
