@@ -219,9 +219,10 @@ func TestDialIntoACut(t *testing.T) {
 	n1, e1, b := faulty(t, nil, func(c *Config) { c.DialTimeout = 200 * time.Millisecond })
 	var passed atomic.Int64
 	b.set("e1", newRelay(t, e1.Addr(), func(_ bool, b []byte) int { passed.Add(1); return len(b) }).addr())
-	if _, err := n1.dialPeer(within(t, patience), purposeRaft, "e1"); err != nil { // now it is known
-		t.Fatal(err)
-	}
+	eventually(t, "the peer is known", func() bool {
+		_, err := n1.dialPeer(within(t, patience), purposeRaft, "e1")
+		return err == nil
+	})
 	n1.Cut([]string{"east"})
 	before := passed.Load()
 	began := time.Now()
@@ -243,9 +244,10 @@ func TestDialIntoACut(t *testing.T) {
 // TestAcceptedFromACut: the other side does not know of the cut and connects;
 // its hello is not answered.
 func TestAcceptedFromACut(t *testing.T) {
-	n1, e1, _ := faulty(t, nil, func(c *Config) { c.DialTimeout = 200 * time.Millisecond })
+	const brief = 200 * time.Millisecond // the caller gives up long before the other side would hang up
+	n1, e1, _ := faulty(t, nil, func(c *Config) { c.DialTimeout = patience })
 	e1.Cut([]string{"east"})
-	if _, err := n1.dialPeer(within(t, patience), purposeRaft, "e1"); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := n1.dialPeer(within(t, brief), purposeRaft, "e1"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v", err)
 	}
 	e1.Cut(nil)
@@ -255,7 +257,7 @@ func TestAcceptedFromACut(t *testing.T) {
 	// And the other way round: the dialling side learns the site by the hello.
 	e2 := start(t, newBook(), testConfig(t, newBook(), east("e2")), nil)
 	n1.Cut([]string{"east"})
-	if _, err := n1.dial(within(t, patience), purposeCall, "", e2.Addr()); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := n1.dial(within(t, brief), purposeCall, "", e2.Addr()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v", err)
 	}
 }
