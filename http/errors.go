@@ -69,6 +69,10 @@ var table = map[string]row{
 	command.ErrKeyReused.Code:       {status: nethttp.StatusUnprocessableEntity},
 	command.ErrOnceFull.Code:        {status: nethttp.StatusTooManyRequests},
 
+	command.ErrJournal.Code:        {status: nethttp.StatusInternalServerError},
+	command.ErrUnknownJournal.Code: {status: nethttp.StatusNotFound},
+	command.ErrNoMoment.Code:       {status: nethttp.StatusGone},
+
 	command.ErrNoTarget.Code: {status: nethttp.StatusInternalServerError, detail: true},
 
 	command.ErrAnswerTooLarge.Code: {status: nethttp.StatusBadRequest},

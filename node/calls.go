@@ -42,6 +42,11 @@ const (
 	methodClaim           uint8 = 55 // claim -> nothing; between those who may be the seed of a new home
 	methodBuild           uint8 = 54 // building -> 1 once the state of a restore is built, else 0
 	methodStartAnew       uint8 = 60 // nothing -> nothing; from the leader, whose log does not reach the member
+	methodClaimDuty       uint8 = 70 // dutyClaim -> whether it is held; leader only
+	methodDuties          uint8 = 71 // nothing -> duties; leader only
+	methodAckJournal      uint8 = 72 // namedAck -> revision that writers wait for; leader only
+	methodAwaitJournals   uint8 = 73 // journalWait -> names; leader only
+	methodJournals        uint8 = 74 // nothing -> journals; leader only
 )
 
 // Call serves a request of another node; it implements the transport's handler.
@@ -174,6 +179,16 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return n.answerBuild(ctx, req)
 	case methodStartAnew:
 		return nil, n.answerStartAnew(ctx, from.ID)
+	case methodClaimDuty:
+		return answerWith(ctx, req, func(_ context.Context, c dutyClaim) (bool, error) { return n.lendDuty(from.ID, c) })
+	case methodDuties:
+		return answerWith(ctx, req, n.listDuties)
+	case methodAckJournal:
+		return answerWith(ctx, req, n.takeAck)
+	case methodAwaitJournals:
+		return answerWith(ctx, req, n.awaitAcks)
+	case methodJournals:
+		return answerWith(ctx, req, n.listJournals)
 	case methodTail:
 		return serve(req, func(t committedTail) ([]byte, error) {
 			page, err := n.answerTail(t)
@@ -257,4 +272,22 @@ func asked[T any](whom string, req any, call func([]byte) ([]byte, error)) (answ
 		return answer, fmt.Errorf("decode answer of %s: %w", whom, err)
 	}
 	return answer, nil
+}
+
+// askLeader runs do on the leader, where method leads to it by way of answerWith.
+func askLeader[Q, A any](ctx context.Context, n *Node, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
+	return asked[A]("the leader", question, func(req []byte) ([]byte, error) {
+		return n.atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
+	})
+}
+
+// answerWith is serve for a handler whose answer is JSON, too.
+func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Context, Q) (A, error)) ([]byte, error) {
+	return serve(req, func(question Q) ([]byte, error) {
+		answer, err := do(ctx, question)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(answer)
+	})
 }

@@ -236,6 +236,8 @@ type State interface {
 	SwapCopy(force bool) error
 	// LineageAt is the lineage at a kept revision.
 	LineageAt(revision uint64) (command.Lineage, error)
+	// Moment names the state at a kept revision.
+	Moment(revision uint64) (command.Moment, error)
 	// OldestRevision is the compaction point, and HistoryStart where it would be
 	// by a retention.
 	OldestRevision() uint64

@@ -88,6 +88,8 @@ type Node struct {
 	lastWanted atomic.Uint64 // the index that a request last began to wait for
 	unseen     unseen        // see AwaitWrite
 	restoring  restoring
+	duties     duties
+	journals   journalAcks
 
 	heavy   chan struct{} // holds one: the large write that is let into the log
 	joining chan struct{} // holds one: who may change the members

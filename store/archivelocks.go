@@ -21,11 +21,13 @@ import (
 // The same holds for whether nodes need TLS: the archive's word would cut off members that
 // have none, or let in strangers. And an archive without tokens leaves those there are, with
 // their policies and roles: else whoever asks first would get one that may do everything.
+// Journals and the backup stay too: see command.SettingsOfBackups.
 
 const (
 	tlsSettingKey = SpaceSettings + command.SettingTLS
 	spaceTokens   = SpaceSettings + command.SettingsOfTokens
 	spaceUses     = SpaceSettings + command.SettingsOfUses
+	spaceBackups  = SpaceSettings + command.SettingsOfBackups
 )
 
 // SpoolRestore takes in an archive that is to be restored, as SpoolArchive does, with the
@@ -64,7 +66,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 type presentLocks struct {
 	held     command.Held
 	revision uint64
-	records  []command.Record // the sessions first, then the keys, then the setting of TLS
+	records  []command.Record // the sessions first, then the keys, then the settings of TLS and backups
 	tokens   []command.Record // the settings of access control
 }
 
@@ -102,6 +104,9 @@ func (s *State) presentLocks() (p presentLocks, err error) {
 	} else if !errors.Is(err, command.ErrKeyNotFound) {
 		return p, err
 	}
+	if err := v.Scan(spaceBackups, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
+		return p, err
+	}
 	err = v.Scan(spaceTokens, "", func(rec command.Record) bool {
 		p.tokens = append(p.tokens, outlastingView(rec))
 		return true
@@ -136,7 +141,7 @@ func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) erro
 		if _, err := readArchive(contextReader{ctx, a.file}, archiveTaker{
 			begin: func(*ArchiveInfo) error { return nil },
 			record: func(at position, rec *command.Record) error {
-				if _, held := p.held.Keys[rec.Key]; held || rec.Key == tlsSettingKey || strings.HasPrefix(rec.Key, SpaceSessions) {
+				if _, held := p.held.Keys[rec.Key]; held || rec.Key == tlsSettingKey || strings.HasPrefix(rec.Key, SpaceSessions) || strings.HasPrefix(rec.Key, spaceBackups) {
 					return nil
 				}
 				if strings.HasPrefix(rec.Key, spaceUses) { // the anonymous token is used before any is made

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bufio"
 	"cmp"
-	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -15,13 +14,12 @@ import (
 	"io/fs"
 	"math"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/hashicorp/raft"
+	"github.com/klauspost/compress/gzip"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 const (
@@ -78,15 +76,11 @@ type spooled struct {
 }
 
 func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error) error {
-	folder := filepath.Join(s.cfg.Dir, archivesName)
-	if err := makeFolder(folder); err != nil {
-		return err
-	}
-	free, err := disk.Free(folder)
+	scratch, err := s.Scratch()
 	if err != nil {
 		return err
 	}
-	room := max(int64(free)-2*int64(s.cfg.Disk.Reserve()), 0) / 2 // it may be written once more
+	folder, room := scratch.Dir, scratch.Room // it may be written once more
 	spool, err := nameless(folder)
 	if err != nil {
 		return err
@@ -97,7 +91,7 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error
 	case err != nil:
 		return err
 	case n > room:
-		return command.ErrArchive.With("this node has no space for it: %d MiB are free", free>>20)
+		return command.ErrArchive.With("this node has no space for it: it can spare %d MiB", room>>20)
 	}
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return err

@@ -164,7 +164,20 @@ func (s *State) newRestorer(c *command.Restore, name string, look func() (*overl
 }
 
 // build makes the file with all that the archive holds. On an error there is none.
-func (r *restorer) build() (err error) {
+func (r *restorer) build() error {
+	return r.buildOf(func() error {
+		if _, err := readArchive(bufio.NewReaderSize(&r.pieces, copyPage), archiveTaker{begin: r.begin, record: r.record}); err != nil {
+			return err
+		}
+		if [sha256.Size]byte(r.pieces.sum.Sum(nil)) != r.checksum {
+			return command.ErrArchive.With("its pieces do not have the checksum of the whole")
+		}
+		return nil
+	})
+}
+
+// buildOf is build with the archive that read hands to begin and record.
+func (r *restorer) buildOf(read func() error) (err error) {
 	if err := makeFolder(r.folder); err != nil {
 		return err
 	}
@@ -178,11 +191,8 @@ func (r *restorer) build() (err error) {
 			r.out.discard()
 		}
 	}()
-	if _, err := readArchive(bufio.NewReaderSize(&r.pieces, copyPage), archiveTaker{begin: r.begin, record: r.record}); err != nil {
+	if err := read(); err != nil {
 		return err
-	}
-	if [sha256.Size]byte(r.pieces.sum.Sum(nil)) != r.checksum {
-		return command.ErrArchive.With("its pieces do not have the checksum of the whole")
 	}
 	if err := r.emit(r.out.history); err != nil {
 		return err

@@ -119,6 +119,7 @@ var refusals = map[string]bool{
 
 	command.ErrAnswerTooLarge.Code: true, command.ErrArchive.Code: true, command.ErrCompacted.Code: true,
 	command.ErrHomeReachable.Code: true, command.ErrInvalidCommand.Code: true, command.ErrInvalidSession.Code: true,
+	command.ErrJournal.Code: true, command.ErrNoMoment.Code: true, command.ErrUnknownJournal.Code: true,
 	command.ErrKeyNotFound.Code: true, command.ErrKeyReused.Code: true, command.ErrNoTarget.Code: true,
 	command.ErrNotLearner.Code: true, command.ErrPlanChanged.Code: true, command.ErrSessionNotFound.Code: true,
 

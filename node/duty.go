@@ -1,0 +1,126 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// The leader lends each duty to one of the members that ask for it. It keeps the leases in memory, so that they make no
+// revisions; holders tell a new leader what they have.
+
+const (
+	// dutyLease is how long a holder may be silent.
+	dutyLease = 5 * time.Second
+	// dutyGrace is how long a new leader waits for the holders, and a voter for a learner.
+	dutyGrace = 3 * time.Second
+	// dutyMemory is how long the leader keeps the report of a duty that nobody asks for.
+	dutyMemory = 10 * time.Minute
+)
+
+type duties struct {
+	held sync.Map // names of those that this node holds
+
+	mu     sync.Mutex
+	term   *clusterTime      // guarded by mu: the leadership that leases are of
+	leases map[string]*lease // guarded by mu
+}
+
+// lease is who has a duty. Times are of the steady clock.
+type lease struct {
+	holder        command.Member
+	renewed, ends time.Duration
+	report        []byte
+	had           map[string]bool // ids of all its holders
+}
+
+type dutyClaim struct {
+	Duty   string `json:"duty"`
+	Holds  bool   `json:"holds"`
+	Report []byte `json:"report"`
+}
+
+// Claim asks for a duty, or keeps it, and leaves a report with the leader unless that is empty. Every node that could do the
+// work calls it about once a second. Learners are preferred. A lease is no fence: a holder that was cut off or paused may
+// still be at work when the next one begins.
+func (n *Node) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
+	_, holds := n.duties.held.Load(duty)
+	held, err = askLeader(ctx, n, methodClaimDuty, dutyClaim{duty, holds, report}, func(_ context.Context, c dutyClaim) (bool, error) {
+		return n.lendDuty(n.id, c)
+	})
+	if held {
+		n.duties.held.Store(duty, true)
+	} else if err == nil {
+		n.duties.held.Delete(duty)
+	}
+	return held, err
+}
+
+// Duties lists the duties that have had a holder under this leader, by name.
+func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) {
+	return askLeader(ctx, n, methodDuties, struct{}{}, n.listDuties)
+}
+
+// withLeases calls fn with the leases locked, on the leader.
+func (n *Node) withLeases(fn func(d *duties, now time.Duration)) error {
+	term, d, now := n.time.Load(), &n.duties, n.cfg.Clock.Steady()
+	if term == nil {
+		return command.ErrNotLeader
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.term != term {
+		d.term, d.leases = term, map[string]*lease{}
+	}
+	maps.DeleteFunc(d.leases, func(_ string, l *lease) bool { return now-l.ends > dutyMemory })
+	fn(d, now)
+	return nil
+}
+
+func (n *Node) lendDuty(id string, c dutyClaim) (lent bool, err error) {
+	members := n.parts.State.Members()
+	i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id })
+	if i < 0 {
+		return false, nil
+	}
+	learns := func(m command.Member) bool { return m.Role != command.RoleVoter }
+	err = n.withLeases(func(d *duties, now time.Duration) {
+		l := d.leases[c.Duty]
+		if l == nil {
+			l = &lease{ends: now, had: map[string]bool{}}
+			d.leases[c.Duty] = l
+		}
+		switch {
+		case l.holder.ID == id, l.holder.ID == "" && c.Holds, len(members) == 1:
+			lent = true
+		case now-d.term.since < dutyGrace:
+		case now < l.ends: // a learner relieves a voter, but not again once it has let the duty go
+			lent = learns(members[i]) && !learns(l.holder) && !l.had[id]
+		default:
+			lent = learns(members[i]) || !slices.ContainsFunc(members, learns) || now-l.ends >= dutyGrace
+		}
+		if !lent {
+			return
+		}
+		l.holder, l.renewed, l.ends, l.had[id] = members[i], now, now+dutyLease, true
+		if len(c.Report) > 0 {
+			l.report = c.Report
+		}
+	})
+	return lent, err
+}
+
+func (n *Node) listDuties(context.Context, struct{}) (all []command.Duty, err error) {
+	err = n.withLeases(func(d *duties, now time.Duration) {
+		for _, name := range slices.Sorted(maps.Keys(d.leases)) {
+			if l := d.leases[name]; l.holder.ID != "" {
+				all = append(all, command.Duty{Name: name, Node: l.holder.Name, Site: l.holder.Site, Held: now < l.ends, Silent: now - l.renewed, Report: l.report})
+			}
+		}
+	})
+	return all, err
+}

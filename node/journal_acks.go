@@ -1,0 +1,235 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/wake"
+)
+
+// Journals tell the leader what they have on disk, and writers wait there for them. Only their names are replicated: an
+// acknowledgement that made a revision would have to be journaled in turn. A new leader hears from each within a second.
+
+const (
+	// journalPoll is how long the leader holds back an answer to a journal, or to a writer that waits for one.
+	journalPoll = time.Second
+	// journalLate is the lag, and the silence, from which on a journal is shown as such.
+	journalLate = 10 * time.Second
+)
+
+type journalAcks struct {
+	acked, wanted wake.Signal
+
+	mu   sync.Mutex
+	term *clusterTime           // guarded by mu: the leadership that they were told to
+	of   map[string]*journalAck // guarded by mu
+}
+
+type journalAck struct {
+	command.JournalAck
+	heard  time.Duration // by the steady clock
+	wanted uint64        // the highest revision that a writer has waited for
+}
+
+type namedAck struct {
+	Name string             `json:"name"`
+	Ack  command.JournalAck `json:"ack"`
+}
+
+type journalWait struct {
+	Names    []string      `json:"names"`
+	Need     int           `json:"need"`
+	Revision uint64        `json:"revision"`
+	Wait     time.Duration `json:"wait"`
+}
+
+// withAck calls fn with what the leader knows of a journal, locked.
+func (n *Node) withAck(name string, fn func(*journalAck)) error {
+	term, j := n.time.Load(), &n.journals
+	if term == nil {
+		return command.ErrNotLeader
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.term != term {
+		j.term, j.of = term, map[string]*journalAck{}
+	}
+	if j.of[name] == nil {
+		j.of[name] = &journalAck{heard: term.since}
+	}
+	fn(j.of[name])
+	return nil
+}
+
+// AckJournal tells the leader how far a journal is. It returns the highest revision that a writer waits for: as soon as
+// the journal lacks that, else after a second.
+func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
+	return askLeader(ctx, n, methodAckJournal, namedAck{name, ack}, n.takeAck)
+}
+
+func (n *Node) takeAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
+	if err := n.registerJournal(ctx, a.Name); err != nil {
+		return 0, err
+	}
+	poll, cancel := context.WithTimeout(ctx, journalPoll)
+	defer cancel()
+	if !n.ofThisPast(poll, a.Ack.Durable) {
+		a.Ack.Since, a.Ack.Durable = 0, command.Moment{}
+	}
+	if err := n.withAck(a.Name, func(j *journalAck) { j.JournalAck, j.heard = a.Ack, n.cfg.Clock.Steady() }); err != nil {
+		return 0, err
+	}
+	n.journals.acked.Notify()
+	for {
+		more := n.journals.wanted.Wait()
+		err := n.withAck(a.Name, func(j *journalAck) { wanted = j.wanted })
+		if err != nil || wanted > a.Ack.Durable.Revision {
+			return wanted, err
+		}
+		select {
+		case <-more:
+		case <-poll.Done():
+			return wanted, nil
+		}
+	}
+}
+
+// ofThisPast reports whether this node's history has a moment. The same revision of another past proves nothing to a writer.
+func (n *Node) ofThisPast(ctx context.Context, m command.Moment) bool {
+	if m.Revision == 0 || n.parts.State.WaitRevision(ctx, m.Revision) != nil {
+		return false
+	}
+	own, err := n.parts.State.Moment(m.Revision)
+	return err == nil && own.Lineage == m.Lineage
+}
+
+// registerJournal has the cluster remember a name, so that later leaders miss the journal. The backup's settings do so for it.
+func (n *Node) registerJournal(ctx context.Context, name string) error {
+	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
+		return err
+	}
+	if err := n.knowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
+		return err
+	}
+	_, err := n.Propose(ctx, &command.SettingPut{Name: command.SettingsOfJournals + name, Value: []byte("{}")})
+	return err
+}
+
+func (n *Node) knowsJournals(names []string) error {
+	v, err := n.View()
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return command.KnowsJournals(v, names)
+}
+
+// AwaitJournals returns those of the named journals that have a revision on disk, once they are as many as needed or the
+// time is over.
+func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
+	end := time.Now().Add(wait)
+	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // the last answer is on its way then
+	defer cancel()
+	for len(have) < need && time.Now().Before(end) {
+		got, err := askLeader(ctx, n, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, n.awaitAcks)
+		if err != nil && pause(ctx) != nil {
+			break
+		}
+		if len(got) > len(have) {
+			have = got
+		}
+	}
+	return have
+}
+
+func (n *Node) awaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, min(w.Wait, journalPoll))
+	defer cancel()
+	for {
+		acked := n.journals.acked.Wait()
+		have = have[:0]
+		for _, name := range w.Names {
+			if err := n.withAck(name, func(j *journalAck) {
+				if j.Since <= w.Revision && w.Revision <= j.Durable.Revision {
+					have = append(have, name)
+				} else if j.wanted < w.Revision {
+					j.wanted = w.Revision
+					n.journals.wanted.Notify()
+				}
+			}); err != nil {
+				return nil, err
+			}
+		}
+		if len(have) >= w.Need {
+			return have, nil
+		}
+		select {
+		case <-acked:
+		case <-ctx.Done():
+			return have, nil
+		}
+	}
+}
+
+// Journals lists the journals as the leader sees them.
+func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
+	return askLeader(ctx, n, methodJournals, struct{}{}, n.listJournals)
+}
+
+func (n *Node) listJournals(context.Context, struct{}) ([]command.Journal, error) {
+	v, err := n.View()
+	if err != nil {
+		return nil, err
+	}
+	all := []command.Journal{}
+	err = v.Settings(command.SettingsOfBackups, "", func(s command.Setting) bool {
+		name, ok := strings.CutPrefix(s.Name, command.SettingsOfJournals)
+		if !ok {
+			name = command.BackupJournal
+		}
+		if len(s.Value) > 0 {
+			all = append(all, command.Journal{Name: strings.Clone(name)})
+		}
+		return true
+	})
+	v.Close()
+	for i := 0; i < len(all) && err == nil; i++ {
+		err = n.judgeJournal(&all[i])
+	}
+	return all, err
+}
+
+// judgeJournal fills in all but the name.
+func (n *Node) judgeJournal(j *command.Journal) error {
+	var silent time.Duration
+	if err := n.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, n.cfg.Clock.Steady()-a.heard }); err != nil {
+		return err
+	}
+	j.SilentSeconds, j.Lag, j.LagSeconds = silent.Seconds(), -1, -1
+	if has := j.Durable.Revision; has > 0 {
+		j.Lag, j.LagSeconds = int64(n.parts.State.Revision()-has), 0
+		if j.Lag > 0 {
+			first, err := n.parts.State.Moment(has + 1)
+			if err != nil { // no longer kept
+				first = j.Durable
+			}
+			now, _ := n.stamp()
+			j.LagSeconds = time.Duration(now - first.Stamp).Seconds()
+		}
+	}
+	switch {
+	case silent > journalLate || j.Location == "":
+		j.State = "silent"
+	case j.Problem != "":
+		j.State = "failing"
+	case j.Lag < 0 || j.LagSeconds > journalLate.Seconds():
+		j.State = "behind"
+	default:
+		j.State = "level"
+	}
+	return nil
+}

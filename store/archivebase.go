@@ -1,0 +1,105 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"io"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Base is Archive for a journal: of a revision that is kept, whose moment it tells begin.
+func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
+	return s.withArchiver(ctx, want, func(a *archiver, m meta, base command.Base) error {
+		m.Revision, m.Wall = base.Revision, base.Time.UnixNano()
+		return a.write(&m, func(uint64) io.Writer { return begin(base) })
+	})
+}
+
+// withArchiver keeps the records of a moment in the file while use runs.
+func (s *State) withArchiver(ctx context.Context, want command.BaseRequest, use func(*archiver, meta, command.Base) error) error {
+	_, release := s.holdCompaction()
+	defer release()
+	v, err := s.view()
+	if err != nil {
+		return err
+	}
+	m, origin, rev := v.snapshot.meta, v.snapshot.file.origin, want.Revision
+	var fork command.Fork
+	if len(m.Forks) > 0 {
+		fork = m.Forks[len(m.Forks)-1]
+	}
+	if earliest := max(m.Restored.Revision, fork.Begins); want.Earliest && earliest >= v.floor {
+		rev = earliest
+	}
+	if rev == 0 {
+		rev = max(m.Revision, 1)
+	}
+	base := command.Base{Follows: rev - 1}
+	if rev == fork.Begins {
+		base.Follows = fork.Revision
+	}
+	base.Moment, err = v.moment(rev)
+	v.Close()
+	if err != nil {
+		return err
+	}
+	return use(&archiver{ctx: ctx, revision: rev, source: copySource{view: s.view, origin: origin}}, m, base)
+}
+
+// TrialRestore builds a state file of the archive that open gives, as a restore would, verifies it, and throws it away. It
+// fails unless that held exactly the records that this state had at the moment.
+func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func() (io.Reader, error)) (keys uint64, err error) {
+	want, got := sha256.New(), sha256.New()
+	// First this state: it may not keep the moment for as long as the archive takes.
+	if err := s.withArchiver(ctx, command.BaseRequest{Revision: at.Revision}, func(a *archiver, _ meta, own command.Base) error {
+		if own.Lineage != at.Lineage {
+			return command.ErrJournal.With("its lineage at revision %d is not the cluster's", at.Revision)
+		}
+		if err := a.findReplaced(); err != nil {
+			return err
+		}
+		return a.live(func(at position, rec *command.Record) error {
+			command.WriteLarge(want, a.record(at, rec))
+			return nil
+		})
+	}); err != nil {
+		return 0, err
+	}
+	archive, err := open()
+	if err != nil {
+		return 0, err
+	}
+	scratch, err := s.Scratch()
+	if err != nil {
+		return 0, err
+	}
+	r, items := s.newRestorer(&command.Restore{}, "trial-"+rand.Text(), nil), archiver{}
+	if err := r.buildOf(func() error {
+		_, err := readArchive(contextReader{ctx, archive}, archiveTaker{
+			begin: func(info *ArchiveInfo) error {
+				if keys = info.Keys; 2*info.Bytes+256*info.Keys > uint64(scratch.Room) {
+					return command.ErrDiskFull.With("there is no space for a second state")
+				}
+				return r.begin(info)
+			},
+			record: func(at position, rec *command.Record) error {
+				command.WriteLarge(got, items.record(at, rec))
+				return r.record(at, rec)
+			},
+		})
+		return err
+	}); err != nil {
+		if errors.Is(err, command.ErrArchive) {
+			err = command.ErrJournal.With("%v", err)
+		}
+		return 0, err
+	}
+	r.out.discard()
+	if string(want.Sum(nil)) != string(got.Sum(nil)) {
+		return keys, command.ErrJournal.With("at revision %d it holds other records than the cluster", at.Revision)
+	}
+	return keys, nil
+}
