@@ -179,18 +179,21 @@ func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr er
 		return context.Cause(l.ctx)
 	}
 	if rerr == nil && rec.Session != "" {
-		if _, _, err := l.c.Get(ctx, l.Key, Consistent(), Block(meta.Index, 10*time.Second)); err == nil || ctx.Err() == nil {
+		if _, _, err := l.c.Get(ctx, l.Key, Consistent(), Block(meta.Index, 10*time.Second), l.forSession); err == nil || ctx.Err() == nil {
 			return nil
 		}
 	}
 	return pause(ctx, 500*time.Millisecond)
 }
 
+// forSession is the ReadOption that tells the node who waits, for those who list the locks.
+func (l *Lock) forSession(o *readOptions) { o.query.Set("session", l.Session) }
+
 // watch notices when the lock is no longer this session's.
 func (l *Lock) watch() {
 	var index uint64
 	for l.ctx.Err() == nil {
-		rec, meta, err := l.c.Get(l.ctx, l.Key, Consistent(), Block(index, 30*time.Second))
+		rec, meta, err := l.c.Get(l.ctx, l.Key, Consistent(), Block(index, 30*time.Second), l.forSession)
 		switch {
 		case l.ctx.Err() != nil:
 			return

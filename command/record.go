@@ -142,6 +142,9 @@ type View interface {
 	// Sessions calls fn for each session, in the order of their IDs, until fn
 	// returns false.
 	Sessions(fn func(Session) bool) error
+	// Locks calls fn for each locked key under a prefix, in the order of the sessions that hold
+	// them, until fn returns false.
+	Locks(prefix string, fn func(key, session string) bool) error
 	// SessionsRevision is the last revision at which a session was created or
 	// ended.
 	SessionsRevision() uint64

@@ -87,6 +87,8 @@ type Server struct {
 	State string
 	// Disk is how its disk does, as far as it said.
 	Disk DiskState
+	// DiskFree is the space left on it in bytes; 0 when it has not said.
+	DiskFree uint64 `json:",omitempty"`
 	// Applied is the revision the server last reported.
 	Applied uint64
 	Lineage string // hex, at Applied; empty when it reported nothing

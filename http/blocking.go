@@ -123,6 +123,9 @@ func (x *exchange) lookAndSleep(t command.Target, led bool, look func() (uint64,
 	if err != nil || !x.knows(index) {
 		return false, err
 	}
+	if x.read.locked {
+		defer x.noteWaiter(x.read.key, x.q.get(paramSession))(0)
+	}
 	x.resetReply()
 	x.out = nil // thousands of queries may sleep
 	err = x.sleep(changed, leaderless)

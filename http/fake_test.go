@@ -57,6 +57,7 @@ type fakeNode struct {
 	sites    []command.Site
 	replica  command.ReplicaStatus
 	learners []command.Replica
+	waiters  map[string][]command.Waiter
 	// membersAt is the revision of the last change of a member.
 	membersAt uint64
 

@@ -626,6 +626,10 @@ func (v guardedView) Session(id string) (command.Session, error) {
 	return s, err
 }
 
+func (v guardedView) Locks(prefix string, fn func(key, session string) bool) error {
+	return v.View.Locks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
+}
+
 func (v guardedView) Sessions(fn func(command.Session) bool) error {
 	return v.View.Sessions(func(s command.Session) bool {
 		return !v.g.knowsSession(&s) || !v.g.who().May(acl.Read, acl.Session, s.Node) || fn(s)

@@ -24,6 +24,8 @@ type keyRead struct {
 	// past is the revision at which to read; 0 reads the state as it is.
 	past  uint64
 	found bool
+	// locked: a session holds the key.
+	locked bool
 	// index is the X-Consul-Index of the answer.
 	index uint64
 	listing
@@ -140,6 +142,7 @@ func (x *exchange) readOne(v command.View) error {
 		return err
 	}
 	rec, err := v.Get(x.read.key)
+	x.read.locked = rec.Session != ""
 	if err != nil {
 		if !errors.Is(err, command.ErrKeyNotFound) {
 			return err

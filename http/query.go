@@ -22,6 +22,10 @@ const (
 	paramRecurse
 	paramKeys
 	paramSeparator
+	paramQ
+	paramIn
+	paramMatch
+	paramSession
 	paramRaw
 	paramStale
 	paramConsistent
@@ -67,6 +71,10 @@ var paramNames = [howManyParams]string{
 	paramRecurse:    "recurse",
 	paramKeys:       "keys",
 	paramSeparator:  "separator",
+	paramQ:          "q",
+	paramIn:         "in",
+	paramMatch:      "match",
+	paramSession:    "session",
 	paramRaw:        "raw",
 	paramStale:      "stale",
 	paramConsistent: "consistent",

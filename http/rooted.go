@@ -197,6 +197,10 @@ func (v rootedView) KeyHistory(key string, fn func(command.Change) bool) error {
 	return v.View.KeyHistory(v.n.root+key, v.eachChange(fn))
 }
 
+func (v rootedView) Locks(prefix string, fn func(key, session string) bool) error {
+	return v.View.Locks(v.n.root+prefix, func(key, session string) bool { return key == v.n.root || fn(key[len(v.n.root):], session) })
+}
+
 func (v rootedView) ChangeAt(at command.Position) (command.Change, error) {
 	ch, err := v.View.ChangeAt(at)
 	v.n.strip(&ch.Record)

@@ -45,7 +45,8 @@ func routes() []route {
 	)
 	everywhere, reads := paramsEverywhere, paramsEverywhere|paramsOfReads
 	blocking := everywhere | set(paramIndex, paramWait)
-	getKey := reads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter)
+	getKey := reads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession)
+	search := reads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter)
 	writes := everywhere | set(paramAwait, paramWait)
 	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict)
 	deleteKey := writes | set(paramCAS, paramRecurse, paramStrict)
@@ -60,6 +61,10 @@ func routes() []route {
 
 		{method: put, path: "/v1/txn", params: txn, handle: (*Server).putTxn, rule: ruleData},
 
+		{method: get, path: "/v1/search/*prefix", params: search, handle: (*Server).getSearch, rule: ruleData},
+		{method: post, path: "/v1/syntax/yaml", params: everywhere, handle: (*Server).postYAML, rule: ruleToken},
+
+		{method: get, path: "/v1/locks/*prefix", params: reads, handle: (*Server).getLocks, rule: ruleData},
 		{method: put, path: "/v1/session/create", params: writes, handle: (*Server).createSession, rule: ruleData},
 		{method: put, path: "/v1/session/destroy/*id", params: writes, handle: (*Server).destroySession, rule: ruleData},
 		{method: put, path: "/v1/session/renew/*id", params: everywhere, handle: (*Server).renewSession, rule: ruleData},
@@ -92,6 +97,7 @@ func routes() []route {
 		{method: put, path: "/v1/snapshot", params: everywhere, handle: (*Server).putSnapshot, rule: ruleACLWrite},
 		{method: get, path: "/v1/sites", params: blocking, handle: (*Server).getSites, rule: ruleToken},
 		{method: get, path: "/v1/sites/:name/applied", params: blocking, handle: (*Server).getApplied, rule: ruleToken},
+		{method: get, path: "/v1/lag", params: everywhere, handle: (*Server).getLag, rule: ruleToken},
 		{method: get, path: "/v1/replica/status", params: everywhere, handle: (*Server).getReplicaStatus, rule: ruleAgentRead},
 		{method: put, path: "/v1/replica/pause", params: everywhere, handle: (*Server).pauseReplica, rule: ruleAgentWrite},
 		{method: put, path: "/v1/replica/resume", params: everywhere, handle: (*Server).resumeReplica, rule: ruleAgentWrite},

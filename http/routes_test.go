@@ -29,7 +29,7 @@ func TestEveryRouteIsBehindARule(t *testing.T) {
 // rulesFor gives the least that an operation needs, and the most that is not enough. Both are empty if any token will do.
 func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	area := strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1]
-	if area == "sites" || area == "replicas" || path == "/v1/agent/members" {
+	if area == "sites" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/agent/members" {
 		return "", ""
 	}
 	enough, less := "write", "read"
@@ -37,7 +37,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "txn", "bulk", "history", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "locks", "txn", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
 		`operator = "?" `:                     {"operator"},
@@ -60,6 +60,7 @@ func tryTokens(t *testing.T, method, path string) {
 	id := newUUID()
 	put(s.n, "first", "v")
 	put(s.n, "planted", "v")
+	hold(s.n, "planted", id)
 	s.n.sessions = []command.Session{{ID: id, Name: "planted", Node: "n1"}}
 	s.n.renew = func(string) (command.Session, error) { return s.n.sessions[0], nil }
 	s.n.archive = func(func(uint64) io.Writer) error { return nil }
@@ -74,7 +75,7 @@ func tryTokens(t *testing.T, method, path string) {
 	served := func(who, secret string, want bool) {
 		w := ask(t, s, method, target+"?from=1&token="+secret, cmp.Or(body, "{}"))
 		got := !strings.Contains(w.Body.String(), "Permission denied") && !strings.Contains(w.Body.String(), `"Allow":false`)
-		if method == "GET" && slices.Contains([]string{"kv", "session", "bulk", "changes"}, area) {
+		if method == "GET" && slices.Contains([]string{"kv", "search", "locks", "session", "bulk", "changes"}, area) {
 			got = got && strings.Contains(w.Body.String(), "planted") // lists leave out instead of refusing
 		}
 		if got != want {

@@ -60,6 +60,12 @@ type Node interface {
 	// RenewSession starts a session's time to live anew and returns the session, or
 	// command.ErrSessionNotFound.
 	RenewSession(ctx context.Context, id string) (command.Session, error)
+	// NoteWaiter counts a client as waiting for the lock of a key until done is called, and for
+	// linger after that. Waiters lists those of all nodes that answer.
+	NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration))
+	Waiters(ctx context.Context) command.Waiters
+	// LagHistory is how old the copies were during the last hour, as far as the node can learn it.
+	LagHistory(ctx context.Context) command.LagHistory
 	// Health is how the leader sees all members, and LocalHealth what this node has
 	// of them by itself.
 	Health(ctx context.Context) (command.Health, error)

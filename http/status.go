@@ -176,6 +176,8 @@ func (s *Server) getSites(x *exchange) {
 	x.replyValue(orNone(sites))
 }
 
+func (s *Server) getLag(x *exchange) { x.replyValue(x.node.LagHistory(x.r.Context())) }
+
 func (s *Server) getReplicaStatus(x *exchange) {
 	st := x.node.Status()
 	x.statusHeaders(&st)

@@ -24,6 +24,9 @@ func (x *exchange) proposeAndReply(c command.Command, session string) {
 		x.fail(err)
 		return
 	}
+	if !res.OK && x.q.has(paramAcquire) {
+		x.noteWaiter(x.namedKeys(false), session)(refusedWaits)
+	}
 	x.out = strconv.AppendBool(x.out[:0], res.OK)
 	x.replyJSON(x.statusOf(res.OK))
 }

@@ -30,6 +30,9 @@ const (
 	methodDecided         uint8 = 13 // term, write's ID -> applied index; leader only
 	methodRenew           uint8 = 14 // session's ID -> encoded session; leader only
 	methodReplicas        uint8 = 30 // nothing -> learners as the leader sees them; leader only
+	methodLag             uint8 = 35 // nothing -> command.LagHistory
+	methodWaiters         uint8 = 36 // nothing -> command.Waiters of the node
+	methodAllWaiters      uint8 = 37 // nothing -> command.Waiters of all members, from the leader
 	methodHealth          uint8 = 20 // nothing -> command.Health; leader only
 	methodTransfer        uint8 = 21 // id or name of a voter -> nothing; leader only
 	methodRemove          uint8 = 22 // removal -> nothing; leader only
@@ -151,6 +154,12 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return n.answerRenew(ctx, req)
 	case methodReplicas:
 		return n.answerReplicas(ctx, req)
+	case methodLag:
+		return encode(n.lagLog.history())
+	case methodWaiters:
+		return encode(n.lockWaiters.list(n.cfg.Clock.Steady()))
+	case methodAllWaiters:
+		return encode(n.gatherWaiters(ctx))
 	case methodHealth:
 		return n.answerHealth(ctx, req)
 	case methodTransfer:

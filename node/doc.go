@@ -27,7 +27,7 @@
 //	member_   who belongs to the cluster and who votes, and how each of them does
 //	copy_     contents taken from others: catching up, comparing, repairing, pausing
 //	site_     another home: planned, claimed, entered, and those it left behind
-//	session_  sessions that nobody renews
+//	session_  sessions that nobody renews, and those that wait for locks
 //	archive_  an archive in the place of everything
 //
 // config.go and node.go say what a node is made of and how it lives, startup.go brings it to

@@ -22,6 +22,8 @@ type Report struct {
 	// the mean time of an append to its log.
 	Disk          command.DiskState `json:"disk,omitempty"`
 	DiskLatencyMS int64             `json:"disk_latency_ms,omitempty"`
+	// FreeMiB is the space left on that disk.
+	FreeMiB uint64 `json:"free_mib,omitempty"`
 	// HistoryFrom is as in command.ReplicaStatus.
 	HistoryFrom uint64 `json:"history_from,omitempty"`
 }

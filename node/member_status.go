@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -53,7 +54,7 @@ func (n *Node) CatchUp() command.CatchUp {
 
 func (n *Node) report(staleness time.Duration, known bool) Report {
 	disk := n.Disk()
-	r := Report{LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(), StalenessMS: -1, Disk: disk.State, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: n.cfg.LeaderPriority, HistoryFrom: n.parts.State.HistoryFrom()}
+	r := Report{LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: n.cfg.LeaderPriority, HistoryFrom: n.parts.State.HistoryFrom()}
 	if known {
 		r.StalenessMS = staleness.Milliseconds()
 	}
@@ -62,6 +63,14 @@ func (n *Node) report(staleness time.Duration, known bool) Report {
 		view.Close()
 	}
 	return r
+}
+
+// knownFree is the space left on a disk; 0 while nobody has measured it.
+func knownFree(d command.Disk) uint64 {
+	if d.Free >= math.MaxInt64 {
+		return 0
+	}
+	return d.Free
 }
 
 // Status is what the node knows of itself and the cluster right now.
@@ -154,6 +163,7 @@ func (n *Node) leaderSites() ([]command.Site, uint64, error) {
 			return
 		}
 		s.Lag, s.Disk, s.Priority = v.lag, v.report.Disk, v.report.Priority
+		s.DiskFree = v.report.FreeMiB << 20
 		s.Applied, s.Lineage = v.report.Revision, hex.EncodeToString(v.report.Lineage[:])
 		s.LastContact = v.since.Round(time.Millisecond).String()
 	})
@@ -251,7 +261,8 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 		if m.ID == n.id {
 			s.Priority = n.cfg.LeaderPriority
 			lineage := view.Lineage()
-			s.Disk = n.Disk().State
+			disk := n.Disk()
+			s.Disk, s.DiskFree = disk.State, knownFree(disk)
 			s.Applied, s.Lineage, s.LastContact = view.Revision(), hex.EncodeToString(lineage[:]), "0s"
 			if s.Leader {
 				s.Lag = command.Lag{}

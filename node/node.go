@@ -31,6 +31,8 @@ type Node struct {
 	pendingWrites *pendingWrites
 	timers        *sessionTimers
 	reports       reports
+	lagLog        lagLog
+	lockWaiters   waiters
 	pilot         atomic.Pointer[pilot] // nil while not leading
 	// transferring holds one: who hands leadership over.
 	transferring chan struct{}

@@ -76,6 +76,15 @@ func (v *View) Sessions(fn func(command.Session) bool) error {
 	return errors.Join(err, bad)
 }
 
+// Locks calls fn for each locked key under a prefix, in the order of the sessions that hold them,
+// until fn returns false.
+func (v *View) Locks(prefix string, fn func(key, session string) bool) error {
+	return v.ScanKeys(SpaceHolds, "", func(hold string, _ uint64) bool {
+		session, key, _ := strings.Cut(hold[len(SpaceHolds):], "/")
+		return !strings.HasPrefix(key, prefix) || fn(key, session)
+	})
+}
+
 // Session returns a session as the batch leaves it so far.
 func (b *Batch) Session(id string) (s command.Session, ok bool, err error) {
 	rec, ok, err := b.Get(SpaceSessions + id)

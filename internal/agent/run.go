@@ -341,6 +341,7 @@ func (r *nodeRun) serve() {
 	r.replica.Start()
 	r.recovery.nodeUp()
 	r.monitoring.Go(r.agree)
+	r.monitoring.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.monitoring.Go(r.followRanges)
 	r.monitoring.Go(r.followTokens)
 	monitor := &diskMonitor{

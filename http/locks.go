@@ -1,0 +1,83 @@
+package http
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// refusedWaits is for how long a session that was refused a lock counts as waiting for it.
+	refusedWaits = 15 * time.Second
+	// locksLimit is the most locks in one answer.
+	locksLimit = 1000
+)
+
+// heldLock is one lock of GET /v1/locks.
+type heldLock struct {
+	Key, Session string
+	Waiters      []command.Waiter
+}
+
+// getLocks is GET /v1/locks/PREFIX: who holds each lock, and who waits for it.
+func (s *Server) getLocks(x *exchange) {
+	prefix := x.named()
+	opts, err := x.readOptions()
+	if err = cmp.Or(err, checkKey(prefix)); err != nil {
+		x.fail(err)
+		return
+	}
+	var answer struct {
+		Locks []heldLock
+		// More: there are locks beyond the limit. Partial: some node has not said who waits there.
+		More, Partial bool
+	}
+	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+		answer.Locks, answer.More = []heldLock{}, false
+		return v.Locks(prefix, func(key, session string) bool {
+			if answer.More = len(answer.Locks) == locksLimit; !answer.More {
+				answer.Locks = append(answer.Locks, heldLock{Key: key, Session: session})
+			}
+			return !answer.More
+		})
+	})
+	if err == nil && len(answer.Locks) > 0 {
+		waiting := x.node.Waiters(x.r.Context())
+		answer.Partial = waiting.Partial
+		_, err = x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+			for i, lock := range answer.Locks {
+				answer.Locks[i].Waiters = contenders(v, lock.Session, waiting.ByKey[x.root()+lock.Key])
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		x.failRead(&info, err)
+		return
+	}
+	x.readHeaders(&info, max(info.Revision, 1))
+	x.replyValue(&answer)
+}
+
+// contenders are the waiters without the holder, and without sessions that have ended or that the
+// view hides; each session once.
+func contenders(v command.View, holder string, all []command.Waiter) []command.Waiter {
+	shown, seen := []command.Waiter{}, map[string]bool{holder: true}
+	for _, w := range all {
+		if w.Session != "" {
+			if _, err := v.Session(w.Session); err != nil || seen[w.Session] {
+				continue
+			}
+			seen[w.Session] = true
+		}
+		shown = append(shown, w)
+	}
+	return shown
+}
+
+// noteWaiter tells the node that the client waits for the lock of a key, until it calls done.
+func (x *exchange) noteWaiter(key, session string) (done func(linger time.Duration)) {
+	address, _ := x.s.cfg.Access().clientAddress(x.r)
+	return x.node.NoteWaiter(x.root()+key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: addressText(address)})
+}

@@ -1,0 +1,253 @@
+package http
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	nethttp "net/http"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// searchLimit is how many matches a search gives unless the client names a number.
+	searchLimit = 1000
+	// A page of a search ends after so many keys or so much time. Then the client learns how far
+	// it has come, and other long answers have their turn.
+	searchPageKeys = 20_000
+	searchPageTime = 50 * time.Millisecond
+	// maxPattern bounds what is searched for, in bytes, and maxProgram what that compiles to, in
+	// instructions: each byte of a value may cost as many steps.
+	maxPattern = 256
+	maxProgram = maxPattern + 64
+	// excerptBefore and excerptSize are the bytes of a value that are shown before a match, and
+	// at most of the match and behind it.
+	excerptBefore, excerptSize = 32, 96
+)
+
+// search is what a client looks for.
+type search struct {
+	prefix, separator string
+	pattern           *regexp.Regexp // nil matches every key
+	inKeys, inValues  bool
+	limit             uint64
+	// past: the client has named the revision, and only the present knows the size of a folder.
+	past bool
+}
+
+// searchMatch is a line of the answer: a key, or with a separator a folder.
+type searchMatch struct {
+	Key         string
+	Folder      bool            `json:",omitempty"`
+	Keys        uint64          `json:",omitempty"`
+	Bytes       uint64          // of the value; of a folder as with ?count
+	ModifyIndex uint64          `json:",omitempty"`
+	Locked      bool            `json:",omitempty"`
+	Time        time.Time       `json:",omitzero"`
+	Author      json.RawMessage `json:",omitempty"`
+	// Excerpt is the text before the value's first match, the match, and what follows.
+	Excerpt []string `json:",omitempty"`
+}
+
+// searchProgress is the line that ends each page.
+type searchProgress struct {
+	Scanned, Matched uint64
+	// Done marks the last line. More says that the limit has left a match out.
+	Done bool `json:",omitempty"`
+	More bool `json:",omitempty"`
+
+	after string // where the next page begins
+}
+
+// getSearch is GET /v1/search/PREFIX. It works for as long as the client takes the answer.
+func (s *Server) getSearch(x *exchange) {
+	opts, err := x.readOptions()
+	revision, badRevision := x.pastRevision(&opts)
+	wanted, badSearch := x.readSearch()
+	if err = cmp.Or(err, badRevision, badSearch); err != nil {
+		x.fail(err)
+		return
+	}
+	info, err := x.node.Read(x.r.Context(), opts, func(command.View) error { return nil })
+	fill(&revision, info.Revision)
+	reached := searchProgress{after: wanted.behind(x.q.get(paramAfter))}
+	nextPage := func() error {
+		from := reached // a read may be evaluated twice
+		return x.pageAt(revision, func(v command.View) (err error) {
+			out := bytes.NewBuffer(x.out)
+			reached, err = wanted.page(v, from, out)
+			x.out = out.Bytes()
+			return err
+		})
+	}
+	if err == nil {
+		err = nextPage()
+	}
+	if err != nil {
+		x.failRead(&info, err)
+		return
+	}
+	x.readHeaders(&info, max(revision, 1))
+	x.w.Header()["Content-Type"] = kindNDJSON
+	x.begin(nethttp.StatusOK)
+	for {
+		x.extendWriteDeadline()
+		if x.write(x.out) != nil || reached.Done || x.r.Context().Value(headKey{}) != nil {
+			return
+		}
+		_ = nethttp.NewResponseController(x.w).Flush() // the next write tells of a client that is gone
+		if cmp.Or(x.r.Context().Err(), s.stopping.Err()) != nil || nextPage() != nil {
+			panic(nethttp.ErrAbortHandler)
+		}
+	}
+}
+
+// readSearch reads what the request looks for.
+func (x *exchange) readSearch() (s search, err error) {
+	in := x.q.get(paramIn)
+	s = search{
+		prefix: x.named(), separator: x.q.get(paramSeparator), past: x.q.has(paramRev),
+		inKeys: in == "" || in == "keys", inValues: in == "" || in == "values",
+	}
+	if !s.inKeys && !s.inValues {
+		return s, badRequest("Invalid in: it is keys or values").advise("leave it out to search both")
+	}
+	if s.limit, err = x.q.countedNumber(paramLimit); err != nil {
+		return s, err
+	}
+	fill(&s.limit, searchLimit)
+	s.pattern, err = compilePattern(x.q.get(paramQ), x.q.get(paramMatch))
+	return s, cmp.Or(err, checkKey(s.prefix))
+}
+
+// compilePattern makes the expression that finds a text in one of the ways of matching.
+func compilePattern(text, match string) (*regexp.Regexp, error) {
+	expression, known := map[string]string{
+		"text": "(?i)" + regexp.QuoteMeta(text), "case": regexp.QuoteMeta(text), "regexp": text,
+	}[cmp.Or(match, "text")]
+	switch {
+	case !known:
+		return nil, badRequest("Invalid match: it is text, case or regexp")
+	case len(text) > maxPattern:
+		return nil, badRequest("Invalid q: it is too long (" + sizesOf(int64(len(text)), maxPattern) + ")").advise("search for a part of it")
+	case text == "":
+		return nil, nil
+	}
+	parsed, err := syntax.Parse(expression, syntax.Perl)
+	if err != nil {
+		return nil, badRequest("Invalid q: " + err.Error())
+	}
+	if program, err := syntax.Compile(parsed.Simplify()); err != nil || len(program.Inst) > maxProgram {
+		return nil, badRequest("Invalid q: the expression is too complex").advise("use + or * in place of large counts")
+	}
+	return regexp.Compile(expression)
+}
+
+// folderOf is the folder that stands for a key in the answer; empty when the key stands for itself.
+func (s *search) folderOf(key string) string {
+	rest, under := strings.CutPrefix(key, s.prefix)
+	if i := strings.Index(rest, s.separator); under && s.separator != "" && i >= 0 {
+		return key[:len(s.prefix)+i+len(s.separator)]
+	}
+	return ""
+}
+
+// behind is where the search goes on after a match. The byte 0xff occurs in no key.
+func (s *search) behind(key string) string {
+	if folder := s.folderOf(key); folder != "" {
+		return folder + "\xff"
+	}
+	return key
+}
+
+// page writes the matches behind a place and a line of progress, and returns the next place.
+func (s *search) page(v command.View, at searchProgress, out *bytes.Buffer) (searchProgress, error) {
+	lines, began, last := json.NewEncoder(out), time.Now(), at.Scanned+searchPageKeys
+	for full := false; !full && !at.Done; { // a scan ends at each folder, and the next begins behind it
+		var failed error
+		at.Done = true
+		err := v.Scan(s.prefix, at.after, func(rec command.Record) bool {
+			inValue, matches := s.find(&rec)
+			if at.More = matches && at.Matched == s.limit; at.More {
+				return false
+			}
+			at.Scanned++
+			at.after = rec.Key
+			if matches {
+				at.Matched++
+				at.after = s.behind(rec.Key)
+				m, err := s.describe(v, &rec, inValue)
+				failed = cmp.Or(err, lines.Encode(m))
+			}
+			full = at.Scanned == last || out.Len() >= streamPiece || time.Since(began) > searchPageTime
+			goesOn := !full && failed == nil && at.after == rec.Key
+			at.Done = goesOn // if this was the last key
+			return goesOn
+		})
+		if err = cmp.Or(err, failed); err != nil {
+			return at, err
+		}
+	}
+	return at, lines.Encode(at)
+}
+
+// find reports whether a record matches, and where its value does: at 0 to 0 if only its name.
+func (s *search) find(rec *command.Record) (inValue [2]int, matches bool) {
+	if s.pattern == nil {
+		return inValue, true
+	}
+	if s.inValues {
+		if at := s.pattern.FindIndex(rec.Value); at != nil {
+			return [2]int(at), true
+		}
+	}
+	return inValue, s.inKeys && s.pattern.MatchString(rec.Key[len(s.prefix):])
+}
+
+// describe makes the line of a record that matches.
+func (s *search) describe(v command.View, rec *command.Record, inValue [2]int) (m searchMatch, err error) {
+	if folder := s.folderOf(rec.Key); folder != "" {
+		m = searchMatch{Key: folder, Folder: true}
+		if !s.past {
+			m.Keys, m.Bytes, err = v.TreeSize(folder)
+		}
+		return m, err
+	}
+	m = searchMatch{
+		Key: rec.Key, Bytes: uint64(len(rec.Value)), ModifyIndex: rec.ModifyRevision, Locked: rec.Session != "",
+		Excerpt: excerpt(rec.Value, inValue[0], inValue[1]),
+	}
+	// Time and author are extras: a new copy that lacks its history is searched all the same.
+	_ = v.KeyHistory(rec.Key, func(ch command.Change) bool {
+		if ch.At.Revision == rec.ModifyRevision {
+			m.Time = ch.Wall.UTC()
+			if a := command.DecodeAuthor(ch.Author); a != nil {
+				m.Author = appendAuthor(nil, a)
+			}
+		}
+		return false
+	})
+	return m, nil
+}
+
+// excerpt cuts a match and its surroundings out of a value, between characters; nil if they are no text.
+func excerpt(value []byte, from, to int) []string {
+	boundary := func(i int) int {
+		i = min(max(i, 0), len(value))
+		for most := min(i+utf8.UTFMax, len(value)); i < most && !utf8.RuneStart(value[i]); {
+			i++
+		}
+		return i
+	}
+	to = boundary(min(to, from+excerptSize))
+	begin, end := min(boundary(from-excerptBefore), from), boundary(to+excerptSize)
+	if shown := value[begin:end]; !utf8.Valid(shown) || bytes.IndexByte(shown, 0) >= 0 {
+		return nil
+	}
+	return []string{string(value[begin:from]), string(value[from:to]), string(value[to:end])}
+}

@@ -1,0 +1,84 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	lagEvery   = 10 * time.Second
+	lagSamples = int(time.Hour / lagEvery)
+)
+
+// lagLog has the ages of the copies during the last hour, in memory.
+type lagLog struct {
+	mu      sync.Mutex
+	samples []lagSample // the oldest first; guarded by mu
+}
+
+type lagSample struct {
+	at        time.Time
+	staleness map[string]int64 // milliseconds, by member's name
+}
+
+func (l *lagLog) add(s lagSample) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.samples = append(l.samples[max(0, len(l.samples)+1-lagSamples):], s)
+}
+
+func (l *lagLog) history() command.LagHistory {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := command.LagHistory{Times: make([]int64, len(l.samples)), Staleness: map[string][]int64{}}
+	for i, s := range l.samples {
+		h.Times[i] = s.at.Unix()
+		for name, age := range s.staleness {
+			if h.Staleness[name] == nil {
+				h.Staleness[name] = slices.Repeat([]int64{-1}, len(l.samples))
+			}
+			h.Staleness[name][i] = age
+		}
+	}
+	return h
+}
+
+// RecordLag samples the ages of copies until ctx ends. own gives that of this node's, in
+// milliseconds. Each voter notes all members, so that the record outlasts a leader; a learner only
+// itself, which costs the WAN nothing.
+func (n *Node) RecordLag(ctx context.Context, own func() int64) {
+	tick := time.NewTicker(lagEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		sample := lagSample{at: time.Now(), staleness: map[string]int64{n.cfg.Self.Name: own()}}
+		var sites []command.Site
+		if n.isVoter() {
+			sites, _, _ = n.Sites(ctx) // without them the record has a gap
+		}
+		for _, site := range sites {
+			for _, s := range site.Servers {
+				if s.Lag.Seconds >= 0 {
+					sample.staleness[s.Name] = int64(s.Lag.Seconds * 1000)
+				}
+			}
+		}
+		n.lagLog.add(sample)
+	}
+}
+
+// LagHistory is the leader's record of the last hour, or this node's own when no leader answers.
+func (n *Node) LagHistory(ctx context.Context) command.LagHistory {
+	if h, told := askLeaderBriefly[command.LagHistory](ctx, n, methodLag); told {
+		return h
+	}
+	return n.lagLog.history()
+}

@@ -1,0 +1,147 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// maxWaiters is how many waiters for locks a node keeps.
+	maxWaiters = 4096
+	// surveyTimeout is how long a node waits for what another one knows, when that is for display only.
+	surveyTimeout = time.Second
+)
+
+// waiters has the clients of this node that wait for locks. Times are of the steady clock.
+type waiters struct {
+	mu    sync.Mutex
+	all   map[lockWaiter]*waiting // guarded by mu
+	swept time.Duration           // guarded by mu
+}
+
+type lockWaiter struct {
+	key string
+	command.Waiter
+}
+
+// waiting keeps a waiter while it has requests, and afterwards until a moment.
+type waiting struct {
+	requests int
+	until    time.Duration
+}
+
+func (ws *waiters) note(w lockWaiter, now func() time.Duration) (done func(linger time.Duration)) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if now()-ws.swept > time.Second {
+		ws.sweep(now())
+	}
+	state := ws.all[w]
+	if state == nil {
+		if len(ws.all) == maxWaiters {
+			return func(time.Duration) {}
+		}
+		if ws.all == nil {
+			ws.all = map[lockWaiter]*waiting{}
+		}
+		state = &waiting{}
+		w.key, w.Session = strings.Clone(w.key), strings.Clone(w.Session) // or they would keep the whole request
+		ws.all[w] = state
+	}
+	state.requests++
+	return func(linger time.Duration) {
+		ws.mu.Lock()
+		defer ws.mu.Unlock()
+		state.requests--
+		state.until = max(state.until, now()+linger)
+	}
+}
+
+// sweep forgets who waits no longer. mu is held.
+func (ws *waiters) sweep(now time.Duration) {
+	ws.swept = now
+	maps.DeleteFunc(ws.all, func(_ lockWaiter, w *waiting) bool { return w.requests == 0 && w.until <= now })
+}
+
+func (ws *waiters) list(now time.Duration) command.Waiters {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.sweep(now)
+	found := command.Waiters{ByKey: map[string][]command.Waiter{}, Partial: len(ws.all) == maxWaiters}
+	for w := range ws.all {
+		found.ByKey[w.key] = append(found.ByKey[w.key], w.Waiter)
+	}
+	return found
+}
+
+// NoteWaiter counts a client as waiting for the lock of a key until done is called, and for linger after that.
+func (n *Node) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
+	w.Node = n.cfg.Self.Name
+	return n.lockWaiters.note(lockWaiter{key, w}, n.cfg.Clock.Steady)
+}
+
+// Waiters lists who waits for locks at any node. The leader gathers them, since far sites need not
+// reach each other; without it a node knows its own.
+func (n *Node) Waiters(ctx context.Context) command.Waiters {
+	all, told := askLeaderBriefly[command.Waiters](ctx, n, methodAllWaiters)
+	if !told {
+		all = n.gatherWaiters(ctx)
+	}
+	for _, of := range all.ByKey {
+		slices.SortFunc(of, func(a, b command.Waiter) int {
+			return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Session, b.Session))
+		})
+	}
+	return all
+}
+
+// gatherWaiters lists this node's waiters, and on the leader those of all members that are not paused.
+func (n *Node) gatherWaiters(ctx context.Context) command.Waiters {
+	all := n.lockWaiters.list(n.cfg.Clock.Steady())
+	if n.leaderID() != n.id {
+		all.Partial = true
+		return all
+	}
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	servers := n.raft.GetConfiguration().Configuration().Servers
+	answers := make([]command.Waiters, len(servers))
+	var asking sync.WaitGroup
+	for i, s := range servers {
+		if id := string(s.ID); id != n.id && !n.parts.Transport.Link(id).Paused {
+			asking.Go(func() {
+				var err error
+				if answers[i], err = askMember[command.Waiters](ctx, n.parts.Transport, id, methodWaiters, nil); err != nil {
+					answers[i].Partial = true
+				}
+			})
+		}
+	}
+	asking.Wait()
+	for _, answer := range answers {
+		all.Partial = all.Partial || answer.Partial
+		for key, of := range answer.ByKey {
+			all.ByKey[key] = append(all.ByKey[key], of...)
+		}
+	}
+	return all
+}
+
+// askLeaderBriefly asks another node that leads, once, and reports whether it has answered. A paused copy does not ask.
+func askLeaderBriefly[T any](ctx context.Context, n *Node, method uint8) (answer T, told bool) {
+	leader := n.leaderID()
+	if leader == "" || leader == n.id || n.Paused() {
+		return answer, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*surveyTimeout) // the leader may ask others in turn
+	defer cancel()
+	answer, err := askMember[T](ctx, n.parts.Transport, leader, method, nil)
+	return answer, err == nil
+}
