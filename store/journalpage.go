@@ -141,6 +141,3 @@ func AppendRevision(page []byte, after command.Moment, wall time.Time, changes [
 	}
 	return page, h.moment(after, rev)
 }
-
-// OfUser reports whether a key is a user's, and not one of the cluster's own records.
-func OfUser(key string) bool { return !isSystem(key) }

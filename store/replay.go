@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -16,6 +17,16 @@ import (
 // Replay calls fn for changes in the order in which they were made: those that an archive holds, then those of a journal.
 // A change is valid during the call.
 type Replay func(fn func(*command.Change) error) error
+
+// Under passes on the changes of users' keys that begin with a prefix; with nil all changes, the cluster's own too.
+func Under(prefix *string, fn func(*command.Change) error) func(*command.Change) error {
+	return func(c *command.Change) error {
+		if prefix != nil && (isSystem(c.Record.Key) || !strings.HasPrefix(c.Record.Key, *prefix)) {
+			return nil
+		}
+		return fn(c)
+	}
+}
 
 // ReplayArchive calls fn for each record of an archive, the cluster's own among them, as the change that made it. Nothing is
 // known to be right before it returns: the checksums come last.
@@ -33,12 +44,7 @@ func ReplayArchive(r io.Reader, fn func(*command.Change) error) (ArchiveInfo, er
 
 // ReadArchive is ReplayArchive for the keys of users, which come in the order of their last changes.
 func ReadArchive(r io.Reader, fn func(command.Record) error) (ArchiveInfo, error) {
-	return ReplayArchive(r, func(c *command.Change) error {
-		if isSystem(c.Record.Key) {
-			return nil
-		}
-		return fn(c.Record)
-	})
+	return ReplayArchive(r, Under(new(""), func(c *command.Change) error { return fn(c.Record) }))
 }
 
 // WriteArchive writes an archive of the state that changes lead to, in bounded memory. Of info, which replay may still fill

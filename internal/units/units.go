@@ -1,4 +1,4 @@
-// Package units writes numbers for people: sizes, counts and time spans.
+// Package units writes sizes, counts and time spans for people, and reads times as they write them.
 package units
 
 import (

@@ -1,0 +1,60 @@
+package journal
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"io"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// putBase stores the archive that write makes, under the name that it has given f by then. The archive is read on its way,
+// so that no base is kept that could not be restored.
+func putBase(ctx context.Context, to Store, tmp store.Scratch, r Recipients, write func(f *File, w io.Writer) error) (File, error) {
+	f := File{Kind: kindBase, Encrypted: len(r) > 0}
+	spool, err := tmp.Create()
+	if err != nil {
+		return f, err
+	}
+	defer spool.Close()
+	sum := sha256.New()
+	out, err := r.encrypt(io.MultiWriter(spool, sum))
+	if err != nil {
+		return f, err
+	}
+	archive, w := io.Pipe()
+	var writing sync.WaitGroup
+	writing.Go(func() {
+		buffered := bufio.NewWriterSize(w, 64<<10)
+		_ = w.CloseWithError(cmp.Or(write(&f, buffered), buffered.Flush()))
+	})
+	_, err = store.ReplayArchive(io.TeeReader(archive, out), func(*command.Change) error { return nil })
+	_ = archive.Close()
+	writing.Wait()
+	if err = cmp.Or(err, out.Close()); err != nil {
+		return f, err
+	}
+	f.name(sum)
+	f.Size = spool.Reader().Size()
+	return f, to.Put(ctx, f.Name, spool.Reader())
+}
+
+// replayBase calls fn for each record of a base.
+func (f *File) replayBase(ctx context.Context, from Store, ids Identities, fn func(*command.Change) error) (info store.ArchiveInfo, err error) {
+	err = f.read(ctx, from, func(r io.Reader) (err error) {
+		if f.Encrypted {
+			if r, err = ids.decrypt(r); err != nil {
+				return err
+			}
+		}
+		if info, err = store.ReplayArchive(r, fn); err == nil && info.Revision != f.To.Revision {
+			err = f.broken("it is an archive of revision %d", info.Revision)
+		}
+		return err
+	})
+	return info, err
+}

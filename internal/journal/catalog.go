@@ -1,0 +1,193 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Span is a stretch of a timeline of which every moment can be restored.
+type Span struct {
+	Timeline Timeline
+	// Bases has at least one. Segments lead from the first to Last, and may overlap.
+	Bases, Segments []File
+	Last            command.Moment
+}
+
+// First is the oldest moment.
+func (s *Span) First() command.Moment { return s.Bases[0].To }
+
+// Catalog is what the names of a journal's files say.
+type Catalog struct {
+	// Spans are in the order in which they were written.
+	Spans []Span
+	// Faults say what is missing or does not belong.
+	Faults []string
+	// Files and Bytes count all bases and segments.
+	Files, Bytes uint64
+
+	files []File // of the journal's cluster, in order
+	// What is in no span: files that no base leads to, those of other clusters, those before the oldest base, and segments
+	// whose revisions others have too.
+	stranded, foreign, expired, spare []File
+	// unexplained are bases with a gap before them.
+	unexplained []File
+	others      []Object
+}
+
+// Err is nil for a journal without faults.
+func (c *Catalog) Err() error {
+	if len(c.Faults) == 0 {
+		return nil
+	}
+	if len(c.Faults) > 1 {
+		return command.ErrJournal.With("%s, and %d more", c.Faults[0], len(c.Faults)-1)
+	}
+	return command.ErrJournal.With("%s", c.Faults[0])
+}
+
+// newest is the span that a writer goes on with; nil when there is none.
+func (c *Catalog) newest() *Span {
+	if len(c.Spans) == 0 {
+		return nil
+	}
+	return &c.Spans[len(c.Spans)-1]
+}
+
+// List reads the names of a journal. A listing that runs beside a merge can miss both the parts and the whole, and one beside
+// a writer a file before the last; so it takes what was there before a listing in which nothing went.
+func List(ctx context.Context, s Store) (*Catalog, error) {
+	before, err := s.List(ctx)
+	for try := 1; err == nil; try++ {
+		var now []Object
+		if now, err = s.List(ctx); err != nil {
+			break
+		}
+		there := make(map[string]bool, len(now))
+		for _, o := range now {
+			there[o.Name] = true
+		}
+		went := slices.ContainsFunc(before, func(o Object) bool { return !there[o.Name] && namePattern.MatchString(o.Name) })
+		if c := catalogOf(now); !went && (c.Err() == nil || try >= 3) || try == 100 {
+			return c, nil
+		}
+		before = now
+	}
+	return nil, err
+}
+
+func catalogOf(objects []Object) *Catalog {
+	c := &Catalog{}
+	for _, o := range objects {
+		if f, ok := parseName(o); ok {
+			c.files = append(c.files, f)
+		} else {
+			c.others = append(c.others, o)
+		}
+	}
+	slices.SortFunc(c.files, func(a, b File) int { // of segments that begin together, the longest first
+		return cmp.Or(a.Timeline.compare(b.Timeline), cmp.Compare(a.From, b.From), cmp.Compare(b.To.Revision, a.To.Revision), cmp.Compare(a.Name, b.Name))
+	})
+	c.setForeignApart()
+	var oldest File
+	for _, f := range c.files {
+		if f.Kind == markOldest {
+			oldest = f
+		}
+	}
+	var timeline []File
+	for _, f := range c.files {
+		if f.Kind == kindBase || f.Kind == kindSegment {
+			c.Files, c.Bytes = c.Files+1, c.Bytes+uint64(f.Size)
+		}
+		if order := cmp.Or(f.Timeline.compare(oldest.Timeline), cmp.Compare(f.To.Revision, oldest.To.Revision)); order < 0 || order == 0 && f.Kind == kindSegment {
+			c.expired = append(c.expired, f)
+			continue
+		}
+		if len(timeline) > 0 && timeline[0].Timeline != f.Timeline {
+			c.addTimeline(timeline)
+			timeline = nil
+		}
+		timeline = append(timeline, f)
+	}
+	c.addTimeline(timeline)
+	return c
+}
+
+// setForeignApart takes the cluster with most files for the journal's.
+func (c *Catalog) setForeignApart() {
+	count, own := map[string]int{}, ""
+	for _, f := range c.files {
+		if count[f.To.Cluster]++; count[f.To.Cluster] > count[own] {
+			own = f.To.Cluster
+		}
+	}
+	c.files = slices.DeleteFunc(c.files, func(f File) bool {
+		if f.To.Cluster != own {
+			c.foreign = append(c.foreign, f)
+			c.fault("%s is of another cluster than %s", f.Name, own)
+		}
+		return f.To.Cluster != own
+	})
+}
+
+func (c *Catalog) fault(format string, args ...any) {
+	c.Faults = append(c.Faults, fmt.Sprintf(format, args...))
+}
+
+// addTimeline makes spans of the files of one timeline.
+func (c *Catalog) addTimeline(files []File) {
+	var bases, segments []File
+	explained := map[uint64]bool{}
+	for _, f := range files {
+		switch f.Kind {
+		case kindBase:
+			bases = append(bases, f)
+		case kindSegment:
+			segments = append(segments, f)
+		case markOldest, markResumed:
+			explained[f.To.Revision] = true
+		}
+	}
+	var span *Span
+	missing := func(t Timeline, through uint64) {
+		if span == nil {
+			c.fault("timeline %d has no base up to revision %d", t.Number, through)
+		} else {
+			c.fault("revisions %d to %d of timeline %d are missing", span.Last.Revision+1, through, t.Number)
+		}
+	}
+	for _, base := range bases {
+		at := base.To.Revision
+		if span != nil && at <= span.Last.Revision {
+			span.Bases = append(span.Bases, base)
+			continue
+		}
+		if at != base.Timeline.Start && !explained[at] {
+			c.unexplained = append(c.unexplained, base)
+			if len(segments) > 0 {
+				missing(base.Timeline, min(segments[0].From, at))
+			} else {
+				missing(base.Timeline, at)
+			}
+		}
+		c.Spans = append(c.Spans, Span{Timeline: base.Timeline, Bases: []File{base}, Last: base.To})
+		for span = c.newest(); len(segments) > 0 && segments[0].From <= span.Last.Revision; segments = segments[1:] {
+			switch f := segments[0]; {
+			case f.To.Revision > span.Last.Revision:
+				span.Segments, span.Last = append(span.Segments, f), f.To
+			case f.To.Revision > at:
+				c.spare = append(c.spare, f)
+			default:
+				c.stranded = append(c.stranded, f)
+			}
+		}
+	}
+	if len(segments) > 0 {
+		c.stranded = append(c.stranded, segments...)
+		missing(segments[0].Timeline, segments[0].From)
+	}
+}

@@ -1,0 +1,119 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// Compose makes a journal, in a store that has none, of changes that no cluster has made. Neighbours with the same
+// At.Revision other than 0 become one revision; revisions are counted anew. The delete of the empty key deletes
+// all. It keeps the names of the keys in memory. On an error it leaves no file.
+func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error]) (last command.Moment, err error) {
+	if c, err := List(ctx, to); err != nil {
+		return last, err
+	} else if len(c.files) > 0 {
+		return last, fmt.Errorf("%s holds a journal already", to)
+	}
+	c := &composer{to: to, recipients: r, keys: map[string]composedKey{}}
+	defer func() {
+		if err != nil {
+			_ = deleteAll(context.WithoutCancel(ctx), to, c.written)
+		}
+	}()
+	var revision []command.Change
+	for ch, err := range changes {
+		if err == nil && len(revision) > 0 && (ch.At.Revision == 0 || ch.At.Revision != revision[0].At.Revision) {
+			err, revision = c.add(ctx, revision), nil
+		}
+		if err != nil {
+			return last, err
+		}
+		revision = append(revision, ch)
+	}
+	if len(revision) == 0 {
+		return last, errors.New("there is no change to write")
+	}
+	if err := c.add(ctx, revision); err != nil {
+		return last, err
+	}
+	if err := c.flush(ctx); err != nil {
+		return last, err
+	}
+	// The base comes last: what a killed process leaves is a broken journal, not a shorter one.
+	_, err = putBase(ctx, to, store.Scratch{}, r, func(f *File, w io.Writer) error {
+		f.Timeline, f.To = composedTimeline, c.first
+		info := store.ArchiveInfo{Cluster: c.first.Cluster, Revision: 1, Wall: c.first.Time}
+		return store.WriteArchive(ctx, w, &info, store.Scratch{}, func(func(*command.Change) error) error { return nil })
+	})
+	return c.segment.to, err
+}
+
+var composedTimeline = Timeline{Epoch: 1, Number: 1, Start: 1}
+
+type composer struct {
+	to         Store
+	recipients Recipients
+	first      command.Moment
+	segment    *segmentBuilder
+	keys       map[string]composedKey
+	written    []File
+}
+
+type composedKey struct {
+	at      command.Position
+	created uint64
+}
+
+func (c *composer) add(ctx context.Context, changes []command.Change) error {
+	if c.segment == nil {
+		var seed command.Lineage
+		_, _ = rand.Read(seed[:])
+		id := hex.EncodeToString(seed[:])
+		c.first = command.Moment{Cluster: command.ShortID(id), Epoch: 1, Revision: 1, Lineage: id, Time: changes[0].Wall.UTC()}
+		c.segment = newSegment(c.first, c.recipients)
+	}
+	revision := c.segment.to.Revision + 1
+	var made []command.Change
+	for _, ch := range changes {
+		keys := []string{ch.Record.Key}
+		if ch.Record.Key == "" {
+			keys = slices.Sorted(maps.Keys(c.keys))
+		}
+		for _, key := range keys {
+			was := c.keys[key]
+			if ch.Record.Key, ch.Prev, ch.Record.CreateRevision = key, was.at, cmp.Or(was.created, revision); ch.Deleted {
+				delete(c.keys, key)
+			} else {
+				c.keys[key] = composedKey{command.Position{Revision: revision, K: uint32(len(made))}, ch.Record.CreateRevision}
+			}
+			made = append(made, ch)
+		}
+	}
+	if len(made) == 0 {
+		return nil
+	}
+	if err := c.segment.add(store.AppendRevision(nil, c.segment.to, changes[0].Wall, made)); err != nil || !c.segment.full() {
+		return err
+	}
+	return c.flush(ctx)
+}
+
+func (c *composer) flush(ctx context.Context) error {
+	if c.segment.empty() {
+		return nil
+	}
+	f, err := c.segment.put(ctx, c.to, composedTimeline)
+	c.written = append(c.written, f)
+	return err
+}

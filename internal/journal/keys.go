@@ -1,0 +1,92 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"filippo.io/age"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// ErrNoKey is the error of reading files that are whole, and encrypted for others.
+var ErrNoKey = errors.New("the journal is encrypted, and no secret key to it was given")
+
+// Recipients are the public keys that files are encrypted for; none leaves them readable.
+type Recipients []age.Recipient
+
+// Identities are secret keys.
+type Identities []age.Identity
+
+// ParseRecipients reads public keys. Its error does not repeat one, which may be a secret key given by mistake.
+func ParseRecipients(keys []string) (all Recipients, err error) {
+	for i, key := range keys {
+		r, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(key)))
+		if err != nil || len(r) != 1 || strings.Contains(key, "#") {
+			return nil, fmt.Errorf("recipient %d is no public age key: those begin with age1", i+1)
+		}
+		all = append(all, r[0])
+	}
+	_, err = all.encrypt(io.Discard) // not all kinds go together
+	return all, err
+}
+
+// ReadIdentities reads a file of secret keys as age-keygen writes it; none for an empty path. Its error does not repeat what
+// the file holds.
+func ReadIdentities(path string) (Identities, error) {
+	if path == "" {
+		return nil, nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(transform.NewReader(io.LimitReader(f, 1<<20), unicode.BOMOverride(unicode.UTF8.NewDecoder())))
+	if err != nil {
+		return nil, err
+	}
+	var lines strings.Builder
+	for line := range strings.Lines(string(text)) {
+		lines.WriteString(strings.ToUpper(strings.TrimSpace(line)) + "\n")
+	}
+	all, err := age.ParseIdentities(strings.NewReader(lines.String()))
+	if err != nil {
+		return nil, fmt.Errorf("%s is no file of secret age keys: its lines begin with AGE-SECRET-KEY- or #", path)
+	}
+	return all, nil
+}
+
+// NewKey makes a pair of keys.
+func NewKey() (secret, public string, err error) {
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		return "", "", err
+	}
+	return id.String(), id.Recipient().String(), nil
+}
+
+func (r Recipients) encrypt(w io.Writer) (io.WriteCloser, error) {
+	if len(r) == 0 {
+		return plain{w}, nil
+	}
+	return age.Encrypt(w, r...)
+}
+
+type plain struct{ io.Writer }
+
+func (plain) Close() error { return nil }
+
+func (ids Identities) decrypt(r io.Reader) (io.Reader, error) {
+	if len(ids) == 0 {
+		return nil, ErrNoKey
+	}
+	r, err := age.Decrypt(r, ids...)
+	if none := new(age.NoIdentityMatchError); errors.As(err, &none) {
+		err = ErrNoKey
+	}
+	return r, err
+}

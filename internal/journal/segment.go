@@ -1,0 +1,206 @@
+package journal
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+
+	"github.com/klauspost/compress/s2"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// A segment is its magic, which ends with the version of the format, and blocks:
+//
+//	from: revision (8), lineage (16) | to: the same | length (4) | a page of history, compressed and maybe encrypted
+//
+// Each block stands alone, so a writer that has no secret key can merge segments.
+const (
+	segmentMagic = "HFJOURNAL 1\n"
+	endSize      = 8 + 16
+	blockHead    = 2*endSize + 4
+
+	// blockSize is the size of a page behind which the next block begins, and segmentSize that of a full segment.
+	blockSize   = 1 << 20
+	segmentSize = 16 << 20
+)
+
+type block struct {
+	from, to command.Moment // revision and lineage
+	payload  []byte
+}
+
+func (b *block) append(to []byte) []byte {
+	for _, m := range []command.Moment{b.from, b.to} {
+		to, _ = hex.AppendDecode(binary.BigEndian.AppendUint64(to, m.Revision), []byte(m.Lineage))
+	}
+	return append(binary.BigEndian.AppendUint32(to, uint32(len(b.payload))), b.payload...)
+}
+
+// segmentBuilder gathers the pages that follow a moment.
+type segmentBuilder struct {
+	recipients       Recipients
+	from, sealed, to command.Moment // page has what lies between the last two
+	data, page       []byte
+}
+
+func newSegment(after command.Moment, r Recipients) *segmentBuilder {
+	return &segmentBuilder{recipients: r, from: after, sealed: after, to: after, data: []byte(segmentMagic)}
+}
+
+func (s *segmentBuilder) empty() bool { return s.to.Revision == s.from.Revision }
+func (s *segmentBuilder) full() bool  { return len(s.data) >= segmentSize }
+
+func (s *segmentBuilder) add(page []byte, to command.Moment) error {
+	if s.page, s.to = append(s.page, page...), to; len(s.page) < blockSize {
+		return nil
+	}
+	return s.seal()
+}
+
+func (s *segmentBuilder) seal() error {
+	if len(s.page) == 0 {
+		return nil
+	}
+	var payload bytes.Buffer
+	w, err := s.recipients.encrypt(&payload)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(s2.EncodeSnappy(nil, s.page))
+	err = cmp.Or(err, w.Close())
+	s.data = (&block{s.sealed, s.to, payload.Bytes()}).append(s.data)
+	s.page, s.sealed = s.page[:0], s.to
+	return err
+}
+
+// put writes the segment, and begins the next.
+func (s *segmentBuilder) put(ctx context.Context, to Store, t Timeline) (File, error) {
+	f := File{Kind: kindSegment, Timeline: t, From: s.from.Revision, To: s.to, Encrypted: len(s.recipients) > 0}
+	if err := s.seal(); err != nil {
+		return f, err
+	}
+	err := f.put(ctx, to, s.data)
+	s.from, s.data = s.to, []byte(segmentMagic)
+	return f, err
+}
+
+func (f *File) put(ctx context.Context, to Store, data []byte) error {
+	f.Size = int64(len(data))
+	f.name(hashOf(data))
+	return putBytes(ctx, to, f.Name, data)
+}
+
+// read calls use with a file's contents, and then verifies them. That a store fails is never taken for damage, which a repair
+// would drop; and damage comes before whatever use has made of it.
+func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) error {
+	body, err := from.Get(ctx, f.Name)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	r := &hashingReader{ctx: ctx, from: body, sum: sha256.New()}
+	err = use(r)
+	if _, failed := io.Copy(io.Discard, r); failed != nil {
+		return fmt.Errorf("read %s: %w", f.Name, failed)
+	}
+	if f.checksum(r.sum) != f.sum {
+		return f.broken("it does not have the checksum in its name")
+	}
+	return err
+}
+
+// intact verifies a file's checksum.
+func (f *File) intact(ctx context.Context, from Store) error {
+	return f.read(ctx, from, func(io.Reader) error { return nil })
+}
+
+// hashingReader keeps its first error.
+type hashingReader struct {
+	ctx  context.Context
+	from io.Reader
+	sum  hash.Hash
+	err  error
+}
+
+func (r *hashingReader) Read(b []byte) (n int, err error) {
+	if r.err = cmp.Or(r.err, r.ctx.Err()); r.err == nil {
+		n, r.err = r.from.Read(b)
+		command.WriteLarge(r.sum, b[:n])
+	}
+	return n, r.err
+}
+
+// blocks reads a segment.
+func (f *File) blocks(ctx context.Context, from Store) (all []block, err error) {
+	data := bytes.NewBuffer(make([]byte, 0, min(f.Size, 2*segmentSize)+bytes.MinRead))
+	if err := f.read(ctx, from, func(r io.Reader) error { _, err := data.ReadFrom(r); return err }); err != nil {
+		return nil, err
+	}
+	rest, ok := bytes.CutPrefix(data.Bytes(), []byte(segmentMagic))
+	if !ok { // it is whole, so no repair may drop it
+		return nil, fmt.Errorf("%s is of a later format than this build knows", f.Name)
+	}
+	end := func(b []byte) command.Moment {
+		return command.Moment{Revision: binary.BigEndian.Uint64(b), Lineage: hex.EncodeToString(b[8:endSize])}
+	}
+	for len(rest) > 0 {
+		if len(rest) < blockHead || int(binary.BigEndian.Uint32(rest[2*endSize:])) > len(rest)-blockHead {
+			return nil, f.broken("it ends within a block")
+		}
+		size := blockHead + int(binary.BigEndian.Uint32(rest[2*endSize:]))
+		all, rest = append(all, block{end(rest), end(rest[endSize:]), rest[blockHead:size]}), rest[size:]
+	}
+	if len(all) == 0 || all[len(all)-1].to.Lineage != f.To.Lineage {
+		return nil, f.broken("it does not end where its name says")
+	}
+	return all, nil
+}
+
+// follows returns an error unless the block goes on from a moment, as far as its ends tell.
+func (b *block) follows(f *File, at command.Moment) error {
+	if b.from.Revision > at.Revision || b.from.Revision == at.Revision && b.from.Lineage != at.Lineage {
+		return f.broken("it does not go on from revision %d of the files before it", at.Revision)
+	}
+	return nil
+}
+
+// visitor gets what a segment holds, as from store.ReadPage.
+type visitor struct {
+	change   func(*command.Change) error
+	revision func(command.Moment)
+}
+
+// replay verifies and visits a block from a moment on, up to a revision.
+func (b *block) replay(f *File, ids Identities, at command.Moment, through uint64, v visitor) (command.Moment, error) {
+	packed := b.payload
+	if f.Encrypted {
+		r, err := ids.decrypt(bytes.NewReader(packed))
+		if err == nil {
+			packed, err = io.ReadAll(r)
+		}
+		if err != nil {
+			return at, err
+		}
+	}
+	page, err := s2.Decode(nil, packed)
+	if err != nil {
+		return at, f.broken("%v", err)
+	}
+	to, err := store.ReadPage(page, at, through, v.change, v.revision)
+	switch {
+	case errors.Is(err, command.ErrDamaged):
+		err = f.broken("%v", err)
+	case err == nil && to.Revision != min(through, b.to.Revision):
+		err = f.broken("a block ends at revision %d, not %d", to.Revision, b.to.Revision)
+	}
+	return to, err
+}

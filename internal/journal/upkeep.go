@@ -1,0 +1,198 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// keepUp looks after the journal beside the writing, until the writer has to look again.
+func (w *Writer) keepUp(ctx context.Context, t Timeline) error {
+	for rest(ctx, min(max(w.cfg.BaseEvery, time.Second), time.Minute), nil) {
+		err := w.upkeep(ctx, t)
+		if errors.Is(err, errLookAgain) {
+			w.cfg.Log.Warn("files have gone, or another writer has begun a timeline: going on from where the files end")
+			return err
+		}
+		w.note(ctx, partUpkeep, err)
+	}
+	return nil
+}
+
+func (w *Writer) upkeep(ctx context.Context, t Timeline) error {
+	ack, _ := w.Status()
+	c, err := List(ctx, w.cfg.Store)
+	if err != nil {
+		return err
+	}
+	s := c.newest()
+	if s == nil || s.Timeline != t || s.Last.Revision < ack.Durable.Revision {
+		return errLookAgain
+	}
+	if w.baseDue(s) {
+		err = w.addBase(ctx, command.BaseRequest{Revision: s.Last.Revision}, func(base command.Base) (Timeline, error) {
+			if base.Lineage != s.Last.Lineage {
+				return t, errLookAgain
+			}
+			return t, nil
+		})
+		w.wantsBase.Store(err != nil)
+	}
+	// None waits for another to succeed: a full store needs the last most.
+	err = cmp.Or(err, w.merge(ctx, c), w.expire(ctx, c), w.sweep(ctx))
+	return cmp.Or(c.Err(), err)
+}
+
+func (w *Writer) baseDue(s *Span) bool {
+	base := s.base(s.Last.Revision)
+	age := max(s.Last.Time.Sub(base.To.Time), time.Duration(s.Last.Stamp-base.To.Stamp))
+	return age >= w.cfg.BaseEvery || w.wantsBase.Load() || !base.Encrypted && len(w.cfg.Recipients) > 0
+}
+
+// Neighbours below one of these sizes are merged once they reach it together, so a change is copied a few times at most. The
+// smallest are merged by their number, too.
+var mergeSizes = []int64{64 << 10, 1 << 20, segmentSize}
+
+const mergeCount = 16
+
+// merge writes segments that hold the revisions of several. sweep then deletes these.
+func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
+	for _, s := range c.Spans {
+		taken := make([]bool, len(s.Segments))
+		for _, limit := range slices.Backward(mergeSizes) {
+			begin, size := 0, int64(0)
+			for i, f := range s.Segments {
+				if taken[i] || f.Size >= limit {
+					begin, size = i+1, 0
+					continue
+				}
+				// What lies before a base expires before what follows it.
+				if head := s.Segments[begin]; s.base(f.From) != s.base(head.From) || f.Encrypted != head.Encrypted {
+					begin, size = i, 0
+				}
+				last := i+1 == len(s.Segments) || s.base(f.To.Revision) != s.base(f.From)
+				if size += f.Size; size >= limit || limit == mergeSizes[0] && last && i+1-begin >= mergeCount {
+					first = cmp.Or(first, w.join(ctx, s.Segments[begin:i+1]))
+					for ; begin <= i; begin++ {
+						taken[begin] = true
+					}
+					size = 0
+				}
+			}
+		}
+	}
+	return first
+}
+
+func (w *Writer) join(ctx context.Context, parts []File) error {
+	data, at := []byte(segmentMagic), command.Moment{}
+	for _, f := range parts {
+		blocks, err := f.blocks(ctx, w.cfg.Store)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // another writer was first; else the next look finds the gap
+		} else if err != nil {
+			return err
+		}
+		for _, b := range blocks {
+			if b.to.Revision <= at.Revision {
+				continue
+			}
+			if err := b.follows(&f, at); err != nil && at.Revision > 0 {
+				return err
+			}
+			data, at = b.append(data), b.to
+		}
+	}
+	whole := parts[len(parts)-1]
+	whole.From = parts[0].From
+	return whole.put(ctx, w.cfg.Store, data)
+}
+
+// expire marks the last base that is older than Keep as the oldest. The wall clock and cluster time must agree on its age,
+// so that a clock that jumps ahead drops nothing.
+func (w *Writer) expire(ctx context.Context, c *Catalog) error {
+	old := func(m command.Moment) bool {
+		return w.cfg.Now().Sub(m.Time) > w.cfg.Keep && time.Duration(c.newest().Last.Stamp)-time.Duration(m.Stamp) > w.cfg.Keep
+	}
+	var oldest *File
+	for _, s := range c.Spans {
+		for i := range s.Bases {
+			if old(s.Bases[i].To) {
+				oldest = &s.Bases[i]
+			}
+		}
+		if !old(s.Last) {
+			break
+		}
+	}
+	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage {
+		return nil
+	}
+	if err := oldest.intact(ctx, w.cfg.Store); err != nil {
+		return err
+	}
+	return putBytes(ctx, w.cfg.Store, oldest.as(markOldest), nil)
+}
+
+// sweep deletes what nobody needs.
+func (w *Writer) sweep(ctx context.Context) error {
+	c, err := List(ctx, w.cfg.Store)
+	if err != nil || len(c.Spans) == 0 {
+		return err
+	}
+	drop, err := w.duplicates(ctx, c)
+	held, lingering := false, map[Object]time.Time{}
+	for _, o := range c.others {
+		if !leftover.MatchString(o.Name) {
+			continue
+		}
+		if lingering[o] = cmp.Or(w.lingering[o], time.Now()); time.Since(lingering[o]) > holdLimit {
+			err = cmp.Or(err, w.cfg.Store.Delete(ctx, o.Name))
+		} else if strings.HasPrefix(o.Name, holdPrefix) {
+			held = true
+		}
+	}
+	if w.lingering = lingering; !held {
+		drop = append(drop, c.expired...)
+	}
+	for _, f := range drop {
+		if f.Kind == kindBase || f.Kind == kindSegment {
+			c.Files, c.Bytes = c.Files-1, c.Bytes-uint64(f.Size)
+		}
+	}
+	w.update(func(a *command.JournalAck) { a.Oldest, a.Files, a.Bytes = c.Spans[0].First().Time, c.Files, c.Bytes })
+	return cmp.Or(err, deleteAll(ctx, w.cfg.Store, drop))
+}
+
+// leftover matches what a reader or writer that was killed leaves behind, and no file of anybody else's.
+var leftover = regexp.MustCompile(`^(` + holdPrefix + `|` + tempPrefix + `)[A-Z2-7]{26}$`)
+
+// duplicates are the segments that lie within another one, which has just been read back.
+func (w *Writer) duplicates(ctx context.Context, c *Catalog) (drop []File, first error) {
+	spare := c.spare
+	for _, s := range c.Spans {
+		for _, whole := range s.Segments {
+			n := 0
+			for n < len(spare) && spare[n].Timeline == whole.Timeline && spare[n].To.Revision <= whole.To.Revision {
+				n++
+			}
+			if n == 0 {
+				continue
+			}
+			if err := whole.intact(ctx, w.cfg.Store); err == nil {
+				drop = append(drop, spare[:n]...)
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				first = cmp.Or(first, err)
+			}
+			spare = spare[n:]
+		}
+	}
+	return drop, first
+}

@@ -1,0 +1,122 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Verdict is what reading a whole journal has found.
+type Verdict struct {
+	Faults []string
+	// Sealed: files are encrypted for others, so only their checksums and their ends were verified.
+	Sealed bool
+	// Drop are the files that a repair deletes: damaged ones, those of other clusters, and those that no base leads to then.
+	Drop []File
+	// Left is the journal without them.
+	Left *Catalog
+}
+
+// Verify reads every file that a restore might. Its error says that this could not be done; what is wrong with the files is
+// in the verdict.
+func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
+	v := Verdict{Faults: slices.Clone(r.Faults), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
+	for done := map[string]bool{}; ; {
+		var err error
+		for i := 0; i < len(v.Left.Spans) && err == nil; i++ {
+			err = r.verifySpan(ctx, &v.Left.Spans[i], done, &v.Sealed)
+		}
+		var bad *fileError
+		if err == nil {
+			v.Drop = append(v.Drop, v.Left.stranded...)
+			return v, nil
+		} else if !errors.Is(err, command.ErrJournal) || !errors.As(err, &bad) {
+			return v, err
+		}
+		// Without that file the spans are others, and a spare may take its place.
+		var left []Object
+		for _, f := range v.Left.files {
+			if f.Name != bad.file.Name {
+				left = append(left, f.Object)
+			}
+		}
+		if len(left) == len(v.Left.files) { // it has come since the listing
+			return v, err
+		}
+		v.Faults = append(v.Faults, strings.TrimPrefix(err.Error(), command.ErrJournal.Message+": "))
+		v.Drop, v.Left = append(v.Drop, bad.file), catalogOf(left)
+	}
+}
+
+// verifySpan reads the files of a span, but for bases, and stretches behind bases, that are done.
+func (r *Reader) verifySpan(ctx context.Context, s *Span, done map[string]bool, sealed *bool) error {
+	opened := func(err error) error {
+		if errors.Is(err, ErrNoKey) {
+			*sealed = true
+			return nil
+		}
+		return err
+	}
+	for i, base := range s.Bases {
+		if !done[base.Name] {
+			if _, err := base.replayBase(ctx, r.store, r.ids, func(*command.Change) error { return nil }); opened(err) != nil {
+				return &fileError{base, err}
+			}
+			done[base.Name] = true
+		}
+		end := s.Last
+		if i+1 < len(s.Bases) {
+			end = s.Bases[i+1].To
+		}
+		if done[base.Name+end.Lineage] {
+			continue
+		}
+		at, err := r.eachBlock(ctx, s, base.To, end.Revision, func(f *File, b *block, at command.Moment) (command.Moment, error) {
+			at, err := b.replay(f, r.ids, at, end.Revision, visitor{})
+			if err != nil {
+				at = b.to
+			}
+			return at, opened(err)
+		})
+		if err != nil {
+			return err
+		}
+		if i+1 < len(s.Bases) && at.Revision == end.Revision && at.Lineage != end.Lineage {
+			return &fileError{s.Bases[i+1], s.Bases[i+1].broken("the files before it lead to another revision %d", end.Revision)}
+		}
+		done[base.Name+end.Lineage] = true
+	}
+	return nil
+}
+
+// VerifyNewest reads what a restore of the newest moment needs, as far as its keys let it.
+func (r *Reader) VerifyNewest(ctx context.Context) error {
+	if r.newest() == nil {
+		return nil
+	}
+	s := *r.newest()
+	s.Bases = s.Bases[len(s.Bases)-1:]
+	return r.verifySpan(ctx, &s, map[string]bool{}, new(bool))
+}
+
+// Repair drops what a verdict names, and marks the gaps that are left as known.
+func (r *Reader) Repair(ctx context.Context, v Verdict) error {
+	for _, base := range v.Left.unexplained {
+		if err := putBytes(ctx, r.store, base.as(markResumed), nil); err != nil {
+			return err
+		}
+	}
+	return deleteAll(ctx, r.store, v.Drop)
+}
+
+func deleteAll(ctx context.Context, s Store, files []File) error {
+	for _, f := range files {
+		if err := s.Delete(ctx, f.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

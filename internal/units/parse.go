@@ -1,0 +1,125 @@
+package units
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	_ "time/tzdata" // the program also runs where there is nothing else
+)
+
+var (
+	spanPart  = regexp.MustCompile(`^(\d+(?:\.\d+)?|an? )\s*([a-z]+)[\s,]*`)
+	spanUnits = map[string]time.Duration{
+		"ms": time.Millisecond, "s": time.Second, "sec": time.Second, "second": time.Second,
+		"m": time.Minute, "min": time.Minute, "minute": time.Minute, "h": time.Hour, "hr": time.Hour, "hour": time.Hour,
+		"d": 24 * time.Hour, "day": 24 * time.Hour, "w": 7 * 24 * time.Hour, "week": 7 * 24 * time.Hour,
+		"y": 366 * 24 * time.Hour, "year": 366 * 24 * time.Hour,
+	}
+	// capitalM may mean months, and who means them must not get minutes.
+	capitalM = regexp.MustCompile(`\d\s*M\b`)
+)
+
+// ParseSpan reads a time span above zero as people write it: 90s, 1h 30m, 30 days.
+func ParseSpan(text string) (time.Duration, error) {
+	wrong := fmt.Errorf("%q is no time span such as 90m, 12h or 30d", text)
+	var sum float64
+	for rest := strings.ToLower(strings.TrimSpace(text)); rest != ""; {
+		m := spanPart.FindStringSubmatch(rest)
+		if m == nil {
+			return 0, wrong
+		}
+		n, err := strconv.ParseFloat(m[1], 64)
+		if err != nil {
+			n = 1 // "an hour"
+		}
+		unit := cmp.Or(spanUnits[m[2]], spanUnits[strings.TrimSuffix(m[2], "s")])
+		if unit == 0 {
+			return 0, wrong
+		}
+		sum, rest = sum+n*float64(unit), rest[len(m[0]):]
+	}
+	if sum < 1 || sum >= math.MaxInt64 || capitalM.MatchString(text) {
+		return 0, wrong
+	}
+	return time.Duration(sum), nil
+}
+
+var timePattern = regexp.MustCompile(`(?i)^(today|yesterday|\d{4}[-/]\d\d?[-/]\d\d?)?[ T_,]*(?:at )?(\d\d?(?::\d\d(?::\d\d(?:[.,]\d+)?)?)? ?[ap]m\b|\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?)? ?(.*)$`)
+
+// ParseTime reads a time as people write it: 2026-03-01 14:05, yesterday 2:05pm, 14:05 UTC, 10 minutes ago, or RFC 3339. Without
+// a zone it is in that of now, and without a date the last time that the clock showed it.
+func ParseTime(text string, now time.Time) (time.Time, error) {
+	wrong := fmt.Errorf("%q is no time such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'", text)
+	text = strings.Join(strings.Fields(text), " ")
+	if strings.EqualFold(text, "now") {
+		return now, nil
+	}
+	if strings.HasSuffix(strings.ToLower(text), " ago") {
+		d, err := ParseSpan(text[:len(text)-len(" ago")])
+		return now.Add(-d), err
+	}
+	m := timePattern.FindStringSubmatch(text)
+	if m == nil || m[1] == "" && m[2] == "" {
+		return now, wrong
+	}
+	zone, err := parseZone(m[3], now)
+	if err != nil {
+		return now, err
+	}
+	clock, ok := parseAny(strings.ToLower(strings.ReplaceAll(cmp.Or(m[2], "0:00"), " ", "")), "15:04:05", "15:04", "3:04:05pm", "3:04pm", "3pm")
+	if !ok {
+		return now, wrong
+	}
+	on := func(day time.Time) time.Time {
+		return time.Date(day.Year(), day.Month(), day.Day(), clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), zone)
+	}
+	day := now.In(zone)
+	switch date := strings.ToLower(m[1]); {
+	case date == "yesterday", date == "" && on(day).After(now):
+		day = day.AddDate(0, 0, -1)
+	case date != "" && date != "today":
+		if day, ok = parseAny(date, "2006-1-2", "2006/1/2"); !ok {
+			return now, wrong
+		}
+	}
+	t := on(day)
+	shows := func(t time.Time) bool { return t.Hour() == clock.Hour() && t.Minute() == clock.Minute() }
+	if !shows(t) || shows(t.Add(time.Hour)) || shows(t.Add(-time.Hour)) {
+		return now, fmt.Errorf("clocks were changed around %q, and showed it twice or never: add the offset, such as %s", text, t.Format("-07:00"))
+	}
+	return t, nil
+}
+
+func parseAny(text string, layouts ...string) (time.Time, bool) {
+	for _, layout := range layouts {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// parseZone takes no abbreviation but that of now: most mean several zones.
+func parseZone(text string, now time.Time) (*time.Location, error) {
+	upper := strings.ToUpper(text)
+	switch name, offset := now.Zone(); upper {
+	case "":
+		return now.Location(), nil
+	case "Z", "UTC", "GMT":
+		return time.UTC, nil
+	case name:
+		return time.FixedZone(name, offset), nil
+	}
+	if t, ok := parseAny(strings.TrimPrefix(strings.Fields(upper)[0], "UTC"), "-07:00", "-0700", "-07"); ok {
+		_, offset := t.Zone()
+		return time.FixedZone("", offset), nil
+	}
+	if zone, err := time.LoadLocation(text); err == nil && strings.Contains(text, "/") {
+		return zone, nil
+	}
+	return nil, fmt.Errorf("%q is no zone such as UTC, +01:00 or Europe/Berlin", text)
+}
