@@ -215,9 +215,11 @@ type Meta struct {
 	KnownLeader bool
 	// LastContact is the time since the answering node heard from the leader.
 	LastContact time.Duration
-	// AwaitTimeout: a write that was to await a site was done, and the site had not
-	// applied it in time.
+	// AwaitTimeout: a write that was to await a site or journals was done, and they did not
+	// have it in time.
 	AwaitTimeout bool
+	// Journaled names those of the awaited journals that have the write on disk, with commas between.
+	Journaled string
 }
 
 // request is what all endpoints have in common.
@@ -298,6 +300,9 @@ func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
 				return true, fmt.Errorf("read the answer: %w", err)
 			}
 			return true, stranger(s, res.Response(), err.Error())
+		}
+		if r.query.Has("journaled") && meta.Journaled == "" {
+			meta.AwaitTimeout = true // also at an older node, which knows of no journals
 		}
 		got = answer{meta: meta, next: number(&res.Fields, "X-Holdfast-Next")}
 		return true, nil
@@ -437,5 +442,5 @@ func worthAsking(err *Error, write bool) bool {
 			return true
 		}
 	}
-	return !write && (errors.Is(err, command.ErrTooStale) || errors.Is(err, command.ErrDamaged) || errors.Is(err, command.ErrDiverged))
+	return !write && (errors.Is(err, command.ErrTooStale) || errors.Is(err, command.ErrDamaged) || errors.Is(err, command.ErrDiverged) || errors.Is(err, command.ErrHistoryAway))
 }

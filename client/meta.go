@@ -28,6 +28,7 @@ func parseMeta(s server, h header) Meta {
 		m.Staleness = time.Duration(ms * float64(time.Millisecond))
 	}
 	m.AwaitTimeout = h.Get("X-Holdfast-Await") == "timeout"
+	m.Journaled = h.Get("X-Holdfast-Journaled")
 	if asOf := h.Get("X-Holdfast-Fresh-As-Of"); asOf != "" {
 		m.FreshAsOf, _ = time.Parse(time.RFC3339, asOf)
 	}

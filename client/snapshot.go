@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -77,6 +78,19 @@ func (s *snapshot) Close() error {
 func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, error) {
 	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: archive, kind: "application/x-gzip", write: true}
 	var meta Meta
+	err := c.long(ctx, r, func(s server, res *http.Response) error {
+		if meta = parseMeta(s, res.Header); meta.Index == 0 {
+			return stranger(s, res, "no index")
+		}
+		return nil
+	})
+	return meta, err
+}
+
+// long makes a request that takes as long as the cluster needs, while the server gives a sign of life. No other server is
+// tried once use has the answer of a node.
+func (c *Client) long(ctx context.Context, r request, use func(server, *http.Response) error) error {
+	var used error
 	err := c.each(ctx, r, func(s server) (bool, error) {
 		if err := c.ping(ctx, s); err != nil {
 			return false, err
@@ -91,15 +105,17 @@ func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, erro
 			}
 		}()
 		res, sent, err := c.send(ctx, s, r, nil)
-		if err == nil {
-			_ = res.Body.Close()
-			if meta = parseMeta(s, res.Header); meta.Index == 0 {
-				err = stranger(s, res, "no index")
-			}
+		if err != nil {
+			return sent, dog.cause(err)
 		}
-		return sent, dog.cause(err)
+		defer res.Body.Close()
+		used = use(s, res)
+		if named := new(Error); errors.As(used, &named) && named.stranger {
+			return true, used
+		}
+		return true, nil
 	})
-	return meta, err
+	return cmp.Or(err, used)
 }
 
 // ping returns nil when the server gives a sign of life. What takes minutes is not to

@@ -42,7 +42,7 @@ func (rt *route) audited(status int) bool {
 	}
 	switch rt.rule {
 	case ruleAgentWrite, ruleOperatorWrite, ruleACLWrite:
-		return true
+		return !rt.routine
 	}
 	return rt.path == bootstrapPath
 }

@@ -3,6 +3,7 @@ package http
 import (
 	"context"
 	nethttp "net/http"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -23,7 +24,7 @@ type metrics struct {
 	handler  nethttp.Handler
 }
 
-func newMetrics(others []Metric, n Node) *metrics {
+func newMetrics(others []Metric, n Node, b Backups) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -42,7 +43,7 @@ func newMetrics(others []Metric, n Node) *metrics {
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "holdfast_http_refused_connections_total", Help: "Connections refused to keep file descriptors for the disk and other nodes.",
 		}, func() float64 { return float64(m.refused.Load()) }),
-		newNodeCollector(n),
+		newNodeCollector(n, b),
 	)
 	for _, o := range others {
 		if o.Counter {
@@ -90,6 +91,8 @@ type scrape struct {
 	node     command.NodeStatus
 	replica  command.ReplicaStatus
 	learners []command.Replica // as the leader sees them; none elsewhere
+	journals []command.Journal // the same
+	backup   command.Backup
 }
 
 // nodeMetric is a metric of the node.
@@ -113,12 +116,7 @@ func counter(name, help string, value func(*scrape) uint64) nodeMetric {
 
 // flag is a metric that is 1 or 0.
 func flag(name, help string, value func(*scrape) bool) nodeMetric {
-	return gauge(name, help, func(s *scrape) float64 {
-		if value(s) {
-			return 1
-		}
-		return 0
-	})
+	return gauge(name, help, func(s *scrape) float64 { return oneIf(value(s)) })
 }
 
 // optional is a metric that is absent while its value is below zero.
@@ -202,13 +200,15 @@ var nodeMetrics = []nodeMetric{
 
 // nodeCollector collects nodeMetrics. The node is asked once per scrape.
 type nodeCollector struct {
-	node  Node
-	descs []*prometheus.Desc // of nodeMetrics, in their order
+	metrics []nodeMetric
+	backups Backups // may be nil
+	node    Node
+	descs   []*prometheus.Desc // of nodeMetrics, in their order
 }
 
-func newNodeCollector(n Node) *nodeCollector {
-	c := &nodeCollector{node: n}
-	for _, m := range nodeMetrics {
+func newNodeCollector(n Node, b Backups) *nodeCollector {
+	c := &nodeCollector{node: n, backups: b, metrics: slices.Concat(nodeMetrics, journalMetrics)}
+	for _, m := range c.metrics {
 		c.descs = append(c.descs, prometheus.NewDesc("holdfast_"+m.name, m.help, m.labels, nil))
 	}
 	return c
@@ -226,8 +226,14 @@ func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
 	s := &scrape{node: c.node.Status(), replica: c.node.ReplicaStatus()}
 	if s.node.State == "Leader" {
 		s.learners, _ = c.node.Replicas(context.Background()) // asks nobody else; an error: it leads no longer
+		if c.backups != nil {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			s.journals, _ = c.backups.Journals(ctx)
+			s.backup, _ = c.backups.Backup(ctx)
+		}
 	}
-	for i, m := range nodeMetrics {
+	for i, m := range c.metrics {
 		m.collect(s, func(value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(c.descs[i], m.kind, value, labels...)
 		})

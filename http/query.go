@@ -46,6 +46,9 @@ const (
 	paramRelease
 	paramStrict
 	paramAwait
+	paramJournaled
+	paramAt
+	paramChange
 	paramID
 	paramAddress
 	paramSite
@@ -95,6 +98,9 @@ var paramNames = [howManyParams]string{
 	paramRelease:    "release",
 	paramStrict:     "strict",
 	paramAwait:      "await",
+	paramJournaled:  "journaled",
+	paramAt:         "at",
+	paramChange:     "change",
 	paramID:         "id",
 	paramAddress:    "address",
 	paramSite:       "site",

@@ -24,6 +24,8 @@ type route struct {
 	rule rule
 	// fast: its requests may be served without net/http.
 	fast bool
+	// routine: a program asks for it every second, so the audit log has only its refusals.
+	routine bool
 }
 
 // base is the path before what the request names, with open; the whole path of a
@@ -47,14 +49,14 @@ func routes() []route {
 	blocking := everywhere | set(paramIndex, paramWait)
 	getKey := reads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession)
 	search := reads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter)
-	writes := everywhere | set(paramAwait, paramWait)
+	writes := everywhere | set(paramAwait, paramJournaled, paramWait)
 	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict)
 	deleteKey := writes | set(paramCAS, paramRecurse, paramStrict)
-	txn := reads&^set(paramIndex) | set(paramAwait) // it does not block
+	txn := reads&^set(paramIndex) | set(paramAwait, paramJournaled) // it does not block
 	exports := reads | set(paramRev)
 	changes := reads | set(paramFrom, paramTo, paramLimit)
 	feed := changes | set(paramStream, paramInit)
-	return append(aclRoutes(everywhere, reads, writes), []route{
+	return slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), []route{
 		{method: get, path: keyPath + "*key", params: getKey, handle: (*Server).getKey, rule: ruleData, fast: true},
 		{method: put, path: keyPath + "*key", params: putKey, handle: (*Server).putKey, rule: ruleData, fast: true},
 		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, fast: true},
@@ -111,7 +113,7 @@ func routes() []route {
 
 		{method: get, path: "/", handle: (*Server).getRoot, rule: ruleOpen},
 		{method: get, path: "/ui/*file", handle: (*Server).getUI, rule: ruleOpen},
-	}...)
+	})
 }
 
 // newEngine puts the routes into gin, and those that need no net/http into fast, by method.

@@ -29,8 +29,16 @@ func TestEveryRouteIsBehindARule(t *testing.T) {
 // rulesFor gives the least that an operation needs, and the most that is not enough. Both are empty if any token will do.
 func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	area := strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1]
-	if area == "sites" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/agent/members" {
+	if area == "sites" || area == "revision" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/agent/members" {
 		return "", ""
+	}
+	switch {
+	case area == "journals", area == "backup" && method == "GET", area == "journal" && method == "DELETE":
+		area = "operator"
+	case area == "journal", area == "backup", area == "restore":
+		area = "snapshot"
+	case area == "undo":
+		area = "kv"
 	}
 	enough, less := "write", "read"
 	if method == "GET" && area != "snapshot" {
@@ -57,6 +65,9 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 
 func tryTokens(t *testing.T, method, path string) {
 	s := newGuarded(t)
+	if strings.HasPrefix(path, "/v1/undo") {
+		s.cfg.Backups = struct{ Backups }{} // the token is judged before it is asked
+	}
 	id := newUUID()
 	put(s.n, "first", "v")
 	put(s.n, "planted", "v")

@@ -151,6 +151,9 @@ type Config struct {
 	// ACL has each request judged by its token; nil lets everybody do everything.
 	ACL *ACL
 
+	// Backups serves journals, the backup and undo; with nil their paths do not exist.
+	Backups Backups
+
 	// Audit gets a line of JSON for each request that is refused, or changes how the cluster works or who may do what.
 	// Each is one call of Write.
 	Audit io.Writer
@@ -257,7 +260,7 @@ func New(cfg Config, n Node) *Server {
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.readTokens, Changed: n.SettingsChanged, Default: cfg.ACL.Default}
 	}
-	s.metrics = newMetrics(cfg.Metrics, n)
+	s.metrics = newMetrics(cfg.Metrics, n, cfg.Backups)
 	handlers := map[string]fastconn.Handler{}
 	s.engine = s.newEngine(handlers)
 	s.fast = fastconn.New(s.fastConfig(handlers))
@@ -328,7 +331,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		},
 		Log: s.log,
 	}
-	for _, p := range []param{paramIndex, paramRecurse, paramKeys, paramAwait} {
+	for _, p := range []param{paramIndex, paramRecurse, paramKeys, paramAwait, paramJournaled} {
 		cfg.UnsupportedParams = append(cfg.UnsupportedParams, paramNames[p])
 	}
 	return cfg

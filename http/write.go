@@ -46,10 +46,14 @@ func (x *exchange) statusOf(happened bool) int {
 }
 
 // propose proposes a write and sends its revision in a header. It waits until reads at this node
-// show the write, unless the request says otherwise, and until the sites that the request names
-// have it.
+// show the write, unless the request says otherwise, and until the sites and journals that the
+// request names have it.
 func (x *exchange) propose(c command.Command) (command.Result, error) {
 	sites, err := x.parseAwait()
+	if err != nil {
+		return command.Result{}, err
+	}
+	journals, err := x.parseJournaled()
 	if err != nil {
 		return command.Result{}, err
 	}
@@ -64,6 +68,9 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 		return res, res.Err
 	}
 	x.indexHeader(res.Revision)
+	if journals.need > 0 {
+		x.awaitJournals(journals, res.Revision)
+	}
 	if sites.wanted && !x.s.awaitSites(x.r.Context(), sites, res.Revision) {
 		x.w.Header()["X-Holdfast-Await"] = []string{"timeout"}
 	}

@@ -64,6 +64,7 @@ func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64,
 			err = n.buildEverywhere(ctx, &building{Restore: c, Staged: staged})
 		}
 		if err == nil {
+			n.flushJournals(ctx, staged)
 			revision, err = n.swapArchive(ctx, &c)
 		}
 		if err == nil {

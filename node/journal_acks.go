@@ -175,6 +175,19 @@ func (n *Node) awaitAcks(ctx context.Context, w journalWait) (have []string, err
 	}
 }
 
+// flushJournals gives the journals that follow some seconds to take what a restore is about to wipe from history: all up to
+// now, and at least a revision.
+func (n *Node) flushJournals(ctx context.Context, revision uint64) {
+	all, _ := n.Journals(ctx) // a restore may be the remedy for what is wrong with them
+	var names []string
+	for _, j := range all {
+		if j.SilentSeconds < journalLate.Seconds() {
+			names = append(names, j.Name)
+		}
+	}
+	n.AwaitJournals(ctx, names, len(names), max(revision, n.parts.State.Revision()), journalLate/2)
+}
+
 // Journals lists the journals as the leader sees them.
 func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
 	return askLeader(ctx, n, methodJournals, struct{}{}, n.listJournals)

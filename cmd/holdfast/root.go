@@ -36,6 +36,7 @@ HOLDFAST_DATA_DIR, and so on.`,
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(explainFlag)
 	root.AddCommand(newACL(), newAgent(run), newBench(), newCheck(), newDev(), newKV(), newLock(), newOperator(), newRejoin(), newReplica(), newReplicas(), newSession(), newSites(), newSnapshot(), newStatus(), newTxn(), newVersion())
+	root.AddCommand(newBackup(), newJournal(), newJournals(), newRestore(), newUndo())
 	group(root)
 	return root
 }

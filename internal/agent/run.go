@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/docs"
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/backup"
 	"github.com/holdfast-db/holdfast/internal/problem"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -139,6 +140,7 @@ type nodeRun struct {
 	failed       chan error // tells the node that its disk has failed
 	node         *node.Node
 	replica      *readreplica.Replica
+	backups      *backup.Service
 	api          *http.Server
 	monitoring   sync.WaitGroup // the goroutine of the disk monitor
 }
@@ -326,11 +328,13 @@ func (r *nodeRun) newNode() error {
 	}()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, Log: r.log.Named("replica")}, n)
+	front := served{n, r.replica, r.certificates, &r.unguarded}
+	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue),
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes,
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups,
 		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), r.certificates.metrics()), Log: r.log.Named("http"),
-	}, served{n, r.replica, r.certificates, &r.unguarded})
+	}, front)
 	return nil
 }
 
@@ -341,6 +345,7 @@ func (r *nodeRun) serve() {
 	r.replica.Start()
 	r.recovery.nodeUp()
 	r.monitoring.Go(r.agree)
+	r.monitoring.Go(func() { r.backups.Run(r.ctx) })
 	r.monitoring.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.monitoring.Go(r.followRanges)
 	r.monitoring.Go(r.followTokens)

@@ -1,0 +1,272 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/internal/units"
+)
+
+const placeHelp = "a directory, or s3://bucket/prefix[?endpoint=URL&region=NAME&profile=NAME]"
+
+// spanFlag is a time span that may be given in days.
+type spanFlag time.Duration
+
+func (*spanFlag) Type() string { return "span" }
+
+func (f *spanFlag) String() string {
+	if *f == 0 {
+		return ""
+	}
+	return time.Duration(*f).String()
+}
+
+func (f *spanFlag) Set(text string) error {
+	d, err := units.ParseSpan(text)
+	if err != nil {
+		return errors.New("a time span such as 90m, 12h or 30d")
+	}
+	*f = spanFlag(d)
+	return nil
+}
+
+// journalFlags say where a journal is, and have its keys.
+type journalFlags struct {
+	place, identityFile string
+	recipients          []string
+}
+
+func (f *journalFlags) addIdentity(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.identityFile, "identity-file", "", "file with the secret age key of an encrypted journal")
+}
+
+func (f *journalFlags) addRecipients(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&f.recipients, "recipient", nil, "encrypt for these public age keys")
+}
+
+func (f *journalFlags) locate() (journal.Store, error) {
+	s, err := journal.Locate(f.place)
+	if err != nil {
+		return nil, refuse("give "+placeHelp, "the journal's place is not understood: %w", err)
+	}
+	return s, nil
+}
+
+// forWriting makes the directory, if it is one.
+func (f *journalFlags) forWriting() (journal.Store, journal.Recipients, error) {
+	recipients, err := journal.ParseRecipients(f.recipients)
+	if err != nil {
+		return nil, nil, refuse("holdfast journal keygen makes one", "--recipient: %w", err)
+	}
+	s, err := f.locate()
+	if dir, ok := s.(journal.Dir); ok {
+		if err := dir.Make(); err != nil {
+			return nil, nil, refuse("make or mount the directory above it, and check its permissions", "%w", err)
+		}
+	}
+	return s, recipients, err
+}
+
+func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
+	s, err := f.locate()
+	if err != nil {
+		return nil, err
+	}
+	ids, err := journal.ReadIdentities(f.identityFile)
+	if err != nil {
+		return nil, refuse("check --identity-file", "%w", err)
+	}
+	r, err := journal.Open(ctx, s, ids)
+	if err != nil {
+		return nil, withStatus(unanswered, refuse("check its place, and the permissions or credentials", "the journal cannot be read: %w", err))
+	}
+	return r, nil
+}
+
+func newJournal() *cobra.Command {
+	var (
+		conn        connectFlags
+		files       journalFlags
+		repair, yes bool
+		cfg         = journal.Config{Interval: journal.DefaultInterval, BaseEvery: journal.DefaultBaseEvery}
+	)
+	cmd := &cobra.Command{
+		Use:   "journal --name NAME --to PLACE",
+		Short: "Keep every change of a cluster outside of it",
+		Long: `Follow a cluster into a directory or an object store until interrupted, so that holdfast
+restore can bring back any moment. It goes on where the files end, at whichever node of
+--http-addr answers, and tells the cluster what is on disk: see holdfast journals.
+
+A broken journal is refused. With --repair it says what it would drop, asks, and ends.`,
+	}
+	group(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		switch {
+		case cmd.Flags().NFlag() == 0:
+			return cmd.Help()
+		case files.place == "":
+			return refuse("give "+placeHelp, "--to is missing")
+		case repair:
+			return repairJournal(cmd, &files, yes)
+		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
+			return refuse(`give 1 to 64 letters, digits, dots, dashes and underscores, other than "backup"`, "--name %q cannot name a journal", cfg.Name)
+		}
+		c, err := conn.open()
+		if err != nil {
+			return err
+		}
+		if cfg.Store, cfg.Recipients, err = files.forWriting(); err != nil {
+			return err
+		}
+		if err := mayFollow(cmd.Context(), c, &files, &cfg); err != nil {
+			return err
+		}
+		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.json})
+		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.place)
+		w := journal.NewWriter(cfg)
+		w.Run(cmd.Context())
+		ack, _ := w.Status()
+		cfg.Log.Info("stopped", "revision", ack.Durable.Revision)
+		return nil
+	}
+	conn.add(cmd)
+	files.addRecipients(cmd)
+	files.addIdentity(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&cfg.Name, "name", "", "name by which the cluster shows it, and writers wait for it")
+	flags.StringVar(&files.place, "to", "", placeHelp)
+	flags.Var((*spanFlag)(&cfg.Interval), "interval", "gather changes for so long, unless a writer waits")
+	flags.Var((*spanFlag)(&cfg.BaseEvery), "base-every", "time between archives of everything; a restore reads the changes since the last")
+	flags.Var((*spanFlag)(&cfg.Keep), "keep", "keep every moment for so long, such as 30d (default: for ever)")
+	flags.BoolVar(&repair, "repair", false, "drop what is damaged or cannot be used")
+	flags.BoolVar(&yes, "yes", false, "with --repair: do not ask")
+	cmd.AddCommand(newJournalVerify(), newJournalPrint(), newJournalWrite(), newJournalKeygen(), newJournalForget())
+	return cmd
+}
+
+// mayFollow refuses at the start what no waiting would mend. A cluster that is away is waited for.
+func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *journal.Config) error {
+	r, err := files.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if err := cmp.Or(r.Err(), r.VerifyNewest(ctx)); err != nil {
+		return err
+	}
+	all, err := c.Journals(ctx)
+	if errors.Is(err, command.ErrForbidden) {
+		return err
+	}
+	for _, j := range all {
+		if j.Name == cfg.Name && j.SilentSeconds < 3 && j.Location != "" && j.Location != cfg.Store.String() {
+			return refuse("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
+		}
+	}
+	end, err := r.Newest()
+	if err != nil {
+		return nil // it is new
+	}
+	if bases := end.Span.Bases; bases[len(bases)-1].Encrypted && len(cfg.Recipients) == 0 {
+		return refuse("give --recipient, or another place", "the journal is encrypted, and would go on in readable form")
+	}
+	if _, err := c.JournalChanges(ctx, end.Moment); errors.Is(err, command.ErrJournal) {
+		return refuse("give another place", "%w", err)
+	} else if errors.Is(err, command.ErrForbidden) {
+		return err
+	}
+	return nil
+}
+
+func newJournalKeygen() *cobra.Command {
+	return &cobra.Command{
+		Use:   "keygen FILE",
+		Short: "Write a secret age key to a new file, and print its public key",
+		Args:  exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			secret, public, err := journal.NewKey()
+			if err != nil {
+				return err
+			}
+			f, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+			if err == nil {
+				_, err = fmt.Fprintf(f, "# public key: %s\n%s\n", public, secret)
+				err = cmp.Or(err, f.Sync(), f.Close())
+			}
+			if err != nil {
+				return fileProblem(args[0], err)
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), public)
+			return err
+		},
+	}
+}
+
+func newJournalForget() *cobra.Command {
+	var conn connectFlags
+	cmd := &cobra.Command{
+		Use:   "forget NAME",
+		Short: "Take a journal that runs no longer off the cluster's list",
+		Args:  exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := conn.open()
+			if err == nil {
+				err = c.ForgetJournal(cmd.Context(), args[0])
+			}
+			if err != nil {
+				return err
+			}
+			return conn.line(cmd, struct{ Forgotten string }{args[0]}, "forgot journal %s; its files stay", args[0])
+		},
+	}
+	conn.add(cmd)
+	return cmd
+}
+
+func newJournals() *cobra.Command {
+	var conn connectFlags
+	cmd := &cobra.Command{
+		Use:   "journals",
+		Short: "List the journals, and how far each is behind",
+		Args:  exactArgs(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := conn.open()
+			if err != nil {
+				return err
+			}
+			all, err := c.Journals(cmd.Context())
+			if err != nil {
+				return err
+			}
+			if len(all) == 0 {
+				return conn.line(cmd, all, "no journals: holdfast journal and holdfast backup set begin one")
+			}
+			rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "BACK TO", "SIZE", "PLACE", "PROBLEM"}}
+			for _, j := range all {
+				row := []string{j.Name, j.State, "", "", "", "", j.Location, j.Problem}
+				if j.Lag >= 0 {
+					copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), moment(j.Oldest), units.Bytes(j.Bytes)})
+				}
+				rows = append(rows, row)
+			}
+			return conn.table(cmd, all, rows)
+		},
+	}
+	conn.add(cmd)
+	return cmd
+}
+
+func journalLag(j *command.Journal) string {
+	return fmt.Sprintf("%d (%s)", j.Lag, units.Span(time.Duration(j.LagSeconds*float64(time.Second))))
+}

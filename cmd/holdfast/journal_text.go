@@ -1,0 +1,199 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/internal/units"
+)
+
+func newJournalPrint() *cobra.Command {
+	var (
+		files                journalFlags
+		prefix, since, until string
+		asJSON               bool
+	)
+	cmd := &cobra.Command{
+		Use:   "print PLACE",
+		Short: "List the changes in a journal",
+		Long: `List the changes of keys in a journal, the oldest first. Each timeline begins with the
+keys of its first base, which have no time. With --json each change is a line with its
+whole value, as holdfast journal write reads it, and a line with the Op "reset" says that
+the next base takes the place of all keys.`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			from, wrong := parseTimeFlag("--since", since)
+			to, err := parseTimeFlag("--until", until)
+			if err = cmp.Or(wrong, err); err != nil {
+				return err
+			}
+			files.place = args[0]
+			r, err := files.open(cmd.Context())
+			if err != nil {
+				return err
+			}
+			defer r.Close()
+			if len(r.Spans) == 0 {
+				_, err := r.Newest()
+				return err
+			}
+			return cmp.Or(buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change) error { return printChange(w, ch, asJSON) })
+			}), r.Err())
+		},
+	}
+	files.addIdentity(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&prefix, "prefix", "", "list only keys that begin with this")
+	flags.StringVar(&since, "since", "", "list only changes from this time on")
+	flags.StringVar(&until, "until", "", "list only changes up to this time")
+	flags.BoolVar(&asJSON, "json", false, "print a line of JSON for each")
+	return cmd
+}
+
+// opReset stands between two timelines.
+const opReset client.Op = "reset"
+
+func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(client.Change) error) error {
+	wanted := func(t time.Time) bool { return !t.Before(from) && (to.IsZero() || !t.After(to)) }
+	for i := range r.Spans {
+		s := &r.Spans[i]
+		first := s.First()
+		if i > 0 && wanted(first.Time) {
+			if err := show(client.Change{Index: first.Revision, Op: opReset, Time: first.Time}); err != nil {
+				return err
+			}
+		}
+		for _, base := range s.Bases {
+			if base.To.Time.Before(from) {
+				first = base.To
+			}
+		}
+		if _, err := r.Replay(ctx, journal.Point{Found: command.Found{Moment: first}, Span: s}, s.Last.Revision, &prefix, func(c *command.Change) error {
+			ch := client.Change{Index: c.At.Revision, Op: client.OpPut, Record: c.Record, Time: c.Wall.UTC(), Author: command.DecodeAuthor(c.Author)}
+			if c.Deleted {
+				ch.Op = client.OpDelete
+			}
+			if !wanted(cmp.Or(c.Wall, first.Time)) {
+				return nil
+			}
+			return show(ch)
+		}); err != nil {
+			return withKeyRemedy(err)
+		}
+	}
+	return nil
+}
+
+func printChange(w io.Writer, ch client.Change, asJSON bool) error {
+	if asJSON {
+		return json.NewEncoder(w).Encode(changeOf(ch))
+	}
+	line := fmt.Sprintf("%-8d %-19s %-6s %s", ch.Index, cmp.Or(historyRow(ch)[1], "(base)"), ch.Op, ch.Record.Key)
+	if ch.Op == client.OpPut {
+		line += " = " + excerpt(ch.Record.Value)
+	}
+	if ch.Author != nil {
+		line += "  by " + authorLine(ch.Author)
+	}
+	_, err := fmt.Fprintln(w, printable(line))
+	return err
+}
+
+func withKeyRemedy(err error) error {
+	if errors.Is(err, journal.ErrNoKey) {
+		return refuse("give the file with its key as --identity-file", "%w", err)
+	}
+	return err
+}
+
+func newJournalWrite() *cobra.Command {
+	var files journalFlags
+	cmd := &cobra.Command{
+		Use:   "write PLACE [FILE]",
+		Short: "Make a new journal of changes in JSON",
+		Long: `Make a new journal of the changes in a file, or on standard input, as holdfast journal
+print --json writes them:
+
+  {"Op":"put","KV":{"Key":"app/colour","Value":"Z3JlZW4="},"Time":"2026-03-01T14:05:00Z"}
+  {"Op":"delete","KV":{"Key":"app/colour"}}
+
+Neighbours with the same Index become one revision; revisions are counted anew. A change
+without a Time has that of the one before, or is of 1970. The journal belongs to no cluster:
+it can be printed and restored, but not continued.`,
+		Args: exactArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in, err := openSource(cmd, append(args, "-")[1])
+			if err != nil {
+				return err
+			}
+			defer in.Close()
+			files.place = args[0]
+			to, recipients, err := files.forWriting()
+			if err != nil {
+				return err
+			}
+			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in))
+			if err == nil {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.place)
+			}
+			return err
+		},
+	}
+	files.addRecipients(cmd)
+	return cmd
+}
+
+// readChanges reads what printChange writes.
+func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
+	return func(yield func(command.Change, error) bool) {
+		text, _ := decodeText(in)
+		lines := json.NewDecoder(text)
+		lines.DisallowUnknownFields()
+		for n, at := 1, time.Unix(0, 0); ; n++ {
+			var line kvChange
+			err := lines.Decode(&line)
+			op := client.Op(strings.ToLower(string(line.Op)))
+			switch at = cmp.Or(line.Time, at); {
+			case err == io.EOF:
+				return
+			case err != nil:
+			case at.Year() < 1969 || at.Year() > 2200:
+				err = fmt.Errorf("its year is %d", at.Year())
+			case op == opReset:
+				line.KV = kvEntry{}
+			case op != client.OpPut && op != client.OpDelete:
+				err = fmt.Errorf("its Op is %q, not put, delete or reset", line.Op)
+			case !reachableKey(line.KV.Key):
+				err = fmt.Errorf("%.80q cannot be a key", line.KV.Key)
+			}
+			if err != nil {
+				err = refuse("holdfast journal write --help shows the form", "change %d: %w", n, err)
+			}
+			if !yield(command.Change{
+				At: command.Position{Revision: line.Index}, Deleted: op != client.OpPut, Wall: at,
+				Record: command.Record{Key: line.KV.Key, Value: line.KV.Value, Flags: line.KV.Flags},
+				Author: command.AuthorOf(command.WithAuthor(context.Background(), line.Author)),
+			}, err) {
+				return
+			}
+		}
+	}
+}
+
+// reachableKey reports whether requests could name a key.
+func reachableKey(key string) bool {
+	return key != "" && len(key) <= command.MaxKey && printable(key) == key && !strings.Contains("/"+key+"/", "/./") && !strings.Contains("/"+key+"/", "/../")
+}

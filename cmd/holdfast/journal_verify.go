@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/internal/units"
+)
+
+func newJournalVerify() *cobra.Command {
+	var (
+		files  journalFlags
+		asJSON bool
+	)
+	cmd := &cobra.Command{
+		Use:   "verify PLACE",
+		Short: "Read a whole journal, and say which moments it can restore",
+		Long: `Read a whole journal, and say which moments it can restore. No cluster is asked. Exit
+status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			files.place = args[0]
+			r, v, err := verifyJournal(cmd.Context(), &files)
+			if err != nil {
+				return err
+			}
+			r.Close()
+			if asJSON {
+				err = writeJSON(cmd.OutOrStdout(), verdictReportOf(&v))
+			} else {
+				err = printVerdict(cmd.OutOrStdout(), &v)
+			}
+			if len(v.Faults) > 0 {
+				return refuse("holdfast journal --repair --to PLACE says what it would drop", "%w", command.ErrJournal)
+			}
+			return err
+		},
+	}
+	files.addIdentity(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader, v journal.Verdict, err error) {
+	if r, err = files.open(ctx); err != nil {
+		return nil, v, err
+	}
+	switch v, err = r.Verify(ctx); {
+	case err != nil:
+		err = withStatus(uncheckable, err)
+	case r.Files == 0:
+		err = refuse("check the place", "%s holds no journal", files.place)
+	case v.Sealed && files.identityFile != "":
+		err = withStatus(uncheckable, refuse("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
+	default:
+		return r, v, nil
+	}
+	r.Close()
+	return nil, v, err
+}
+
+// verdictReport is a verdict for programs.
+type verdictReport struct {
+	Restorable   []struct{ First, Last command.Moment }
+	Files, Bytes uint64
+	Faults       []string
+	Sealed       bool
+}
+
+func verdictReportOf(v *journal.Verdict) verdictReport {
+	r := verdictReport{Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed}
+	for _, s := range v.Left.Spans {
+		r.Restorable = append(r.Restorable, struct{ First, Last command.Moment }{s.First(), s.Last})
+	}
+	return r
+}
+
+func printVerdict(w io.Writer, v *journal.Verdict) error {
+	rows := [][]string{{"TIMELINE", "EPOCH", "RESTORES FROM", "TO", "REVISIONS", "BASES", "SEGMENTS"}}
+	for _, s := range v.Left.Spans {
+		rows = append(rows, []string{
+			fmt.Sprint(s.Timeline.Number), fmt.Sprint(s.Timeline.Epoch), zoned(s.First().Time), zoned(s.Last.Time),
+			fmt.Sprintf("%d to %d", s.First().Revision, s.Last.Revision), fmt.Sprint(len(s.Bases)), fmt.Sprint(len(s.Segments)),
+		})
+	}
+	return buffered(w, func(w io.Writer) error {
+		err := table(w, rows)
+		for _, fault := range v.Faults {
+			fmt.Fprintln(w, "fault:", printable(fault))
+		}
+		if len(v.Faults) == 0 {
+			fmt.Fprintf(w, "whole: %s, %s\n", units.Plural(v.Left.Files, "file"), units.Bytes(v.Left.Bytes))
+		}
+		if v.Sealed {
+			fmt.Fprintln(w, "encrypted: only checksums and the ends of files are verified; --identity-file reads what they hold")
+		}
+		return err
+	})
+}
+
+func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
+	r, v, err := verifyJournal(cmd.Context(), files)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	out := cmd.OutOrStdout()
+	if err := printVerdict(out, &v); err != nil || len(v.Faults) == 0 {
+		return err
+	}
+	for _, f := range v.Drop {
+		fmt.Fprintf(out, "would drop the %s up to revision %d of %s: %s\n", f.Kind, f.To.Revision, zoned(f.To.Time), printable(f.Name))
+	}
+	if err := agree(cmd, yes, fmt.Sprintf("drop %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
+		return err
+	}
+	if err := r.Repair(cmd.Context(), v); err != nil {
+		return withStatus(unanswered, err)
+	}
+	_, err = fmt.Fprintln(out, "repaired; its writer fetches what is missing at the end, if history still has it")
+	return err
+}

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/units"
+)
+
+const timeHelp = "such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'"
+
+// parseTimeFlag reads a time; zero when none is given.
+func parseTimeFlag(flag, text string) (t time.Time, err error) {
+	if text == "" {
+		return t, nil
+	}
+	if t, err = units.ParseTime(text, time.Now()); err != nil {
+		return t, refuse("correct "+flag, "%w", err)
+	}
+	return t, nil
+}
+
+// zoned shows a time so that its zone is plain.
+func zoned(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
+
+// momentFlags name a moment of the past.
+type momentFlags struct {
+	flag, text string
+	time       time.Time
+	revision   uint64
+}
+
+func (f *momentFlags) add(cmd *cobra.Command, flag string) {
+	f.flag = flag
+	cmd.Flags().StringVar(&f.text, flag, "", "the time to go back to, "+timeHelp)
+	cmd.Flags().Uint64Var(&f.revision, "rev", 0, "the revision to go back to")
+}
+
+// parse says how it has understood the time. A flag that is there but empty is refused: it would mean the newest moment.
+func (f *momentFlags) parse(cmd *cobra.Command) (err error) {
+	byTime, byRevision := cmd.Flags().Changed(f.flag), cmd.Flags().Changed("rev")
+	switch f.time, err = parseTimeFlag("--"+f.flag, f.text); {
+	case err != nil:
+	case byTime && byRevision:
+		err = refuse("drop one of them", "--%s and --rev both name a moment", f.flag)
+	case (byTime || byRevision) && !f.given():
+		err = refuse("give a time, or a revision from 1 on", "the moment is empty")
+	case f.time.After(time.Now()):
+		err = refuse("check the date, or add the zone", "%s is still to come", zoned(f.time))
+	case byTime:
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", f.text, f.time.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
+	}
+	return err
+}
+
+func (f *momentFlags) given() bool { return f.text != "" || f.revision > 0 }
+
+// tellMoment says which moment was found.
+func tellMoment(cmd *cobra.Command, found command.Found, source string) {
+	fmt.Fprintf(cmd.ErrOrStderr(), "back to revision %d of %s, from %s\n", found.Revision, zoned(found.Time), source)
+	if len(found.Also) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; --rev chooses one of them\n", found.Also)
+	}
+}
+
+// agree returns nil once a person, or --yes, has agreed to something.
+func agree(cmd *cobra.Command, yes bool, to string) error {
+	if yes {
+		return nil
+	}
+	if in, ok := cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s? [y/N] ", to)
+		line, _ := bufio.NewReader(endingWith(cmd.Context(), in)).ReadString('\n')
+		if line = strings.ToLower(strings.TrimSpace(line)); line == "y" || line == "yes" {
+			return nil
+		}
+	}
+	return refuse("give --yes to "+to, "nothing was changed")
+}

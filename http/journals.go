@@ -1,0 +1,202 @@
+package http
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	nethttp "net/http"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/undo"
+)
+
+// Backups is what the API needs for journals, the backup and the past; package backup documents the methods. Its answers do
+// not pass the guard.
+type Backups interface {
+	JournalChanges(ctx context.Context, after command.Moment) ([]byte, error)
+	JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error
+	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
+	AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string)
+	Journals(ctx context.Context) ([]command.Journal, error)
+
+	Backup(ctx context.Context) (command.Backup, error)
+	CheckSettings(*command.BackupSettings) error
+
+	FindInHistory(revision uint64, at time.Time) (command.Found, error)
+	PastOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, change bool, use func(command.Found, undo.Past) error) error
+	PastOfArchive(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past
+}
+
+// backupRoutes are those that need Config.Backups. A journal holds all there is, tokens included, as an archive does.
+func backupRoutes() []route {
+	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
+	everywhere := paramsEverywhere
+	ofArchive := everywhere | set(paramIndex, paramForce)
+	undoes := ofArchive | set(paramAt, paramRev, paramChange)
+	all := []route{
+		{method: get, path: "/v1/journal/changes", params: everywhere | set(paramAfter), handle: (*Server).getJournalChanges, rule: ruleACLWrite, routine: true},
+		{method: get, path: "/v1/journal/base", params: everywhere | set(paramRev), handle: (*Server).getJournalBase, rule: ruleACLWrite},
+		{method: get, path: "/v1/journals", params: everywhere, handle: (*Server).getJournals, rule: ruleOperatorRead},
+		{method: put, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).ackJournal, rule: ruleACLWrite, routine: true},
+		{method: del, path: "/v1/journal/state/*name", params: everywhere, handle: (*Server).forgetJournal, rule: ruleOperatorWrite},
+
+		{method: get, path: "/v1/backup", params: everywhere, handle: (*Server).getBackup, rule: ruleOperatorRead},
+		{method: put, path: "/v1/backup", params: everywhere, handle: (*Server).putBackup, rule: ruleACLWrite},
+		{method: del, path: "/v1/backup", params: everywhere, handle: (*Server).deleteBackup, rule: ruleACLWrite},
+
+		{method: get, path: "/v1/revision", params: everywhere | paramsOfReads&^set(paramIndex) | set(paramAt), handle: (*Server).getRevision, rule: ruleToken},
+		{method: get, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
+		{method: put, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
+		{method: post, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restoreFolder, rule: ruleACLWrite},
+		{method: put, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restoreFolder, rule: ruleACLWrite},
+	}
+	for i, rt := range all {
+		all[i].handle = func(s *Server, x *exchange) {
+			if s.cfg.Backups == nil {
+				s.noRoute(x)
+				return
+			}
+			rt.handle(s, x)
+		}
+	}
+	return all
+}
+
+// getJournalChanges is GET /v1/journal/changes?after=CLUSTER-EPOCH-REVISION-LINEAGE.
+func (s *Server) getJournalChanges(x *exchange) {
+	var after command.Moment
+	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
+		x.fail(badRequest("Invalid after: it is not CLUSTER-EPOCH-REVISION-LINEAGE").advise("holdfast journal is the client of this path"))
+		return
+	}
+	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
+	if err == nil && x.guard != nil { // it has waited
+		_, err = guardedArchive{io.Discard, x.guard}.Write(nil)
+	}
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	x.more, x.gathered = [][]byte{page}, int64(len(page))
+	x.indexHeader(after.Revision)
+	x.reply(nethttp.StatusOK, []string{"application/octet-stream"})
+}
+
+// getJournalBase is GET /v1/journal/base: an archive, and in a header the moment that it is of.
+func (s *Server) getJournalBase(x *exchange) {
+	var err error
+	want := command.BaseRequest{Earliest: x.q.get(paramRev) == "earliest"}
+	if !want.Earliest {
+		want.Revision, err = x.q.countedNumber(paramRev)
+	}
+	if err == nil {
+		err = s.cfg.Backups.JournalBase(x.r.Context(), want, func(base command.Base) io.Writer {
+			text, _ := json.Marshal(base)
+			h := x.w.Header()
+			h["Content-Type"], h["X-Holdfast-Base"] = kindGzip, []string{string(text)}
+			x.replyEmpty(nethttp.StatusOK)
+			if x.guard != nil {
+				return guardedArchive{streamed{x}, x.guard}
+			}
+			return streamed{x}
+		})
+	}
+	if err != nil && x.w.Written() {
+		panic(nethttp.ErrAbortHandler) // only a cut connection tells the client that this is not all
+	} else if err != nil {
+		x.fail(err)
+	}
+}
+
+func (s *Server) getJournals(x *exchange) {
+	x.replyOrFail(s.cfg.Backups.Journals(x.r.Context()))
+}
+
+// namedJournal is the journal that the path names, which is not the cluster's own.
+func (x *exchange) namedJournal() (string, error) {
+	name := x.named()
+	if name == command.BackupJournal {
+		return "", badRequest(`The journal "backup" is the cluster's own`).advise("/v1/backup sets it up and ends it")
+	}
+	return name, command.CheckJournalName(name)
+}
+
+func (s *Server) ackJournal(x *exchange) {
+	var (
+		ack    command.JournalAck
+		answer struct{ Wanted uint64 }
+	)
+	name, err := x.namedJournal()
+	if err == nil {
+		err = x.decodeSetting("Acknowledgement", decode, &ack)
+	}
+	if err == nil {
+		answer.Wanted, err = s.cfg.Backups.AckJournal(x.r.Context(), name, ack)
+	}
+	x.replyOrFail(answer, err)
+}
+
+func (s *Server) forgetJournal(x *exchange) {
+	name, err := x.namedJournal()
+	if err == nil {
+		err = x.knowsJournals([]string{name})
+	}
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	x.proposeAndReply(&command.SettingPut{Name: command.SettingsOfJournals + name}, "")
+}
+
+func (x *exchange) knowsJournals(names []string) error {
+	knows := func(v command.View) error { return command.KnowsJournals(v, names) }
+	_, err := x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
+	if err != nil { // one may be too new for this copy
+		_, err = x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, knows)
+	}
+	return err
+}
+
+func (s *Server) getBackup(x *exchange) { x.replyOrFail(s.cfg.Backups.Backup(x.r.Context())) }
+
+func (s *Server) putBackup(x *exchange) {
+	var settings command.BackupSettings
+	if err := x.decodeSetting("Backup", decodeStrictly, &settings); err != nil {
+		x.fail(err)
+		return
+	}
+	if err := s.cfg.Backups.CheckSettings(&settings); err != nil {
+		x.fail(badRequest("Invalid backup: " + err.Error()).advise("holdfast backup set --help explains the settings"))
+		return
+	}
+	value, _ := json.Marshal(settings)
+	x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup, Value: value}, "")
+}
+
+func (s *Server) deleteBackup(x *exchange) {
+	x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup}, "")
+}
+
+func (x *exchange) decodeSetting(what string, decode func([]byte, any) error, into any) error {
+	body, err := x.readBody(largestSetting, func(sizes string) error { return tooLarge(what+" is too large ("+sizes+")", "shorten it") })
+	if err != nil {
+		return err
+	}
+	if err := decode(body, into); err != nil {
+		return badRequest(what + " decoding failed: " + err.Error())
+	}
+	return nil
+}
+
+func (x *exchange) replyOrFail(v any, err error) {
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	st := x.node.Status()
+	x.statusHeaders(&st)
+	x.replyValue(v)
+}

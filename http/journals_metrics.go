@@ -1,0 +1,49 @@
+package http
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// ofJournals is a metric that the leader has for each journal, while its value is not below zero.
+func ofJournals(name, help string, value func(*command.Journal) float64) nodeMetric {
+	return nodeMetric{name, help, []string{"journal"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
+		for i := range s.journals {
+			if v := value(&s.journals[i]); v >= 0 {
+				put(v, s.journals[i].Name)
+			}
+		}
+	}}
+}
+
+// ofBackupCheck is a metric that the leader has while there is a backup; 0 before its first check.
+func ofBackupCheck(name, help string, value func(*command.BackupCheck) float64) nodeMetric {
+	return optional(name, help, func(s *scrape) float64 {
+		switch {
+		case s.backup.Settings == nil:
+			return -1
+		case s.backup.Check == nil:
+			return 0
+		}
+		return value(s.backup.Check)
+	})
+}
+
+func oneIf(is bool) float64 {
+	if is {
+		return 1
+	}
+	return 0
+}
+
+var journalMetrics = []nodeMetric{
+	ofJournals("journal_level", "1 while a journal follows within 10 s and has no problem.", func(j *command.Journal) float64 { return oneIf(j.State == "level") }),
+	ofJournals("journal_lag_revisions", "Revisions that a journal does not have on disk.", func(j *command.Journal) float64 { return float64(j.Lag) }),
+	ofJournals("journal_lag_seconds", "Age of the first revision that a journal lacks.", func(j *command.Journal) float64 { return j.LagSeconds }),
+	ofJournals("journal_silent_seconds", "Time since this leader has heard from a journal.", func(j *command.Journal) float64 { return j.SilentSeconds }),
+	ofJournals("journal_size_bytes", "Size of a journal's files.", func(j *command.Journal) float64 { return float64(j.Bytes) }),
+	ofBackupCheck("backup_check_timestamp_seconds", "When the backup was checked last (Unix time), 0 when never.", func(c *command.BackupCheck) float64 { return float64(c.Time.Unix()) }),
+	ofBackupCheck("backup_check_failed", "1 if the last check of the backup has found a problem.", func(c *command.BackupCheck) float64 { return oneIf(c.Problem != "") }),
+	ofBackupCheck("backup_check_restored", "1 if the last check has restored the backup; without its key only checksums are verified.", func(c *command.BackupCheck) float64 { return oneIf(c.Restored) }),
+}

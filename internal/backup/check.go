@@ -1,0 +1,92 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+const day = 24 * time.Hour
+
+// checkNightly restores the backup on trial: at once unless the leader knows of a good trial, then each day, and after a
+// failure at growing distances.
+func (s *Service) checkNightly(ctx context.Context, p *plan, w *journal.Writer, last *atomic.Pointer[command.BackupCheck]) {
+	if b, err := s.Backup(ctx); err == nil && b.Check != nil && b.Check.Problem == "" {
+		last.Store(b.Check)
+	}
+	night := func(t time.Time) time.Time { return t.Add(-p.checkAt).Truncate(day) }
+	for again := 2 * time.Minute; rest(ctx, time.Second); {
+		if c := last.Load(); c != nil && c.Problem == "" && night(c.Time).Equal(night(s.now())) {
+			continue
+		}
+		ack, _ := w.Status()
+		if own, err := s.state.Moment(ack.Durable.Revision); err != nil || own.Lineage != ack.Durable.Lineage {
+			continue // the writer has yet to catch up
+		}
+		began, c := time.Now(), &command.BackupCheck{Time: s.now().UTC()}
+		err := s.check(ctx, p, w, ack.Durable.Revision, c)
+		if ctx.Err() != nil || errors.Is(err, command.ErrCompacted) {
+			continue
+		}
+		if c.Seconds = time.Since(began).Seconds(); err == nil {
+			s.log.Info("the backup is checked", "revision", c.Revision, "keys", c.Keys, "restored", c.Restored)
+			last.Store(c)
+			again = 2 * time.Minute
+			continue
+		}
+		s.log.Error("the backup has failed its check", "error", err)
+		c.Problem = err.Error()
+		last.Store(c)
+		rest(ctx, again)
+		again = min(2*again, day/4)
+	}
+}
+
+// check verifies all files, since every moment is promised, after it has restored the newest.
+func (s *Service) check(ctx context.Context, p *plan, w *journal.Writer, revision uint64, c *command.BackupCheck) error {
+	r, err := p.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	c.Revision = revision
+	c.Keys, err = s.trial(ctx, r, revision)
+	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.identityFile == "" {
+		err = r.VerifyNewest(ctx)
+	}
+	if errors.Is(err, command.ErrJournal) {
+		w.Rebase()
+	}
+	if err != nil {
+		return err
+	}
+	v, err := r.Verify(ctx)
+	return cmp.Or(err, (&journal.Catalog{Faults: v.Faults}).Err())
+}
+
+func (s *Service) trial(ctx context.Context, r *journal.Reader, revision uint64) (keys uint64, err error) {
+	point, err := r.AtRevision(ctx, revision)
+	if err != nil {
+		return 0, err
+	}
+	var tmp store.Scratch
+	if tmp, err = s.state.Scratch(); err != nil {
+		return 0, err
+	}
+	archive, err := tmp.Create()
+	if err != nil {
+		return 0, err
+	}
+	defer archive.Close()
+	return s.state.TrialRestore(ctx, point.Moment, func() (io.Reader, error) {
+		_, err := r.Archive(ctx, archive, point, nil, tmp)
+		return archive.Reader(), err
+	})
+}

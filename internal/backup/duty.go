@@ -1,0 +1,116 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+)
+
+const (
+	duty = "backup"
+	// A node that has not been able to write for stuckLimit lets others try for yieldFor.
+	stuckLimit = 30 * time.Second
+	yieldFor   = 12 * time.Second
+	// stopLimit is how long a node waits for a store that hangs when it ends the work.
+	stopLimit = 3 * time.Second
+)
+
+// report is what the holder of the duty leaves with the leader.
+type report struct {
+	Settings *command.BackupSettings
+	Check    *command.BackupCheck
+}
+
+// Run writes the backup whenever there are settings for one and the duty falls to this node, until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		changed, stop := s.state.Watch(command.Target{Kind: command.TargetSettings})
+		settings, err := s.settings()
+		if settings == nil && err == nil {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+		stop()
+		if settings != nil && s.claim(ctx, nil) {
+			s.hold(ctx, settings)
+		}
+		if settings != nil || err != nil {
+			rest(ctx, time.Second)
+		}
+	}
+}
+
+// claim asks for the duty if this node's copy is up to date.
+func (s *Service) claim(ctx context.Context, report []byte) bool {
+	if s.ensure(ctx, command.ReadOptions{Mode: command.ReadStale, MaxStale: 10 * time.Second}) != nil {
+		return false
+	}
+	held, _ := s.Claim(ctx, duty, report) // without a leader nothing is written that could be missed
+	return held
+}
+
+// hold does the work for as long as this node has the duty and the settings stay.
+func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
+	p, err := planOf(settings)
+	if err != nil {
+		s.log.Error("this node cannot write the backup", "error", err)
+		rest(ctx, stuckLimit)
+		return
+	}
+	p.Name, p.Source, p.Scratch, p.Now, p.Log = command.BackupJournal, s, s.state.Scratch, s.now, s.log
+	s.log.Info("this node writes the backup", "to", settings.To)
+	w := journal.NewWriter(p.Config)
+	var checked atomic.Pointer[command.BackupCheck]
+	stop := start(ctx, w.Run, func(ctx context.Context) { s.checkNightly(ctx, &p, w, &checked) })
+	defer stop()
+	well, durable := time.Now(), uint64(0)
+	for rest(ctx, time.Second) {
+		var said []byte
+		if c := checked.Load(); c != nil {
+			said, _ = json.Marshal(report{settings, c})
+		}
+		if now, _ := s.settings(); !reflect.DeepEqual(now, settings) || !s.claim(ctx, said) {
+			return
+		}
+		if ack, stuck := w.Status(); !stuck || ack.Durable.Revision != durable {
+			well, durable = time.Now(), ack.Durable.Revision
+		} else if time.Since(well) > stuckLimit && len(s.state.Members()) > 1 {
+			s.log.Warn("this node leaves the backup to others", "because", ack.Problem)
+			stop()
+			rest(ctx, yieldFor)
+			return
+		}
+	}
+}
+
+// start runs functions until stop is called.
+func start(ctx context.Context, all ...func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for _, run := range all {
+		running.Go(func() { run(ctx) })
+	}
+	return sync.OnceFunc(func() {
+		cancel()
+		waiting, ended := context.WithCancel(context.Background())
+		go func() { running.Wait(); ended() }()
+		rest(waiting, stopLimit)
+	})
+}
+
+// rest waits, and reports whether ctx lasts.
+func rest(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,94 @@
+// Package backup is a node's part in copies outside the cluster: it feeds journals, writes the cluster's own when that duty
+// falls to it, restores it on trial, and reads from it what history no longer has.
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// Node is the member that a Service runs in.
+type Node interface {
+	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+	Claim(ctx context.Context, duty string, report []byte) (held bool, err error)
+	Duties(ctx context.Context) ([]command.Duty, error)
+	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
+	AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string)
+	Journals(ctx context.Context) ([]command.Journal, error)
+}
+
+// Service is that part of one node.
+type Service struct {
+	Node
+	state *store.State
+	now   func() time.Time
+	log   hclog.Logger
+	// sorting has room for those who sort a past on this node's disk.
+	sorting chan struct{}
+}
+
+// New returns the service of a node; now is its wall clock.
+func New(n Node, state *store.State, now func() time.Time, log hclog.Logger) *Service {
+	return &Service{Node: n, state: state, now: now, log: log, sorting: make(chan struct{}, 2)}
+}
+
+var (
+	anyAge = command.ReadOptions{Mode: command.ReadStale}
+	recent = command.ReadOptions{Mode: command.ReadStale, MaxStale: 3 * time.Second}
+	newest = command.ReadOptions{Mode: command.ReadConsistent}
+)
+
+// ensure returns once the state may be read so.
+func (s *Service) ensure(ctx context.Context, o command.ReadOptions) error {
+	_, err := s.Read(ctx, o, func(command.View) error { return nil })
+	return err
+}
+
+// JournalChanges implements journal.Source. A node gives what it has, also when it is cut off; but that there is nothing
+// more, or that the past was another one, it says only as the leader would.
+func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
+	if err := s.ensure(ctx, anyAge); err != nil {
+		return nil, err
+	}
+	switch own := s.state.Head().Cluster; {
+	case command.ShortID(own.ID) != after.Cluster:
+		return nil, command.ErrJournal.With("it is of cluster %s, and this is %s: each needs a place of its own", after.Cluster, command.ShortID(own.ID))
+	case own.Epoch < after.Epoch:
+		return nil, command.ErrFenced.With("the journal is of epoch %d, this node of %d", after.Epoch, own.Epoch)
+	}
+	poll, cancel := context.WithTimeout(ctx, time.Second)
+	_ = s.state.WaitRevision(poll, after.Revision+1) // what follows looks
+	cancel()
+	if err := s.ensure(ctx, anyAge); err != nil {
+		return nil, err
+	}
+	switch page, err := s.state.ChangesAfter(after); {
+	case err == nil && len(page) > 0:
+		return page, nil
+	case err == nil:
+		return nil, s.ensure(ctx, recent)
+	}
+	if err := s.ensure(ctx, newest); err != nil {
+		return nil, err
+	}
+	page, err := s.state.ChangesAfter(after)
+	if errors.Is(err, command.ErrRevisionNotReached) {
+		err = command.ErrCompacted.With("the cluster was put back to before revision %d", after.Revision)
+	}
+	return page, err
+}
+
+// JournalBase implements journal.Source.
+func (s *Service) JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
+	if err := s.ensure(ctx, newest); err != nil {
+		return err
+	}
+	return s.state.Base(ctx, want, begin)
+}
