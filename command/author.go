@@ -1,12 +1,15 @@
 package command
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -21,6 +24,8 @@ type Author struct {
 	Address netip.Addr `json:",omitzero"`
 	// Reason is what the client gave, up to MaxReason bytes.
 	Reason string `json:",omitempty"`
+	// Written is when the change was first made, for one that a job has brought from another cluster.
+	Written time.Time `json:",omitzero"`
 }
 
 // CheckReason says what is wrong with a reason; nil when it can be kept.
@@ -78,7 +83,8 @@ func AuthorOf(ctx context.Context) []byte {
 }
 
 // An encoded author is the accessor, the token's name, the address (0, 4 or 16 bytes) and the
-// reason, each a uvarint length and its bytes. Who knows less than there is leaves the rest.
+// reason, each a uvarint length and its bytes; then, maybe, Written as a varint.
+// Who knows less than there is leaves the rest.
 func (a *Author) encode() []byte {
 	token := a.Token
 	for len(token) > maxTokenName {
@@ -93,7 +99,21 @@ func (a *Author) encode() []byte {
 	}
 	b = appendBytes(b, token)
 	b = appendBytes(b, a.Address.AsSlice())
-	return appendBytes(b, a.Reason)
+	b = appendBytes(b, a.Reason)
+	if !a.Written.IsZero() {
+		b = binary.AppendVarint(b, a.Written.UnixNano())
+	}
+	return b
+}
+
+// WithWritten returns an encoded author, or none, with Written set to nanoseconds since 1970. Zero sets nothing.
+func WithWritten(author []byte, written int64) []byte {
+	if written == 0 {
+		return author
+	}
+	a := cmp.Or(DecodeAuthor(author), &Author{})
+	a.Written = time.Unix(0, written)
+	return a.encode()
 }
 
 // DecodeAuthor is the inverse of AuthorOf; nil when there is no author.
@@ -107,6 +127,9 @@ func DecodeAuthor(b []byte) *Author {
 	a.Token = f.string()
 	a.Address, _ = netip.AddrFromSlice(f.Bytes())
 	a.Reason = f.string()
+	if written := f.Varint(); written != 0 {
+		a.Written = time.Unix(0, written).UTC()
+	}
 	return a
 }
 

@@ -53,8 +53,10 @@ const (
 	KindSetting        Kind = 14
 	KindStage          Kind = 15
 	KindRestore        Kind = 16
-	// KindSettings came with level 3, as authors of commands did.
-	KindSettings Kind = 17
+	// KindSettings and those below came with level 3, as authors of commands did.
+	KindSettings  Kind = 17
+	KindTransfer  Kind = 18
+	KindMirrorSet Kind = 19
 )
 
 // Command is one write: what a client asked for, complete, so that every node
@@ -244,6 +246,10 @@ func Validate(c Command) error {
 	case *SettingPut:
 		return validName("setting", c.Name)
 	case *SettingsChange:
+		return c.validate()
+	case *Transfer:
+		return c.validate()
+	case *MirrorSet:
 		return c.validate()
 	case *Stage:
 		return validName("archive id", c.ID)

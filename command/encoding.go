@@ -209,6 +209,12 @@ func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 		c = &SettingPut{CAS: body.Byte() == 1, Index: body.Uvarint(), Name: body.string(), Value: body.Bytes()}
 	case KindSettings:
 		c = decodeSettings(&body)
+	case KindTransfer:
+		c = decodeTransfer(&body)
+	case KindMirrorSet:
+		v := &MirrorSet{}
+		body.json(v)
+		c = v
 	case KindStage:
 		c = &Stage{Piece: body.Uvarint(), ID: body.string(), Data: body.Bytes()}
 	case KindRestore:

@@ -128,6 +128,17 @@ var (
 	ErrDiskFull = sentinel("disk_full", "disk is full",
 		"free space on the disks of the voters, or enlarge them, or delete keys; deletes and reads go on")
 
+	// Between clusters.
+
+	// ErrMirrored: the keys belong to another store, and only its mirror changes them here. Nothing was written.
+	ErrMirrored = sentinel("mirrored", "keys are a read-only mirror", "write at the owner; holdfast mirrors lists who owns what")
+	// ErrInvalidJob: a job cannot do what it is asked to, however often it tries.
+	ErrInvalidJob = sentinel("invalid_job", "job cannot run", "holdfast jobs and holdfast mirrors show what there is")
+	// ErrJobNotFound: there is no job, or no mirror, of that ID.
+	ErrJobNotFound = sentinel("job_not_found", "no such job or mirror", "holdfast jobs and holdfast mirrors list them")
+	// ErrRemote: the other store of a job did not answer, or not as it should.
+	ErrRemote = sentinel("remote_failed", "other store failed", "check its address, its authority, and that it can be reached from there")
+
 	// While reading.
 
 	// ErrKeyNotFound: there is no such key in the view that was read.

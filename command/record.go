@@ -106,6 +106,11 @@ type View interface {
 	ScanAt(prefix, after string, revision uint64, fn func(Record) bool) error
 	// ScanKeysAt is ScanKeys in the state as it was at a revision.
 	ScanKeysAt(prefix, after string, revision uint64, fn func(key string, modifyRevision uint64) bool) error
+	// ScanChangesAt is ScanAt that gives the change which made each record. Values are valid
+	// until the view is closed.
+	ScanChangesAt(prefix, after string, revision uint64, fn func(Change) bool) error
+	// LineageAt is Lineage as it was at a revision.
+	LineageAt(revision uint64) (Lineage, error)
 	// KVRevisionAt is the last revision up to the given one at which any key
 	// changed, as far as it is kept.
 	KVRevisionAt(revision uint64) (uint64, error)
@@ -154,6 +159,8 @@ type View interface {
 	// Settings calls fn for each setting whose name begins with a prefix and is greater
 	// than after, in the order of their names, until fn returns false.
 	Settings(prefix, after string, fn func(Setting) bool) error
+	// MirrorCursor returns what the last Transfer of a mirror has stored; nil when none has.
+	MirrorCursor(id string) ([]byte, error)
 	// Remembers reports whether the result of a write with an idempotency key is kept.
 	Remembers(onceKey string) (bool, error)
 	// Barred reports whether the member of an ID was removed for good.

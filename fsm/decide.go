@@ -9,7 +9,7 @@ import (
 // error is of the store, never of the command: what is wrong with a command is
 // in its result.
 //
-// A command that changes something makes exactly one revision. One that leaves
+// A command that changes something makes exactly one revision (but see transferMirrored). One that leaves
 // everything equal makes none, and its result names the revision at which that
 // was decided. a gathers what a transaction gives.
 func decide(b *store.Batch, c command.Command, a *answer) (command.Result, error) {
@@ -27,6 +27,12 @@ func decide(b *store.Batch, c command.Command, a *answer) (command.Result, error
 // carryOut is decide without closing the revision. A result that has a Revision
 // keeps it: a repeated command has that of the first.
 func carryOut(b *store.Batch, c command.Command, a *answer) (res command.Result, err error) {
+	switch m, err := mirrorInTheWay(b, c); {
+	case err != nil:
+		return res, err
+	case m != nil:
+		return command.Result{Err: m.Refusal()}, nil
+	}
 	res.OK = true
 	switch c := c.(type) {
 	case *command.Term:
@@ -69,6 +75,10 @@ func carryOut(b *store.Batch, c command.Command, a *answer) (res command.Result,
 		res, err = putSetting(b, c)
 	case *command.SettingsChange:
 		res, err = changeSettings(b, c)
+	case *command.Transfer:
+		res, err = transfer(b, c)
+	case *command.MirrorSet:
+		res, err = setMirror(b, c)
 	case *command.Compact:
 		b.Compact(c.Revision)
 	case *command.Stage:

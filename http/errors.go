@@ -83,6 +83,11 @@ var table = map[string]row{
 	command.ErrDataFull.Code:  {status: nethttp.StatusInsufficientStorage},
 	command.ErrDiskFull.Code:  {status: nethttp.StatusInsufficientStorage},
 
+	command.ErrMirrored.Code:    {status: nethttp.StatusLocked},
+	command.ErrInvalidJob.Code:  {status: nethttp.StatusBadRequest},
+	command.ErrJobNotFound.Code: {status: nethttp.StatusNotFound},
+	command.ErrRemote.Code:      {status: nethttp.StatusBadGateway},
+
 	command.ErrKeyNotFound.Code:        {status: nethttp.StatusNotFound},
 	command.ErrTooStale.Code:           {status: nethttp.StatusServiceUnavailable},
 	command.ErrRevisionNotReached.Code: {status: nethttp.StatusGatewayTimeout},

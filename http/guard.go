@@ -334,6 +334,17 @@ func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 			}
 		}
 		return nil
+	case *command.Transfer:
+		for i := range c.Writes {
+			if err := g.need(acl.Write, acl.Key, c.Writes[i].Key); err != nil {
+				return err
+			}
+		}
+		return nil
+	case *command.MirrorSet:
+		if m := &c.Mirror; !m.Forward {
+			return g.judge(g.who().DecideScope(acl.Write, m.Scope), acl.Write, acl.Key, m.Prefix, "_prefix")
+		}
 	case *command.Once:
 		return g.mayPropose(ctx, c.Command)
 	case *command.SessionCreate:
@@ -567,6 +578,10 @@ func (v guardedView) ScanAt(prefix, after string, revision uint64, fn func(comma
 	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error {
 		return v.View.ScanAt(prefix, after, revision, fn)
 	}, fn)
+}
+
+func (v guardedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
+	return v.View.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
 }
 
 // modifiedKey is what a scan of keys gives.

@@ -145,6 +145,9 @@ func appendAuthor(b []byte, a *command.Author) []byte {
 			b = appendString(b, field.value)
 		}
 	}
+	if !a.Written.IsZero() {
+		b = append(a.Written.AppendFormat(append(b, `,"Written":"`...), time.RFC3339Nano), '"')
+	}
 	if len(b) == start {
 		return append(b, "{}"...)
 	}

@@ -163,6 +163,10 @@ func (v rootedView) ScanAt(prefix, after string, revision uint64, fn func(comman
 	return v.View.ScanAt(v.n.root+prefix, v.after(after), revision, v.each(fn))
 }
 
+func (v rootedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
+	return v.View.ScanChangesAt(v.n.root+prefix, v.after(after), revision, v.eachChange(fn))
+}
+
 func (v rootedView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
 	return v.View.ScanKeys(v.n.root+prefix, v.after(after), v.eachKey(fn))
 }

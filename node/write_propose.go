@@ -145,11 +145,13 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 // ofClients reports whether a command is about data. The others are about members and how the cluster works.
 func ofClients(c command.Command) bool {
 	switch c := c.(type) {
-	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn, *command.SessionCreate, *command.SessionDestroy:
+	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn, *command.SessionCreate, *command.SessionDestroy, *command.Transfer:
 		return true
-	case *command.SettingsChange: // only when tokens were used
+	case *command.MirrorSet:
+		return !c.Mirror.Forward // which says where clients' tokens go
+	case *command.SettingsChange: // only when tokens were used, and what came of a job
 		for i := range c.Changes {
-			if !strings.HasPrefix(c.Changes[i].Name, command.SettingsOfUses) {
+			if name := c.Changes[i].Name; !strings.HasPrefix(name, command.SettingsOfUses) && !strings.HasPrefix(name, command.SettingsOfOutcomes) {
 				return false
 			}
 		}
@@ -168,6 +170,8 @@ func grows(c command.Command) bool {
 		return true
 	case *command.Txn:
 		return slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool { return op.Verb.Puts() })
+	case *command.Transfer:
+		return c.Puts()
 	case *command.Once:
 		return grows(c.Command)
 	}

@@ -21,14 +21,20 @@ import (
 // The same holds for whether nodes need TLS: the archive's word would cut off members that
 // have none, or let in strangers. And an archive without tokens leaves those there are, with
 // their policies and roles: else whoever asks first would get one that may do everything.
-// Journals and the backup stay too: see command.SettingsOfBackups.
+// Journals, the backup, jobs and mirrors stay too: see command.SettingsOfBackups and SettingsOfMoves.
 
 const (
 	tlsSettingKey = SpaceSettings + command.SettingTLS
 	spaceTokens   = SpaceSettings + command.SettingsOfTokens
 	spaceUses     = SpaceSettings + command.SettingsOfUses
-	spaceBackups  = SpaceSettings + command.SettingsOfBackups
 )
+
+// presentSpaces are the settings that no archive replaces.
+var presentSpaces = []string{SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfMoves}
+
+func ofThePresent(key string) bool {
+	return slices.ContainsFunc(presentSpaces, func(space string) bool { return strings.HasPrefix(key, space) })
+}
 
 // SpoolRestore takes in an archive that is to be restored, as SpoolArchive does, with the
 // sessions of now. When it has come it calls ready, which sees to it that this state is the
@@ -66,7 +72,7 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 type presentLocks struct {
 	held     command.Held
 	revision uint64
-	records  []command.Record // the sessions first, then the keys, then the settings of TLS and backups
+	records  []command.Record // the sessions first, then the keys, then the settings of TLS and presentSpaces
 	tokens   []command.Record // the settings of access control
 }
 
@@ -104,8 +110,10 @@ func (s *State) presentLocks() (p presentLocks, err error) {
 	} else if !errors.Is(err, command.ErrKeyNotFound) {
 		return p, err
 	}
-	if err := v.Scan(spaceBackups, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
-		return p, err
+	for _, space := range presentSpaces {
+		if err := v.Scan(space, "", func(rec command.Record) bool { p.add(rec); return true }); err != nil {
+			return p, err
+		}
 	}
 	err = v.Scan(spaceTokens, "", func(rec command.Record) bool {
 		p.tokens = append(p.tokens, outlastingView(rec))
@@ -141,7 +149,7 @@ func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) erro
 		if _, err := readArchive(contextReader{ctx, a.file}, archiveTaker{
 			begin: func(*ArchiveInfo) error { return nil },
 			record: func(at position, rec *command.Record) error {
-				if _, held := p.held.Keys[rec.Key]; held || rec.Key == tlsSettingKey || strings.HasPrefix(rec.Key, SpaceSessions) || strings.HasPrefix(rec.Key, spaceBackups) {
+				if _, held := p.held.Keys[rec.Key]; held || rec.Key == tlsSettingKey || strings.HasPrefix(rec.Key, SpaceSessions) || ofThePresent(rec.Key) {
 					return nil
 				}
 				if strings.HasPrefix(rec.Key, spaceUses) { // the anonymous token is used before any is made

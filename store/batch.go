@@ -67,6 +67,9 @@ func (s *State) Begin() *Batch {
 // By has what is changed from now on carry who asked for it: an encoded author, nil for nobody.
 func (b *Batch) By(author []byte) { b.author = author }
 
+// Author is what By was given last.
+func (b *Batch) Author() []byte { return b.author }
+
 // Discard drops the batch. After Publish it does nothing, so that it can be
 // deferred.
 func (b *Batch) Discard() {

@@ -87,6 +87,31 @@ func (v *View) ScanKeysAt(prefix, after string, rev uint64, fn func(key string, 
 	return v.scanAt(prefix, after, rev, func(key string, l located) (bool, error) { return fn(key, l.at.rev), nil })
 }
 
+// ScanChangesAt is ScanAt that gives the change which made each record. Values are valid until
+// the view is closed.
+func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.Change) bool) error {
+	var (
+		c      change
+		wall   int64
+		wallOf uint64 // the revision: neighbours were often written together
+	)
+	return v.scanAt(prefix, after, rev, func(key string, l located) (_ bool, err error) {
+		if l.change != nil {
+			c = *l.change
+		} else if err = v.load(l.at, key, &c); err != nil {
+			return false, err
+		}
+		if c.deleted || c.table != tableKV {
+			return false, v.badPointer(key, "it leads to a delete")
+		}
+		if c.at.rev != wallOf || wall == 0 {
+			wallOf = c.at.rev
+			wall, err = v.wallOf(&c)
+		}
+		return err == nil && fn(c.public(wall)), err
+	})
+}
+
 func (v *View) scanAt(prefix, after string, rev uint64, fn func(key string, l located) (bool, error)) error {
 	if err := v.kept(rev); err != nil {
 		return err
@@ -344,6 +369,11 @@ func (s *State) LineageAt(rev uint64) (command.Lineage, error) {
 		return command.Lineage{}, err
 	}
 	defer v.Close()
+	return v.LineageAt(rev)
+}
+
+// LineageAt is Lineage as it was at a revision; errors as of GetAt.
+func (v *View) LineageAt(rev uint64) (command.Lineage, error) {
 	switch {
 	case rev == v.Revision():
 		return v.Lineage(), nil

@@ -122,6 +122,7 @@ type State struct {
 	applied, revised *waitlist
 	watches          watches
 	settingsChanges  atomic.Uint64 // see SettingsChanged
+	mirrors          mirrorCache
 
 	copies  copies
 	ahead   restoresAhead

@@ -162,8 +162,8 @@ func (s *State) Level() uint32 {
 	return level
 }
 
-// LevelUsed is the command level that the state's contents need: that of the first release, until there are tokens or
-// changes with an author.
+// LevelUsed is the command level that the state's contents need: that of the first release, until there are tokens,
+// jobs, mirrors, or changes with an author.
 func (s *State) LevelUsed() (uint32, error) {
 	v, err := s.View()
 	if err != nil {
@@ -173,6 +173,9 @@ func (s *State) LevelUsed() (uint32, error) {
 	used := s.current.Load().meta.Authored
 	if err := v.Settings(command.SettingsOfTokens, "", func(command.Setting) bool { used = true; return false }); err != nil || used {
 		return command.LevelTokens, err
+	}
+	if err := v.Settings(command.SettingsOfMoves, "", func(command.Setting) bool { used = true; return false }); err != nil || used {
+		return command.LevelMirrors, err
 	}
 	return command.LevelTokens - 1, nil
 }

@@ -120,6 +120,9 @@ func authorLine(a *command.Author) string {
 	if a.Reason != "" {
 		who += ": " + a.Reason
 	}
+	if !a.Written.IsZero() {
+		who += " (first written " + a.Written.Local().Format(time.DateTime) + ")"
+	}
 	return who
 }
 

@@ -122,6 +122,7 @@ var refusals = map[string]bool{
 	command.ErrJournal.Code: true, command.ErrNoMoment.Code: true, command.ErrUnknownJournal.Code: true,
 	command.ErrKeyNotFound.Code: true, command.ErrKeyReused.Code: true, command.ErrNoTarget.Code: true,
 	command.ErrNotLearner.Code: true, command.ErrPlanChanged.Code: true, command.ErrSessionNotFound.Code: true,
+	command.ErrInvalidJob.Code: true, command.ErrJobNotFound.Code: true, command.ErrMirrored.Code: true,
 
 	// To a node that wants to enter a cluster.
 	command.ErrCommandLevel.Code: true, command.ErrNameInUse.Code: true, command.ErrNotHome.Code: true,

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // Authorizer judges by the rules of some policies together. The rule with the longest name that fits decides; one
@@ -48,13 +50,22 @@ func (a *Authorizer) Decide(access Access, r Resource, name string) Decision {
 // DecideTree reports whether access is given to every name that begins with a prefix, whatever there is: a rule that
 // gives too little decides before one that gives it.
 func (a *Authorizer) DecideTree(access Access, r Resource, prefix string) Decision {
+	return a.decideScope(access, r, command.Scope{Prefix: prefix})
+}
+
+// DecideScope is DecideTree for the keys of a scope.
+func (a *Authorizer) DecideScope(access Access, s command.Scope) Decision {
+	return a.decideScope(access, Key, s)
+}
+
+func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Decision {
 	tree := &a.of[r]
-	rule := tree.matchPrefix(prefix)
+	rule := tree.matchPrefix(s.Prefix)
 	if !allows(a.given(r, rule), access) {
 		return Decision{Rule: rule}
 	}
-	for _, below := range tree.under(prefix) {
-		if !allows(below.Access, access) {
+	for _, below := range tree.under(s.Prefix) {
+		if !allows(below.Access, access) && s.Contains(below.Name) {
 			return Decision{Rule: below}
 		}
 	}

@@ -1,0 +1,84 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// mirrorInTheWay finds a mirror whose keys a command would change without being that mirror's; nil when there is none.
+func mirrorInTheWay(b *store.Batch, c command.Command) (*command.Mirror, error) {
+	mirrors, err := b.Mirrors()
+	for i := range mirrors {
+		if writesTo(c, &mirrors[i]) {
+			return &mirrors[i], nil
+		}
+	}
+	return nil, err
+}
+
+func writesTo(c command.Command, m *command.Mirror) bool {
+	switch c := c.(type) {
+	case *command.Put:
+		return m.Contains(c.Key)
+	case *command.Delete:
+		return m.Contains(c.Key)
+	case *command.DeleteTree:
+		return m.Overlaps(command.Scope{Prefix: c.Prefix})
+	case *command.PutMany:
+		return slices.ContainsFunc(c.KVs, func(kv command.KV) bool { return m.Contains(kv.Key) })
+	case *command.Txn:
+		return slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool {
+			if op.Verb == command.VerbDeleteTree {
+				return m.Overlaps(command.Scope{Prefix: op.Key})
+			}
+			return op.Verb.Writes() && m.Contains(op.Key)
+		})
+	case *command.Transfer:
+		return c.Mirror != m.ID && slices.ContainsFunc(c.Writes, func(w command.TransferWrite) bool { return m.Contains(w.Key) })
+	}
+	return false
+}
+
+// setMirror adds, replaces or releases a mirror. Its cursor goes in each case, which fences whoever ran it.
+func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
+	mirrors, err := b.Mirrors()
+	if err != nil {
+		return command.Result{}, err
+	}
+	var others []command.Mirror
+	for _, m := range mirrors {
+		switch {
+		case m.ID == c.Mirror.ID && m.Prefix == c.Mirror.Prefix && slices.Equal(m.Except, c.Mirror.Except):
+		case m.ID == c.Mirror.ID, !c.Release && m.Overlaps(c.Mirror.Scope):
+			return command.Result{Err: m.Refusal()}, nil
+		default:
+			others = append(others, m)
+		}
+	}
+	if !c.Release {
+		if len(others) >= command.MaxMirrors {
+			return command.Result{Err: command.ErrInvalidJob.With("the target has %d mirrors, which is the limit", len(others))}, nil
+		}
+		// The end of a session would change its keys behind the mirror's back.
+		if key, err := lockedKey(b, c.Mirror.Scope); err != nil || key != "" {
+			return command.Result{Err: command.ErrInvalidJob.With("a session at the target holds the lock of %q", key)}, err
+		}
+		others = append(others, c.Mirror)
+	}
+	b.Delete(store.SpaceCursors + c.Mirror.ID)
+	return command.Result{OK: true}, b.SetMirrors(others)
+}
+
+// lockedKey finds a key of a scope that a session holds; empty when there is none.
+func lockedKey(b *store.Batch, s command.Scope) (found string, err error) {
+	err = b.ScanKeys(store.SpaceHolds, func(name string) bool {
+		if _, key, _ := strings.Cut(name[len(store.SpaceHolds):], "/"); s.Contains(key) {
+			found = key
+		}
+		return found == ""
+	})
+	return found, err
+}

@@ -1,0 +1,89 @@
+package fsm
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// transfer carries out the writes whose conditions hold, and lists the others.
+func transfer(b *store.Batch, c *command.Transfer) (command.Result, error) {
+	if c.Mirror != "" {
+		return transferMirrored(b, c)
+	}
+	res, to := command.Result{OK: true, Txn: &command.TxnResult{}}, transferWriter{b: b, sender: b.Author()}
+	for i := range c.Writes {
+		w := &c.Writes[i]
+		ok, err := mayWrite(b, w)
+		if ok {
+			err = to.write(w)
+		} else {
+			res.Txn.Errors = append(res.Txn.Errors, command.TxnError{Op: i})
+		}
+		if err != nil {
+			return command.Result{}, err
+		}
+	}
+	return res, nil
+}
+
+// mayWrite reports whether a key is as the sender saw it, or as the sender wants it.
+func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
+	modified, exists, err := b.Modified(w.Key)
+	switch {
+	case err != nil:
+		return false, err
+	case modified == w.Revision:
+		return true, nil
+	case w.Delete || !exists:
+		return w.Delete && !exists, nil
+	}
+	rec, ok, err := b.Get(w.Key)
+	return ok && rec.Flags == w.Flags && bytes.Equal(rec.Value, w.Value), err
+}
+
+// transferMirrored carries out all writes of a mirror and moves its cursor, or does nothing. It alone among commands
+// makes several revisions, one for each of the source's, so that history shows the same steps on both sides.
+func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, error) {
+	mirrors, err := b.Mirrors()
+	if err != nil || !slices.ContainsFunc(mirrors, func(m command.Mirror) bool { return m.ID == c.Mirror }) {
+		return command.Result{}, err
+	}
+	name := store.SpaceCursors + c.Mirror
+	if cursor, _, err := b.Get(name); err != nil || !bytes.Equal(cursor.Value, c.Expect) {
+		return command.Result{}, err
+	}
+	to := transferWriter{b: b, sender: b.Author()}
+	for i := range c.Writes {
+		if i > 0 && c.Writes[i].Revision != c.Writes[i-1].Revision {
+			b.Step()
+		}
+		if err := to.write(&c.Writes[i]); err != nil {
+			return command.Result{}, err
+		}
+	}
+	if len(c.Cursor) > 0 {
+		err = b.Set(name, c.Cursor, 0)
+	}
+	return command.Result{OK: true}, err
+}
+
+// transferWriter writes keys with the time at which each was first written.
+type transferWriter struct {
+	b       *store.Batch
+	sender  []byte // the command's author
+	written int64  // the time in the batch's author
+}
+
+func (t *transferWriter) write(w *command.TransferWrite) error {
+	if w.Written != t.written {
+		t.written = w.Written
+		t.b.By(command.WithWritten(t.sender, w.Written))
+	}
+	if w.Delete {
+		return erase(t.b, w.Key)
+	}
+	return t.b.Set(w.Key, w.Value, w.Flags)
+}
