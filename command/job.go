@@ -193,6 +193,11 @@ type KeyResult struct {
 	To   *KeyVersion `json:",omitempty"`
 }
 
+// Plain reports whether the result is a success about which there is nothing to say.
+func (r *KeyResult) Plain() bool {
+	return r.Detail == "" && (r.Outcome == OutcomeSent || r.Outcome == OutcomeDeleted || r.Outcome == OutcomeMoved)
+}
+
 // KeyVersion describes a key on one side.
 type KeyVersion struct {
 	Index, Size, Flags uint64

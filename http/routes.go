@@ -56,7 +56,7 @@ func routes() []route {
 	exports := reads | set(paramRev)
 	changes := reads | set(paramFrom, paramTo, paramLimit)
 	feed := changes | set(paramStream, paramInit)
-	return slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), []route{
+	return slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), jobRoutes(everywhere), []route{
 		{method: get, path: keyPath + "*key", params: getKey, handle: (*Server).getKey, rule: ruleData, fast: true},
 		{method: put, path: keyPath + "*key", params: putKey, handle: (*Server).putKey, rule: ruleData, fast: true},
 		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, fast: true},

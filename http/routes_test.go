@@ -45,10 +45,10 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		enough, less = "read", "deny"
 	}
 	for rule, areas := range map[string][]string{
-		`key_prefix "" { policy = "?" } `:     {"kv", "search", "locks", "txn", "bulk", "history", "changes", "internal"},
+		`key_prefix "" { policy = "?" } `:     {"kv", "search", "locks", "txn", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
-		`operator = "?" `:                     {"operator"},
+		`operator = "?" `:                     {"operator", "jobs", "mirrors"},
 		`acl = "?" `:                          {"acl", "snapshot"},
 	} {
 		access := "write"
@@ -78,6 +78,7 @@ func tryTokens(t *testing.T, method, path string) {
 	s.n.restore = func(io.Reader) (uint64, error) { return 1, nil }
 	body := map[string]string{
 		"/v1/txn":                    `[{"KV": {"Verb": "set", "Key": "a"}}]`,
+		"/v1/transfer":               `{"Apply": {"Mirror": "m"}}`,
 		"/v1/bulk/{prefix}":          `{"Key": "a"}`,
 		"/v1/internal/acl/authorize": `[{"Resource": "key", "Access": "write", "Segment": "a"}]`,
 	}[path]

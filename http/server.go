@@ -158,6 +158,10 @@ type Config struct {
 	// Each is one call of Write.
 	Audit io.Writer
 
+	// Jobs are the cluster's sends and mirrors. Dial reaches the owners of mirrors; nil is TCP.
+	Jobs Jobs
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+
 	// OpenAPI is the description served at /v1/openapi.json.
 	OpenAPI []byte
 	// Metrics are shown at /metrics beside the API's own and the node's.
@@ -229,6 +233,7 @@ type Server struct {
 	limiter   connLimiter
 	clients   clients
 	tokens    *acl.Resolver // nil without access control
+	owners    sync.Map      // *move.Link to those that writes are forwarded to
 
 	// stopping is closed when Shutdown begins: uploads end then, and readyz
 	// says no.

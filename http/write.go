@@ -16,6 +16,9 @@ func (x *exchange) proposeAndReply(c command.Command, session string) {
 	if err == nil {
 		res, err = x.propose(c)
 	}
+	if errors.Is(err, command.ErrMirrored) {
+		res.OK, err = true, x.forward(c, err)
+	}
 	if err != nil {
 		if errors.Is(err, command.ErrInvalidSession) {
 			// Lock clients compare how this text begins.

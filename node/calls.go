@@ -50,6 +50,7 @@ const (
 	methodAckJournal      uint8 = 72 // namedAck -> revision that writers wait for; leader only
 	methodAwaitJournals   uint8 = 73 // journalWait -> names; leader only
 	methodJournals        uint8 = 74 // nothing -> journals; leader only
+	methodJobs            uint8 = 90 // whatever Config.Jobs takes and gives
 )
 
 // Call serves a request of another node; it implements the transport's handler.
@@ -190,6 +191,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return nil, n.answerStartAnew(ctx, from.ID)
 	case methodClaimDuty:
 		return answerWith(ctx, req, func(_ context.Context, c dutyClaim) (bool, error) { return n.lendDuty(from.ID, c) })
+	case methodJobs:
+		return n.answerJobs(ctx, req)
 	case methodDuties:
 		return answerWith(ctx, req, n.listDuties)
 	case methodAckJournal:

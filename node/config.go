@@ -89,6 +89,8 @@ type Config struct {
 	// Judge, when set, is asked on the leader whether the encoded author of a write that came by
 	// another node may make it.
 	Judge func(ctx context.Context, author []byte, c command.Command) error
+	// Jobs, when set, answers AskJobs.
+	Jobs  func(ctx context.Context, question []byte) ([]byte, error)
 	Clock Clock
 	Log   hclog.Logger
 	// RaftLog takes what the library says; Log named "raft" when nil.

@@ -281,7 +281,7 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 	}
 	switch {
 	case string(magic) != archiveMagic:
-		return command.ErrArchive.With("it is a snapshot of another program; what Consul holds comes over by kv export and kv import")
+		return command.ErrArchive.With("it is a snapshot of another program; what Consul holds comes over by holdfast import --from FILE, or by kv export and kv import")
 	case a.meta.Size != size:
 		return command.ErrArchive.With("%s has %d bytes, not %d as %s says", archiveState, size, a.meta.Size, archiveMeta)
 	}

@@ -48,14 +48,9 @@ func (f *connectFlags) open() (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	token := f.token
-	if token == "" {
-		if token, err = client.EnvironmentToken(); err != nil {
-			return nil, refuse("correct or unset CONSUL_HTTP_TOKEN_FILE", "%w", err)
-		}
-	}
-	if token = asTyped(token); strings.ContainsFunc(token, unicode.IsControl) {
-		return nil, refuse("give the secret alone", "the token has several lines, or control characters")
+	token, err := f.secret()
+	if err != nil {
+		return nil, err
 	}
 	if err := command.CheckReason(f.reason); err != nil {
 		return nil, refuse("name a ticket, or write a shorter line", "--reason cannot be kept: %w", err)
@@ -65,6 +60,20 @@ func (f *connectFlags) open() (*client.Client, error) {
 		return nil, refuse("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}
 	return c, nil
+}
+
+// secret is the token to ask with, by the flag and else by Consul's variables.
+func (f *connectFlags) secret() (token string, err error) {
+	token = f.token
+	if token == "" {
+		if token, err = client.EnvironmentToken(); err != nil {
+			return "", refuse("correct or unset CONSUL_HTTP_TOKEN_FILE", "%w", err)
+		}
+	}
+	if token = asTyped(token); strings.ContainsFunc(token, unicode.IsControl) {
+		return "", refuse("give the secret alone", "the token has several lines, or control characters")
+	}
+	return token, nil
 }
 
 // asTyped is a word without what $(cat FILE) leaves around it of a file saved on Windows.

@@ -37,6 +37,7 @@ HOLDFAST_DATA_DIR, and so on.`,
 	root.SetFlagErrorFunc(explainFlag)
 	root.AddCommand(newACL(), newAgent(run), newBench(), newCheck(), newDev(), newKV(), newLock(), newOperator(), newRejoin(), newReplica(), newReplicas(), newSession(), newSites(), newSnapshot(), newStatus(), newTxn(), newVersion())
 	root.AddCommand(newBackup(), newJournal(), newJournals(), newRestore(), newUndo())
+	root.AddCommand(newSend(), newMirror(), newMirrors(), newJobs(), newCompare(), newImport(), newExport())
 	group(root)
 	return root
 }

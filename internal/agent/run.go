@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/backup"
+	"github.com/holdfast-db/holdfast/internal/jobs"
 	"github.com/holdfast-db/holdfast/internal/problem"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -141,6 +142,7 @@ type nodeRun struct {
 	node         *node.Node
 	replica      *readreplica.Replica
 	backups      *backup.Service
+	jobs         *jobs.Manager
 	api          *http.Server
 	monitoring   sync.WaitGroup // the goroutine of the disk monitor
 }
@@ -230,7 +232,7 @@ func (r *nodeRun) renewOutdated() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize,
-		MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
+		MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	if r.outdated.Outdated != nil && !r.start.renew(r.outdated, r.nodeConfig, r.transport) {
 		return errStopped
@@ -330,10 +332,11 @@ func (r *nodeRun) newNode() error {
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, Log: r.log.Named("replica")}, n)
 	front := served{n, r.replica, r.certificates, &r.unguarded}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
+	r.jobs = r.newJobs(front)
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue),
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups,
-		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), r.certificates.metrics()), Log: r.log.Named("http"),
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Jobs: r.jobs, Dial: r.host.dial,
+		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics()), Log: r.log.Named("http"),
 	}, front)
 	return nil
 }
@@ -349,6 +352,7 @@ func (r *nodeRun) serve() {
 	r.monitoring.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
 	r.monitoring.Go(r.followRanges)
 	r.monitoring.Go(r.followTokens)
+	r.monitoring.Go(func() { r.jobs.Run(r.ctx) })
 	monitor := &diskMonitor{
 		cfg: r.cfg, dir: r.dir, node: r.node, log: r.log, recovery: r.recovery,
 		kept: func(ctx context.Context) error { return node.DataKept(ctx, r.nodeConfig, r.transport) },

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"cmp"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+// compared is one side of a comparison.
+type compared struct {
+	flags    sideFlags
+	endpoint command.Endpoint
+	file     string
+	store    move.Store
+}
+
+func newCompare() *cobra.Command {
+	var (
+		f              jobFlags
+		a, b           compared
+		prefix, repair string
+		stale          bool
+	)
+	cmd := &cobra.Command{
+		Use:   "compare A B",
+		Short: "Find what differs between clusters, nodes and archives, and repair it",
+		Long: `Name each key in which two sides differ; the exit status is 1 if there is any.
+Nodes hash ranges of keys, so what is equal does not travel.
+
+A side is here (the nodes of --http-addr), another store, or a file: an archive, an
+export, or a snapshot of Consul or etcd. Two nodes of one cluster are read at the same
+revision. --token and --ca-file count for each side of Holdfast that has none of its own.
+
+` + endpointHelp,
+		Example: `  holdfast compare here https://other:8501 --prefix app/ --b-token-file token
+  holdfast compare monday.snap here --prefix app/ --repair a-to-b`,
+		Args: exactArgs(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cmp.Or(a.parse(args[0], prefix), b.parse(args[1], prefix)); err != nil {
+				return err
+			}
+			f.spec.Kind, f.spec.From.Prefix = command.JobCompare, a.endpoint.Prefix
+			if err := f.complete(); err != nil {
+				return err
+			}
+			from, to := &a, &b
+			if repair == "b-to-a" {
+				from, to = to, from
+			}
+			switch {
+			case repair == "":
+			case repair != "a-to-b" && repair != "b-to-a":
+				return refuse("write --repair a-to-b to make B as A is, or b-to-a", "--repair %s names no direction", repair)
+			case to.file != "":
+				return refuse("repair in the other direction", "%s is a file, and cannot be repaired", to.file)
+			case stale:
+				return refuse("drop one of them", "--repair needs the newest state, which contradicts --stale")
+			default:
+				f.spec.Kind, f.spec.Mode = command.JobSend, command.ModeRepair
+			}
+			d := f.direct(cmd)
+			defer d.close()
+			d.stale, d.report.sides = stale, [2]string{"A", "B"}
+			if err := cmp.Or(a.open(cmd, d, &b), b.open(cmd, d, &a)); err != nil {
+				return err
+			}
+			d.From, d.To, d.notes = from.store, []move.Store{to.store}, nil
+			return d.run(cmd.Context())
+		},
+	}
+	f.addDirect(cmd)
+	a.flags.add(cmd, "a")
+	b.flags.add(cmd, "b")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "compare the keys under this, on each side that names no prefix")
+	cmd.Flags().StringVar(&repair, "repair", "", "a-to-b makes B as A is, deletes included; b-to-a the reverse")
+	cmd.Flags().BoolVar(&stale, "stale", false, "compare the nodes' own copies as they are, also without a leader")
+	return cmd
+}
+
+func (c *compared) parse(text, prefix string) (err error) {
+	switch c.endpoint.Prefix = prefix; {
+	case namesFile(text):
+		c.file = text
+	default:
+		if c.endpoint, err = parseEndpoint(text, prefix); err != nil {
+			return err
+		}
+	}
+	return c.flags.fill(&c.endpoint, 0, 1)
+}
+
+func (c *compared) open(cmd *cobra.Command, d *direct, other *compared) (err error) {
+	if c.file != "" {
+		c.store, err = d.openFile(cmd, c.file, c.endpoint.Prefix, other.endpoint.Prefix)
+	} else {
+		c.store, err = d.open(c.endpoint, other.endpoint.Prefix, true)
+	}
+	return err
+}
+
+// namesFile tells a file from the address of a store.
+func namesFile(text string) bool {
+	hosts, _, _ := strings.Cut(text, "/")
+	_, absent := os.Stat(text)
+	return hosts != thisCluster && (absent == nil || !strings.Contains(hosts, ":"))
+}

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/jobs"
+	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/move/foreign"
+)
+
+// directPatience is how long a command that moves keys itself waits for a store that has answered before.
+const directPatience = time.Minute
+
+// direct is a task that this process does itself: no node has its files, and a comparison needs no operator.
+type direct struct {
+	move.Task
+	flags   *jobFlags
+	report  *jobReport
+	network move.Network
+	stale   bool
+	notes   []string
+	began   time.Time
+	closers []func()
+}
+
+func (f *jobFlags) direct(cmd *cobra.Command) *direct {
+	d := &direct{flags: f, began: time.Now(), Task: move.Task{Spec: f.spec, Tally: &move.Tally{}}}
+	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
+	d.Tally.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary has the error
+	d.network = move.Network{Limits: move.NewLimit(f.spec.Rate), Count: d.Tally.Wire, Reason: f.spec.Reason}
+	return d
+}
+
+func (d *direct) close() {
+	for _, end := range d.closers {
+		end()
+	}
+}
+
+// open returns the store at an endpoint, whose keys have the prefix under on the other side. With own, a cluster of
+// Holdfast gets the token and certificates of every command, unless it was given others.
+func (d *direct) open(e command.Endpoint, under string, own bool) (move.Store, error) {
+	network, scope := d.network, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}
+	if e.System == "" && (own || e.Local()) {
+		if err := d.flags.conn.lend(&e, &network); err != nil {
+			return nil, err
+		}
+	}
+	link, err := move.NewLink(e, network)
+	if err != nil {
+		return nil, err
+	}
+	if d.closers = append(d.closers, link.Close); e.System == "" {
+		return &move.Cluster{Scope: scope, Call: link.Call, Stale: d.stale}, nil
+	}
+	return foreign.Open(link, foreign.Names{Scope: scope, Under: under}, "")
+}
+
+// lend gives an endpoint what it lacks of addresses, token and TLS.
+func (f connectFlags) lend(e *command.Endpoint, n *move.Network) (err error) {
+	if !e.Local() {
+		f.addresses = e.Addresses
+	}
+	if n.TLS, e.Addresses, err = f.secure(); err != nil {
+		return err
+	}
+	for i, a := range e.Addresses {
+		if scheme, path, isSocket := strings.Cut(a, unixScheme); isSocket {
+			e.Addresses = []string{cmp.Or(strings.TrimSuffix(scheme, "+"), "http") + "://localhost"}
+			n.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "unix", path)
+			}
+			break
+		}
+		if e.Addresses[i] = strings.TrimSuffix(strings.TrimSpace(a), "/"); !strings.Contains(a, "://") {
+			e.Addresses[i] = "http://" + e.Addresses[i]
+		}
+	}
+	if e.Credentials.Token == "" {
+		e.Credentials.Token, err = f.secret()
+	}
+	return err
+}
+
+// run does the task, and prints its summary.
+func (d *direct) run(ctx context.Context) error {
+	if _, _, err := d.Check(ctx); err != nil { // without patience: a wrong address is said at once
+		return err
+	}
+	d.UseRetry(patiently)
+	var err error
+	if d.Spec.Kind == command.JobCompare {
+		err = d.Compare(ctx, move.Look{Stale: d.stale})
+	} else {
+		err = d.Send(ctx)
+	}
+	if err != nil {
+		return cmp.Or(d.report.out.Flush(), err)
+	}
+	return d.report.summary(command.Job{JobSpec: command.JobSpec{Kind: d.Spec.Kind, Mode: d.Spec.Mode}, Created: d.began, JobProgress: command.JobProgress{
+		State: command.JobDone, Counts: d.Tally.Counts(), Seconds: time.Since(d.began).Seconds(), Notes: d.notes,
+	}})
+}
+
+func patiently(ctx context.Context, do func() error) error {
+	for began := time.Now(); ; {
+		if err := do(); !errors.Is(err, command.ErrRemote) || time.Since(began) > directPatience {
+			return err
+		}
+		if err := move.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// sendFile sends the keys of a file.
+func (f *jobFlags) sendFile(cmd *cobra.Command, path string) (err error) {
+	if s := &f.spec; f.detach || s.ID != "" || s.Mode == command.ModeMove || s.FirstRevision != 0 || s.LastRevision != 0 {
+		return refuse("leave out --detach, --id, --mode move and revisions", "a file is sent by this command, as it is")
+	}
+	if err := jobs.Complete(&f.spec); err != nil {
+		return err
+	}
+	d := f.direct(cmd)
+	defer d.close()
+	for _, e := range f.spec.To {
+		target, err := d.open(e, f.spec.From.Prefix, false)
+		if err != nil {
+			return err
+		}
+		d.To = append(d.To, target)
+	}
+	if d.From, err = d.openFile(cmd, path, f.spec.From.Prefix, f.spec.To[0].Prefix); err != nil {
+		return err
+	}
+	return d.run(cmd.Context())
+}

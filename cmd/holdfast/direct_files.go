@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/move/foreign"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// openFile returns the keys under a prefix in a file, which have the prefix under on the other side. It reads all of the
+// file first, so nothing of a damaged one is written anywhere.
+func (d *direct) openFile(cmd *cobra.Command, path, prefix, under string) (move.Store, error) {
+	f, err := spoolToFile(cmd, path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
+	spool, err := move.NewSpool("", func(add func(move.Item) error) (err error) {
+		d.notes, err = readKeys(f, names, func(it move.Item) error { return cmp.Or(cmd.Context().Err(), add(it)) })
+		return err
+	})
+	if err != nil {
+		return nil, refuse("give an archive of Holdfast, a snapshot of Consul or etcd, or what kv export writes", "file %s cannot be read: %w", path, err)
+	}
+	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
+	return spool, nil
+}
+
+// readKeys reads a file of any kind that has keys, and lists what else it has.
+func readKeys(f *os.File, names foreign.Names, add func(move.Item) error) (leftBehind []string, err error) {
+	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
+	var magic [2]byte
+	switch n, _ := f.ReadAt(magic[:], 0); {
+	case n == 0: // to repair by it would delete all
+		return nil, errors.New("it is empty")
+	case foreign.IsEtcdSnapshot(f):
+		return foreign.ReadEtcdSnapshot(f, names.Adding(add))
+	case foreign.IsConsulSnapshot(whole()):
+		return foreign.ReadConsulSnapshot(whole(), names.Adding(add))
+	case string(magic[:]) == "\x1f\x8b": // gzip
+		_, err := store.ReadArchive(whole(), func(r command.Record) error {
+			if !names.Contains(r.Key) {
+				return nil
+			}
+			return add(move.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision})
+		})
+		return nil, err
+	}
+	names.MayBeOurs = true
+	add = names.Adding(add)
+	for p, err := range parsePairs(whole()) {
+		if err == nil {
+			err = add(move.Item{Key: p.Key, Value: p.Value, Flags: p.Flags})
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,158 @@
+package main
+
+import (
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const endpointHelp = `Another store is SCHEME://HOST:PORT[,HOST:PORT...][/PREFIX]. The scheme is http or
+https for Holdfast, else consul, consul+https, etcd or etcd+https. Without a
+prefix keys keep their names; /. is the root. This cluster is here[/PREFIX].`
+
+// thisCluster stands for the nodes of --http-addr.
+const thisCluster = "here"
+
+// parseEndpoint reads where another store is. Its prefix is same unless it names one, and is a folder if that is one.
+func parseEndpoint(text, same string) (e command.Endpoint, err error) {
+	scheme, rest, ok := strings.Cut(strings.TrimSpace(text), "://")
+	if !ok {
+		scheme, rest = "http", scheme
+	}
+	hosts, path, _ := strings.Cut(rest, "/")
+	if strings.Contains(hosts, "@") {
+		return e, refuse("give the token, or etcd's USER:PASSWORD, by its flag", "an address cannot have a user or password")
+	}
+	switch system, secure := strings.CutSuffix(scheme, "+https"); command.System(system) {
+	case command.SystemConsul, command.SystemEtcd:
+		if e.System, scheme = command.System(system), "http"; secure {
+			scheme = "https"
+		}
+	}
+	wrong := refuse("write it as https://a:8501,b:8501/prefix/, consul://host:8500 or etcd://host:2379", "%q is not the address of a store", text)
+	for host := range strings.SplitSeq(hosts, ",") {
+		if hosts == thisCluster && !ok {
+			break
+		}
+		if name, port, err := net.SplitHostPort(host); err != nil || name == "" || port == "" {
+			return e, wrong
+		}
+		e.Addresses = append(e.Addresses, scheme+"://"+host)
+	}
+	if e.Prefix, err = url.PathUnescape(path); err != nil || scheme != "http" && scheme != "https" {
+		return e, wrong
+	}
+	switch {
+	case path == "":
+		e.Prefix = same
+	case path == ".":
+		e.Prefix = ""
+	case isFolder(same) && !isFolder(e.Prefix):
+		e.Prefix += "/"
+	}
+	return e, nil
+}
+
+func isFolder(prefix string) bool { return prefix == "" || strings.HasSuffix(prefix, "/") }
+
+// sideFlags say how to get into other stores. Each is given once for all of them, or once for each.
+type sideFlags struct {
+	side                                               string
+	token, tokenFile, ca, certificate, key, serverName []string
+}
+
+// add adds the flags, whose names begin with side.
+func (f *sideFlags) add(cmd *cobra.Command, side string) {
+	f.addCredentials(cmd, side)
+	cmd.Flags().StringArrayVar(&f.ca, side+"-ca-file", nil, "`file` with the authorities of that store's servers")
+	cmd.Flags().StringArrayVar(&f.serverName, side+"-tls-server-name", nil, "`name` that their certificates must have, if not the host of the address")
+}
+
+func (f *sideFlags) addCredentials(cmd *cobra.Command, side string) {
+	f.side = side
+	fs := cmd.Flags()
+	fs.StringArrayVar(&f.token, side+"-token", nil, "`secret` of a token of that store; for etcd USER:PASSWORD")
+	fs.StringArrayVar(&f.tokenFile, side+"-token-file", nil, "`file` with that secret")
+	fs.StringArrayVar(&f.certificate, side+"-client-cert", nil, "`file` with a client certificate for that store")
+	fs.StringArrayVar(&f.key, side+"-client-key", nil, "`file` with its key")
+}
+
+// endpoints reads where other stores are, and how to get in.
+func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint, error) {
+	if len(texts) == 0 {
+		return nil, refuse("name the other store, as in --"+f.side+" https://other:8501", "--%s is missing", f.side)
+	}
+	all := make([]command.Endpoint, len(texts))
+	for i, text := range texts {
+		var err error
+		if all[i], err = parseEndpoint(text, same); err == nil {
+			err = f.fill(&all[i], i, len(all))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// fill gives the i-th of n endpoints what the flags say of it.
+func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
+	for _, flag := range []struct {
+		name   string
+		values []string
+		isFile bool
+		into   *string
+	}{
+		{"token-file", f.tokenFile, true, &e.Credentials.Token}, {"token", f.token, false, &e.Credentials.Token},
+		{"client-cert", f.certificate, true, &e.Credentials.Certificate}, {"client-key", f.key, true, &e.Credentials.Key},
+		{"ca-file", f.ca, true, &e.CA}, {"tls-server-name", f.serverName, false, &e.ServerName},
+	} {
+		if len(flag.values) > 1 && len(flag.values) != n {
+			return refuse("give it once for all, or once for each", "--%s-%s is given %d times for %d stores", f.side, flag.name, len(flag.values), n)
+		}
+		if len(flag.values) == 0 {
+			continue
+		}
+		value := flag.values[i%len(flag.values)]
+		if flag.isFile && value != "" {
+			var err error
+			if value, err = textOfFile(value); err != nil {
+				return err
+			}
+		}
+		*flag.into = asTyped(value)
+	}
+	if strings.ContainsFunc(e.Credentials.Token, unicode.IsControl) {
+		return refuse("give the secret alone", "the token has several lines, or control characters")
+	}
+	return nil
+}
+
+func textOfFile(path string) (string, error) {
+	b, err := os.ReadFile(path)
+	if err == nil {
+		b, err = wholeText(b)
+	}
+	if err != nil {
+		return "", fileProblem(path, err)
+	}
+	return string(b), nil
+}
+
+// withoutPrefix names keys as jobs do.
+func withoutPrefix(prefix, flag string, keys []string) (names []string, err error) {
+	for _, key := range keys {
+		name, ok := strings.CutPrefix(key, prefix)
+		if !ok {
+			return nil, refuse("name keys in full, as the source has them", "%q in %s is not under %q", key, flag, prefix)
+		}
+		names = append(names, name)
+	}
+	return names, nil
+}

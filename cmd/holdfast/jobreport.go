@@ -1,0 +1,161 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/units"
+)
+
+// jobReport prints what a job does: a line for each key, and a summary. With --json each line is an object.
+type jobReport struct {
+	cmd  *cobra.Command
+	out  *bufio.Writer
+	json bool
+	// quiet leaves out plain successes, and silent all keys.
+	quiet, silent bool
+	spec          *command.JobSpec
+	sides         [2]string
+	heading       string // of the summary
+}
+
+func newJobReport(cmd *cobra.Command, conn *connectFlags, spec *command.JobSpec, quiet bool) *jobReport {
+	return &jobReport{cmd: cmd, out: bufio.NewWriter(cmd.OutOrStdout()), json: conn.json, quiet: quiet, spec: spec, sides: [2]string{"source", "target"}}
+}
+
+// remark tells the person at the terminal what is no result.
+func (r *jobReport) remark(format string, args ...any) {
+	if _ = r.out.Flush(); !r.json {
+		_, _ = fmt.Fprintln(r.cmd.ErrOrStderr(), printable(fmt.Sprintf(format, args...)))
+	}
+}
+
+func (r *jobReport) result(k command.KeyResult) error {
+	if r.silent || r.quiet && k.Plain() {
+		return nil
+	}
+	if k.Key = r.spec.From.Prefix + k.Key; r.json {
+		return json.NewEncoder(r.out).Encode(k)
+	}
+	line := fmt.Sprintf("%-9s %s", k.Outcome, k.Key)
+	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved {
+		line += "  at " + r.spec.To[k.Target].String()
+	}
+	if k.Detail != "" {
+		line += "  " + k.Detail
+	}
+	if k.From != nil || k.To != nil {
+		line += fmt.Sprintf("  (%s: %s; %s: %s)", r.sides[0], versionText(k.From), r.sides[1], versionText(k.To))
+	}
+	_, err := fmt.Fprintln(r.out, printable(line))
+	return err
+}
+
+func versionText(v *command.KeyVersion) string {
+	if v == nil {
+		return "absent"
+	}
+	text := units.Bytes(v.Size)
+	if v.Flags != 0 {
+		text += fmt.Sprint(", flags ", v.Flags)
+	}
+	if v.Index != 0 {
+		text += fmt.Sprint(", index ", v.Index)
+	}
+	if !v.Time.IsZero() {
+		text += ", " + v.Time.Local().Format(time.DateTime)
+	}
+	return text
+}
+
+func countsText(c command.JobCounts) string {
+	var parts []string
+	for _, count := range []struct {
+		n    uint64
+		what string
+	}{
+		{c.Sent, "sent (" + units.Bytes(c.Bytes) + ")"}, {c.Deleted, "deleted"}, {c.Moved, "moved"}, {c.Equal, "equal"},
+		{c.Different, "different"}, {c.Conflicts, "in conflict"}, {c.Refused, "refused"}, {c.Missing, "missing"},
+	} {
+		if count.n > 0 {
+			parts = append(parts, units.Count(count.n)+" "+count.what)
+		}
+	}
+	return cmp.Or(strings.Join(parts, ", "), "no keys")
+}
+
+func lagText(l *command.MirrorLag) string {
+	switch {
+	case l == nil:
+		return ""
+	case l.Changes == 0:
+		return "none"
+	case l.Changes < 0:
+		return "up to " + secondsText(l.Seconds)
+	}
+	return units.Plural(uint64(l.Changes), "change") + ", " + secondsText(l.Seconds)
+}
+
+func secondsText(s float64) string { return units.Span(time.Duration(s * float64(time.Second))) }
+
+// summary prints how a job stands. The error is errNo when keys are not as they should be.
+func (r *jobReport) summary(job command.Job) error {
+	if r.json {
+		_ = json.NewEncoder(r.out).Encode(job) // Flush has the error
+	} else {
+		for _, note := range job.Notes {
+			_, _ = fmt.Fprintln(r.out, printable(note))
+		}
+		_, _ = fmt.Fprintf(r.out, "%s: %s; %s, %s on the wire\n",
+			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), secondsText(job.Seconds), units.Bytes(job.Counts.WireBytes))
+	}
+	switch err := r.out.Flush(); {
+	case err != nil:
+		return err
+	case job.State == command.JobFailed:
+		return refuse("holdfast jobs resume "+job.ID+" tries again, holdfast jobs end "+job.ID+" forgets it", "%s", job.Problem)
+	case job.Counts.Unsettled() > 0:
+		return errNo
+	}
+	return nil
+}
+
+// follow prints what a job does until it is over, or until says that it is enough.
+func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) bool) error {
+	var problem, run string
+	f := client.Follow{
+		Missed: func(why error) { r.remark("not all keys are listed: %v", why) },
+		Until: func(job command.Job) bool {
+			if _ = r.out.Flush(); job.State == command.JobPaused {
+				job.Problem = "holdfast jobs resume " + id + " goes on"
+			}
+			if job.Problem != problem && job.Problem != "" && !job.State.Over() {
+				r.remark("%s: %s", job.State, job.Problem)
+			}
+			if run != "" && job.Run != "" && job.Run != run {
+				r.remark("%s goes on with the job; what was sent before counts as equal", job.Node)
+			}
+			problem, run = job.Problem, cmp.Or(job.Run, run)
+			return until != nil && until(job)
+		},
+	}
+	if !r.silent {
+		f.Result = r.result
+	}
+	job, err := c.FollowJob(r.cmd.Context(), id, f)
+	if r.cmd.Context().Err() != nil {
+		r.remark("the job goes on: holdfast jobs follow %[1]s shows it, holdfast jobs end %[1]s stops it", id)
+	}
+	if err != nil {
+		return cmp.Or(r.out.Flush(), err)
+	}
+	return r.summary(job)
+}

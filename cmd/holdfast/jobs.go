@@ -1,0 +1,157 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func newJobs() *cobra.Command {
+	cmd := newJobsList()
+	cmd.Use, cmd.Short = "jobs", "List, pause, resume and end sends and mirrors"
+	list := cmd.RunE
+	cmd.AddCommand(
+		newJobsList(), newJobsResume(), newJobsEnd(),
+		jobCommand("show", "Show a job, and the keys about which there is something to say", showJob),
+		jobCommand("follow", "Print what a job does, key by key, until it is over", func(j *namedJob) error {
+			return j.report(false).follow(j.c, j.ID, nil)
+		}),
+		jobCommand("pause", "Stop a job until it is resumed", func(j *namedJob) error {
+			return j.tell(j.c.PauseJob(j.cmd.Context(), j.ID))
+		}),
+		jobCommand("switch", "End a mirror once both sides are equal, and make its target writable", switchJob),
+	)
+	group(cmd)
+	cmd.RunE = list
+	return cmd
+}
+
+func newJobsList() *cobra.Command {
+	var conn connectFlags
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List all jobs",
+		Args:  exactArgs(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := conn.open()
+			if err != nil {
+				return err
+			}
+			jobs, err := c.Jobs(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return conn.table(cmd, jobs, jobRows(jobs...))
+		},
+	}
+	conn.add(cmd)
+	return cmd
+}
+
+func jobRows(jobs ...command.Job) [][]string {
+	rows := [][]string{{"ID", "KIND", "FROM", "TO", "STATE", "NODE", "LAG", "KEYS", "PROBLEM"}}
+	for _, j := range jobs {
+		var to []string
+		for _, e := range j.To {
+			to = append(to, e.String())
+		}
+		rows = append(rows, []string{j.ID, string(j.Kind), j.From.String(), strings.Join(to, " "), string(j.State), j.Node, lagText(j.Lag), countsText(j.Counts), j.Problem})
+	}
+	return rows
+}
+
+// namedJob is the job that a command is about.
+type namedJob struct {
+	command.Job
+	cmd  *cobra.Command
+	conn connectFlags
+	c    *client.Client
+}
+
+func jobCommand(name, short string, do func(*namedJob) error) *cobra.Command {
+	j := &namedJob{}
+	j.cmd = &cobra.Command{
+		Use:   name + " ID",
+		Short: short,
+		Args:  exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if args[0] == "" || strings.Contains(args[0], "/") {
+				return command.ErrJobNotFound.With("%q", args[0])
+			}
+			if j.c, err = j.conn.open(); err == nil {
+				j.Job, err = j.c.Job(cmd.Context(), args[0])
+			}
+			if err != nil {
+				return err
+			}
+			return do(j)
+		},
+	}
+	j.conn.add(j.cmd)
+	return j.cmd
+}
+
+func (j *namedJob) report(quiet bool) *jobReport {
+	return newJobReport(j.cmd, &j.conn, &j.JobSpec, quiet)
+}
+
+func (j *namedJob) tell(now command.Job, err error) error {
+	if err != nil {
+		return err
+	}
+	return j.conn.line(j.cmd, now, "%s is %s", now.ID, now.State)
+}
+
+func showJob(j *namedJob) error {
+	if !j.conn.json {
+		if err := table(j.cmd.OutOrStdout(), jobRows(j.Job)); err != nil {
+			return err
+		}
+	}
+	return j.report(true).follow(j.c, j.ID, func(command.Job) bool { return true })
+}
+
+func switchJob(j *namedJob) error {
+	if _, err := j.c.SwitchJob(j.cmd.Context(), j.ID); err != nil {
+		return err
+	}
+	r := j.report(true)
+	r.remark("waiting until the source is no longer written to, and both sides are equal")
+	err := r.follow(j.c, j.ID, nil)
+	if err == nil {
+		r.remark("both sides are equal, and %v can be written", j.To[0])
+	}
+	return err
+}
+
+func newJobsResume() *cobra.Command {
+	var side sideFlags
+	cmd := jobCommand("resume", "Run a job again, with your token and maybe new credentials for the other store", func(j *namedJob) error {
+		renewed := make([]command.Credentials, max(len(side.token), len(side.tokenFile), len(side.certificate), len(side.key)))
+		for i := range renewed {
+			var e command.Endpoint
+			if err := side.fill(&e, i, len(renewed)); err != nil {
+				return err
+			}
+			renewed[i] = e.Credentials
+		}
+		return j.tell(j.c.ResumeJob(j.cmd.Context(), j.ID, renewed...))
+	})
+	side.addCredentials(cmd, "remote")
+	return cmd
+}
+
+func newJobsEnd() *cobra.Command {
+	var force bool
+	cmd := jobCommand("end", "Stop a job and forget it; the target of a mirror becomes writable as it is", func(j *namedJob) error {
+		if err := j.c.EndJob(j.cmd.Context(), j.ID, force); err != nil {
+			return err
+		}
+		return j.conn.line(j.cmd, struct{ OK bool }{true}, "ended %s", j.ID)
+	})
+	cmd.Flags().BoolVar(&force, "force", false, "do not ask the target of a mirror, which stays read-only")
+	return cmd
+}

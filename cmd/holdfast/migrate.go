@@ -1,0 +1,146 @@
+package main
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const migrateHelp = `Both sides are compared, one consistent state is copied, and then a job follows the
+changes. To switch, stop the writers and run holdfast jobs switch, which compares
+again and ends the job. With --once the keys are sent, compared, and not followed.
+
+` + endpointHelp
+
+// migrateFlags are those of import and export.
+type migrateFlags struct {
+	jobFlags
+	side sideFlags
+	once bool
+}
+
+func (f *migrateFlags) add(cmd *cobra.Command, side string) {
+	f.jobFlags.add(cmd)
+	f.addMode(cmd)
+	f.addReplace(cmd)
+	f.side.add(cmd, side)
+	cmd.Flags().BoolVar(&f.once, "once", false, "copy once, by --mode, and do not follow changes")
+}
+
+func newImport() *cobra.Command {
+	var (
+		f                        migrateFlags
+		from, fromPrefix, prefix string
+	)
+	cmd := &cobra.Command{
+		Use:   "import --from (STORE | FILE)",
+		Short: "Move in from Consul or etcd",
+		Long: `Bring the keys of a running Consul or etcd here, where they are read-only until you
+switch. What has no counterpart, such as services and leases, is listed. A file is
+what consul kv export, consul snapshot save or etcdctl snapshot save has written; it is
+read once, by this command.
+
+` + migrateHelp,
+		Example: `  holdfast import --from consul://consul:8500 --from-token-file token --id from-consul
+  holdfast import --from etcd://etcd:2379 --from-prefix /config/ --prefix config/
+  holdfast import --from backup.snap`,
+		Args: exactArgs(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if from == "" {
+				return refuse("name a store or a file, as in --from consul://host:8500", "--from is missing")
+			}
+			if f.spec.From.Prefix = fromPrefix; !namesFile(from) {
+				source, err := f.side.endpoints(fromPrefix, from)
+				if err != nil {
+					return err
+				}
+				f.spec.From = source[0]
+			}
+			if !cmd.Flags().Changed("prefix") {
+				prefix = strings.TrimLeft(f.spec.From.Prefix, "/")
+			}
+			f.spec.Kind, f.spec.To = command.JobSend, []command.Endpoint{{Prefix: prefix}}
+			if err := f.complete(); err != nil {
+				return err
+			}
+			if namesFile(from) {
+				return f.sendFile(cmd, from)
+			}
+			return f.migrate(cmd)
+		},
+	}
+	f.add(cmd, "from")
+	cmd.Flags().StringVar(&from, "from", "", "the store or file to import")
+	cmd.Flags().StringVar(&fromPrefix, "from-prefix", "", "import only the keys under this")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "what takes the place of that prefix here (default: the same, without leading slashes)")
+	return cmd
+}
+
+func newExport() *cobra.Command {
+	var (
+		f  migrateFlags
+		to []string
+	)
+	cmd := &cobra.Command{
+		Use:     "export [PREFIX] --to STORE",
+		Short:   "Move out to Consul or etcd",
+		Long:    "Bring keys to a running Consul or etcd. For a file, see holdfast kv export.\n\n" + migrateHelp,
+		Example: `  holdfast export app/ --to etcd://etcd:2379//app/ --id to-etcd`,
+		Args:    exactArgs(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if len(to) == 0 {
+				return refuse("name a store, as in --to consul://host:8500; for a file write: holdfast kv export", "--to is missing")
+			}
+			f.spec.Kind, f.spec.From.Prefix = command.JobSend, strings.Join(args, "")
+			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, to...)
+			if err := cmp.Or(err, f.complete()); err != nil {
+				return err
+			}
+			return f.migrate(cmd)
+		},
+	}
+	f.add(cmd, "to")
+	cmd.Flags().StringArrayVar(&to, "to", nil, "the `store` to export to")
+	return cmd
+}
+
+// migrate runs the job between two comparisons. The second of a mirror comes with its switch.
+func (f *migrateFlags) migrate(cmd *cobra.Command) error {
+	if !f.once {
+		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {
+			return refuse("add --once, or use --replace", "--mode is for a copy that does not follow changes")
+		}
+	}
+	if f.detach {
+		return f.start(cmd)
+	}
+	if err := f.compareSides(cmd, "before"); err != nil {
+		return err
+	}
+	err := f.start(cmd)
+	if f.once && (err == nil || err == errNo) {
+		err = cmp.Or(f.compareSides(cmd, "after"), err)
+	}
+	return err
+}
+
+// compareSides has the cluster count the differences, by a job that is forgotten afterwards.
+func (f *migrateFlags) compareSides(cmd *cobra.Command, when string) error {
+	c, err := f.conn.open()
+	if err != nil {
+		return err
+	}
+	job, err := c.StartJob(cmd.Context(), command.JobSpec{Kind: command.JobCompare, From: f.spec.From, To: f.spec.To, Except: f.spec.Except, Rate: f.spec.Rate})
+	if err != nil {
+		return err
+	}
+	r := newJobReport(cmd, &f.conn, &job.JobSpec, true)
+	r.silent, r.heading = true, when
+	if err := r.follow(c, job.ID, nil); err != nil && err != errNo {
+		return err
+	}
+	return c.EndJob(cmd.Context(), job.ID, false)
+}

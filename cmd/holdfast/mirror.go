@@ -1,0 +1,136 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func newMirror() *cobra.Command {
+	var (
+		f                jobFlags
+		toSide, fromSide sideFlags
+		to, from         []string
+		owner, ownerCA   string
+	)
+	cmd := &cobra.Command{
+		Use:   "mirror PREFIX (--to STORE | --from STORE)",
+		Short: "Keep a prefix equal in two clusters",
+		Long: `Keep the keys under a prefix of this cluster equal in another one, or with --from
+equal to another one's. Either way a node of this cluster connects, and another takes
+over when it fails. At the target the keys are read-only. The command returns when
+the first copy is complete; holdfast jobs shows the lag.
+
+` + endpointHelp,
+		Example: `  holdfast mirror east/ --to http://n1:8500,n2:8500,n3:8500 --id east-to-home
+  holdfast mirror "" --except east/ --from http://n1:8500,n2:8500,n3:8500 --id from-home --forward`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			here := []command.Endpoint{{Prefix: args[0]}}
+			source := here
+			switch f.spec.Kind, f.spec.To = command.JobMirror, here; {
+			case len(to)+len(from) != 1:
+				return refuse("give either --to or --from, once", "a mirror has one other store")
+			case len(to) > 0:
+				f.spec.To, err = toSide.endpoints(args[0], to...)
+			default:
+				source, err = fromSide.endpoints(args[0], from...)
+			}
+			if err == nil && owner != "" {
+				f.spec.Owner, err = parseEndpoint(owner, "")
+			}
+			if err == nil && ownerCA != "" {
+				f.spec.Owner.CA, err = textOfFile(ownerCA)
+			}
+			if err != nil {
+				return err
+			}
+			f.spec.From = source[0]
+			if err := f.complete(); err != nil {
+				return err
+			}
+			return f.start(cmd)
+		},
+	}
+	f.add(cmd)
+	f.addReplace(cmd)
+	toSide.add(cmd, "to")
+	fromSide.add(cmd, "from")
+	fs := cmd.Flags()
+	fs.StringArrayVar(&to, "to", nil, "the `store` that gets this cluster's keys")
+	fs.StringArrayVar(&from, "from", nil, "the `store` whose keys this cluster gets")
+	fs.BoolVar(&f.spec.Forward, "forward", false, "have the target send plain puts and deletes to the owner instead of refusing them")
+	fs.StringVar(&owner, "owner", "", "where the target and its clients reach the owner (default: --from, or what the voters advertise)")
+	fs.StringVar(&ownerCA, "owner-ca-file", "", "file with the owner's authorities, for --forward")
+	return cmd
+}
+
+func newMirrors() *cobra.Command {
+	var conn connectFlags
+	cmd := &cobra.Command{
+		Use:   "mirrors",
+		Short: "List the prefixes that other clusters own here",
+	}
+	cmd.AddCommand(newMirrorsRelease())
+	group(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c, err := conn.open()
+		if err != nil {
+			return err
+		}
+		mirrors, err := c.Mirrors(cmd.Context())
+		if err != nil {
+			return err
+		}
+		rows := [][]string{{"ID", "PREFIX", "EXCEPT", "OWNER", "WRITES", "OWNER'S REVISION", "UPDATED"}}
+		for _, m := range mirrors {
+			rows = append(rows, mirrorRow(&m))
+		}
+		return conn.table(cmd, mirrors, rows)
+	}
+	conn.add(cmd)
+	return cmd
+}
+
+func mirrorRow(m *command.MirrorStatus) []string {
+	writes, revision, updated := "refused", fmt.Sprint(m.Revision), ""
+	if m.Forward {
+		writes = "forwarded"
+	}
+	if m.Revision == 0 {
+		revision = "copying"
+	} else if m.Incomplete {
+		revision += ", incomplete"
+	}
+	if !m.Updated.IsZero() {
+		updated = m.Updated.Local().Format(time.DateTime)
+	}
+	return []string{m.ID, fmt.Sprintf("%q", m.Prefix), strings.Join(m.Except, " "), m.Owner.String(), writes, revision, updated}
+}
+
+func newMirrorsRelease() *cobra.Command {
+	var conn connectFlags
+	cmd := &cobra.Command{
+		Use:   "release ID",
+		Short: "Make a mirror's keys this cluster's own, when their owner is lost",
+		Long: `Make the keys of a mirror writable here, as they are, without asking their owner.
+Should the owner come back, its job fails and writes nothing more.`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := conn.open()
+			if err == nil {
+				err = c.ReleaseMirror(cmd.Context(), args[0])
+			}
+			if err != nil {
+				return err
+			}
+			return conn.line(cmd, struct{ OK bool }{true}, "released %s: its keys can be written here", args[0])
+		},
+	}
+	conn.add(cmd)
+	return cmd
+}

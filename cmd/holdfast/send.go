@@ -1,0 +1,152 @@
+package main
+
+import (
+	"bufio"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// jobFlags are those of every command that starts a job.
+type jobFlags struct {
+	conn          connectFlags
+	spec          command.JobSpec
+	except        []string
+	rate          byteSize
+	detach, quiet bool
+}
+
+func (f *jobFlags) add(cmd *cobra.Command) {
+	f.addDirect(cmd)
+	cmd.Flags().StringVar(&f.spec.ID, "id", "", "name of the job (default: a random one)")
+	cmd.Flags().BoolVarP(&f.detach, "detach", "d", false, "print the job's name, and do not wait")
+}
+
+// addDirect is for commands that do the work themselves.
+func (f *jobFlags) addDirect(cmd *cobra.Command) {
+	f.conn.add(cmd)
+	f.conn.addReason(cmd)
+	cmd.Flags().StringArrayVar(&f.except, "except", nil, "leave the keys under this `prefix` alone; may be repeated")
+	cmd.Flags().Var(&f.rate, "rate", "bytes per second, such as 10MiB (0: no limit)")
+	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "name only keys about which there is something to say")
+}
+
+func (f *jobFlags) addMode(cmd *cobra.Command) {
+	cmd.Flags().StringVar((*string)(&f.spec.Mode), "mode", "", "keep (the default), overwrite, repair or move")
+}
+
+func (f *jobFlags) addReplace(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.spec.Replace, "replace", false, "let the mirror overwrite and delete keys that the target has under its prefix")
+}
+
+// complete puts into the job what the flags say, once its source is known.
+func (f *jobFlags) complete() (err error) {
+	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.reason
+	f.spec.Except, err = withoutPrefix(f.spec.From.Prefix, "--except", f.except)
+	return err
+}
+
+// start has the cluster run the job, and follows it: a mirror until its first copy is complete.
+func (f *jobFlags) start(cmd *cobra.Command) error {
+	c, err := f.conn.open()
+	if err != nil {
+		return err
+	}
+	job, err := c.StartJob(cmd.Context(), f.spec)
+	if err != nil {
+		return err
+	}
+	if f.detach {
+		return f.conn.line(cmd, job, "%s", job.ID)
+	}
+	r := newJobReport(cmd, &f.conn, &job.JobSpec, f.quiet)
+	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
+	if job.Kind == command.JobMirror && (err == nil || err == errNo) {
+		r.remark("the job %[1]s passes changes on; holdfast jobs switch %[1]s ends that with both sides equal", job.ID)
+	}
+	return err
+}
+
+func newSend() *cobra.Command {
+	var (
+		f          jobFlags
+		side       sideFlags
+		to         []string
+		list, file string
+	)
+	cmd := &cobra.Command{
+		Use:   "send PREFIX --to STORE",
+		Short: "Send keys straight to other clusters",
+		Long: `Have a node send the keys under a prefix to other stores. Only what differs travels.
+
+  keep       writes keys that the target lacks, and names those that differ
+  overwrite  also replaces those that differ
+  repair     also deletes those that the source lacks
+  move       as keep, then deletes here what all targets have
+
+The job goes on if this command ends; see holdfast jobs. The exit status is 1 when
+keys were in conflict, refused or missing.
+
+` + endpointHelp,
+		Example: `  holdfast send app/ --to https://other:8501/new/ --to-token-file token --to-ca-file ca.pem
+  holdfast send app/ --to http://east:8500 --to http://west:8500 --mode overwrite --first-rev 1200`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			f.spec.Kind, f.spec.From.Prefix = command.JobSend, args[0]
+			if f.spec.To, err = side.endpoints(args[0], to...); err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("keys") {
+				if f.spec.Keys, err = readKeyList(cmd, list, args[0]); err != nil {
+					return err
+				}
+			}
+			if err := f.complete(); err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("file") {
+				return f.sendFile(cmd, file)
+			}
+			return f.start(cmd)
+		},
+	}
+	f.add(cmd)
+	f.addMode(cmd)
+	side.add(cmd, "to")
+	fs := cmd.Flags()
+	fs.StringArrayVar(&to, "to", nil, "a `store` to send to; may be repeated")
+	fs.StringVar(&list, "keys", "", "send only the keys in this `file`, one on each line; - is standard input")
+	fs.StringVar(&file, "file", "", "take the keys from this export, archive or snapshot; then this command sends them itself")
+	fs.Uint64Var(&f.spec.FirstRevision, "first-rev", 0, "send only keys that changed from this revision on; with overwrite, their deletes too")
+	fs.Uint64Var(&f.spec.LastRevision, "last-rev", 0, "send keys as they were at this revision")
+	return cmd
+}
+
+func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
+	in, err := openSource(cmd, path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = in.Close() }()
+	text, _ := decodeText(in)
+	var keys []string
+	lines := bufio.NewScanner(text)
+	for lines.Scan() {
+		if !utf8.Valid(lines.Bytes()) {
+			return nil, refuse(saveAsUTF8, "%q in --keys is not UTF-8", lines.Text())
+		}
+		if strings.TrimSpace(lines.Text()) != "" {
+			keys = append(keys, lines.Text())
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return nil, fileProblem(path, err)
+	}
+	if len(keys) == 0 {
+		return nil, refuse("leave --keys out to send all", "%s names no key", path)
+	}
+	return withoutPrefix(prefix, "--keys", keys)
+}

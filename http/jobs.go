@@ -1,0 +1,120 @@
+package http
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	nethttp "net/http"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+// Jobs is what the API needs of the cluster's sends, mirrors and comparisons. by is who asks: a job reads and writes this
+// cluster with the rights of that token.
+type Jobs interface {
+	List(ctx context.Context) ([]command.Job, error)
+	Get(ctx context.Context, id string) (command.Job, error)
+	// Results returns a command.JobResults.
+	Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error)
+	Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error)
+	Pause(ctx context.Context, id string) (command.Job, error)
+	Resume(ctx context.Context, by command.Author, id string, renewed []command.Credentials) (command.Job, error)
+	Switch(ctx context.Context, id string) (command.Job, error)
+	End(ctx context.Context, by command.Author, id string, abandon bool) error
+}
+
+const (
+	jobsPath = "/v1/jobs"
+	// maxJob bounds the description of a job in bytes, its list of keys included.
+	maxJob = 1 << 20
+)
+
+// jobRoutes are those between clusters. A job has nodes connect to wherever it says, so it takes an operator.
+func jobRoutes(everywhere params) []route {
+	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
+	return []route{
+		{method: get, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).list), rule: ruleOperatorRead},
+		{method: post, path: jobsPath, params: everywhere, handle: jobHandler((*jobRequest).create), rule: ruleOperatorWrite},
+		{method: get, path: jobsPath + "/:id", params: everywhere, handle: jobHandler((*jobRequest).get), rule: ruleOperatorRead},
+		{method: del, path: jobsPath + "/:id", params: everywhere | set(paramForce), handle: jobHandler((*jobRequest).end), rule: ruleOperatorWrite},
+		{method: get, path: jobsPath + "/:id/results", params: everywhere | set(paramAfter), handle: jobHandler((*jobRequest).results), rule: ruleOperatorRead},
+		{method: put, path: jobsPath + "/:id/pause", params: everywhere, handle: jobHandler((*jobRequest).pause), rule: ruleOperatorWrite},
+		{method: put, path: jobsPath + "/:id/resume", params: everywhere, handle: jobHandler((*jobRequest).resume), rule: ruleOperatorWrite},
+		{method: put, path: jobsPath + "/:id/switch", params: everywhere, handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
+		{method: get, path: "/v1/mirrors", params: everywhere | set(paramStale, paramConsistent), handle: (*Server).getMirrors, rule: ruleOperatorRead},
+		{method: del, path: "/v1/mirrors/*id", params: everywhere, handle: (*Server).deleteMirror, rule: ruleOperatorWrite},
+		{method: post, path: move.Path, params: everywhere, handle: (*Server).postTransfer, rule: ruleData},
+	}
+}
+
+// jobRequest is a request about jobs.
+type jobRequest struct {
+	x    *exchange
+	ctx  context.Context
+	jobs Jobs
+	by   command.Author
+	id   string
+}
+
+func jobHandler(answer func(*jobRequest) (any, error)) func(*Server, *exchange) {
+	return func(s *Server, x *exchange) {
+		id, _, _ := strings.Cut(strings.TrimPrefix(x.r.URL.Path, jobsPath+"/"), "/")
+		switch by, err := x.asker(); {
+		case err != nil:
+			x.fail(err)
+		case s.cfg.Jobs == nil:
+			s.noRoute(x)
+		default:
+			x.replyOrFail(answer(&jobRequest{x, x.r.Context(), s.cfg.Jobs, by, id}))
+		}
+	}
+}
+
+func (r *jobRequest) list() (any, error)       { return r.jobs.List(r.ctx) }
+func (r *jobRequest) get() (any, error)        { return r.jobs.Get(r.ctx, r.id) }
+func (r *jobRequest) pause() (any, error)      { return r.jobs.Pause(r.ctx, r.id) }
+func (r *jobRequest) switchOver() (any, error) { return r.jobs.Switch(r.ctx, r.id) }
+
+func (r *jobRequest) results() (any, error) {
+	return r.jobs.Results(r.ctx, r.by, r.id, r.x.q.get(paramAfter))
+}
+
+func (r *jobRequest) end() (any, error) {
+	return true, r.jobs.End(r.ctx, r.by, r.id, r.x.q.has(paramForce) && r.x.q.get(paramForce) != "false")
+}
+
+func (r *jobRequest) create() (any, error) {
+	var spec command.JobSpec
+	if err := r.decode(&spec); err != nil {
+		return nil, err
+	}
+	if spec.Keys != nil && len(spec.Keys) == 0 {
+		return nil, badRequest("Invalid job: its list of keys is empty").advise("leave Keys out to send all")
+	}
+	job, err := r.jobs.Create(r.ctx, r.by, spec)
+	r.x.object = &auditObject{ID: job.ID, Name: fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To)}
+	return job, err
+}
+
+func (r *jobRequest) resume() (any, error) {
+	var renewed []command.Credentials
+	if err := r.decode(&renewed); err != nil {
+		return nil, err
+	}
+	return r.jobs.Resume(r.ctx, r.by, r.id, renewed)
+}
+
+// decode reads the body, if there is one.
+func (r *jobRequest) decode(into any) error {
+	body, err := r.x.readBody(maxJob, func(sizes string) error {
+		return tooLarge("Job is too large ("+sizes+")", "split its list of keys, or send a prefix")
+	})
+	if err == nil && len(body) > 0 {
+		if err = decodeStrictly(body, into); err != nil {
+			err = badRequest("Invalid job: " + err.Error())
+		}
+	}
+	return err
+}

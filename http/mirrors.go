@@ -1,0 +1,41 @@
+package http
+
+import (
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+func (x *exchange) mirrors(o command.ReadOptions) (all []move.Owned, err error) {
+	_, err = x.s.node.Read(x.r.Context(), o, func(v command.View) (err error) {
+		all, err = move.Mirrors(v)
+		return err
+	})
+	return all, err
+}
+
+// getMirrors is GET /v1/mirrors: the prefixes that other stores own here.
+func (s *Server) getMirrors(x *exchange) {
+	o, err := x.readOptions()
+	var all []move.Owned
+	if err == nil {
+		all, err = x.mirrors(o)
+	}
+	list := make([]command.MirrorStatus, len(all))
+	for i := range all {
+		list[i] = all[i].Status()
+	}
+	x.replyOrFail(list, err)
+}
+
+// deleteMirror is DELETE /v1/mirrors/ID: its keys become this cluster's own.
+func (s *Server) deleteMirror(x *exchange) {
+	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
+	if i := slices.IndexFunc(all, func(m move.Owned) bool { return m.ID == x.named() }); i >= 0 {
+		_, err = x.transfer(&move.Request{Scope: all[i].Scope, Release: all[i].ID})
+	} else if err == nil {
+		err = command.ErrJobNotFound.With("%q", x.named())
+	}
+	x.replyOrFail(true, err)
+}

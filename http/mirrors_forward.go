@@ -1,0 +1,137 @@
+package http
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	nethttp "net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+const (
+	// forwardMark begins the idempotency key of a forwarded write, once for each cluster that has passed it on. So an
+	// owner's address that leads back here makes no loop.
+	forwardMark = "forwarded:"
+	forwardHops = 3
+	// forwardTimeout is how long the owner may take, and forwardEcho how long the answer then waits for the mirror to
+	// bring the write back.
+	forwardTimeout = 10 * time.Second
+	forwardEcho    = 2 * time.Second
+)
+
+// forwardedWrite is a write that means the same in every cluster. One with an index or a session does not.
+type forwardedWrite struct {
+	method string
+	command.KV
+}
+
+func forwardable(c command.Command) (w forwardedWrite, ok bool) {
+	switch c := c.(type) {
+	case *command.Once:
+		return forwardable(c.Command)
+	case *command.Put:
+		return forwardedWrite{nethttp.MethodPut, command.KV{Key: c.Key, Value: c.Value, Flags: c.Flags}}, c.Mode == command.PutAlways
+	case *command.Delete:
+		return forwardedWrite{nethttp.MethodDelete, command.KV{Key: c.Key}}, !c.CAS
+	}
+	return w, false
+}
+
+// forward sends a write that a mirror has refused to the mirror's owner, if it is set so; else it returns the refusal.
+// The client's token, which has allowed the write here, must allow it there, too.
+func (x *exchange) forward(c command.Command, refusal error) error {
+	w, ok := forwardable(c)
+	once := headerValue(x.r.Header, "Idempotency-Key")
+	if !ok || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
+		return refusal
+	}
+	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
+	i := slices.IndexFunc(all, func(m move.Owned) bool { return m.Forward && m.Contains(w.Key) })
+	if i < 0 {
+		return refusal
+	}
+	if !strings.HasPrefix(once, forwardMark) {
+		once = fmt.Sprintf("%x", sha256.Sum256([]byte(cmp.Or(once, rand.Text()))))
+	}
+	if err := x.writeAtOwner(&all[i].Mirror, &w, forwardMark+once); err != nil {
+		return err
+	}
+	if !x.awaitEcho(&w) {
+		x.w.Header()["X-Holdfast-Await"] = []string{"behind"}
+	}
+	return nil
+}
+
+func (x *exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once string) error {
+	link, err := x.s.ownerLink(m.Owner)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(x.r.Context(), forwardTimeout)
+	defer cancel()
+	u := url.URL{Path: keyPath + m.Owner.Prefix + w.Key[len(m.Prefix):], RawQuery: fmt.Sprint("flags=", w.Flags)}
+	res, err := link.Do(ctx, w.method, u.RequestURI(), map[string]string{
+		"Accept": "application/json", "Idempotency-Key": once, "X-Consul-Token": x.secret(), headerReason: headerValue(x.r.Header, headerReason),
+	}, w.Value)
+	if err == nil {
+		defer res.Body.Close()
+		if res.StatusCode == nethttp.StatusOK && res.Header.Get("X-Consul-Index") != "" {
+			_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be used again
+			return nil
+		}
+		if err = link.Refusal(res); res.StatusCode < nethttp.StatusInternalServerError {
+			return err
+		}
+	}
+	return reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
+}
+
+func (s *Server) ownerLink(owner command.Endpoint) (*move.Link, error) {
+	name := [...]string{owner.String(), owner.CA, owner.ServerName}
+	link, ok := s.owners.Load(name)
+	if !ok {
+		made, err := move.NewLink(owner, move.Network{Dial: s.cfg.Dial})
+		if err != nil {
+			return nil, err
+		}
+		link, _ = s.owners.LoadOrStore(name, made)
+	}
+	return link.(*move.Link), nil
+}
+
+// awaitEcho reports whether this node comes to show a forwarded write soon, and then sends the revision at which it does.
+func (x *exchange) awaitEcho(w *forwardedWrite) (shown bool) {
+	ctx, cancel := context.WithTimeout(x.r.Context(), forwardEcho)
+	defer cancel()
+	for !shown && ctx.Err() == nil {
+		changed, stop := x.s.node.Watch(command.Target{Kind: command.TargetKey, Key: w.Key})
+		info, _ := x.s.node.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+			rec, err := v.Get(w.Key)
+			if shown = errors.Is(err, command.ErrKeyNotFound); w.method == nethttp.MethodPut {
+				shown = err == nil && rec.Flags == w.Flags && bytes.Equal(rec.Value, w.Value)
+			}
+			return nil
+		})
+		if shown {
+			x.indexHeader(info.Revision)
+			cancel()
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		stop()
+	}
+	return shown
+}

@@ -1,0 +1,75 @@
+package http
+
+import (
+	"context"
+	"errors"
+	nethttp "net/http"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+var kindTransfer = []string{move.ContentType}
+
+// Transfers returns what serves a job of this node, with the rights that its author's token has at each moment.
+func (s *Server) Transfers(a command.Author) *move.Server {
+	t := &move.Server{Node: s.node, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots}
+	if s.tokens != nil {
+		t.Who = func(ctx context.Context) (*acl.Identity, error) {
+			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)
+			if errors.Is(err, acl.ErrNotFound) {
+				err = command.ErrForbidden.With("the token that made the job has ended: resume the job with another")
+			}
+			return who, err
+		}
+	}
+	return t
+}
+
+// asker is the author of the request's writes.
+func (x *exchange) asker() (command.Author, error) {
+	if x.guard == nil {
+		return x.author(nil)
+	}
+	return x.author(x.guard.who())
+}
+
+// transfer serves a request with the rights of the client. move.Server judges these instead of the guard, which would
+// leave out in silence what may not be read.
+func (x *exchange) transfer(r *move.Request) (*move.Reply, error) {
+	a, err := x.asker()
+	if err != nil {
+		return nil, err
+	}
+	t := x.s.Transfers(a)
+	if g := x.guard; g != nil {
+		t.Who = func(context.Context) (*acl.Identity, error) {
+			err := g.identify()
+			return g.who(), err
+		}
+	}
+	return t.Serve(x.r.Context(), r)
+}
+
+// postTransfer is POST /v1/transfer: one call of another cluster's job, or of holdfast compare.
+func (s *Server) postTransfer(x *exchange) {
+	body, err := x.readBody(move.MaxRequest+s.cfg.MaxValue, func(sizes string) error { return tooLarge("Transfer is too large ("+sizes+")", "send less at once") })
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	var r move.Request
+	if r.Items, err = move.Decode(body, &r); err != nil {
+		x.fail(badRequest("Invalid transfer: " + clientsWords(err).Error()))
+		return
+	}
+	reply, err := x.transfer(&r)
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	message := move.Encode(reply, reply.Items)
+	x.more, x.gathered = [][]byte{message}, int64(len(message))
+	x.reply(nethttp.StatusOK, kindTransfer)
+}

@@ -1,0 +1,53 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/jobs"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+// newJobs makes what runs sends and mirrors. The API, which judges their tokens, is there before any runs.
+func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
+	return jobs.New(jobs.Config{
+		Node: n, Self: r.info.self, Dir: r.cfg.DataDir,
+		Server: func(a command.Author) *move.Server { return r.api.Transfers(a) },
+		Dial:   r.host.dial, WANRate: r.cfg.WANRate, Log: r.log.Named("jobs"),
+	})
+}
+
+// answerJobs serves other members, which are answered only once the jobs are there.
+func (r *nodeRun) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
+	return r.jobs.Answer(ctx, question)
+}
+
+func jobMetrics(m *jobs.Manager) []http.Metric {
+	over := func(step func(so float64, p *command.JobProgress) float64) func() float64 {
+		return func() (value float64) {
+			for _, p := range m.Running() {
+				if p.Lag == nil {
+					p.Lag = &command.MirrorLag{}
+				}
+				value = step(value, &p)
+			}
+			return value
+		}
+	}
+	return []http.Metric{
+		{Name: "holdfast_jobs_running", Help: "Sends, mirrors and comparisons that this node runs.",
+			Value: over(func(so float64, _ *command.JobProgress) float64 { return so + 1 })},
+		{Name: "holdfast_jobs_troubled", Help: "Those of them that wait for something, or whose keys a mirror's target refuses.",
+			Value: over(func(so float64, p *command.JobProgress) float64 {
+				if p.Problem != "" {
+					so++
+				}
+				return so
+			})},
+		{Name: "holdfast_mirror_lag_seconds", Help: "Largest lag of the mirrors that this node runs.",
+			Value: over(func(so float64, p *command.JobProgress) float64 { return max(so, p.Lag.Seconds) })},
+		{Name: "holdfast_mirror_lag_changes", Help: "Most changes that the target of one of them is known to lack.",
+			Value: over(func(so float64, p *command.JobProgress) float64 { return max(so, float64(p.Lag.Changes)) })},
+	}
+}

@@ -1,0 +1,55 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+)
+
+// askTimeout is how long a member may take to say whether it has a key.
+const askTimeout = 2 * time.Second
+
+// question is what one member asks another: for a key, or for the results of a run from an offset on.
+type question struct {
+	Key    keyID  `json:",omitempty"`
+	Run    string `json:",omitempty"`
+	Offset int64  `json:",omitempty"`
+}
+
+// Answer serves Node.AskJobs.
+func (m *Manager) Answer(_ context.Context, request []byte) ([]byte, error) {
+	var q question
+	if err := json.Unmarshal(request, &q); err != nil {
+		return nil, err
+	}
+	if q.Key != nil {
+		return m.keys.load(q.Key), nil
+	}
+	r := m.runNamed(q.Run)
+	if r == nil {
+		return nil, errResultsGone
+	}
+	return r.results.page(q.Run, q.Offset)
+}
+
+func (m *Manager) fetchKey(ctx context.Context, id keyID) []byte {
+	members, _ := m.members(ctx) // without them there is nobody to ask
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	answers := make(chan []byte, len(members))
+	for _, member := range members {
+		asking.Go(func() {
+			key, _ := m.Node.AskJobs(ctx, member.ID, mustJSON(question{Key: id}))
+			answers <- key
+		})
+	}
+	for range members {
+		if key := <-answers; id.fits(key) {
+			return key
+		}
+	}
+	return nil
+}

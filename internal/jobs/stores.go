@@ -1,0 +1,76 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"golang.org/x/time/rate"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/move/foreign"
+)
+
+// task is a job with its stores open.
+type task struct {
+	move.Task
+	links []*move.Link
+}
+
+func (t *task) close() {
+	for _, l := range t.links {
+		l.Close()
+	}
+}
+
+// open makes the stores of a job. It connects to none.
+func (m *Manager) open(ctx context.Context, r *record, tally *move.Tally) (*task, error) {
+	credentials, err := m.keys.open(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	t, author, ownLimit := &task{Task: move.Task{Spec: r.Spec, Tally: tally}}, r.Author, move.NewLimit(r.Spec.Rate)
+	author.Reason = cmp.Or(r.Spec.Reason, string(r.Spec.Kind)+" "+r.Spec.ID)
+	var stores []move.Store
+	for i, e := range endpoints(&r.Spec) {
+		e, scope := *e, command.Scope{Prefix: e.Prefix, Except: r.Spec.Except}
+		if e.Local() {
+			stores = append(stores, &move.Cluster{Scope: scope, Call: m.Server(author).Serve})
+			continue
+		}
+		e.Credentials = credentials[i]
+		link, err := move.NewLink(e, move.Network{Dial: m.Dial, Limits: slices.Concat(ownLimit, m.wanLimit(&e)), Count: tally.Wire, Reason: author.Reason})
+		if err != nil {
+			return nil, err
+		}
+		var store move.Store = &move.Cluster{Scope: scope, Call: link.Call}
+		if e.System != "" {
+			if store, err = foreign.Open(link, foreign.Names{Scope: scope, Under: local(&r.Spec).Prefix}, m.Dir); err != nil {
+				return nil, err
+			}
+		}
+		stores, t.links = append(stores, store), append(t.links, link)
+	}
+	t.From, t.To = stores[0], stores[1:]
+	return t, nil
+}
+
+// local is the side of a job that this cluster is.
+func local(s *command.JobSpec) *command.Endpoint {
+	if s.From.Local() {
+		return &s.From
+	}
+	return &s.To[0]
+}
+
+// wanLimit is what all jobs of this node share on the way to a store.
+func (m *Manager) wanLimit(e *command.Endpoint) []*rate.Limiter {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	store := slices.Min(e.Addresses)
+	if m.wan[store] == nil && m.WANRate > 0 {
+		m.wan[store] = move.NewLimit(m.WANRate)
+	}
+	return m.wan[store]
+}

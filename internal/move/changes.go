@@ -1,0 +1,54 @@
+package move
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A list of changes ends between two revisions once it has changesBytes or changesItems, so that a transaction arrives
+// in one step. Only a revision that brings it to oversize times as much is cut.
+const (
+	changesBytes = 512 << 10
+	changesItems = 2048
+	oversize     = 8
+)
+
+// ChangeQuery asks for the changes behind a position.
+type ChangeQuery struct {
+	After Position
+	// Wait is how long to wait while there is none.
+	Wait time.Duration `json:",omitempty"`
+	// CountOnly leaves out the items.
+	CountOnly bool `json:",omitempty"`
+}
+
+// Changes is a stretch of history.
+type Changes struct {
+	Items []Item `json:"-"`
+	Count int
+	// First is when the first of them was made; zero when that is not known.
+	First time.Time `json:",omitzero"`
+	// Reached is where the stretch ends, and More whether history goes on behind that.
+	Reached Position
+	More    bool
+
+	bytes uint64
+}
+
+// Add appends a change, unless the list is full, and reports whether it did.
+func (c *Changes) Add(q *ChangeQuery, at command.Position, it Item) bool {
+	room := uint64(1)
+	if at.Revision == c.Reached.Revision {
+		room = oversize
+	}
+	if c.More = c.bytes >= room*changesBytes || uint64(c.Count) >= room*changesItems; c.More {
+		return false
+	}
+	c.Count++
+	c.Reached = Position{Position: at}
+	if !q.CountOnly {
+		c.Items, c.bytes = append(c.Items, it), c.bytes+it.bytes()
+	}
+	return true
+}

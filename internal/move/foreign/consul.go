@@ -1,0 +1,272 @@
+package foreign
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+// consul is a prefix of Consul's KV store. Consul has no history: to follow it is to wait for its index to change, and
+// to compare again.
+type consul struct {
+	link  *move.Link
+	names Names
+	dir   string
+}
+
+// consulEntry is a key, in the API and in snapshots.
+type consulEntry struct {
+	Key, Session       string
+	Value              []byte
+	Flags, ModifyIndex uint64
+}
+
+func (e *consulEntry) item() move.Item {
+	return move.Item{Key: e.Key, Value: e.Value, Flags: e.Flags, Revision: e.ModifyIndex, Held: e.Session != ""}
+}
+
+func (c *consul) do(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	return c.link.Do(ctx, method, path, map[string]string{"X-Consul-Token": c.link.Credentials.Token}, body)
+}
+
+func escapedPath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
+
+// said is the beginning of an answer's text.
+func said(res *http.Response) string {
+	b, _ := io.ReadAll(io.LimitReader(res.Body, 512))
+	return strings.Join(strings.Fields(string(b)), " ")
+}
+
+func (c *consul) failure(res *http.Response, text string) error {
+	if res.StatusCode == http.StatusForbidden {
+		return move.Forbidden("at %v: %s", c.link.Endpoint, text)
+	}
+	return c.link.Failed(fmt.Errorf("%s: %s", res.Status, text))
+}
+
+// read asks the leader for a key or prefix, and has use, if set, read what there is.
+func (c *consul) read(ctx context.Context, key, query string, use func(*json.Decoder) error) (at move.Position, h http.Header, err error) {
+	res, err := c.do(ctx, http.MethodGet, escapedPath("/v1/kv/"+key)+"?consistent"+query, nil)
+	if err != nil {
+		return at, nil, err
+	}
+	defer res.Body.Close()
+	index, noIndex := strconv.ParseUint(res.Header.Get("X-Consul-Index"), 10, 64)
+	switch {
+	case res.StatusCode != http.StatusOK && res.StatusCode != http.StatusNotFound:
+		err = c.failure(res, said(res))
+	case noIndex != nil: // a proxy's 404 must not pass for an empty store
+		err = c.link.Failed(errors.New("it answers " + res.Status + ", and not as Consul would"))
+	case res.Header.Get("X-Consul-Results-Filtered-By-Acls") == "true":
+		err = move.Forbidden("at %v: Consul hides some of the keys from the token", c.link.Endpoint)
+	case res.StatusCode == http.StatusOK && use != nil:
+		err = use(json.NewDecoder(res.Body))
+	default:
+		_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be used again
+	}
+	return move.EndOf(max(index, 1)), res.Header, err
+}
+
+// topLevel is the cheapest read that has the index of a whole prefix.
+const topLevel = "&keys&separator=/"
+
+// Info implements move.Store. Consul names no cluster, so its address stands for it.
+func (c *consul) Info(ctx context.Context) (move.Info, error) {
+	info := move.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope}
+	if strings.HasPrefix(c.names.Prefix, "/") {
+		return info, command.ErrInvalidJob.With("the prefix %q begins with a slash, which Consul's keys do not", c.names.Prefix)
+	}
+	// A listing is just empty for a token that may read nothing; the read of one key is refused.
+	_, h, err := c.read(ctx, c.names.Prefix+"-", "", nil)
+	if err != nil || h.Get("X-Holdfast-Node") == "" {
+		return info, err
+	}
+	// Holdfast speaks this dialect, too, and a move to itself would delete all.
+	res, err := c.do(ctx, http.MethodGet, "/v1/changes/?from=1&to=0", nil)
+	if err != nil {
+		return info, err
+	}
+	defer res.Body.Close()
+	if res.StatusCode >= http.StatusInternalServerError {
+		return info, c.failure(res, said(res))
+	}
+	info.Cluster = cmp.Or(res.Header.Get("X-Holdfast-Cluster"), info.Cluster)
+	return info, nil
+}
+
+// Snapshot implements move.Store. One listing is of one state.
+func (c *consul) Snapshot(ctx context.Context, _ move.Look) (*move.Snapshot, error) {
+	var at move.Position
+	spool, err := move.NewSpool(c.dir, func(add func(move.Item) error) (err error) {
+		at, _, err = c.read(ctx, c.names.Prefix, "&recurse", func(d *json.Decoder) error { return c.each(d, c.names.Adding(add)) })
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return spool.As(at), nil
+}
+
+// each reads a listing entry by entry, to its end.
+func (c *consul) each(d *json.Decoder, add func(move.Item) error) error {
+	if _, err := d.Token(); err != nil {
+		return c.link.Failed(err)
+	}
+	for d.More() {
+		var e consulEntry
+		if err := d.Decode(&e); err != nil {
+			return c.link.Failed(err)
+		}
+		if err := add(e.item()); err != nil {
+			return err
+		}
+	}
+	if _, err := d.Token(); err != nil {
+		return c.link.Failed(fmt.Errorf("the listing was cut off: %w", err))
+	}
+	return nil
+}
+
+// Changes implements move.Store.
+func (c *consul) Changes(ctx context.Context, q move.ChangeQuery) (move.Changes, error) {
+	query := topLevel
+	if q.Wait > 0 {
+		query += fmt.Sprintf("&index=%d&wait=%dms", q.After.Revision, q.Wait/time.Millisecond)
+	}
+	at, _, err := c.read(ctx, c.names.Prefix, query, nil)
+	if err == nil && at.Revision != q.After.Revision {
+		err = move.ErrNoHistory
+	}
+	return move.Changes{Reached: at}, err
+}
+
+// Apply implements move.Store.
+func (c *consul) Apply(ctx context.Context, b move.Batch) (move.Applied, error) {
+	return applyInTransactions(b.Items, func(items []move.Item) error {
+		err := c.write(ctx, items, b.Mirror == "")
+		if len(items) == 1 && errors.Is(err, refusal("")) {
+			return c.unlessThere(ctx, &items[0])
+		}
+		return err
+	})
+}
+
+func (c *consul) write(ctx context.Context, items []move.Item, conditional bool) error {
+	path, body, err := c.request(items, conditional)
+	if err != nil {
+		return err
+	}
+	res, err := c.do(ctx, http.MethodPut, path, body)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	switch text, status := said(res), res.StatusCode; {
+	case status == http.StatusOK && text != "false":
+		_, _ = io.Copy(io.Discard, res.Body)
+		return nil
+	case strings.Contains(text, "Permission denied"), status == http.StatusRequestEntityTooLarge, status == http.StatusBadRequest:
+		return refusal(cmp.Or(text, res.Status))
+	case status == http.StatusOK, status == http.StatusConflict && conditional:
+		return refusal("")
+	case status == http.StatusConflict:
+		return refusal(cmp.Or(text, res.Status))
+	default:
+		return c.failure(res, text)
+	}
+}
+
+// request is a transaction, which takes keys as they are; or a plain put of a value that in base64 would not fit into one.
+func (c *consul) request(items []move.Item, conditional bool) (path string, body []byte, err error) {
+	type op struct {
+		Verb, Key    string
+		Value        []byte `json:",omitempty"`
+		Flags, Index uint64
+	}
+	var ops []struct{ KV op }
+	for _, it := range items {
+		o := op{Verb: "set", Key: c.names.theirs(it.Key), Value: it.Value, Flags: it.Flags}
+		if !utf8.ValidString(o.Key) || o.Key == "" {
+			return "", nil, refusal("Consul takes only text as a key")
+		}
+		switch {
+		case conditional && it.Deleted:
+			o.Verb, o.Index = "delete-cas", it.Revision
+		case conditional:
+			o.Verb, o.Index = "cas", it.Revision
+		case it.Deleted:
+			o.Verb = "delete"
+		}
+		ops = append(ops, struct{ KV op }{o})
+	}
+	if o := ops[0].KV; len(o.Value) > txnBytes { // which comes alone
+		path = fmt.Sprintf("%s?flags=%d", escapedPath("/v1/kv/"+o.Key), o.Flags)
+		if conditional {
+			path += fmt.Sprint("&cas=", o.Index)
+		}
+		return path, o.Value, nil
+	}
+	body, err = json.Marshal(ops)
+	return "/v1/txn", body, err
+}
+
+// unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
+func (c *consul) unlessThere(ctx context.Context, it *move.Item) error {
+	var now []consulEntry
+	if _, _, err := c.read(ctx, c.names.theirs(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
+		return err
+	}
+	if it.Deleted && len(now) == 0 || !it.Deleted && len(now) == 1 && now[0].Flags == it.Flags && bytes.Equal(now[0].Value, it.Value) {
+		return nil
+	}
+	return refusal("")
+}
+
+// LeftBehind implements Store.
+func (c *consul) LeftBehind(ctx context.Context) []string {
+	left := leftovers{}
+	var services map[string]any
+	left.unknown("services", c.list(ctx, "/v1/catalog/services", &services))
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		left.add("services", name)
+	}
+	for kind, path := range map[string]string{"sessions": "/v1/session/list", "prepared queries": "/v1/query", "ACL policies": "/v1/acl/policies"} {
+		var all []struct{ Name string }
+		left.unknown(kind, c.list(ctx, path, &all))
+		for _, one := range all {
+			left.add(kind, one.Name)
+		}
+	}
+	return left.lines()
+}
+
+// list reads what a path lists; nothing where the feature is off.
+func (c *consul) list(ctx context.Context, path string, into any) error {
+	res, err := c.do(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	switch res.StatusCode {
+	case http.StatusOK:
+		return json.NewDecoder(res.Body).Decode(into)
+	case http.StatusNotFound, http.StatusUnauthorized:
+		return nil
+	}
+	return errors.New(res.Status)
+}

@@ -1,0 +1,275 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// followWait is how long a mirror waits for a change in one call.
+	followWait = time.Second
+	// inspectEvery is how often it looks whether either side has become another: restored, released, or part of a circle.
+	inspectEvery = 5 * time.Second
+	// idleCursorEvery is how often it stores a cursor that only changes of other keys have moved. Without that, history
+	// would leave a quiet mirror behind.
+	idleCursorEvery = 30 * time.Second
+	// incompleteEvery is how often it tries again what the target has refused.
+	incompleteEvery = time.Minute
+	// restartPause lies between two runs of follow, which may each compare all keys.
+	restartPause = 200 * time.Millisecond
+)
+
+// Target is a store that a mirror can own keys of.
+type Target interface {
+	Store
+	// Own makes the store's keys those of a mirror, and Release gives them back to its clients.
+	Own(ctx context.Context, m command.Mirror) error
+	Release(ctx context.Context, id string) error
+}
+
+// Establish makes a target that of a mirror. Unless replace allows it, the target must have nothing to lose.
+func Establish(ctx context.Context, m command.Mirror, source Store, target Target, replace bool) error {
+	t := Task{From: source, To: []Store{target}}
+	from, to, err := t.Check(ctx)
+	if err != nil {
+		return err
+	}
+	if err := checkCircle(&from, &to[0]); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(to[0].Mirrors, func(o Owned) bool { return o.ID != m.ID }); i >= 0 {
+		return to[0].Mirrors[i].Refusal()
+	}
+	if !replace {
+		if err := checkEmpty(ctx, target); err != nil {
+			return err
+		}
+	}
+	m.OwnerCluster = from.Cluster
+	if err := target.Own(ctx, m); err != nil {
+		return err
+	}
+	// From here on a mirror in the other direction sees the circle.
+	_, err = target.Apply(ctx, Batch{Mirror: m.ID, Cursor: &Cursor{Origins: from.origins()}})
+	return err
+}
+
+func checkEmpty(ctx context.Context, target Store) error {
+	s, err := target.Snapshot(ctx, Look{Live: true})
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	p, err := s.read(ctx, Query{Limit: 1})
+	if len(p.Items) > 0 {
+		return command.ErrInvalidJob.With("the target has keys under its prefix, such as %q, which a mirror overwrites or deletes: allow that with --replace", p.Items[0].Key)
+	}
+	return err
+}
+
+// Mirror keeps an established target equal to its source.
+//
+// Every write is conditional on the target's cursor. So any number of nodes may run one mirror, and requests may arrive
+// twice or late: each change is applied once and in order.
+type Mirror struct {
+	ID    string
+	From  Store
+	To    Target
+	Retry Retry
+	Tally *Tally
+	// Switch has Run release the target and return, once a comparison finds both sides equal.
+	Switch bool
+	// Last is the lag that the run before has reported. It is counted on from there while the target does not answer.
+	Last command.MirrorLag
+
+	from, to   Store // with Retry
+	fromInfo   Info
+	toInfo     Info
+	cursor     Cursor
+	stored     []byte    // cursor, as the target has it
+	written    time.Time // when this run last stored it
+	compared   time.Time // when this run last compared all keys
+	distrusted bool      // the cursor is of no use
+	following  atomic.Bool
+	meter      meter
+}
+
+var errReleased = command.ErrInvalidJob.With("the mirror was released at its target")
+
+// Run mirrors until ctx ends, or it cannot go on.
+func (m *Mirror) Run(ctx context.Context) error {
+	m.from, m.to = retrying{m.From, m.Retry}, retrying{m.To, m.Retry}
+	var measuring sync.WaitGroup
+	defer measuring.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.meter.level(time.Now().Add(-time.Duration(m.Last.Seconds * float64(time.Second))))
+	m.meter.reach(EndOf(m.Last.Revision))
+	measuring.Go(func() { m.meter.run(ctx, m.From) })
+	for {
+		switch err := m.follow(ctx); {
+		case errors.Is(err, errFenced):
+		case errors.Is(err, ErrNoHistory):
+			m.distrusted = true
+		case errors.Is(err, command.ErrCompacted):
+			m.distrust("the source's history does not lead on from what the target has (%v)", err)
+		case err == errReleased && m.Switch: // by a run that ended before it could say so
+			return m.compare(ctx)
+		default:
+			return err
+		}
+		if err := Sleep(ctx, restartPause); err != nil {
+			return err
+		}
+	}
+}
+
+// Status says how far the mirror is behind, and why it last had to compare all keys. It may be called at any time.
+func (m *Mirror) Status() (lag command.MirrorLag, note string) { return m.meter.status() }
+
+// Following reports whether the first copy is complete. It may be called at any time.
+func (m *Mirror) Following() bool { return m.following.Load() }
+
+func (m *Mirror) distrust(format string, args ...any) {
+	m.distrusted = true
+	m.meter.explain(time.Now().UTC().Format(time.RFC3339) + " compared all keys: " + fmt.Sprintf(format, args...))
+}
+
+// follow passes changes on from where the target says it is. It returns nil only after a switch.
+func (m *Mirror) follow(ctx context.Context) error {
+	for inspected := (time.Time{}); ; {
+		if time.Since(inspected) >= inspectEvery {
+			if err := m.inspect(ctx); err != nil {
+				return err
+			}
+			inspected = time.Now()
+		}
+		if m.distrusted || m.cursor.At.Revision == 0 || m.cursor.Incomplete && time.Since(m.compared) >= incompleteEvery {
+			if err := m.resync(ctx); err != nil {
+				return err
+			}
+		}
+		m.following.Store(true)
+		quiet, err := m.step(ctx)
+		if err != nil {
+			return err
+		}
+		if quiet && m.Switch && !m.cursor.Incomplete {
+			if done, err := m.switchOver(ctx); done || err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// inspect reads what both sides are now, and the cursor.
+func (m *Mirror) inspect(ctx context.Context) (err error) {
+	if m.toInfo, err = m.to.Info(ctx); err != nil {
+		return err
+	}
+	i := slices.IndexFunc(m.toInfo.Mirrors, func(o Owned) bool { return o.ID == m.ID })
+	if i < 0 {
+		return errReleased
+	}
+	own := m.toInfo.Mirrors[i]
+	if !slices.Equal(own.Cursor, m.stored) {
+		m.adopt(own.Cursor)
+	}
+	if m.fromInfo, err = m.from.Info(ctx); err != nil {
+		return err
+	}
+	if own.OwnerCluster != "" && own.OwnerCluster != m.fromInfo.Cluster {
+		return command.ErrInvalidJob.With("the source is another cluster than when the mirror was made: %s, not %s", m.fromInfo.Cluster, own.OwnerCluster)
+	}
+	if err := checkCircle(&m.fromInfo, &m.toInfo); err != nil {
+		return err
+	}
+	if !reflect.DeepEqual(m.fromInfo.origins(), m.cursor.Origins) {
+		return m.advance(ctx, nil, m.cursor)
+	}
+	return nil
+}
+
+func (m *Mirror) adopt(stored []byte) {
+	m.stored, m.cursor = stored, decodeCursor(stored)
+	m.meter.reach(m.cursor.At)
+}
+
+func (m *Mirror) recipient() recipient {
+	return recipient{Store: m.to, noFlags: m.toInfo.NoFlags, tally: m.Tally}
+}
+
+// advance writes items, and the cursor that they lead to.
+func (m *Mirror) advance(ctx context.Context, items []Item, next Cursor) error {
+	next.Origins = m.fromInfo.origins()
+	applied, err := m.recipient().write(ctx, Batch{Items: items, Mirror: m.ID, Expect: m.stored, Cursor: &next})
+	if err == nil {
+		m.written = time.Now()
+		m.adopt(applied.Cursor)
+	}
+	return err
+}
+
+// step passes on the next changes; quiet says that there were none for a while.
+func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
+	changes, err := m.from.Changes(ctx, ChangeQuery{After: m.cursor.At, Wait: followWait})
+	if err != nil {
+		return false, err
+	}
+	next := m.cursor
+	next.At = changes.Reached
+	if changes.Count > 0 || time.Since(m.written) >= idleCursorEvery && decodeCursor(m.stored).At.Before(next.At.Position) {
+		return false, m.advance(ctx, changes.Items, next)
+	}
+	m.cursor = next
+	m.meter.reach(next.At)
+	return !changes.More, nil
+}
+
+// resync makes the target equal to the source's present state. The cursor is cleared before that state is chosen: so it
+// is newer than whatever anybody else has written, and no key goes back.
+func (m *Mirror) resync(ctx context.Context) error {
+	if err := m.advance(ctx, nil, Cursor{}); err != nil {
+		return err
+	}
+	m.distrusted = false
+	began := time.Now()
+	from, err := m.from.Snapshot(ctx, Look{})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	m.Tally.anew()
+	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
+	if err := c.run(ctx, m.toInfo.NoFlags, func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
+		return err
+	}
+	m.compared = time.Now()
+	m.meter.level(began)
+	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Tally.Counts().Refused > 0})
+}
+
+func (m *Mirror) compare(ctx context.Context) error {
+	t := Task{From: m.from, To: []Store{m.to}, Tally: m.Tally}
+	return t.Compare(ctx, Look{})
+}
+
+// switchOver releases the target if it equals the source.
+func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
+	if err := m.compare(ctx); err != nil {
+		return false, err
+	}
+	if n := m.Tally.Counts().Different; n > 0 {
+		m.distrust("%d differed at the switch; is the source still written to?", n)
+		return false, nil
+	}
+	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })
+}

@@ -1,0 +1,227 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Task is a job with its stores.
+type Task struct {
+	Spec  command.JobSpec
+	From  Store
+	To    []Store
+	Tally *Tally
+}
+
+// UseRetry has all calls of the task's stores go through retry.
+func (t *Task) UseRetry(retry Retry) {
+	t.From = retrying{t.From, retry}
+	for i := range t.To {
+		t.To[i] = retrying{t.To[i], retry}
+	}
+}
+
+// Check asks all stores what they are, and refuses a send that would write to its own source, or to a mirror.
+func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
+	if from, err = t.From.Info(ctx); err != nil {
+		return from, nil, err
+	}
+	if t.Spec.Mode == command.ModeMove && len(from.Mirrors) > 0 {
+		return from, nil, from.Mirrors[0].Refusal()
+	}
+	to = make([]Info, len(t.To))
+	for i, target := range t.To {
+		switch to[i], err = target.Info(ctx); {
+		case err != nil:
+			return from, nil, err
+		case t.Spec.Kind != command.JobSend:
+		case from.Cluster == to[i].Cluster && from.Scope.Overlaps(to[i].Scope):
+			return from, nil, command.ErrInvalidJob.With("source and target are the same cluster, and %q and %q overlap", from.Scope.Prefix, to[i].Scope.Prefix)
+		case len(to[i].Mirrors) > 0:
+			return from, nil, to[i].Mirrors[0].Refusal()
+		}
+	}
+	return from, to, nil
+}
+
+// Compare names each key in which the source and the first target differ. Two nodes of one cluster are read at one
+// revision, unless look allows each its own.
+func (t *Task) Compare(ctx context.Context, look Look) error {
+	fromInfo, toInfo, err := t.Check(ctx)
+	if err != nil {
+		return err
+	}
+	from, err := t.From.Snapshot(ctx, look)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if fromInfo.Cluster == toInfo[0].Cluster && !look.Stale {
+		look.Revision = from.At.Revision
+	}
+	to, err := t.To[0].Snapshot(ctx, look)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	t.Tally.anew()
+	d := differ{from: from, to: to, noFlags: fromInfo.NoFlags || toInfo[0].NoFlags, tally: t.Tally, found: func(pairs []pair) error {
+		for _, p := range pairs {
+			t.Tally.add(p.result(0, command.OutcomeDifferent), 0)
+		}
+		return ctx.Err()
+	}}
+	return d.all(ctx)
+}
+
+// Send brings one state of the source to all targets. When history drops that state meanwhile it begins again with the
+// newest, unless revisions were asked for.
+func (t *Task) Send(ctx context.Context) error {
+	for {
+		err := t.sendOnce(ctx)
+		if !errors.Is(err, command.ErrCompacted) || t.Spec.FirstRevision != 0 || t.Spec.LastRevision != 0 {
+			return err
+		}
+		t.Tally.anew()
+	}
+}
+
+func (t *Task) sendOnce(ctx context.Context) error {
+	fromInfo, toInfo, err := t.Check(ctx)
+	if err != nil {
+		return err
+	}
+	from, err := t.From.Snapshot(ctx, Look{Revision: t.Spec.LastRevision})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	mode := t.Spec.Mode
+	if mode == command.ModeOverwrite && t.Spec.FirstRevision != 0 {
+		mode = command.ModeRepair // the deletes among the changes count, too
+	}
+	targets, sending := errgroup.WithContext(ctx)
+	for i, target := range t.To {
+		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, noFlags: toInfo[i].NoFlags, tally: t.Tally}}
+		targets.Go(func() error {
+			return c.run(sending, fromInfo.NoFlags || toInfo[i].NoFlags, func(ctx context.Context, d *differ) error { return t.compareChosen(ctx, d, i) })
+		})
+	}
+	if err := targets.Wait(); err != nil || mode != command.ModeMove {
+		return err
+	}
+	return t.deleteArrived(ctx, from)
+}
+
+// compareChosen compares the keys that the job is about with one target.
+func (t *Task) compareChosen(ctx context.Context, d *differ, target int) error {
+	if len(t.Spec.Keys) == 0 && t.Spec.FirstRevision == 0 {
+		return d.all(ctx)
+	}
+	return t.chosen(ctx, d.from, func(items []Item) error {
+		return d.some(ctx, slices.DeleteFunc(items, func(it Item) bool {
+			missing := it.Deleted && len(t.Spec.Keys) > 0 && t.Spec.Mode != command.ModeRepair
+			if missing {
+				t.Tally.add(command.KeyResult{Key: it.Key, Target: target, Outcome: command.OutcomeMissing}, 0)
+			}
+			return missing
+		}))
+	})
+}
+
+// chosen gives fn the source's items that the job is about, with hashes.
+func (t *Task) chosen(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
+	switch {
+	case len(t.Spec.Keys) > 0:
+		return from.lookUp(ctx, slices.Compact(slices.Sorted(slices.Values(t.Spec.Keys))), false, fn)
+	case t.Spec.FirstRevision != 0:
+		return t.changed(ctx, from, fn)
+	}
+	for l := (listing{s: from}); !l.ended; l.items = nil {
+		if err := l.fill(ctx); err != nil {
+			return err
+		}
+		if err := fn(l.items); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changed gives fn the items of a snapshot that changed from FirstRevision on. A key comes when history reaches its
+// last change, so none has to be remembered.
+func (t *Task) changed(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
+	for at := EndOf(t.Spec.FirstRevision - 1); at.Before(from.At.Position); {
+		changes, err := t.From.Changes(ctx, ChangeQuery{After: at})
+		if err != nil {
+			return err
+		}
+		last := map[string]*Item{}
+		for i := range changes.Items {
+			if it := &changes.Items[i]; it.Revision <= from.At.Revision {
+				last[it.Key] = it
+			}
+		}
+		if err := from.lookUp(ctx, slices.Sorted(maps.Keys(last)), false, func(items []Item) error {
+			return fn(slices.DeleteFunc(items, func(it Item) bool {
+				change := last[it.Key]
+				return change == nil || change.Deleted != it.Deleted || !it.Deleted && change.Revision != it.Revision
+			}))
+		}); err != nil || !changes.More {
+			return err
+		}
+		at = changes.Reached
+	}
+	return nil
+}
+
+// deleteArrived ends a move. It reads each key back from all targets, and deletes it at the source if they have it and
+// the source's has not changed since.
+func (t *Task) deleteArrived(ctx context.Context, from *Snapshot) error {
+	var targets []*Snapshot
+	for _, target := range t.To {
+		s, err := target.Snapshot(ctx, Look{Live: true})
+		if err != nil {
+			return err
+		}
+		defer s.Close()
+		targets = append(targets, s)
+	}
+	c := copier{to: recipient{Store: t.From, source: true, tally: t.Tally}}
+	return c.batching(ctx, func(ctx context.Context) error {
+		return t.chosen(ctx, from, func(items []Item) error {
+			items, err := t.arrived(ctx, items, targets)
+			for i := range items {
+				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])
+			}
+			return err
+		})
+	})
+}
+
+// arrived returns those of the source's items that are safe at all targets, and that nobody holds.
+func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot) ([]Item, error) {
+	for i, target := range targets {
+		pairs, err := pairUp(ctx, items, target)
+		if err != nil {
+			return nil, err
+		}
+		items = nil
+		for _, p := range pairs {
+			switch {
+			case p.from == nil || !p.same(false):
+			case p.from.Held:
+				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "locked at the source, and stays there"}, 0)
+			default:
+				items = append(items, *p.from)
+			}
+		}
+	}
+	return items, nil
+}
