@@ -65,6 +65,18 @@ sim: ## SEEDS clusters in virtual time, from SEED on
 cluster-test: ## real processes under kills, cuts and pauses
 	go test -timeout 16m -parallel $(WAITERS) ./cluster-tests
 
+# The web page in Chromium. The tests have a module of their own, and build the program.
+PAGE_TEST = cd cluster-tests/page && CGO_ENABLED=0 TMPDIR=$(or $(TMPDIR),$(IN_MEMORY),/tmp) go test -trimpath -count 1 -timeout 30m
+.PHONY: page-test page-test-all pictures
+page-test: ## everyday work on the web page, in a browser
+	$(PAGE_TEST)
+
+page-test-all: ## the same, and every view's looks, faults, the operator's orders, a million keys; with times
+	$(PAGE_TEST) -v -all
+
+pictures: ## the pictures of docs/PAGE.md
+	$(PAGE_TEST) -run '^TestEveryView$$' -all -pictures $(CURDIR)/docs/page
+
 HOURS ?= 0
 jepsen: image-context ## every workload under every fault on real processes, in about an hour; HOURS=n goes on with new seeds
 	if docker build -q --target prebuilt -t holdfast:jepsen -f Dockerfile bin/image; then export HOLDFAST_IMAGE=holdfast:jepsen; fi; \

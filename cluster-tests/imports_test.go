@@ -113,6 +113,8 @@ var importMap = []rule{
 		"it stands a whole cluster on another network and another time, and knows it from outside"},
 	{"cluster-tests/peers/etcdclient", []string{"internal/bench"},
 		"it puts the same loads on etcd, from a module of its own"},
+	{"cluster-tests/page", nil,
+		"it drives a browser, from a module of its own"},
 	{"cluster-tests/plant", nil,
 		"it changes sources as text, and compiles with none of them"},
 	{"cluster-tests/debian-ndjson", nil,

@@ -1,18 +1,47 @@
 package http
 
 import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"fmt"
 	"io/fs"
 	"mime"
 	nethttp "net/http"
 	"path"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-db/holdfast/ui"
 )
 
-// pagePolicy lets the page load its own parts and nothing else.
-const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+// pagePolicy lets the page load its own parts and nothing else, and has the browser refuse to make
+// markup of a string. Pictures among the values are shown from data: addresses.
+const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+// pagePart is a file of the page as it is sent.
+type pagePart struct {
+	plain, gzipped []byte
+	tag            string
+}
+
+// pageParts has them by name, from the first request on. Neither embedded files nor a buffer can fail.
+var pageParts = sync.OnceValue(func() map[string]pagePart {
+	parts, packer := map[string]pagePart{}, gzip.NewWriter(nil)
+	_ = fs.WalkDir(ui.Files, ".", func(name string, entry fs.DirEntry, _ error) error {
+		if !entry.IsDir() {
+			plain, _ := ui.Files.ReadFile(name)
+			var packed bytes.Buffer
+			packer.Reset(&packed)
+			_, _ = packer.Write(plain)
+			_ = packer.Close()
+			parts[name] = pagePart{plain, packed.Bytes(), fmt.Sprintf(`W/"%.8x"`, sha256.Sum256(plain))}
+		}
+		return nil
+	})
+	return parts
+})
 
 // getRoot leads people with a browser to the page. Programs get the 404 they
 // expect.
@@ -40,8 +69,8 @@ func (s *Server) getUI(x *exchange) {
 	if name == "" {
 		name = "index.html"
 	}
-	content, err := fs.ReadFile(ui.Files, name)
-	if err != nil {
+	part, found := pageParts()[name]
+	if !found {
 		s.noRoute(x)
 		return
 	}
@@ -50,6 +79,16 @@ func (s *Server) getUI(x *exchange) {
 	h["X-Content-Type-Options"] = headNoSniff
 	h["Referrer-Policy"] = []string{"no-referrer"}
 	h["Cache-Control"] = []string{"no-cache"}
+	h["Vary"] = []string{"Accept-Encoding"}
+	h["Etag"] = []string{part.tag}
+	if headerValue(x.r.Header, ifNoneMatch) == part.tag {
+		x.replyEmpty(nethttp.StatusNotModified)
+		return
+	}
+	content := part.plain
+	if accepted := headerValue(x.r.Header, "Accept-Encoding"); strings.Contains(accepted, "gzip") && !strings.Contains(accepted, "q=0") {
+		content, h["Content-Encoding"] = part.gzipped, []string{"gzip"}
+	}
 	x.out = append(x.out, content...)
 	x.reply(nethttp.StatusOK, []string{mime.TypeByExtension(path.Ext(name))})
 }

@@ -1,0 +1,112 @@
+package page
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+)
+
+var (
+	all      = flag.Bool("all", false, "also run the tests that take minutes")
+	pictures = flag.String("pictures", "", "directory for a picture of each view")
+	port     = flag.Int("port", 29000, "the first of twenty ports for the cluster")
+	patience = flag.Duration("patience", 2*time.Minute, "how long anything may take")
+)
+
+var (
+	program string          // holdfast, as built for these tests
+	browser context.Context // in which each person has a profile of their own
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if err := run(m); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(m *testing.M) error {
+	chromium, err := findChromium()
+	if err != nil {
+		fmt.Println("the tests of the web page are skipped: install Chromium;", err)
+		return nil
+	}
+	dir, err := os.MkdirTemp("", "page")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	program = filepath.Join(dir, "holdfast")
+	if out, err := exec.Command("go", "build", "-C", "../..", "-trimpath", "-o", program, "./cmd/holdfast").CombinedOutput(); err != nil {
+		return fmt.Errorf("build the program: %w\n%s", err, out)
+	}
+	// The defaults have --headless, --disable-background-networking and --disable-sync.
+	allocator, release := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
+		chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("disable-lcd-text", true), chromedp.WSURLReadTimeout(*patience),
+		chromedp.UserDataDir(filepath.Join(dir, "profile")), chromedp.Env("TMPDIR="+dir, "TZ="+zone))...)
+	defer release()
+	ctx, quit := chromedp.NewContext(allocator)
+	defer quit()
+	if err := chromedp.Do(ctx); err != nil {
+		return fmt.Errorf("start Chromium: %w", err)
+	}
+	browser = ctx
+	m.Run()
+	return nil
+}
+
+// zone is the browser's time zone: not UTC, so that a time in the wrong one shows.
+const zone = "Asia/Kolkata"
+
+// findChromium installs it where it is missing and apt can be used.
+func findChromium() (string, error) {
+	for _, name := range []string{"chromium", "google-chrome", "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome"} {
+		if path, err := exec.LookPath(name); err == nil {
+			return path, nil
+		}
+	}
+	if os.Geteuid() == 0 {
+		const install = "apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends chromium fonts-inter"
+		if out, err := exec.Command("sh", "-c", install).CombinedOutput(); err != nil {
+			return "", fmt.Errorf("%w: %s", err, out)
+		}
+	}
+	return exec.LookPath("chromium")
+}
+
+func heavy(t *testing.T) {
+	if !*all {
+		t.Skip("make page-test-all runs it")
+	}
+}
+
+// eventually waits until try has nothing to complain of.
+func eventually(t *testing.T, try func() error) {
+	t.Helper()
+	tick := time.Tick(100 * time.Millisecond)
+	for deadline := time.Now().Add(*patience); ; <-tick {
+		err := try()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

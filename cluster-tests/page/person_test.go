@@ -1,0 +1,163 @@
+package page
+
+import (
+	"context"
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	cdpbrowser "github.com/chromedp/cdproto/browser"
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+)
+
+//go:embed testdata/person.js
+var senses string
+
+// person is somebody with a browser. Each step waits until it can be taken.
+type person struct {
+	t   *testing.T
+	tab context.Context
+	via cluster // the node that serves the page
+}
+
+// visitor opens the page at an address. An exception or a breach of the content policy fails the test.
+func (c cluster) visitor(at string) person {
+	tab, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
+	p := person{c.t, tab, c}
+	p.do(chromedp.EmulateViewport(1280, 800))
+	var listening sync.WaitGroup
+	messages := chromedp.Console(tab)
+	listening.Go(func() {
+		for m, err := range messages {
+			if err != nil {
+				return
+			}
+			if m.IsException() || m.Source == "security" {
+				c.t.Errorf("%s:%d: %s", m.URL, m.Line+1, m)
+			}
+		}
+	})
+	c.t.Cleanup(func() {
+		closeTab()
+		listening.Wait()
+	})
+	p.do(chromedp.Navigate(at + "/ui/"))
+	return p.sees("All keys")
+}
+
+// reader is a visitor of the cluster's node who has logged in with its token.
+func (c cluster) reader() person {
+	p := c.visitor(address(c.node))
+	if c.token != "" {
+		p.clicks("Log in").types("Token", c.token).clicks("Log in").misses("Log in")
+	}
+	return p
+}
+
+func (c cluster) editor() person { return c.reader().edits() }
+
+func (p person) edits() person { return p.clicks("Edit").sees("Editing is on") }
+
+func (p person) do(steps ...chromedp.Action[chromedp.Void]) person {
+	p.t.Helper()
+	check(p.t, chromedp.Do(p.tab, steps...))
+	return p
+}
+
+// until evaluates a script until it has no complaint.
+func (p person) until(script string) person {
+	p.t.Helper()
+	eventually(p.t, func() error {
+		complaint, err := chromedp.Run(p.tab, chromedp.Evaluate[string](`(async () => await (`+script+`) || "")()`, chromedp.EvalAwaitPromise))
+		if complaint != "" {
+			return fmt.Errorf("%.1500s", complaint)
+		}
+		return err
+	})
+	return p
+}
+
+func (p person) finds(condition string) person {
+	p.t.Helper()
+	return p.until(fmt.Sprintf("!(%s) && %q", condition, "not so: "+condition))
+}
+
+func (p person) step(verb string, args ...string) person {
+	p.t.Helper()
+	list, _ := json.Marshal(append([]string{}, args...))
+	return p.until(fmt.Sprintf("%s.%s(...%s)", senses, verb, list))
+}
+
+func (p person) each(verb string, objects []string) person {
+	p.t.Helper()
+	for _, object := range objects {
+		p.step(verb, object)
+	}
+	return p
+}
+
+func (p person) sees(texts ...string) person   { p.t.Helper(); return p.each("sees", texts) }
+func (p person) misses(texts ...string) person { p.t.Helper(); return p.each("misses", texts) }
+func (p person) clicks(names ...string) person { p.t.Helper(); return p.each("clicks", names) }
+func (p person) isAt(name string) person       { p.t.Helper(); return p.step("isAt", name) }
+func (p person) presses(keys string) person    { p.t.Helper(); return p.do(chromedp.KeyEvent(keys)) }
+
+func (p person) chooses(name, value string) person {
+	p.t.Helper()
+	return p.step("chooses", name, value)
+}
+
+// types replaces the text of a field.
+func (p person) types(name, text string) person {
+	p.t.Helper()
+	p.step("selects", name)
+	_, err := chromedp.Call(p.tab, input.InsertText, input.InsertTextParams{Text: text})
+	check(p.t, err)
+	return p
+}
+
+// opens follows a link, once the node has all that was written so far.
+func (p person) opens(link string) person {
+	p.t.Helper()
+	p.via.ask("GET", "kv/?keys&limit=1&consistent", "")
+	return p.opensAtOnce(link)
+}
+
+func (p person) opensAtOnce(link string) person {
+	p.t.Helper()
+	return p.until(fmt.Sprintf(`import("./kit/route.js").then(({ go }) => new Promise((done) => {
+		addEventListener("hashchange", () => done(), { once: true });
+		go(%q);
+	}))`, "#/"+link))
+}
+
+func (p person) uploads(name, content string) person {
+	p.t.Helper()
+	file := filepath.Join(p.t.TempDir(), name)
+	check(p.t, os.WriteFile(file, []byte(content), 0o600))
+	return p.finds(`document.querySelector("[type=file]")`).do(chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{file}))
+}
+
+// downloads clicks a control, and gives the content of the file that comes of it.
+func (p person) downloads(control, name string) string {
+	p.t.Helper()
+	dir := p.t.TempDir()
+	_, err := chromedp.CallBrowser(p.tab, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{
+		Behavior: "allow", DownloadPath: dir, BrowserContextID: chromedp.FromContext(p.tab).BrowserContextID,
+	})
+	check(p.t, err)
+	p.clicks(control)
+	var content []byte
+	eventually(p.t, func() error {
+		if content, err = os.ReadFile(filepath.Join(dir, name)); len(content) == 0 {
+			return fmt.Errorf("%s has not come: %v", name, err)
+		}
+		return nil
+	})
+	return string(content)
+}

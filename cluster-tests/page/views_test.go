@@ -1,0 +1,106 @@
+package page
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+const config = `# The checkout service, in production
+replicas: 6
+image: "registry.example/checkout:4.12.0"
+database:
+  host: db-primary.internal
+  pool: 40
+  timeout: 2.5 # seconds
+payments:
+  providers: ["card", "invoice"]
+  retry: true
+`
+
+// furnish gives a cluster what a small shop would keep in it, and returns its people.
+func furnish(c cluster) (ana, ben cluster) {
+	ana = c.as("Ana Lindqvist", writeAll+` operator = "write" agent_prefix "" { policy = "write" }`)
+	ben = c.as("Ben Okafor", writeAll)
+	robot := c.as("deploy pipeline", writeAll).because("release 4.12")
+	robot.fill("shop/checkout/tenants/t%04d", 1240)
+	robot.put("dns/ttl", "300", "terraform/network", `{"version": 4}`, "shop/catalog/replicas", "3", "shop/search/replicas", "2",
+		"shop/checkout/config.yaml", strings.NewReplacer("pool: 40", "pool: 20", "replicas: 6", "replicas: 4").Replace(config),
+		"shop/checkout/limits.json", `{"perMinute": 600, "burst": 50}`, "shop/checkout/version", "4.12.0",
+		"shop/catalog/database", "postgres://db-primary.internal/catalog", "dns/db-primary", "10.0.4.17")
+	ben.because("winter sale").put("shop/checkout/flags/one-click", "true", "shop/checkout/banner%20text", "Free delivery until Sunday",
+		"shop/checkout/config.yaml", strings.Replace(config, "pool: 40", "pool: 20", 1))
+	ana.because("OPS-412: the pool ran dry").put("shop/checkout/config.yaml", config)
+	ana.because("no longer used").ask("DELETE", "kv/shop/search/replicas", "")
+	robot.put("locks/deploy?acquire="+c.session("deploy 4.12"), "", "shop/checkout/leader?acquire="+c.session("checkout-7f9c"), "checkout-7f9c")
+	return ana, ben
+}
+
+// Each view has contrast and names in both themes, and fits a phone. The manual's pictures are made on the way.
+func TestEveryView(t *testing.T) {
+	heavy(t)
+	c := startCluster(t, "--acl")
+	ana, ben := furnish(c)
+	const key = "shop/checkout/config.yaml"
+	p := ana.editor()
+	p.opens("keys/shop/checkout/").sees("1,240 keys").inspects("folder")
+	p.opens("key/" + key).sees("OPS-412").inspects("key")
+	p.opens("history/" + key).sees("From revision").inspects("history")
+	p.opens("search/?q=db-primary").sees("3 matches").inspects("search")
+	p.opens("changes/").sees("locks/deploy").inspects("changes")
+	c.at("w1").put("locks/deploy?acquire="+c.session("deploy 4.13"), "")
+	p.opens("locks/").sees("at w1").inspects("locks")
+
+	p.opens("edit/"+key).types("Value", strings.Replace(config, "2.5", "4", 1)).inspects("editor")
+	ben.because("more for the weekend").put(key, strings.Replace(config, "replicas: 6", "replicas: 9", 1))
+	p.clicks("Review and save", "Save").sees("Yours is not saved").inspects("conflict").clicks("Keep theirs").sees("Edit value")
+
+	//MORE
+	c.dev("cut", "west")
+	p.opens("sites/").sees("Site west is cut off").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
+	ana.at("w1").reader().opensAtOnce("sites/").sees("reaches no leader", "its data is up to").clicks("Dark or light").inspects("cut-off")
+}
+
+func (p person) inspects(view string) person {
+	p.t.Helper()
+	const otherTheme = `document.querySelector("#theme").click()`
+	p.step("inspects").picture(view)
+	p.until(otherTheme).step("inspects").do(chromedp.EmulateViewport(375, 740)).step("inspects")
+	if view == "folder" {
+		p.picture("phone")
+	}
+	return p.until(otherTheme).do(chromedp.EmulateViewport(1280, 800))
+}
+
+func (p person) picture(name string) {
+	if *pictures == "" {
+		return
+	}
+	png, err := chromedp.Run(p.tab, chromedp.CaptureScreenshot())
+	check(p.t, err)
+	check(p.t, os.MkdirAll(*pictures, 0o755))
+	check(p.t, os.WriteFile(filepath.Join(*pictures, name+".png"), png, 0o644))
+}
+
+// It logs the time from the start of the navigation until the first rows are there, in browsers with empty caches.
+func TestTheFirstView(t *testing.T) {
+	heavy(t)
+	c := startCluster(t)
+	c.fill("k%03d", 100)
+	var times []float64
+	for i := range 7 {
+		t.Run(fmt.Sprint(i), func(t *testing.T) {
+			p := c.in(t).reader().sees("k099 ok")
+			ms, err := chromedp.Run(p.tab, chromedp.Evaluate[float64](`performance.getEntriesByName("folder shown")[0].startTime`))
+			check(t, err)
+			times = append(times, ms)
+		})
+	}
+	slices.Sort(times)
+	t.Logf("first view after %.0f ms", times)
+}

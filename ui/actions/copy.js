@@ -1,0 +1,103 @@
+// Copying, moving and renaming. Nothing is overwritten, and a key leaves its old name only once it has the new one.
+
+import { body, checkName, fromBase64, getKey, path, read, transact, write } from "../kit/api.js";
+import { dialog, reasonField } from "../kit/dialog.js";
+import { h } from "../kit/dom.js";
+import { lastPart, name, plural } from "../kit/format.js";
+import { field, input, notice, toast } from "../kit/parts.js";
+
+// A transaction has up to 128 operations, two for each key that moves, and 512 KiB.
+const keysAtOnce = 64;
+const bytesAtOnce = 500_000;
+
+const asFolder = (text) => text.replace(/[^/]$/, "$&/");
+
+/** pagesOf yields the records of an entry, all of one revision. */
+async function* pagesOf({ Key, Folder }, signal) {
+  const query = { stale: false, consistent: true };
+  if (!Folder) yield [await getKey(Key, query, signal)].filter(Boolean);
+  for (let more = Folder; more;) {
+    const reply = await read(path("kv", Key), { ...query, recurse: true, limit: keysAtOnce }, signal);
+    const records = await body(reply) ?? [];
+    query.rev ??= reply.headers.get("X-Holdfast-Applied");
+    query.after = records.at(-1)?.Key;
+    more = reply.headers.has("X-Holdfast-More");
+    yield records;
+  }
+}
+
+/** carry takes records to the names in their field "to", and gives those that it had to leave. */
+async function carry(records, move, options) {
+  if (records.length === 0) return [];
+  const steps = records.map(({ Key, to, Value, Flags, ModifyIndex }) =>
+    [{ Verb: "cas", Key: to, Value, Flags, Index: 0 }, ...(move ? [{ Verb: "delete-cas", Key, Index: ModifyIndex }] : [])]);
+  if (new Blob([JSON.stringify(steps)]).size > bytesAtOnce) {
+    if (records.length === 1) return await carryLarge(records[0], move, options) ? [] : records;
+    const half = records.length >> 1;
+    return [...await carry(records.slice(0, half), move, options), ...await carry(records.slice(half), move, options)];
+  }
+  const { errors } = await transact(steps.flat(), options);
+  if (errors.length === 0) return [];
+  const invalid = errors.find((error) => /too long|invalid key/i.test(error.What));
+  if (invalid) throw new Error(invalid.What);
+  const left = new Set(errors.map((error) => records[Math.floor(error.OpIndex / steps[0].length)]));
+  return [...left, ...await carry(records.filter((record) => !left.has(record)), move, options)];
+}
+
+/** carryLarge takes two steps for a value that fits into no transaction. */
+async function carryLarge({ Key, to, Value, Flags, ModifyIndex }, move, options) {
+  const happened = async (key, request) => (await write(path("kv", key), { ...options, ...request })).json();
+  return await happened(to, { query: { cas: 0, flags: Flags }, body: fromBase64(Value) })
+    && (!move || happened(Key, { method: "DELETE", query: { cas: ModifyIndex } }));
+}
+
+function targetOf(entry, to, several) {
+  const into = several || (!entry.Folder && /(^|\/)$/.test(to));
+  const named = entry.Folder ? asFolder(to) : to;
+  const target = checkName(into ? asFolder(to) + lastPart(entry.Key) : named);
+  if (entry.Folder ? target.startsWith(entry.Key) : target === entry.Key) throw new Error(`Choose another name: ${entry.Key} cannot go into its own place.`);
+  return target;
+}
+
+/** copy asks where entries are to go, and gives the new name of the first when all have arrived. */
+export function copy(entries, { move = false, folder = "" } = {}) {
+  const several = entries.length > 1;
+  const [verb, did] = move ? ["Move", "Moved"] : ["Copy", "Copied"];
+
+  async function run({ to, reason, signal, say }) {
+    const targets = entries.map((entry) => targetOf(entry, to, several));
+    const inside = several && entries.find((entry) => entry.Folder && asFolder(to).startsWith(entry.Key));
+    if (inside) throw new Error(`Choose a folder outside of ${inside.Key}`);
+    let [done, left, example] = [0, 0, undefined];
+    try {
+      for (const [i, entry] of entries.entries()) {
+        for await (const page of pagesOf(entry, signal)) {
+          const records = page.map((record) => ({ ...record, to: targets[i] + record.Key.slice(entry.Key.length) }));
+          const stays = (record) => !record.to || (move && record.Session);
+          const stayed = [...records.filter(stays), ...await carry(records.filter((record) => !stays(record)), move, { reason, signal })];
+          done += records.length - stayed.length;
+          left += stayed.length;
+          example ??= stayed[0]?.Key;
+          say(`${did} ${plural(done, "key")}…`);
+        }
+      }
+    } catch (error) {
+      throw Object.assign(error, done && { outcome: `${did} ${plural(done, "key")} before that; try again for the rest.` });
+    }
+    const summary = `${did} ${plural(done, "key")}`;
+    toast(left ? notice("warn", `${summary}, and left ${plural(left, "key")}`, "such as ", name(example), ": the new name is taken, or the key is locked or has just changed.") : summary);
+    return left ? undefined : targets[0];
+  }
+
+  return dialog({
+    title: `${verb} ${several ? plural(entries.length, "entry", "entries") : entries[0].Key}`,
+    writes: true,
+    content: [
+      field(several ? "Into the folder" : "New name, with its folders", input({ name: "to", value: several ? folder : entries[0].Key, autofocus: true })),
+      h("p.muted", "Keys that exist are never overwritten. The history stays with the old name. ",
+        (several || entries[0].Folder) && `It goes in steps of up to ${keysAtOnce} keys: keep this tab open.`),
+      reasonField(),
+    ],
+    choices: [{ label: verb, run }],
+  });
+}

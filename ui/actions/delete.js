@@ -1,0 +1,41 @@
+// Deleting keys and folders: all in one revision, so that one step undoes it.
+
+import { count, transact } from "../kit/api.js";
+import { dialog, reasonField, typed } from "../kit/dialog.js";
+import { h } from "../kit/dom.js";
+import { name, plural, size } from "../kit/format.js";
+import { button, icon, notice, toast } from "../kit/parts.js";
+import { undoDelete } from "./undo.js";
+
+const manyKeys = 1000; // from here on a click is not enough
+
+/** remove deletes entries of a listing, and reports whether it has. */
+export async function remove(entries) {
+  const amounts = await Promise.all(entries.map((e) => (e.Folder ? count(e.Key) : { Keys: 1, Bytes: e.Bytes })));
+  const total = (what) => amounts.reduce((sum, amount) => sum + amount[what], 0);
+  const keys = plural(total("Keys"), "key");
+  const revision = await dialog({
+    title: `Delete ${keys} (${size(total("Bytes"))})?`,
+    writes: true,
+    content: [
+      h("ul.card.scrolls.entries", entries.map((e, i) =>
+        h("li", icon(e.Folder ? "folder" : "key"), name(e.Key), h("span.muted.far", e.Folder ? plural(amounts[i].Keys, "key") : size(e.Bytes))))),
+      entries.some((e) => e.Locked) && notice("warn", "A session holds a lock here.", "It loses the lock, and undoing does not give it back."),
+      h("p.muted", "You can undo this for as long as the history is kept."),
+      total("Keys") >= manyKeys && typed("delete"),
+      reasonField(),
+    ],
+    choices: [{
+      label: `Delete ${keys}`,
+      kind: "danger",
+      async run({ reason, signal }) {
+        const operations = entries.map(({ Key, Folder, ModifyIndex }) => (Folder ? { Verb: "delete-tree", Key } : { Verb: "delete-cas", Key, Index: ModifyIndex }));
+        const done = await transact(operations, { reason, signal });
+        if (done.errors.length) throw new Error(`Nothing was deleted: ${entries[done.errors[0].OpIndex].Key} has changed meanwhile. Look at it first.`);
+        return done.revision;
+      },
+    }],
+  });
+  if (revision) toast(`Deleted ${keys}`, button("Undo", () => undoDelete(entries, revision)));
+  return Boolean(revision);
+}

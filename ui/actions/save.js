@@ -1,0 +1,70 @@
+// Saving a value: the difference first, and never over a change that the person has not seen.
+
+import { fromBase64, get, getKey, path, write } from "../kit/api.js";
+import { dialog, reasonField } from "../kit/dialog.js";
+import { difference } from "../kit/diff.js";
+import { h } from "../kit/dom.js";
+import { author, moment } from "../kit/format.js";
+import { notice, toast } from "../kit/parts.js";
+import { readValue } from "../kit/value.js";
+
+/**
+ * save writes bytes over base, the record that the person has seen (null: none), and keeps its flags unless given others.
+ * It gives {done} when there is nothing left to edit, {theirs} when the person goes on with that record as the base,
+ * and nothing when cancelled.
+ */
+export async function save({ key, base, bytes, flags, warning, reason }) {
+  const over = (seen) => async (form) => {
+    reason = form.reason ?? reason;
+    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? seen?.Flags };
+    const reply = await write(path("kv", key), { query, body: bytes, reason, signal: form.signal });
+    if (!await reply.json()) return { conflict: await newest(key, form.signal) };
+    toast(`Saved ${key}`);
+    return { done: true };
+  };
+  let outcome = await dialog({
+    title: `${base ? "Save" : "Create"} ${key}`,
+    wide: true,
+    writes: true,
+    content: [
+      warning,
+      base?.Session && notice("warn", "A session holds the lock of this key.", "Saving changes the value under its holder."),
+      flags && flags !== (base?.Flags ?? "0") && h("p", `The flags become ${flags}.`),
+      h("div.card.scrolls", difference(fromBase64(base?.Value), bytes)),
+      reasonField(reason),
+    ],
+    choices: [{ label: warning ? "Save anyway" : "Save", run: over(base) }],
+  });
+  while (outcome?.conflict) outcome = await choose(key, base, bytes, outcome.conflict, over(outcome.conflict.theirs));
+  return outcome;
+}
+
+async function newest(key, signal) {
+  const theirs = await getKey(key, { stale: false, consistent: true }, signal);
+  const changes = await get(path("history", key), { limit: 1, to: theirs?.ModifyIndex }, signal).catch(() => null); // only says who
+  return { theirs, change: changes?.[0] };
+}
+
+function choose(key, base, mine, { theirs, change }, overwrite) {
+  const before = fromBase64(base?.Value);
+  const original = base && readValue(base);
+  const column = (title, content) => h("section.card.scrolls", h("h3.strip", title), content);
+  return dialog({
+    title: `${key} has changed meanwhile`,
+    wide: true,
+    writes: true,
+    content: [
+      notice("warn", "Yours is not saved.", `${author(change?.Author) || "Somebody"} ${theirs ? "wrote" : "deleted"} it on `,
+        moment(change?.Time, "an unknown date"), change?.Author?.Reason ? `: ${change.Author.Reason}` : "."),
+      h("div.versions",
+        column("What you began with", original ? original.show(original.likely) : h("p.empty", "There was no such key.")),
+        column("Theirs", theirs ? difference(before, fromBase64(theirs.Value)) : h("p.empty", "Deleted.")),
+        column("Yours", difference(before, mine))),
+    ],
+    choices: [
+      { label: "Merge by hand", run: () => ({ theirs }) },
+      { label: "Keep theirs", kind: "", run: () => ({ done: true }) },
+      { label: "Overwrite with mine", kind: "danger", run: overwrite },
+    ],
+  });
+}

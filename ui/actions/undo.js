@@ -1,0 +1,116 @@
+// Back to what was: after a delete, and for a whole folder.
+
+import { fromBase64, get, getKey, path, records, request, write } from "../kit/api.js";
+import { dialog, reasonField } from "../kit/dialog.js";
+import { h } from "../kit/dom.js";
+import { author, name, number, plural } from "../kit/format.js";
+import { badge, button, empty, failure, field, input, notice, table, toast } from "../kit/parts.js";
+import { go, link } from "../kit/route.js";
+import { pulse, state } from "../kit/state.js";
+import { glimpse } from "../kit/value.js";
+
+const stepsShown = 200;
+const tellEvery = 1000; // keys
+const byOthers = "changed by others";
+const effects = { create: ["comes back", "good"], revert: ["is set back", "info"], delete: ["is deleted", "bad"] };
+
+/** undo asks /v1/undo. It gives the first steps, and counts the keys by action, and those that stay as they are. */
+async function undo(prefix, options, progress) {
+  const found = { steps: [], keys: 0, create: 0, revert: 0, delete: 0, left: 0, ofOthers: 0 };
+  for await (const line of records(await request(path("undo", prefix), options))) {
+    if (line.Errors?.length) throw Object.assign(new Error(line.Errors[0].message), { hint: line.Errors[0].hint });
+    if (line.Summary) return found;
+    if (!line.Key) continue;
+    if (found.steps.length < stepsShown) found.steps.push(line);
+    found[line.Action]++;
+    if (line.Conflict) found.left++;
+    if (line.Conflict === byOthers) found.ofOthers++;
+    if (++found.keys % tellEvery === 0) progress(`${plural(found.keys, "key")}…`);
+  }
+  throw new Error("The answer broke off. Another try does what is left.");
+}
+
+/** undeleteKey writes one key again. To /v1/undo its name would be a prefix, and so of other keys too. */
+async function undeleteKey(key, revision, reason) {
+  const was = await getKey(key, { rev: revision - 1 });
+  const reply = was && await write(path("kv", key), { query: { cas: 0, flags: was.Flags }, body: fromBase64(was.Value), reason });
+  return { keys: 1, left: await reply?.json() ? 0 : 1 };
+}
+
+function report({ keys, left }) {
+  const done = `Put back ${plural(keys - left, "key")}`;
+  toast(left ? notice("warn", `${done}.`, `Left alone, since locked or changed by others: ${plural(left, "key")}.`) : done);
+}
+
+/** undoDelete brings back the entries that a revision has deleted, but for keys that were written since. */
+export async function undoDelete(entries, revision) {
+  const reason = `undo of revision ${revision}`;
+  const progress = h("span", { "aria-live": "off" }, "…");
+  const total = { keys: 0, left: 0 };
+  toast(["Putting back ", progress]);
+  for (const [i, { Key, Folder }] of entries.entries()) {
+    try {
+      const { keys, left } = Folder
+        ? await undo(Key, { method: "PUT", query: { change: revision }, reason }, (text) => progress.replaceChildren(text))
+        : await undeleteKey(Key, revision, reason);
+      total.keys += keys;
+      total.left += left;
+    } catch (error) {
+      return toast(failure(error), button("Undo", () => undoDelete(entries.slice(i), revision)));
+    }
+  }
+  report(total);
+  pulse();
+}
+
+export async function chooseMoment(prefix) {
+  const now = new Date();
+  const local = new Date(now - now.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+  async function run({ time, rev, signal }) {
+    if (rev) return { rev };
+    const at = new Date(time).toISOString();
+    return { rev: (await get("revision", { at }, signal)).Revision, at };
+  }
+  const query = await dialog({
+    title: `${prefix || "All keys"} at an earlier moment`,
+    content: [
+      field("Moment, in your time zone", input({ type: "datetime-local", name: "time", step: 1, value: local, required: true })),
+      field("Or a revision", input({ type: "number", name: "rev", min: 1 })),
+    ],
+    choices: [{ label: "Show", run }],
+  });
+  if (query) go(link("keys", prefix, query));
+}
+
+const stepTable = (steps) => table("Difference", [["Key", "named"], ["Going back, it", "tight"], ["Now", "clipped.half"], ["Then", "clipped.half"], ["Last changed by", "aside"]],
+  steps.map((s) => [
+    h("a.item", { href: link("history", s.Key) }, name(s.Key)),
+    [badge(...effects[s.Action]), " ", s.Conflict && badge(s.Conflict, "warn")],
+    s.Now && glimpse(s.Now.Value), s.Then && glimpse(s.Then.Value), author(s.Author),
+  ]));
+
+/** goBack shows what has changed in a folder since a revision, and undoes just that: not what comes while one reads it. */
+export async function goBack(prefix, rev, writable, viewEnds) {
+  await pulse();
+  const query = { rev, index: state.revision };
+  const plan = await undo(prefix, { query, signal: viewEnds }, (text) => toast(`Compared ${text}`));
+  const offered = writable && plan.keys > 0;
+  const run = ({ force, reason, signal, say }) => undo(prefix, { method: "PUT", query: { ...query, force }, reason, signal }, say);
+  const done = await dialog({
+    title: `${prefix || "All keys"} now, and at revision ${number(rev)}`,
+    wide: true,
+    writes: offered,
+    content: plan.keys === 0 ? empty("Nothing differs") : [
+      h("p", `Since then ${number(plan.create)} deleted, ${number(plan.revert)} changed, ${number(plan.delete)} created.`, plan.keys > stepsShown && ` The first ${stepsShown}:`),
+      stepTable(plan.steps),
+      offered && plan.ofOthers > 0 && h("label", h("input", { type: "checkbox", name: "force", value: "true" }), " ",
+        h("span", "Also undo what others have written"), ` (${plural(plan.ofOthers, "key")})`),
+      offered && reasonField(`back to revision ${rev}`),
+    ],
+    choices: offered ? [{ label: "Go back", kind: "danger", run }] : [],
+    cancel: offered ? "Cancel" : "Close",
+  });
+  if (!done) return;
+  report(done);
+  go(link("keys", prefix));
+}

@@ -1,0 +1,45 @@
+// Numbers, times and names as people read them.
+
+import { h } from "./dom.js";
+
+const numbers = new Intl.NumberFormat("en");
+const moments = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
+
+export const number = (n) => numbers.format(n);
+export const plural = (n, one, many = `${one}s`) => `${number(n)} ${n === 1 ? one : many}`;
+
+export function size(n) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  let unit = 0;
+  for (; n >= 1024 && unit < units.length - 1; unit++) n /= 1024;
+  return `${unit ? n.toFixed(1) : n} ${units[unit]}`;
+}
+
+export function span(ms) {
+  if (ms < 1000) return `${Math.round(ms)} ms`;
+  if (ms < 120e3) return `${Math.round(ms / 1000)} s`;
+  if (ms < 7200e3) return `${Math.round(ms / 60e3)} min`;
+  if (ms < 172800e3) return `${Math.round(ms / 3600e3)} h`;
+  return `${Math.round(ms / 86400e3)} days`;
+}
+
+/** moment shows a time in the viewer's zone. Go writes the year 1 for "never". */
+export function moment(time, otherwise = "–") {
+  const date = new Date(time);
+  return date > 0 ? h("time", { datetime: date.toISOString(), title: date.toString() }, moments.format(date)) : otherwise;
+}
+
+/** name shows a key so that spaces, and characters without a shape, can be seen. */
+export function name(text) {
+  return h("bdi.name", text.split(/([\p{Z}\p{C}])/u).map((part, i) => {
+    if (i % 2 === 0) return part;
+    if (part === " ") return h("span.space", part);
+    return h("span.unseen", `U+${part.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`);
+  }));
+}
+
+export const author = (a) => a?.Token || a?.AccessorID || "";
+
+/** parentOf is the folder that a key or folder lies in, and lastPart its name there. */
+export const parentOf = (key) => key.slice(0, key.slice(0, -1).lastIndexOf("/") + 1);
+export const lastPart = (key) => key.slice(parentOf(key).length);

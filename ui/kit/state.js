@@ -1,0 +1,84 @@
+// What all views share: who looks, whether they edit, and how the node's copy does.
+
+import { get, indexOf, read, request } from "./api.js";
+import { pause } from "./dom.js";
+
+const pulseEvery = 2000;
+/** A copy older than so many milliseconds is no longer in step. */
+export const silentAfter = 3000;
+
+export const state = {
+  editing: false,
+  guarded: false, // the node asks for tokens
+  user: null, // the token's record; null for nobody
+  node: "",
+  site: "",
+  revision: 0, // of the whole copy
+  changed: 0, // the last revision that changed a key
+  staleness: 0, // in milliseconds; NaN is not known
+  freshAsOf: null,
+  cutOff: false, // the copy is old, and the node hears no leader
+  failure: null, // of the last pulse
+};
+
+export const isOld = () => !(state.staleness <= silentAfter);
+
+// Events: "pulse" after each look at the node, "data" when keys have changed.
+const events = new EventTarget();
+export const emit = (type) => events.dispatchEvent(new Event(type));
+export const on = (type, listener, signal) => events.addEventListener(type, listener, { signal });
+
+/** pulse asks the node how its copy does. */
+export async function pulse() {
+  const before = state.failure ? 0 : state.changed;
+  try {
+    const reply = await read("kv/", { keys: true, limit: 1 }, AbortSignal.timeout(10_000));
+    await reply.text();
+    const header = (name) => reply.headers.get(`X-Holdfast-${name}`);
+    Object.assign(state, {
+      failure: null, node: header("Node"), site: header("Site"), revision: Number(header("Applied")), changed: indexOf(reply),
+      staleness: Number(header("Staleness")), freshAsOf: header("Fresh-As-Of"),
+    });
+    state.cutOff = isOld() && (reply.headers.get("X-Consul-KnownLeader") !== "true" || reply.headers.get("X-Consul-LastContact") > silentAfter);
+  } catch (error) {
+    state.failure = error;
+  }
+  emit("pulse");
+  if (!state.failure && state.changed !== before) emit("data");
+}
+
+/** keepPulsing polls: a browser has six connections for all its tabs of a node, and blocking queries would hold them. */
+export async function keepPulsing() {
+  document.addEventListener("visibilitychange", pulse);
+  for (;;) {
+    await pause(pulseEvery);
+    if (!document.hidden) await pulse();
+  }
+}
+
+const anonymous = "00000000-0000-0000-0000-000000000002";
+
+/** identify finds out whether the node asks for tokens, and whose this tab has. */
+export async function identify() {
+  try {
+    const user = await get("acl/token/self");
+    Object.assign(state, { guarded: true, user: user.AccessorID === anonymous ? null : user });
+  } catch (error) {
+    Object.assign(state, { guarded: error.code !== "acl_disabled", user: null });
+  }
+}
+
+/** may answers questions of the form [access, resource, name] by the node's own judgement of the token. */
+export async function may(...questions) {
+  if (!state.guarded) return questions.map(() => true);
+  const body = JSON.stringify(questions.map(([Access, Resource, Segment]) => ({ Access, Resource, Segment })));
+  const reply = await request("internal/acl/authorize", { method: "POST", body });
+  return (await reply.json()).map((answer) => answer.Allow);
+}
+
+/** mayRead is may for one question. Where the node does not say, as at a host name it does not know, the read itself decides. */
+export const mayRead = (resource, name) => may(["read", resource, name]).then(([allowed]) => allowed, () => true);
+
+/** mayWrite answers questions of the form [resource, name]; with no while the page is read-only. */
+export const mayWrite = async (...questions) =>
+  (state.editing ? may(...questions.map((q) => ["write", ...q])) : questions.map(() => false));

@@ -1,0 +1,122 @@
+// The changes under a folder as they happen, the newest first.
+
+import { lines, parse, path, request } from "../kit/api.js";
+import { fill, h, pause, render } from "../kit/dom.js";
+import { author, moment, name, number } from "../kit/format.js";
+import { badge, button, empty, failure, form, heading, input, linkButton, select, table } from "../kit/parts.js";
+import { go, link } from "../kit/route.js";
+import { pulse, state } from "../kit/state.js";
+import { glimpse } from "../kit/value.js";
+
+const kept = 200; // rows
+const ofOneRevision = 20; // rows; the rest of a large delete or import is not even fetched
+const usualReach = 200; // revisions before now
+const drawEvery = 250;
+
+const tones = { created: "good", changed: "info", deleted: "bad", locked: "warn", unlocked: "" };
+
+const kindOf = (c) => ({ delete: "deleted", lock: "locked", unlock: "unlocked" })[c.Op] ?? (c.KV.CreateIndex === c.Index ? "created" : "changed");
+
+/** events yields the server-sent events of a reply. EventSource would have to put the token into the address. */
+async function* events(reply) {
+  let event = {};
+  for await (const some of lines(reply)) {
+    for (const line of some) {
+      const [, field, value] = line.match(/^(\w*):? ?(.*)/s);
+      event[field] = value;
+      if (field !== "data") continue;
+      yield { ...event, data: parse(value) };
+      event = {};
+    }
+  }
+}
+
+export default async function showChanges({ root, key: prefix, query, signal }) {
+  const { text = "", who = "", kind = "" } = query;
+  const reach = Number(query.reach) || usualReach;
+  const [top, list] = [h("div"), h("div.stack")];
+  const has = (wanted, ...texts) => texts.join("\n").toLowerCase().includes(wanted.toLowerCase());
+  const matches = (c) => has(text, c.KV.Key) && has(who, ...Object.values(c.Author ?? {})) && (!kind || kindOf(c) === kind);
+  await pulse();
+  let from = Math.max(1, state.revision - reach + 1);
+  let [rows, place, stream, trouble, timer] = [[], null, null, null, null];
+  let [paused, atOldest] = [false, from === 1];
+
+  function draw() {
+    timer = null;
+    const switchPause = () => {
+      paused = !paused;
+      stream?.abort();
+      draw();
+    };
+    render(top, heading(["Changes ", paused || trouble ? badge("paused") : badge("live", "good")],
+      rows.length === kept ? `The newest ${kept}` : `Since revision ${number(from)}`,
+      !atOldest && rows.length < kept && linkButton("Look further back", link("changes", prefix, { ...query, reach: reach * 10 })),
+      button(paused ? "Go on" : "Pause", switchPause)));
+    render(list, trouble && failure(trouble), rows.length === 0 ? empty("No such changes yet", "They appear here as they happen.") :
+      table("Changes", [["When", "tight"], ["What", "tight"], ["Key", "named"], ["Value", "clipped"], ["Who", "aside"], ["Why", "aside"], ["Revision", "figure"]], rows.map(cells)));
+  }
+
+  /** follow reads one stream. It returns early where the next is to begin elsewhere. */
+  async function follow() {
+    stream = new AbortController();
+    const reply = await request(path("changes", prefix), {
+      query: { stream: true, stale: true, from }, headers: place && { "Last-Event-ID": place }, signal: AbortSignal.any([signal, stream.signal]),
+    });
+    trouble = null;
+    timer ??= setTimeout(draw, drawEvery);
+    for await (const { id, event, data } of events(reply)) {
+      if (event === "compacted") return beginAt(data.Oldest);
+      place = id;
+      if (!data.KV || !matches(data)) continue;
+      const crowded = rows[ofOneRevision - 1]?.Index === data.Index;
+      rows = [{ ...data, Prev: null, KV: { ...data.KV, Value: null }, value: glimpse(data.KV.Value), crowded }, ...rows.slice(0, kept - 1)];
+      timer ??= setTimeout(draw, drawEvery);
+      if (crowded) {
+        place = String(data.Index);
+        return;
+      }
+    }
+    await pause(1000, signal);
+  }
+
+  function beginAt(oldest) {
+    [rows, place, atOldest, from] = [[], null, true, from === oldest ? oldest + 1 : oldest];
+    return pause(drawEvery, signal);
+  }
+
+  fill(root, top,
+    form(({ folder, ...filters }) => go(link("changes", folder, { ...filters, reach: query.reach })),
+      input({ name: "folder", value: prefix, placeholder: "Folder", "aria-label": "Folder" }),
+      input({ name: "text", value: text, placeholder: "Key contains", "aria-label": "Key contains" }),
+      input({ name: "who", value: who, placeholder: "Who, from where or why", "aria-label": "Who, from where or why" }),
+      select({ name: "kind", "aria-label": "Kind of change" }, { "": "All kinds", ...Object.fromEntries(Object.keys(tones).map((k) => [k, k])) }, kind),
+      h("button", "Filter")),
+    list);
+  draw();
+  document.addEventListener("visibilitychange", () => stream?.abort(), { signal }); // a hidden tab gives its connection back
+  while (!signal.aborted) {
+    try {
+      await (paused || document.hidden ? pause(drawEvery, signal) : follow());
+    } catch (error) {
+      if (error.name === "AbortError") continue;
+      if (error.oldest) {
+        await beginAt(error.oldest);
+        continue;
+      }
+      trouble = error;
+      draw();
+      await pause(2000, signal);
+    }
+  }
+}
+
+const cells = (c) => [
+  moment(c.Time),
+  badge(kindOf(c), tones[kindOf(c)]),
+  [h("a.item", { href: link("history", c.KV.Key, { to: c.Index }) }, name(c.KV.Key)), c.crowded && h("small", "Any more of this revision are left out.")],
+  c.Op !== "delete" && c.value.cloneNode(true),
+  author(c.Author) || c.Author?.Address,
+  c.Author?.Reason,
+  number(c.Index),
+];

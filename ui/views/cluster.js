@@ -1,0 +1,146 @@
+// The cluster: what is wrong, a map of the sites, and each member with its last hour.
+
+import { handOver, pauseCopy, promote, removeMember, resumeCopy } from "../actions/operate.js";
+import { get } from "../kit/api.js";
+import { h, render, svg } from "../kit/dom.js";
+import { number, plural, size, span } from "../kit/format.js";
+import { badge, button, heading, icon, notice, table } from "../kit/parts.js";
+import { link } from "../kit/route.js";
+import { mayRead, mayWrite, silentAfter, state } from "../kit/state.js";
+import { findings, isDown, spareVotes } from "./findings.js";
+
+const sampleSeconds = 10;
+
+function toneOf(s) {
+  if (s.State === "unknown") return "";
+  if (isDown(s)) return "bad";
+  return ["paused", "catching-up"].includes(s.State) || !(s.age <= silentAfter) ? "warn" : "good";
+}
+
+function ageOf(s) {
+  if (s.State === "leader") return "has the newest";
+  if (!(s.age >= 0)) return "age unknown";
+  return s.age < 1000 ? "under 1 s old" : `up to ${span(s.age)} old`;
+}
+
+/** survey adds what this node knows of itself. A leader that it only remembers is unknown, like all others. */
+function survey(sites, copy) {
+  const servers = sites.flatMap((site) => site.Servers);
+  const self = servers.find((s) => s.Name === state.node);
+  const led = servers.some((s) => s.Leader && s.Lag.Seconds >= 0);
+  for (const s of servers) {
+    s.age = s.Lag.Seconds >= 0 ? s.Lag.Seconds * 1000 : NaN;
+    if (!led) Object.assign(s, s === self ? { age: state.staleness } : { State: "unknown" });
+  }
+  return { sites, servers, self, copy, led };
+}
+
+/** lineTo gives tone and name of the link between home and a site. */
+function lineTo({ Servers }, { led, self }) {
+  if (Servers.every((s) => s.State === "paused")) return ["warn", "paused"];
+  if (Servers.every((s) => s.State === "unknown")) return ["", "unknown"];
+  if (!led) return self?.State === "paused" ? ["warn", "paused"] : ["bad", "cut off"];
+  if (Servers.every((s) => s.State === "unreachable")) return ["bad", "cut off"];
+  return Servers.some((s) => toneOf(s) === "good") ? ["good", "in step"] : ["warn", "behind"];
+}
+
+function map(cluster, mayOperate) {
+  const [home, ...far] = cluster.sites;
+  const member = (s) => h(`li.member.${toneOf(s)}`, { "data-state": s.State },
+    h("span.disc", icon(s.State === "leader" ? "leader" : "node")),
+    h("div", h("strong", s.Name), " ", h("span.muted", s.State), h("small", ageOf(s))));
+  const place = (site, [tone, label]) => h("section.card.site",
+    h("h2", site.Name, badge(label, tone), site.Name === state.site && h("small", "you are here"),
+      mayOperate && !cluster.led && cluster.self?.State !== "paused" && !site.Home && button("Make home…", () => promote(site.Name), { kind: "danger.far", "aria-label": `Make ${site.Name} home` })),
+    h("ul", site.Servers.map(member)));
+  const line = (site, i) => {
+    const y = (100 * (i + 0.5)) / far.length;
+    return svg(`path.${lineTo(site, cluster)[0]}`, { d: `M0 50C55 50 45 ${y} 100 ${y}` });
+  };
+  return home && h("div.map", place(home, ["info", "home site"]), far.length > 0 && [
+    h("div.lines", svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, far.map(line))),
+    h("div.far-sites", far.map((site) => place(site, lineTo(site, cluster)))),
+  ]);
+}
+
+/** chart draws the ages of a copy on the scale of its worst, with gaps where none is known. */
+function chart(times, ages) {
+  const [width, height] = [180, 26];
+  const worst = Math.max(-1, ...ages);
+  if (worst < 0) return h("span.muted", "no record");
+  const x = (time) => ((width * (time - times[0] + sampleSeconds)) / recorded(times)).toFixed(1);
+  const y = (age) => (height - 1 - ((height - 2) * age) / Math.max(worst, silentAfter)).toFixed(1);
+  const runs = [];
+  ages.forEach((age, i) => {
+    if (age < 0) return;
+    if (!(ages[i - 1] >= 0)) runs.push({ left: x(times[i] - sampleSeconds), top: y(age), points: "" });
+    runs.at(-1).points += `L${x(times[i])} ${y(age)}`;
+  });
+  return h("div.trend",
+    svg(`svg.chart.${worst > silentAfter ? "warn" : "info"}`, { width, height, "aria-hidden": "true" }, runs.map(({ left, top, points }) =>
+      [svg("path.area", { d: `M${left} ${height}V${top}${points}V${height}z` }), svg("path", { d: `M${left} ${top}${points}` })])),
+    h("small", `at most ${span(worst)}`));
+}
+
+/** recorded is the seconds that samples cover: an hour, unless the node has started since. */
+const recorded = (times) => times.at(-1) - times[0] + sampleSeconds;
+
+function members({ servers, self, led, lag }, mayOperate, mayPause) {
+  const order = (label, action, s, kind) => button(`${label}…`, () => action(s), { kind, "aria-label": `${label} ${s.Name}` });
+  const orders = (s) => h("div.actions",
+    mayOperate && led && s.State === "voter" && order("Hand over to", handOver, s),
+    mayPause && s === self && s.Role === "learner" && !s.Voter && (s.State === "paused" ? order("Resume", resumeCopy, s) : order("Pause", pauseCopy, s)),
+    mayOperate && led && order("Remove", removeMember, s, "danger"));
+  const behind = ({ Entries, Bytes, Seconds }) => (Entries ? `${plural(Entries, "entry", "entries")}, ${size(Bytes)}` : Seconds >= 0 ? "nothing" : "unknown");
+  // Members tell only their plain address, where a page that came by TLS should send nobody with a token.
+  const address = (s) => (location.protocol === "http:" ? h("a.item", { href: `//${s.HTTP}/ui/${link("sites")}`, title: `The page of ${s.Name}` }, s.HTTP) : s.HTTP);
+  const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last is now
+  const ages = ({ Name, age }) => [...(Object.hasOwn(lag.Staleness, Name) ? lag.Staleness[Name] : lag.Times.map(() => -1)), age >= 0 ? age : -1];
+  return table("Members",
+    ["Node", "State", ["Revision", "figure"], "Lacks", `Age of the copy, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Orders", "figure"]],
+    servers.map((s) => [
+      h("strong", { title: `Version ${s.Version}` }, s.Name), badge(s.State, toneOf(s)), s.Lineage ? number(s.Applied) : "unknown", behind(s.Lag),
+      chart(times, ages(s)),
+      [s.Disk || "unknown", s.DiskFree && h("span.muted", ` · ${size(s.DiskFree)} free`)], address(s), orders(s),
+    ]));
+}
+
+function verdict(cluster) {
+  const found = findings(cluster);
+  if (found.length) return found.map((finding) => notice(...finding));
+  const unheard = cluster.servers.filter((s) => toneOf(s) !== "good").map((s) => s.Name);
+  if (unheard.length) return notice("info", `No fresh news of ${unheard.join(", ")}.`, "That is usual for some seconds after a start or a change of leader.");
+  const spare = spareVotes(cluster.servers.filter((s) => s.Voter));
+  return notice("good", "All is well.", `Every copy is in step, and ${spare ? plural(spare, "voter") : "no voter"} may fail without stopping writes.`);
+}
+
+export default async function showCluster({ root, signal, live }) {
+  const [maySeeCopy, maySeeJobs, [mayOperate, mayPause]] = await Promise.all([
+    mayRead("agent", state.node), mayRead("operator"), mayWrite(["operator"], ["agent", state.node]),
+  ]);
+  const known = { lag: { Times: [], Staleness: {} } };
+  const extra = (allowed, target) => (allowed ? get(target, {}, signal).catch(() => null) : null); // it only adds findings
+  let due = 0;
+
+  function draw() {
+    if (!known.sites) return;
+    render(root,
+      heading("Cluster", `${plural(known.servers.length, "node")} at ${plural(known.sites.length, "site")}, as ${state.node} knows them`),
+      h("div.stack", verdict(known)),
+      map(known, mayOperate),
+      members(known, mayOperate, mayPause));
+  }
+
+  live("pulse", async () => {
+    Object.assign(known, survey(...await Promise.all([get("sites", {}, signal), extra(maySeeCopy, "replica/status")])));
+    draw();
+  });
+  // These are larger and may wait for a leader, so they come less often, and the map does not wait for them.
+  live("pulse", async () => {
+    if (Date.now() < due) return;
+    known.lag = await get("lag", {}, signal);
+    due = Date.now() + sampleSeconds * 1000;
+    for (const target of ["backup", "journals", "jobs"]) known[target] = await extra(maySeeJobs && !state.cutOff, target);
+    draw();
+  });
+}

@@ -1,0 +1,119 @@
+// The editor of a key (#/edit/KEY), or of a new one in a folder (#/new/PREFIX).
+
+import { save } from "../actions/save.js";
+import { checkName, fromBase64, getKey } from "../kit/api.js";
+import { difference } from "../kit/diff.js";
+import { fill, h, render } from "../kit/dom.js";
+import { size } from "../kit/format.js";
+import { button, crumbs, empty, field, heading, input, linkButton, notice, select, toast } from "../kit/parts.js";
+import { draft, go, link } from "../kit/route.js";
+import { mayWrite, state } from "../kit/state.js";
+import { coloured, kinds, languageOf, problemOf, textOf, textPart } from "../kit/value.js";
+
+const largestValue = 32 << 20; // that a node can be set to take
+
+/** textBox is a text area over its coloured likeness. Bytes that nobody has edited come back as they went in. */
+function textBox(key) {
+  const likeness = h("pre", { "aria-hidden": "true" });
+  const area = h("textarea", { "aria-label": "Value", spellcheck: "false", autocapitalize: "off", oninput: paint, onscroll: follow });
+  const choice = select({ "aria-label": "Check as", onchange: paint }, { "": "Kind: by name and text", text: kinds.text, json: kinds.json, yaml: kinds.yaml });
+  const element = h("div.editor", likeness, area);
+  const language = () => choice.value || languageOf(key(), area.value);
+  let loaded;
+
+  function follow() {
+    likeness.scrollTop = area.scrollTop;
+  }
+
+  function paint() {
+    const short = area.value.length <= textPart;
+    element.classList.toggle("painted", short);
+    render(likeness, short && coloured(language(), `${area.value}\n`));
+    follow();
+  }
+
+  return {
+    element, choice, area, language,
+    edited: () => area.value !== loaded.text,
+    load(bytes) {
+      const text = textOf(bytes);
+      const mark = text?.startsWith("\uFEFF") ? "\uFEFF" : "";
+      area.value = text?.slice(mark.length) ?? "";
+      area.readOnly = text === null;
+      area.placeholder = text === null ? `${size(bytes.length)} that are no text. Upload a file to replace them.` : "";
+      area.setSelectionRange(0, 0);
+      loaded = { bytes, mark, text: area.value, newline: /^[^\n]*\r\n/.test(text) ? "\r\n" : "\n" }; // a text area knows only \n
+      paint();
+    },
+    bytes: () => (area.value === loaded.text ? loaded.bytes : new TextEncoder().encode(loaded.mark + area.value.replaceAll("\n", loaded.newline))),
+  };
+}
+
+async function warningFor(language, text) {
+  try {
+    const problem = await problemOf(language, text);
+    return problem && notice("bad", `This is not valid ${kinds[language]}.`, problem);
+  } catch (error) {
+    return notice("warn", `The ${kinds[language]} could not be checked.`, error.message);
+  }
+}
+
+export default async function showEditor({ root, view, key: named, signal, live }) {
+  const isNew = view === "new";
+  const back = link(isNew ? "keys" : "key", named);
+  let [[writable], base] = await Promise.all([mayWrite(["key", named]), isNew ? null : getKey(named, {}, signal)]);
+  signal.throwIfAborted();
+  if (!writable) {
+    fill(root, heading(crumbs(named)), empty(state.editing ? "Your token may not write here" : "Switch on Edit to change this", h("a", { href: back }, "Only look at it")));
+    return;
+  }
+  const nameInput = input({ placeholder: "name, or folder/name", required: isNew });
+  const flagsInput = input({ value: base?.Flags ?? "0", pattern: "[0-9]{1,20}", required: true, inputmode: "numeric", size: 6 });
+  const file = h("input", { type: "file", hidden: true, onchange: upload });
+  const [news, theirChange] = [h("div", { role: "status" }), h("div")];
+  const key = () => named + nameInput.value;
+  const flags = () => (flagsInput.value === flagsInput.defaultValue ? undefined : flagsInput.value);
+  const box = textBox(key);
+  let uploaded = false;
+
+  async function upload() {
+    const [chosen] = file.files;
+    file.value = "";
+    if (chosen.size > largestValue) return toast(notice("bad", `${chosen.name} is too large.`, `No node takes more than ${size(largestValue)}.`));
+    const bytes = new Uint8Array(await chosen.arrayBuffer());
+    if (isNew) nameInput.value ||= chosen.name;
+    uploaded = true;
+    box.load(bytes);
+  }
+
+  async function review() {
+    if (!nameInput.reportValidity() || !flagsInput.reportValidity()) return;
+    if (base?.Key !== checkName(key())) base = null; // the name was changed after a conflict
+    const warning = await warningFor(box.language(), box.area.value);
+    const outcome = await save({ key: key(), base, bytes: box.bytes(), flags: flags(), warning });
+    if (outcome?.done) {
+      draft.unsaved = null;
+      go(link("key", key()));
+    } else if (outcome) {
+      fill(news);
+      fill(theirChange, h("section.card.scrolls.short", h("h2.strip", "Their change: work in what is to stay"), difference(fromBase64(base?.Value), fromBase64(outcome.theirs?.Value))));
+      base = outcome.theirs;
+    }
+  }
+
+  box.load(fromBase64(base?.Value));
+  draft.unsaved = () => uploaded || box.edited() || Boolean(nameInput.value || flags());
+  root.classList.add("fills");
+  fill(root,
+    heading(crumbs(named), null, linkButton("Cancel", back), button("Review and save", review, { kind: "primary", key: "Control+S" })),
+    isNew && field("Name of the new key", nameInput),
+    news, theirChange,
+    h("div.card.grows", h("div.strip", h("label.muted", "Flags ", flagsInput), box.choice, button("Upload a file…", () => file.click()), file), box.element));
+  (isNew ? nameInput : box.area).focus();
+
+  if (isNew) return;
+  live("data", async () => {
+    const changed = (await getKey(named, {}, signal))?.ModifyIndex !== base?.ModifyIndex;
+    render(news, changed && notice("warn", "This key has changed since you began.", "You will see all versions before anything is overwritten."));
+  });
+}

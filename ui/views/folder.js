@@ -1,0 +1,114 @@
+// A folder, now or at a revision, a page at a time.
+
+import { count, search } from "../kit/api.js";
+import { $, fill, h, render } from "../kit/dom.js";
+import { author, moment, name, number, parentOf, plural, size } from "../kit/format.js";
+import { badge, button, crumbs, empty, excerpt, form, heading, icon, input, linkButton, notice, table } from "../kit/parts.js";
+import { go, link, linkTo } from "../kit/route.js";
+import { mayWrite, state } from "../kit/state.js";
+
+const page = 100; // and so at most one transaction for what is selected
+
+const action = (file) => import(`../actions/${file}.js`);
+
+/** For each page that was reached from the one before it, where that began. */
+const pageBefore = new Map();
+
+export default function showFolder({ root, key: prefix, query, signal, live }) {
+  const { rev, at, after, begins = "" } = query;
+  const [top, tools, list] = [h("div.stack"), h("div.actions.far"), h("div.stack")];
+  const selected = new Set();
+  const here = (changed) => link("keys", prefix, { rev, at, begins, ...changed });
+  let shown;
+
+  fill(root, top, h("div.bar",
+    form((values) => go(here(values)), input({ name: "begins", value: begins, placeholder: "Name begins with…", "aria-label": "Name begins with" })),
+    tools), list);
+
+  live("data", async () => {
+    const [found, amount] = await Promise.all([search(prefix + begins, { separator: "/", limit: page, after, rev }, signal), !rev && count(prefix, signal)]);
+    const [mayAdd, mayAll, ...each] = await mayWrite(["key", prefix], ["key_prefix", prefix], ...found.matches.map((e) => [e.Folder ? "key_prefix" : "key", e.Key]));
+    shown = { amount, mayAdd, mayAll, more: found.More, entries: found.matches.map((e, i) => ({ ...e, writable: each[i] })) };
+    draw();
+    if (!performance.getEntriesByName("folder shown").length) performance.mark("folder shown");
+  });
+
+  function draw() {
+    const { amount, mayAdd, mayAll, entries } = shown;
+    render(top,
+      heading(crumbs(prefix, rev), amount && `${plural(amount.Keys, "key")} · ${size(amount.Bytes)}`,
+        linkButton("Changes", link("changes", prefix)),
+        button("As it was…", async () => (await action("undo")).chooseMoment(prefix)),
+        button("Export", async () => (await action("files")).exportFolder(prefix, rev)),
+        mayAdd && !rev && [
+          button("Import…", async () => (await action("files")).importFolder(prefix)),
+          linkButton("New key", link("new", prefix), { kind: "primary", key: "n" }),
+        ]),
+      rev && notice("info", ["As it was at ", at && [moment(at), ", "], `revision ${number(rev)}.`], h("a", { href: link("keys", prefix) }, "Show the present")));
+    render(tools, rev ? button(mayAll ? "Go back to this…" : "Compare with now", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
+    render(list, entries.length ? rows() : nothing(), pager());
+  }
+
+  /** changers act on what is selected, or else on the folder itself, unless a filter hides a part of it. */
+  function changers() {
+    const chosen = shown.entries.filter((e) => selected.has(e.Key));
+    const whole = chosen.length === 0;
+    if (whole && !(shown.mayAll && prefix.endsWith("/") && shown.amount.Keys && !begins)) return null;
+    const entries = whole ? [{ Key: prefix, Folder: true }] : chosen;
+    const then = (folder) => {
+      selected.clear();
+      if (whole) go(link("keys", folder));
+      else draw();
+    };
+    const carry = (move) => async () => {
+      const to = await (await action("copy")).copy(entries, { move, folder: prefix });
+      if (to !== undefined) then(to);
+    };
+    return [
+      h("span.muted", whole ? "This folder:" : `${chosen.length} selected:`),
+      button("Copy…", carry(false)),
+      chosen.every((e) => e.writable) && [
+        button("Move or rename…", carry(true)),
+        button("Delete…", async () => await (await action("delete")).remove(entries) && then(parentOf(prefix)), { kind: "danger", key: !whole && "Delete" }),
+      ],
+    ];
+  }
+
+  function checkbox(label, entries) {
+    const onchange = ({ target }) => {
+      entries.forEach((e) => (target.checked ? selected.add(e.Key) : selected.delete(e.Key)));
+      draw();
+    };
+    return h("input", { type: "checkbox", "aria-label": label, checked: entries.every((e) => selected.has(e.Key)), onchange });
+  }
+
+  function rows() {
+    const { entries } = shown;
+    const selectable = !rev && entries.some((e) => e.writable);
+    return table("Contents of the folder",
+      [selectable && [checkbox("Select all on this page", entries), "tight"], ["Name", "named"], ["Value", "clipped"], ["Size", "figure.aside"], ["Changed", "aside"], state.guarded && ["By", "aside"]],
+      entries.map((e) => [
+        checkbox(`Select ${e.Key}`, [e]),
+        h("a.item", { href: linkTo(e, rev) }, icon(e.Folder ? "folder" : "key"),
+          e.Key === prefix ? h("i", "the key of this very name") : name(e.Key.slice(prefix.length)), e.Locked && badge("locked", "warn")),
+        e.Folder ? e.Keys && plural(e.Keys, "key") : excerpt(e),
+        !(e.Folder && rev) && size(e.Bytes),
+        !e.Folder && moment(e.Time, `revision ${number(e.ModifyIndex)}`),
+        author(e.Author),
+      ]));
+  }
+
+  function nothing() {
+    if (state.guarded && !state.user) return empty("This cluster asks for a token", button("Log in", () => $("#account").click(), { kind: "primary" }));
+    return empty(state.guarded ? "No keys here that you may read" : "No keys here", !state.editing && !rev && !begins && "Switch on Edit to create or import some.");
+  }
+
+  function pager() {
+    const last = shown.entries.at(-1)?.Key;
+    if (shown.more) pageBefore.set(last, after);
+    return h("div.actions",
+      after && linkButton("First page", here()),
+      pageBefore.has(after) && linkButton("Previous page", here({ after: pageBefore.get(after) })),
+      shown.more && linkButton("Next page", here({ after: last })));
+  }
+}

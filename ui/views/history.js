@@ -1,0 +1,77 @@
+// The history of a key, and the difference between any two of its versions (?from=N&to=M).
+
+import { save } from "../actions/save.js";
+import { body, fromBase64, get, getKey, path, read } from "../kit/api.js";
+import { difference } from "../kit/diff.js";
+import { fill, h, render } from "../kit/dom.js";
+import { author, moment, number } from "../kit/format.js";
+import { badge, button, crumbs, empty, heading, keyTabs, table } from "../kit/parts.js";
+import { go, link } from "../kit/route.js";
+import { mayWrite } from "../kit/state.js";
+
+const page = 25;
+
+export default async function showHistory({ root, key, query, signal, live }) {
+  const target = path("history", key);
+  const [writable] = await mayWrite(["key", key]);
+  const [list, compared] = [h("div.stack.versions-list"), h("div")];
+  const chosen = { from: Number(query.from), to: Number(query.to) };
+  let pages = 1;
+  let drawn;
+  fill(root, heading(crumbs(key)), keyTabs(key, "history"), list, compared);
+
+  /** versionAt is the change that held at a revision. */
+  const versionAt = async (revision, known) =>
+    known.find((c) => c.Index === revision) ?? (await get(target, { to: revision, limit: 1 }, signal))?.[0];
+
+  const refresh = live("data", async () => {
+    const changes = [];
+    let next;
+    for (let i = 0; i < pages && next !== null; i++) {
+      const reply = await read(target, { limit: page, to: next }, signal);
+      changes.push(...await body(reply) ?? []);
+      next = reply.headers.get("X-Holdfast-Next");
+    }
+    if (changes.length === 0) return render(list, empty("No history", "There never was such a key, as far back as changes are kept."));
+    const to = await versionAt(chosen.to || changes[0].Index, changes);
+    const from = to && await versionAt(chosen.from || to.Index - 1, changes);
+    const pair = { from: from?.Index, to: to?.Index };
+    const older = () => {
+      pages++;
+      refresh();
+    };
+    render(list, rows(changes, pair), next && h("div", button("Older versions", older)));
+    if (drawn !== `${pair.from} ${pair.to}`) fill(compared, comparison(from, to));
+    drawn = `${pair.from} ${pair.to}`;
+  });
+
+  function choose(pair) {
+    history.replaceState(null, "", link("history", key, Object.assign(chosen, pair)));
+    refresh();
+  }
+
+  async function putBack({ Index, KV }) {
+    const outcome = await save({ key, base: await getKey(key), bytes: fromBase64(KV.Value), flags: KV.Flags, reason: `back to revision ${Index}` });
+    if (outcome && !outcome.done) go(link("edit", key));
+  }
+
+  function rows(changes, pair) {
+    const side = (end, label, { Index }) => button(label, () => choose({ ...pair, [end]: Index }),
+      { "aria-pressed": String(pair[end] === Index), "aria-label": `Compare ${end} revision ${Index}` });
+    return table("Versions", [["Compare", "tight"], ["When", "tight"], ["Revision", "tight"], "Who", "From", "Why", writable && ["Action", "figure"]], changes.map((c, i) => [
+      [side("from", "from", c), " ", side("to", "to", c)],
+      h("a.item", { href: link("key", key, { rev: c.Index }) }, moment(c.Time, "long ago")),
+      [number(c.Index), " ", c.Op === "delete" ? badge("deleted", "bad") : i === 0 && badge("now", "good")],
+      author(c.Author) || "–", c.Author?.Address ?? "–", c.Author?.Reason,
+      i > 0 && c.Op !== "delete" && button("Put back…", () => putBack(c), { "aria-label": `Put back revision ${c.Index}` }),
+    ]));
+  }
+}
+
+function comparison(from, to) {
+  if (!to) return empty("That version is no longer kept");
+  const title = from ? `From revision ${number(from.Index)} to ${number(to.Index)}` : `Revision ${number(to.Index)}, with nothing kept to compare it to`;
+  return h("section.card",
+    h("h2.strip", title, from && from.KV.Flags !== to.KV.Flags && badge(`flags ${from.KV.Flags} → ${to.KV.Flags}`)),
+    difference(fromBase64(from?.KV.Value), fromBase64(to.KV.Value)));
+}

@@ -1,0 +1,71 @@
+// One key: its value, now or at a revision.
+
+import { copy } from "../actions/copy.js";
+import { remove } from "../actions/delete.js";
+import { get, getKey, path } from "../kit/api.js";
+import { download, fill, h } from "../kit/dom.js";
+import { author, lastPart, moment, number, parentOf, size } from "../kit/format.js";
+import { button, crumbs, empty, facts, heading, keyTabs, linkButton, notice, select } from "../kit/parts.js";
+import { go, link } from "../kit/route.js";
+import { mayWrite } from "../kit/state.js";
+import { kinds, readValue } from "../kit/value.js";
+
+export default function showKey({ root, key, query: { rev, as }, signal, live }) {
+  let drawn;
+  live("data", async () => {
+    const record = await getKey(key, { rev }, signal);
+    const revision = record?.ModifyIndex ?? 0;
+    if (revision === drawn) return;
+    const [[writable], changes] = await Promise.all([
+      mayWrite(["key", key]),
+      record && get(path("history", key), { limit: 1, to: revision }, signal).catch(() => null), // a new copy may lack it
+    ]);
+    const value = record && readValue(record);
+    drawn = revision;
+    fill(root,
+      heading(crumbs(key, rev), null,
+        record && button("Download", () => download(lastPart(key), value.bytes)),
+        writable && !rev && (record ? changers(record, value) : linkButton("Create it", link("edit", key), { kind: "primary", key: "e" }))),
+      keyTabs(key, "key"),
+      rev && notice("info", `As it was at revision ${number(rev)}.`, h("a", { href: link("key", key) }, "Show the present")),
+      record ? [about(record, changes?.[0]), card(value)] : empty("There is no such key", "If it was deleted, its history has what it held."));
+  });
+
+  function changers({ Key, ModifyIndex, Session }, { bytes }) {
+    const entries = [{ Key, ModifyIndex, Bytes: bytes.length, Locked: Boolean(Session) }];
+    const carry = (move) => async () => {
+      const to = await copy(entries, { move });
+      if (to) go(link("key", to));
+    };
+    return [
+      button("Copy…", carry(false)),
+      button("Move or rename…", carry(true)),
+      button("Delete…", async () => await remove(entries) && go(link("keys", parentOf(key))), { kind: "danger", key: "Delete" }),
+      linkButton("Edit value", link("edit", key), { kind: "primary", key: "e" }),
+    ];
+  }
+
+  function card(value) {
+    const kind = value.possible.includes(as) ? as : value.likely;
+    const content = h("div", value.show(kind));
+    const onchange = ({ target }) => {
+      history.replaceState(null, "", link("key", key, { rev, as: (as = target.value) }));
+      fill(content, value.show(as));
+    };
+    return h("div.card",
+      h("div.strip", h("span.muted", size(value.bytes.length)),
+        select({ "aria-label": "Show as", onchange }, Object.fromEntries(value.possible.map((k) => [k, kinds[k]])), kind)),
+      content);
+  }
+}
+
+const about = (record, change) => facts({
+  Changed: change?.Time && moment(change.Time),
+  By: author(change?.Author),
+  From: change?.Author?.Address,
+  Why: change?.Author?.Reason,
+  Revision: number(record.ModifyIndex),
+  "First revision": number(record.CreateIndex),
+  Flags: record.Flags !== "0" && record.Flags,
+  Lock: record.Session && h("a", { href: link("locks", record.Key) }, "held by a session"),
+});

@@ -1,0 +1,53 @@
+// Locks with who holds and who waits, and all sessions.
+
+import { get, path, write } from "../kit/api.js";
+import { dialog } from "../kit/dialog.js";
+import { h, render } from "../kit/dom.js";
+import { name, number, plural, span } from "../kit/format.js";
+import { badge, button, empty, heading, icon, notice, table } from "../kit/parts.js";
+import { link } from "../kit/route.js";
+import { mayWrite } from "../kit/state.js";
+
+const page = 200; // sessions
+const waitersShown = 10;
+
+const end = (s) => dialog({
+  title: `End the session ${s.Name || s.ID}?`,
+  writes: true,
+  content: notice("warn", s.Behavior === "delete" ? "The keys that it holds are deleted." : "Its locks are released.",
+    `Its owner may not notice at once, and go on working. Others can take the locks after ${span(s.LockDelay / 1e6)}.`),
+  choices: [{ label: "End the session", kind: "danger", run: ({ signal }) => write(`session/destroy/${encodeURIComponent(s.ID)}`, { signal }) }],
+});
+
+export default function showLocks({ root, key: prefix, signal, live }) {
+  let limit = page;
+  const refresh = live("pulse", async () => {
+    const [{ Locks, More, Partial }, all] = await Promise.all([get(path("locks", prefix), {}, signal), get("session/list", {}, signal)]);
+    const sessions = all.sort((a, b) => a.CreateIndex - b.CreateIndex).slice(0, limit);
+    const mayEnd = await mayWrite(...sessions.map((s) => ["session", s.Node]));
+    const names = new Map(all.map((s) => [s.ID, s.Name]));
+    const called = (id) => names.get(id) || id.slice(0, 8);
+    const waiter = (w) => h("div", w.Session ? badge(called(w.Session), "warn") : badge("watches the key"), h("span.muted", ` ${w.Address} at ${w.Node}`));
+    const waiters = (some) => [some.slice(0, waitersShown).map(waiter), some.length > waitersShown && `and ${number(some.length - waitersShown)} more`];
+    const more = () => {
+      limit += page;
+      refresh();
+    };
+    render(root,
+      heading(["Locks", prefix && [" under ", name(prefix)]], `${More ? "The first " : ""}${plural(Locks.length, "lock")} · ${plural(all.length, "session")}`),
+      h("div", Partial && notice("info", "More may be waiting.", "Not every node has said who waits there.")),
+      Locks.length === 0 ? empty("No lock is held") : table("Locks", [["Key", "named"], "Held by", "Waiting, in no order"],
+        Locks.sort((a, b) => a.Key.localeCompare(b.Key)).map((lock) => [
+          h("a.item", { href: link("key", lock.Key) }, icon("lock"), name(lock.Key)),
+          badge(called(lock.Session), "good"),
+          lock.Waiters.length ? waiters(lock.Waiters) : h("span.muted", "nobody"),
+        ])),
+      h("h2", "Sessions"),
+      sessions.length === 0 ? empty("No sessions") : table("Sessions", ["Name", ["ID", "aside"], "Node", "TTL", "Lock delay", "At its end", mayEnd.includes(true) && ["Action", "figure"]],
+        sessions.map((s, i) => [
+          s.Name || "–", h("code", s.ID), s.Node, s.TTL || "none", span(s.LockDelay / 1e6), s.Behavior === "delete" ? "deletes its keys" : "releases its locks",
+          mayEnd[i] && button("End…", () => end(s), { kind: "danger", "aria-label": `End ${called(s.ID)}` }),
+        ])),
+      all.length > limit && h("div", button("More sessions", more)));
+  });
+}

@@ -1,0 +1,56 @@
+// The tree beside the data. It asks only for folders that are open, and for a page of each.
+
+import { body, path, read } from "../kit/api.js";
+import { h, render } from "../kit/dom.js";
+import { name, parentOf } from "../kit/format.js";
+import { button, icon } from "../kit/parts.js";
+import { linkTo } from "../kit/route.js";
+
+const page = 50;
+
+/** How many names of each open folder are shown. It outlasts the views. */
+const open = new Map([["", page]]);
+
+export default function showTree({ root, key, query: { rev }, signal, live }) {
+  const way = [];
+  for (let step = key; step; step = parentOf(step)) {
+    way.push(step);
+    if (step.endsWith("/") && !step.startsWith("/") && !open.has(step)) open.set(step, page);
+  }
+
+  function show(prefix, limit) {
+    if (limit) open.set(prefix, limit);
+    else open.delete(prefix);
+    refresh();
+  }
+
+  async function branch(Key, prefix) {
+    const Folder = Key.endsWith("/");
+    const isOpen = open.has(Key);
+    return h("li",
+      h("div.branch",
+        Folder && button(icon("chevron"), () => show(Key, isOpen ? 0 : page), { kind: "plain", tabindex: -1, "aria-label": `Contents of ${Key}`, "aria-expanded": String(isOpen) }),
+        h("a.item", { href: linkTo({ Key, Folder }, rev), "aria-current": Key === key && "page" }, icon(Folder ? "folder" : "key"), name(Key.slice(prefix.length)))),
+      isOpen && await list(Key));
+  }
+
+  async function list(prefix) {
+    const limit = open.get(prefix);
+    const reply = await read(path("kv", prefix), { keys: true, separator: "/", limit, rev }, signal);
+    const more = reply.headers.has("X-Holdfast-More");
+    const beyond = more ? way.filter((step) => parentOf(step) === prefix) : []; // what is open stays in sight
+    const names = [...new Set([...await body(reply) ?? [], ...beyond])].filter((found) => found !== prefix);
+    return h("ul",
+      await Promise.all(names.map((found) => branch(found, prefix))),
+      more && h("li", button("More…", () => show(prefix, limit + page), { kind: "plain.item" })));
+  }
+
+  const refresh = live("data", async () => {
+    try {
+      render(root, await list(""));
+    } catch (error) {
+      if (!signal.aborted) way.forEach((step) => open.delete(step)); // a link with a bad name must not spoil the next
+      throw error;
+    }
+  });
+}
