@@ -79,8 +79,9 @@ func TestTheOperatorsOrders(t *testing.T) {
 	text, err := chromedp.Run(p.tab, chromedp.Text(chromedp.CSS("dialog label code")))
 	check(t, err)
 	p.types("To confirm, type "+text, text).clicks("Make it home").sees("e1 leader")
+	p.opens("changes/").sees("Since revision")
 	c.put("after", "v")
-	p.opens("changes/").sees("created after")
+	p.sees("created after")
 }
 
 func TestAMillionKeysInAFolder(t *testing.T) {

@@ -80,8 +80,9 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
     await pause(1000, signal);
   }
 
+  /** beginAt starts anew where history begins; or half way to now, where revisions leap because another site became home. */
   function beginAt(oldest) {
-    [rows, place, atOldest, from] = [[], null, true, from === oldest ? oldest + 1 : oldest];
+    [rows, place, atOldest, from] = [[], null, true, oldest > from ? oldest : Math.min(state.revision + 1, Math.floor((from + state.revision) / 2) + 1)];
     return pause(drawEvery, signal);
   }
 
@@ -100,7 +101,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       await (paused || document.hidden ? pause(drawEvery, signal) : follow());
     } catch (error) {
       if (error.name === "AbortError") continue;
-      if (error.oldest) {
+      if (error.code === "compacted") {
         await beginAt(error.oldest);
         continue;
       }
