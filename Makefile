@@ -51,6 +51,7 @@ test: ## everything but the compose file; within 15 minutes on two cores
 	clusters=0; $(MAKE) --no-print-directory cluster-test || clusters=$$?; \
 	wait $$rest && exit $$clusters
 	$(MAKE) --no-print-directory unit-test
+	$(MAKE) --no-print-directory page-test
 
 unit-test: ## the packages' own tests
 	go test -timeout 15m -p 3 $(UNIT)
@@ -95,6 +96,7 @@ lint: ## gofmt, go vet, staticcheck
 	@unformatted=$$(gofmt -l .); \
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
+	go vet -C cluster-tests/page .
 	go run $(STATICCHECK) ./...
 
 bench: ## throughput and latency of a three-voter cluster, as a table

@@ -164,13 +164,14 @@ func rights(c cluster) {
 	p.opens("key/team/own/k").sees("ours").misses("Edit value").edits().sees("Edit value")
 	p.opens("keys/team/").sees("2 keys").misses("secret", "New key", "Delete")
 	p.opens("key/team/shared").sees("Download").misses("Edit value")
+	p.opens("jobs/").sees("may not see these")
 	p.opens("sites/").sees("5 nodes at 3 sites").misses("Remove", "Pause")
 	p.opens("key/team/own/k").sees("ours").clicks("Team", "Log out").sees("Permission denied").misses("ours")
 }
 
 func locks(c cluster) {
 	c.put("locks/deploy?acquire="+c.session("holder"), "")
-	c.at("w1").background("lock", "locks/deploy", "--", "sleep", "600")
+	c.at("w1").background("lock", "--ttl", "10m", "locks/deploy", "--", "sleep", "600")
 	p := c.editor().opens("locks/locks/").sees("locks/deploy holder holdfast lock", "127.0.0.1 at w1")
 	p.clicks("End holder", "End the session").sees("nobody").misses("holder")
 }

@@ -60,9 +60,20 @@ func TestEveryView(t *testing.T) {
 	ben.because("more for the weekend").put(key, strings.Replace(config, "replicas: 6", "replicas: 9", 1))
 	p.clicks("Review and save", "Save").sees("Yours is not saved").inspects("conflict").clicks("Keep theirs").sees("Edit value")
 
-	//MORE
+	var versions []struct{ Index uint64 }
+	c.decode(&versions, "GET", "history/shop/catalog/database", "")
+	p.opens(fmt.Sprint("keys/shop/?rev=", versions[0].Index)).clicks("Go back to this…").sees("comes back").inspects("back").clicks("Cancel")
+
+	p.opens("jobs/").sees("keeps no backup", "No journals", "No jobs")
+	c.run("backup", "set", "--to", filepath.Join(c.dir, "backup"))
+	c.background("journal", "--name", "vault", "--to", filepath.Join(c.dir, "journal"))
+	c.ask("POST", "jobs", fmt.Sprintf(`{"ID": "to-staging", "Kind": "send", "From": {"Prefix": "shop/"},
+		"To": [{"Addresses": [%q], "Prefix": "staging/", "Credentials": {"Token": %q}}]}`, address("n2"), c.token))
+	p.sees("backup level", "vault level", "to-staging send done").inspects("jobs")
+
+	p.opens("sites/").sees("All is well").finds(`document.querySelector(".chart path").getAttribute("d").split("L").length > 4`)
 	c.dev("cut", "west")
-	p.opens("sites/").sees("Site west is cut off").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
+	p.sees("Site west is cut off").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
 	ana.at("w1").reader().opensAtOnce("sites/").sees("reaches no leader", "its data is up to").clicks("Dark or light").inspects("cut-off")
 }
 
