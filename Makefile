@@ -33,7 +33,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-security bench-leader bench-peers bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-leader bench-peers bench-growth peers image-context compose-test clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' Makefile
@@ -86,7 +86,7 @@ jepsen: image-context ## every workload under every fault on real processes, in 
 race: ## all tests under the race detector, the clusters' processes too
 	go test -race -parallel 2 -timeout 20m $(UNIT)
 	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
-	go test -race -short -timeout 20m ./cluster-tests
+	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## the race detector where requests meet each other, in a few minutes
 	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica ./internal/{acl,agent,multiplex,pki,tlsnet}
@@ -113,6 +113,9 @@ bench-feed: ## how soon streams of changes tell, and what idle ones cost
 
 bench-watch: ## what waiting clients cost, and how soon they are woken, as tables
 	go test -run '^TestMeasureWatch$$' -count 1 -timeout 30m -v ./cluster-tests -measure
+
+bench-backup: ## what journals cost writers, and how fast they restore
+	go test -run '^TestMeasureBackup$$' -count 1 -timeout 30m -v ./cluster-tests -measure
 
 bench-security: ## what TLS and tokens cost, as a table
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure

@@ -311,12 +311,13 @@ func (r round) run(t, disks *testing.T) {
 	workload.Rest(ctx, calm)
 	run.Stop()
 	s.recover(recovery)
-	if !rewinds { // else all nodes have come out equal, and nothing more is promised
-		ending, cancel := context.WithTimeout(ctx, last)
-		defer cancel()
-		if found, err = run.Judge(ending); err != nil {
-			t.Error(err)
-		}
+	if rewinds { // all nodes have come out equal, and little more is promised
+		run.Rewound()
+	}
+	ending, cancel := context.WithTimeout(ctx, last)
+	defer cancel()
+	if found, err = run.Judge(ending); err != nil {
+		t.Error(err)
 	}
 	for _, a := range found {
 		t.Errorf("ANOMALY %v", a)

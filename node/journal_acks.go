@@ -134,7 +134,7 @@ func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revi
 	end := time.Now().Add(wait)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // the last answer is on its way then
 	defer cancel()
-	for len(have) < need && time.Now().Before(end) {
+	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
 		got, err := askLeader(ctx, n, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, n.awaitAcks)
 		if err != nil && pause(ctx) != nil {
 			break

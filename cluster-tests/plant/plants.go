@@ -25,6 +25,8 @@ var plants = []plant{
 	{"rest-of-an-index-lost", "http/feed.go", `		f.pos.K = uint32(n)`, `		if !planted.Bug("rest-of-an-index-lost") {
 			f.pos.K = uint32(n)
 		}`},
+	{"journaled-one-early", "node/journal_acks.go", `w.Revision <= j.Durable.Revision {`, `w.Revision <= j.Durable.Revision || planted.Bug("journaled-one-early") && w.Revision == j.Durable.Revision+1 {`},
+	{"deletes-not-replayed", "store/replay.go", `; !prev.zero() {`, `; !prev.zero() && !(c.Deleted && planted.Bug("deletes-not-replayed")) {`},
 	{"index-of-the-newest", "http/kv.go", `	if x.knows(x.read.index) {`, `	if planted.Bug("index-of-the-newest") {
 		x.read.index = v.KVRevision()
 	}

@@ -285,16 +285,17 @@ func (o *outcome) live(s *scenario, w *watched) error {
 	if err := c.level(recoverTime); err != nil {
 		return errors.Join(err, os.WriteFile(filepath.Join(o.folder, "stacks"), stacks(), 0o600))
 	}
-	if judged {
-		found, err := run.Judge(ctx)
-		if err != nil {
-			return err
-		}
-		for _, a := range found {
-			o.failures = append(o.failures, a.String())
-		}
-		w.alive("judged")
+	if !judged {
+		run.Rewound()
 	}
+	found, err := run.Judge(ctx)
+	if err != nil {
+		return err
+	}
+	for _, a := range found {
+		o.failures = append(o.failures, a.String())
+	}
+	w.alive("judged")
 	err = end()
 	o.failures = append(o.failures, c.wentBack()...)
 	select {

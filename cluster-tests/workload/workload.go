@@ -232,7 +232,7 @@ func (e *Env) each(n int, client func(id int)) {
 func All() []Workload {
 	return []Workload{
 		NewSet(), NewRegister(), NewJournal(), NewCounter(), NewCausal(), NewAppend(), NewBank(), NewLongFork(),
-		NewLocks(), NewSemaphores(), NewWatches(), NewFeeds(), NewRestores(),
+		NewLocks(), NewSemaphores(), NewWatches(), NewFeeds(), NewBackups(), NewRestores(),
 	}
 }
 
@@ -281,6 +281,17 @@ func (r *Run) Judge(ctx context.Context) ([]Anomaly, error) {
 		}
 	}
 	return r.Check(), nil
+}
+
+// Rewound leaves only those workloads to be judged that promise something of a cluster which has rightly lost writes.
+func (r *Run) Rewound() {
+	r.workloads = slices.DeleteFunc(slices.Clone(r.workloads), func(w Workload) bool {
+		b, ok := w.(*Backups)
+		if ok {
+			b.rewound = true
+		}
+		return !ok
+	})
 }
 
 // Check judges what was recorded so far.

@@ -1,0 +1,249 @@
+package workload
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/internal/journal/journaltest"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// Backups has a journal follow the cluster, into a store that is slow and refuses at times, by a writer that is stopped again
+// and again. Each write sets one key, deletes another, and leaves a key with its own name, so a restored state says which
+// writes it is made of. The promise: a restored moment has exactly the writes up to its revision; a write that has waited for
+// the journal was in it at that time, and stays; and in the end the journal is whole and level.
+type Backups struct {
+	// rewound says that the cluster has rightly lost writes: then only what concerns the journal alone is judged.
+	rewound bool
+	files   journaltest.Memory
+}
+
+// NewBackups makes the workload.
+func NewBackups() *Backups { return &Backups{} }
+
+// Name implements Workload.
+func (*Backups) Name() string { return "backups" }
+
+type (
+	backupWrite   struct{ Name, Sets, Deletes string }
+	backupWritten struct {
+		Index     uint64
+		Journaled bool
+	}
+	// restoredMoment is a revision as the journal restores it. Revisions behind Follows and before First are of a lost home.
+	restoredMoment struct {
+		Revision, Follows, First uint64
+		Writes                   map[string]uint64
+		Keys                     map[string]string
+	}
+	// journaledWrites are all that the journal has, with their revisions.
+	journaledWrites map[string]uint64
+)
+
+const backupTraces = "backups/made/"
+
+// byHost sends each request by the client of its node.
+type byHost []*Node
+
+func (nodes byHost) RoundTrip(r *http.Request) (*http.Response, error) {
+	n := nodes[slices.IndexFunc(nodes, func(n *Node) bool { return strings.HasSuffix(n.URL, "/"+r.URL.Host) })]
+	return cmp.Or(n.Client.Transport, http.DefaultTransport).RoundTrip(r)
+}
+
+// follow writes the journal until ctx ends, and asks one node first.
+func (b *Backups) follow(ctx context.Context, e *Env, first int) {
+	cfg := client.Config{HTTP: &http.Client{Transport: byHost(e.Nodes)}, Timeout: 3 * time.Second}
+	for i := range e.Nodes {
+		cfg.Addresses = append(cfg.Addresses, e.Nodes[(first+i)%len(e.Nodes)].URL)
+	}
+	c, _ := client.New(cfg)
+	journal.NewWriter(journal.Config{Name: "judged", Source: c, Store: &b.files, BaseEvery: 4 * time.Second}).Run(ctx)
+}
+
+// Setup implements Workload: it returns once the journal is level.
+func (b *Backups) Setup(ctx context.Context, e *Env) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	var following sync.WaitGroup
+	defer following.Wait()
+	defer cancel()
+	following.Go(func() { b.follow(ctx, e, 0) })
+	for i := 0; ; i++ {
+		a, err := e.Nodes[i%len(e.Nodes)].Do(ctx, http.MethodPut, Key("backups/level")+"?journaled=judged&wait=1s", nil)
+		if a.Header.Get("X-Holdfast-Journaled") != "" {
+			return nil
+		}
+		if Rest(ctx, 50*time.Millisecond); ctx.Err() != nil {
+			return fmt.Errorf("the journal does not come level: %d %q, %v", a.Status, a.Body, err)
+		}
+	}
+}
+
+// Clients implements Workload.
+func (b *Backups) Clients(ctx context.Context, e *Env) {
+	var calls atomic.Uint64
+	b.files.Before(func(following context.Context, _, _ string) error {
+		n := calls.Add(1)
+		if Rest(following, time.Duration(n%7)*5*time.Millisecond); n%41 == 0 {
+			return syscall.ENOSPC
+		}
+		return ctx.Err()
+	})
+	defer b.files.Before(nil)
+	e.each(e.Clients+1, func(id int) {
+		r := e.Rand(b.Name(), id)
+		for id == e.Clients && ctx.Err() == nil {
+			life, cancel := context.WithTimeout(ctx, time.Duration(1+r.IntN(15))*time.Second)
+			b.follow(life, e, r.IntN(len(e.Nodes)))
+			cancel()
+		}
+		e.loop(ctx, r, e.Nodes, func(n *Node, seq int) bool {
+			w := backupWrite{fmt.Sprintf("%d.%d", id, seq), fmt.Sprint("backups/key/", r.IntN(6)), fmt.Sprint("backups/key/", r.IntN(12))}
+			return b.write(ctx, e, n, id, w, r.IntN(4) == 0) == history.Decided
+		})
+	})
+}
+
+func (b *Backups) write(ctx context.Context, e *Env, n *Node, id int, w backupWrite, waits bool) history.Outcome {
+	path := "/v1/txn"
+	if waits {
+		path += "?journaled=judged&wait=500ms"
+	}
+	value, _ := json.Marshal([]byte(w.Name))
+	p := e.History.Call(history.Op{Workload: b.Name(), Client: id, Node: n.Name, Name: "write", In: w})
+	a, err := n.Do(ctx, http.MethodPut, path, fmt.Appendf(nil,
+		`[{"KV":{"Verb":"delete","Key":%q}},{"KV":{"Verb":"set","Key":%q,"Value":%s}},{"KV":{"Verb":"set","Key":%q}}]`, w.Deletes, w.Sets, value, backupTraces+w.Name))
+	return ended(p, a, err, func(a Answer) (any, error) {
+		index, err := a.Index()
+		out := backupWritten{index, a.Header.Get("X-Holdfast-Journaled") != ""}
+		if out.Journaled {
+			c, _ := journal.List(ctx, journaltest.With(b.files.Files()))
+			if !slices.ContainsFunc(c.Spans, func(s journal.Span) bool { return s.First().Revision <= index && index <= s.Last.Revision }) {
+				err = fmt.Errorf("revision %d is said to be journaled before a file has it", index)
+			}
+		}
+		return out, err
+	})
+}
+
+// Finish implements Workload: it reads the whole journal, and restores the ends of its spans and moments between them.
+func (b *Backups) Finish(ctx context.Context, e *Env) error {
+	if !b.rewound {
+		if err := b.Setup(ctx, e); err != nil {
+			return err
+		}
+	}
+	r, err := journal.Open(ctx, &b.files, nil)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if v, err := r.Verify(ctx); err != nil || len(v.Faults) > 0 {
+		return fmt.Errorf("the journal is not whole: %q, %v", v.Faults, err)
+	}
+	record := func(out any) {
+		e.History.Call(history.Op{Workload: b.Name(), Client: e.Clients, Name: "restore"}).Decided(out)
+	}
+	all, chance := journaledWrites{}, e.Rand(b.Name(), -1)
+	for i := range r.Spans {
+		s := &r.Spans[i]
+		first, last := s.First().Revision, s.Last.Revision
+		revisions := []uint64{first, last}
+		for range 8 / len(r.Spans) {
+			revisions = append(revisions, first+chance.Uint64N(last-first+1))
+		}
+		for _, revision := range revisions {
+			m, err := restoreMoment(ctx, r, s, revision)
+			if err != nil {
+				return err
+			}
+			if maps.Copy(all, m.Writes); !b.rewound {
+				record(m)
+			}
+		}
+	}
+	record(all)
+	return nil
+}
+
+func restoreMoment(ctx context.Context, r *journal.Reader, s *journal.Span, revision uint64) (restoredMoment, error) {
+	m := restoredMoment{revision, s.Bases[0].From, s.First().Revision, map[string]uint64{}, map[string]string{}}
+	p := journal.Point{Span: s}
+	p.Revision = revision
+	var archive bytes.Buffer
+	if _, err := r.Archive(ctx, &archive, p, new("backups/"), store.Scratch{}); err != nil {
+		return m, err
+	}
+	_, err := store.ReadArchive(&archive, func(rec command.Record) error {
+		if name, ok := strings.CutPrefix(rec.Key, backupTraces); ok {
+			m.Writes[name] = rec.ModifyRevision
+		} else if rec.Key != "backups/level" {
+			m.Keys[rec.Key] += string(rec.Value) // so that a key that comes twice shows
+		}
+		return nil
+	})
+	return m, err
+}
+
+// Check implements Workload.
+func (*Backups) Check(ops []history.Op) []Anomaly {
+	found, writes := broken(ops), map[string]history.Op{}
+	for _, o := range ops { // restores come last
+		if w, ok := o.In.(backupWrite); ok {
+			writes[w.Name] = o
+		}
+		switch out := o.Out.(type) {
+		case restoredMoment:
+			found = append(found, out.check(writes)...)
+		case journaledWrites:
+			for name, w := range writes {
+				if written, _ := w.Out.(backupWritten); written.Journaled && out[name] != written.Index {
+					found = append(found, anomaly("not journaled", "it has waited for the journal, which lacks it", w))
+				}
+			}
+		}
+	}
+	return found
+}
+
+func (m *restoredMoment) check(writes map[string]history.Op) (found []Anomaly) {
+	at := fmt.Sprintf("revision %d as restored", m.Revision)
+	for name, w := range writes {
+		if out, ok := w.Out.(backupWritten); ok {
+			want := out.Index
+			if want > m.Revision || m.Follows < want && want < m.First {
+				want = 0
+			}
+			if m.Writes[name] != want {
+				found = append(found, anomaly("other writes", fmt.Sprintf("%s has this write at %d, not %d (0 is not at all)", at, m.Writes[name], want), w))
+			}
+		}
+	}
+	want := map[string]string{}
+	for _, name := range slices.SortedFunc(maps.Keys(m.Writes), func(a, b string) int { return cmp.Compare(m.Writes[a], m.Writes[b]) }) {
+		w, ok := writes[name].In.(backupWrite)
+		if !ok || writes[name].Outcome == history.Refused {
+			found = append(found, anomaly("out of nothing", at+" has "+name+", which was never written"))
+		}
+		delete(want, w.Deletes)
+		want[w.Sets] = name
+	}
+	if !maps.Equal(want, m.Keys) {
+		found = append(found, anomaly("other keys", fmt.Sprintf("%s has %v, and its writes make %v", at, m.Keys, want)))
+	}
+	return found
+}

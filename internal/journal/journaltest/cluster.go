@@ -1,0 +1,94 @@
+package journaltest
+
+import (
+	"context"
+	"io"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// Cluster is a real state and state machine as a journal.Source and an undo.Cluster. One goroutine at a time proposes.
+type Cluster struct {
+	*store.State
+	t     testing.TB
+	fsm   *fsm.FSM
+	began time.Time
+	index uint64
+	skew  atomic.Int64
+}
+
+// NewCluster returns one that ends with the test.
+func NewCluster(t testing.TB, id string) *Cluster {
+	s, err := store.OpenState(store.StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	c := &Cluster{State: s, t: t, fsm: fsm.New(s, func(err error) { t.Error(err) }), began: time.Now()}
+	c.Do(&command.Init{Cluster: command.Cluster{ID: id, Epoch: 1}})
+	return c
+}
+
+// Jump moves the wall clock.
+func (c *Cluster) Jump(by time.Duration) { c.skew.Add(int64(by)) }
+
+// Now is the wall clock.
+func (c *Cluster) Now() time.Time { return time.Now().Add(time.Duration(c.skew.Load())) }
+
+// Propose applies a command.
+func (c *Cluster) Propose(ctx context.Context, w command.Command) (command.Result, error) {
+	entry := command.AppendProposal(command.NewEntry(0), &command.Proposal{Author: command.AuthorOf(ctx), Command: w})
+	command.SetTime(entry, command.Stamp(time.Since(c.began)), c.Now())
+	c.index++
+	return c.fsm.Apply(&raft.Log{Index: c.index, Term: 1, Type: raft.LogCommand, Data: entry}).([]command.Result)[0], nil
+}
+
+// Do applies a command that must succeed, and returns its revision.
+func (c *Cluster) Do(w command.Command) uint64 {
+	res, _ := c.Propose(context.Background(), w)
+	if !res.OK {
+		c.t.Fatalf("%+v: %+v", w, res)
+	}
+	return res.Revision
+}
+
+// Put is Do for one key.
+func (c *Cluster) Put(key, value string) uint64 {
+	return c.Do(&command.Put{Key: key, Value: []byte(value)})
+}
+
+// Read calls fn with the newest state.
+func (c *Cluster) Read(_ context.Context, _ command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+	v, err := c.View()
+	if err != nil {
+		return command.ReadInfo{}, err
+	}
+	defer v.Close()
+	return command.ReadInfo{}, fn(v)
+}
+
+// JournalChanges implements journal.Source.
+func (c *Cluster) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	_ = c.WaitRevision(ctx, after.Revision+1)
+	return c.ChangesAfter(after)
+}
+
+// JournalBase implements journal.Source.
+func (c *Cluster) JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
+	return c.Base(ctx, want, begin)
+}
+
+// AckJournal implements journal.Source: nobody ever waits.
+func (*Cluster) AckJournal(ctx context.Context, _ string, _ command.JournalAck) (uint64, error) {
+	<-ctx.Done()
+	return 0, ctx.Err()
+}
