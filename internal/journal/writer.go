@@ -179,6 +179,10 @@ func (w *Writer) resume(ctx context.Context) error {
 	g.Go(func() error { return w.write(following, s, pages) })
 	g.Go(func() error { return w.keepUp(following, s.Timeline) })
 	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {
+		if ctx.Err() == nil && !errors.Is(err, command.ErrJournal) {
+			// A store that is full ends each run before its upkeep, and what has expired would make room.
+			_ = cmp.Or(w.expire(ctx, c), w.sweep(ctx))
+		}
 		return err
 	}
 	w.cfg.Log.Warn("the cluster does not go on from the journal's end: a new timeline begins", "because", err)
@@ -186,6 +190,7 @@ func (w *Writer) resume(ctx context.Context) error {
 }
 
 func (w *Writer) beginTimeline(ctx context.Context, c *Catalog) error {
+	began := time.Now()
 	err := w.addBase(ctx, command.BaseRequest{Earliest: len(c.files) > 0}, func(base command.Base) (Timeline, error) {
 		t := Timeline{Epoch: base.Epoch, Number: 1, Start: base.Revision}
 		for _, f := range c.files {
@@ -196,6 +201,10 @@ func (w *Writer) beginTimeline(ctx context.Context, c *Catalog) error {
 		}
 		return t, nil
 	})
+	if err != nil { // a node is not to spend its time on archives that fail
+		w.note(ctx, partStore, err)
+		rest(ctx, time.Since(began), nil)
+	}
 	return cmp.Or(err, errLookAgain)
 }
 

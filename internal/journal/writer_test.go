@@ -203,6 +203,24 @@ func TestAStoreThatRefusesOrForgetsLosesNothingThatHistoryHas(t *testing.T) {
 	})
 }
 
+func TestAShorterRetentionMakesRoomInAFullStore(t *testing.T) {
+	play(t, func(t *testing.T, s *scene) {
+		_, stop := s.follow(journal.Config{BaseEvery: 5 * time.Minute})
+		s.write(20, time.Minute)
+		stop()
+		full := len(s.files.Files())
+		s.files.Before(func(_ context.Context, call, name string) error {
+			if call == "put" && strings.HasSuffix(name, ".segment") && len(s.files.Files()) >= full {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		s.follow(journal.Config{Keep: 5 * time.Minute})
+		s.write(2, time.Minute)
+		s.whole(s.files, s.Revision()-4)
+	})
+}
+
 func TestMomentsThatWereMissedAreRefused(t *testing.T) {
 	play(t, func(t *testing.T, s *scene) {
 		_, stop := s.follow(journal.Config{})
