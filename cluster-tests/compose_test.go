@@ -84,11 +84,17 @@ func (d *composed) level(within time.Duration) command.ReplicaStatus {
 // the test ends.
 func newComposed(t testing.TB) *composed {
 	t.Helper()
+	return composedOf(t, "../docker-compose.yml", "holdfast-ct", threeSites)
+}
+
+// composedOf is newComposed for any file with these nodes.
+func composedOf(t testing.TB, file, prefix string, specs []spec) *composed {
+	t.Helper()
 	image := os.Getenv("HOLDFAST_IMAGE")
 	if image == "" {
 		t.Fatal("HOLDFAST_IMAGE names no image; make compose-test builds one")
 	}
-	file, err := filepath.Abs("../docker-compose.yml")
+	file, err := filepath.Abs(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,9 +102,9 @@ func newComposed(t testing.TB) *composed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &composed{t: t, prefix: "holdfast-ct", dir: dir}
+	d := &composed{t: t, prefix: prefix, dir: dir}
 	d.env = []string{"HOLDFAST_IMAGE=" + image, "HOLDFAST_PREFIX=" + d.prefix, "HOLDFAST_TLS=auto", "HOLDFAST_TLS_SECRET=the secret of a composed cluster"}
-	for _, s := range threeSites {
+	for _, s := range specs {
 		n := &node{spec: s, http: freePort(t), log: filepath.Join(dir, s.name+".log")}
 		_, port, _ := strings.Cut(n.http, ":")
 		d.env = append(d.env, "HOLDFAST_PORT_"+strings.ToUpper(n.name)+"="+port)

@@ -120,6 +120,10 @@ type plan struct {
 	edit     func(*agent.Config)
 	disks    *disks
 	level    hclog.Level
+
+	// net, when set, is shared with another cluster, and prefix keeps the names of their hosts and sites apart.
+	net    *simnet.Network
+	prefix string
 }
 
 // members are those of a plan, voters first.
@@ -136,12 +140,18 @@ func (p *plan) members() []*member {
 			members = append(members, &member{Name: fmt.Sprintf("%c%d", site[0], i+1), Site: site})
 		}
 	}
+	for _, m := range members {
+		m.Name = p.prefix + m.Name
+	}
 	return members
 }
 
 func newCluster(p plan) (*Cluster, error) {
-	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: simnet.New(p.seed, p.lines), died: make(chan string, 64)}
-	c.clients = c.net.AddHost("clients", "").Begin()
+	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, died: make(chan string, 64)}
+	if c.net == nil {
+		c.net = simnet.New(p.seed, p.lines)
+	}
+	c.clients = c.net.AddHost(p.prefix+"clients", "").Begin()
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.clients.Dial(ctx, addr) }
 	c.api = &http.Client{Transport: &http.Transport{
 		DialContext: dial, MaxIdleConnsPerHost: 64, IdleConnTimeout: 30 * time.Second, DisableCompression: true,
@@ -153,7 +163,7 @@ func newCluster(p plan) (*Cluster, error) {
 		voters = append(voters, at(m.Name, nodePort))
 	}
 	for _, m := range c.members {
-		m.host = c.net.AddHost(m.Name, m.Site)
+		m.host = c.net.AddHost(m.Name, p.prefix+m.Site)
 		m.clock = newClock()
 		m.hw = p.hardware(m.Name)
 		m.cfg = agent.Config{

@@ -1,0 +1,134 @@
+package clustertests
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/client"
+)
+
+var migrateFlag = flag.Bool("migrate", false, "run the tests of moving in from real etcd and Consul, and out (make migrate-test)")
+
+// realPeer starts three nodes of another system.
+func realPeer(t *testing.T, name string) system {
+	if !*migrateFlag {
+		t.Skip("run by make migrate-test")
+	}
+	found, absent := products(nil)
+	for _, p := range found {
+		if p.name == name {
+			s := p.start(t)
+			s.leader()
+			return s
+		}
+	}
+	t.Skip(absent)
+	return nil
+}
+
+// outAndIn has keys go out to a store and come back under another prefix, by two mirrors, while they change.
+func outAndIn(c *cluster, store string, flags uint64, meanwhile func()) {
+	kv, ctx := clientOf(c.t, c.nodes...), c.t.Context()
+	write := func(round int) {
+		for i, key := range []string{"", "a b?#", "50%", "é//x", "%2E%2E/up", "line%0A", fmt.Sprint("round", round)} {
+			_, _, err := kv.Put(ctx, "out/"+key, []byte{byte(round), 0, 0xff}[:i%4], client.Flags(flags), client.Once())
+			c.must(err)
+		}
+		_, _, err := kv.Delete(ctx, fmt.Sprint("out/round", round-1), client.Once())
+		c.must(err)
+	}
+	write(0)
+	c.says(0, "kv put out/large @"+c.fileWith("large", strings.Repeat("x", 500<<10)))
+	c.says(0, "export out/ --once --to "+store+"/there", "before: 8 different", "after: 8 equal")
+	c.says(0, "export out/ --id out --replace --to "+store+"/there", "following")
+	c.says(0, "import --id in --prefix in/ --from "+store+"/there", "following")
+	write(1)
+	meanwhile()
+	write(2)
+	c.says(0, "jobs switch out", "8 equal")
+	c.says(0, "jobs switch in", "8 equal")
+	c.says(0, "compare here/out here/in", "8 equal")
+}
+
+// Holdfast stands in for Consul here, so keys that it does not take cannot go out.
+func TestMovingInAndOutInConsulsDialect(t *testing.T) {
+	t.Parallel()
+	c, other := startCluster(t, voters[:1]), startCluster(t, voters[:1])
+	store := "consul://" + other.nodes[0].http
+	other.says(0, "kv put app/a 1 --flags 7")
+	other.says(0, "kv put app/gone 1")
+	c.says(0, "import --id in --from "+store, "before: 2 different", "following")
+	other.says(0, "kv delete app/gone")
+	c.says(0, "jobs switch in", "1 equal")
+	c.says(0, "kv get app/a --json", `"Flags": 7`)
+	c.says(0, "kv put app/a @"+c.fileWith("large", strings.Repeat("x", 500<<10)))
+	c.says(0, "kv put app/b 1 --flags 8")
+	c.says(0, "kv put app/line%0A 1")
+	c.says(1, "export --once --mode overwrite --to "+store, "refused   app/line%0A", "after: 2 equal, 1 different")
+	c.says(1, "send app/ --mode move --to consul://"+c.nodes[0].http, "the same cluster")
+}
+
+func TestMigrateConsul(t *testing.T) {
+	consul := realPeer(t, "Consul")
+	c := startCluster(t, voters[:1])
+	outAndIn(c, "consul://"+strings.Join(consul.addresses(), ","), 1<<63, func() { consul.take(0, 0, "killed") })
+	snapshot := c.fileWith("snapshot", "")
+	if out, err := exec.Command("consul", "snapshot", "save", "-http-addr", consul.addresses()[1], snapshot).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	c.says(0, "import --from-prefix there/ --prefix out/ --from "+snapshot, "8 equal", "services stay behind")
+}
+
+func TestMigrateEtcd(t *testing.T) {
+	etcd := realPeer(t, "etcd")
+	c, store := startCluster(t, voters[:1]), "etcd://"+strings.Join(etcd.addresses(), ",")
+	outAndIn(c, store, 0, func() { etcd.take(0, 0, "killed") })
+	etcd.give(0, "killed")
+	etcd.leader()
+
+	type object = map[string]any
+	ask := func(path string, body object) (revision string) {
+		var answer struct{ Header struct{ Revision string } }
+		b, _ := json.Marshal(body)
+		trade(t, request(t, http.MethodPost, "http://"+etcd.addresses()[1]+"/v3/"+path, string(b)), &answer)
+		return answer.Header.Revision
+	}
+	has := func(key, value string) {
+		t.Helper()
+		c.wait(2*time.Minute, key+" is "+value, func() bool {
+			_, body, err := get(t.Context(), c.nodes[0], "/v1/kv/"+key+"?raw")
+			return err == nil && string(body) == value
+		})
+	}
+	ask("lease/grant", object{"ID": 7, "TTL": 3600})
+	ask("kv/put", object{"key": []byte("/e/\xff"), "value": []byte("1"), "lease": 7})
+	c.says(0, "import --id e --from "+store+"//e", "/e/%FF  without its session or lease", "leases stay behind: 1 (0000000000000007)")
+
+	t.Log("each change arrives, in order")
+	for i := range 50 {
+		ask("kv/put", object{"key": []byte("/e/k"), "value": fmt.Append(nil, i)})
+	}
+	has("e/k", "49")
+	if changes, _, err := clientOf(t, c.nodes...).History(t.Context(), "e/k", client.Span{}); len(changes) != 50 {
+		t.Errorf("%d changes, %v", len(changes), err)
+	}
+
+	t.Log("a delete that etcd has compacted away, and users")
+	c.says(0, "jobs pause e")
+	c.wait(time.Minute, "the job has stopped", func() bool { running, _ := c.nodes[0].metric("holdfast_jobs_running"); return running == "0" })
+	ask("kv/compaction", object{"revision": ask("kv/deleterange", object{"key": []byte("/e/k")}), "physical": true})
+	ask("auth/user/add", object{"name": "root", "password": "a:b"})
+	ask("auth/role/add", object{"name": "root"})
+	ask("auth/user/grant", object{"user": "root", "role": "root"})
+	ask("auth/enable", object{})
+	c.says(1, "compare here "+store+" --b-token root:wrong", "USER:PASSWORD")
+	c.says(0, "jobs resume e --remote-token root:a:b")
+	has("e/k", "")
+	c.says(0, "jobs switch e", "1 equal", "users stay behind: 1 (root)")
+}

@@ -1,0 +1,76 @@
+package clustertests
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// says runs a command at the first node, and checks its exit status and that its output has all parts.
+func (c *cluster) says(status int, line string, parts ...string) string {
+	c.t.Helper()
+	out, errs, err := c.run(10*time.Minute, c.nodes[0], strings.Fields(line)...)
+	got := 0
+	if exit := new(exec.ExitError); errors.As(err, &exit) {
+		got = exit.ExitCode()
+	} else {
+		c.must(err)
+	}
+	if got != status || slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(out+errs, p) }) {
+		c.t.Fatalf("holdfast %s: status %d, want %d and %q\n%.3000s%s", line, got, status, parts, out, errs)
+	}
+	return out
+}
+
+func (c *cluster) fileWith(name, text string) string {
+	path := filepath.Join(c.dir, name)
+	c.must(os.WriteFile(path, []byte(text), 0o600))
+	return path
+}
+
+// What jobs do is tested in virtual time. This is the command line, over TLS and with a token.
+func TestTheCommandLineSendsComparesAndMirrors(t *testing.T) {
+	t.Parallel()
+	a, b, https := startCluster(t, voters[:1]), newCluster(t, voters[:1]), freePort(t)
+	n, secret := b.nodes[0], b.newSecret()
+	n.args = append(n.args, "--https", https, "--tls", "auto", "--tls-secret-file", secret, "--acl", "--acl-default", "allow")
+	b.start(n)
+	b.waitReady(n)
+	root, _, err := clientOf(t, n).BootstrapACL(t.Context(), "")
+	b.must(err)
+	other := "https://" + https + "/new"
+	access := " --to-ca-file " + b.fileWith("ca", b.operator("ca", "--tls-secret-file", secret)) + " --to-token-file " + b.fileWith("token", "\ufeff"+root.SecretID+"\r\n")
+	compare := "compare here " + other + " --prefix app/" + strings.ReplaceAll(access, "--to-", "--b-")
+
+	a.says(0, "kv put app/a 1 --flags 7")
+	a.says(0, "kv put app/b 1")
+	b.says(0, "kv put new/b 2")
+	a.says(2, "send app/ --to "+other, "certificate")
+	a.says(1, "send app/ --to "+other+access, "conflict  app/b  values differ", "1 in conflict")
+	b.says(0, "kv history new/a --json", `"Flags": 7`, `"Written"`, root.AccessorID)
+	a.says(1, "send app/ --keys "+a.fileWith("keys", "\ufeffapp/a\r\n\r\napp/none\r\n")+" --to "+other+access, "missing   app/none", "1 equal")
+	a.says(1, compare, "different app/b", "1 equal, 1 different")
+
+	archive, export := filepath.Join(a.dir, "archive"), a.fileWith("export", a.says(0, "kv export app/"))
+	a.says(0, "snapshot save "+archive)
+	a.says(0, compare+" --repair b-to-a", "1 sent")
+	a.says(1, "compare here "+archive, "different app/b")
+	a.says(0, "import --mode overwrite --from "+export, "1 sent")
+	a.says(0, "compare "+archive+" "+a.nodes[0].http, "2 equal")
+
+	a.says(1, "mirror app/ --id m --to "+other+access, "--replace")
+	a.says(0, "mirror app/ --id m --replace --to "+other+access, "following")
+	b.says(1, "kv put new/a 2", "belongs to http://"+a.nodes[0].http+"/app/")
+	b.says(0, "mirrors", `"new/"`, "refused")
+	a.says(0, "jobs pause m", "m is paused")
+	a.says(0, "kv delete app/a")
+	a.says(0, "jobs switch m", "1 equal")
+	b.says(0, "kv put new/a 2 --cas 0")
+	a.says(0, "jobs end m")
+	a.says(1, "jobs show m", "no such job")
+}

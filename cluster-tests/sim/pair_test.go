@@ -1,0 +1,214 @@
+//go:build linux
+
+package sim
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/simnet"
+)
+
+// side is one of two clusters on one network, with a client of it.
+type side struct {
+	*Cluster
+	t   *testing.T
+	ctx context.Context
+	kv  *client.Client
+}
+
+// withPair runs a scene with the clusters "a" and "b", 20 ms apart. A plan without voters has one.
+func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
+	dir, err := os.MkdirTemp(fastest(), "holdfast-pair-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log("logs:", dir)
+		} else {
+			_ = os.RemoveAll(dir)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		network := simnet.New(a.seed, func(x, y *simnet.Host) simnet.Line {
+			if x.Site != y.Site && x.Site != "" && y.Site != "" {
+				return simnet.Line{Latency: 10 * time.Millisecond, Jitter: time.Millisecond}
+			}
+			return simnet.Line{Latency: 200 * time.Microsecond}
+		})
+		var sides []*side
+		defer time.Sleep(time.Minute) // idle connections end
+		for i, p := range []plan{a, b} {
+			p.dir, p.net, p.prefix, p.voters, p.logStore, p.level = dir, network, []string{"a-", "b-"}[i], max(p.voters, 1), "wal", hclog.Info
+			p.hardware = func(string) hardware { return hardware{} }
+			s := &side{t: t, ctx: t.Context()}
+			s.Cluster, err = newCluster(p)
+			s.must(err)
+			defer func() { s.must(s.close()) }()
+			s.startAll()
+			s.must(s.level(formTime))
+			s.kv, sides = s.as(""), append(sides, s)
+		}
+		scene(t, sides[0], sides[1])
+	})
+}
+
+func (s *side) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *side) startAll() {
+	for _, m := range s.members {
+		s.must(s.Start(s.ctx, m.Name))
+		m.run.process.Resume()
+	}
+}
+
+// restart stops all nodes, and has between called before they start again.
+func (s *side) restart(between func(*member)) {
+	for _, m := range s.members {
+		s.must(s.stop(m))
+		between(m)
+	}
+	s.startAll()
+	s.must(s.level(recoverTime))
+}
+
+// as is a client with a token.
+func (s *side) as(token string) *client.Client {
+	c, err := client.New(client.Config{Addresses: s.at("").Addresses, Token: token, HTTP: s.orders})
+	s.must(err)
+	return c
+}
+
+func (s *side) at(prefix string) command.Endpoint {
+	e := command.Endpoint{Prefix: prefix}
+	for _, m := range s.members {
+		e.Addresses = append(e.Addresses, "http://"+m.cfg.AdvertiseHTTP)
+	}
+	return e
+}
+
+// apart is what keeps some members from others.
+func apart(some, others []*member) (blocked []simnet.Direction) {
+	for _, x := range some {
+		for _, y := range others {
+			if x != y {
+				blocked = append(blocked, simnet.Direction{From: x.Name, To: y.Name}, simnet.Direction{From: y.Name, To: x.Name})
+			}
+		}
+	}
+	return blocked
+}
+
+// write carries out words such as "a=1" and, for a delete, "b".
+func (s *side) write(words string) {
+	s.t.Helper()
+	for word := range strings.FieldsSeq(words) {
+		var err error
+		if key, value, put := strings.Cut(word, "="); put {
+			_, _, err = s.kv.Put(s.ctx, key, []byte(value))
+		} else {
+			_, _, err = s.kv.Delete(s.ctx, key)
+		}
+		s.must(err)
+	}
+}
+
+// fill writes so many values of 16 KiB.
+func (s *side) fill(prefix string, count int) {
+	for i := range count {
+		s.write(fmt.Sprintf("%s%d=%016384d", prefix, i, i))
+	}
+}
+
+// keys are those under a prefix with their values; nil when they cannot be read.
+func (s *side) keys(prefix string) map[string]string {
+	all := map[string]string{}
+	if _, err := s.as("").Export(s.ctx, prefix, func(p client.Pair) error { all[p.Key] = string(p.Value); return nil }, client.Consistent()); err != nil {
+		return nil
+	}
+	return all
+}
+
+// await waits until check has nothing to object.
+func (s *side) await(check func() string) {
+	s.t.Helper()
+	for end := time.Now().Add(5 * time.Minute); ; time.Sleep(250 * time.Millisecond) {
+		if wrong := check(); wrong == "" {
+			return
+		} else if time.Now().After(end) {
+			s.t.Fatalf("%.2000s", wrong)
+		}
+	}
+}
+
+func unless(ok bool, format string, args ...any) string {
+	if ok {
+		return ""
+	}
+	return fmt.Sprintf(format, args...)
+}
+
+// awaitKeys waits until all keys are as in "a=1 b=2".
+func (s *side) awaitKeys(want string) {
+	s.t.Helper()
+	s.await(func() string {
+		all, got := s.keys(""), []string{}
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			got = append(got, key+"="+all[key])
+		}
+		return unless(strings.Join(got, " ") == want, "keys are %v, want %s", got, want)
+	})
+}
+
+func (s *side) awaitJob(id string, is func(command.Job) bool) (job command.Job) {
+	s.t.Helper()
+	s.await(func() string {
+		var err error
+		job, err = s.kv.Job(s.ctx, id)
+		return unless(err == nil && is(job), "the job is %+v, lag %+v, %v", job.JobProgress, job.Lag, err)
+	})
+	return job
+}
+
+func in(state command.JobState, problem string) func(command.Job) bool {
+	return func(j command.Job) bool { return j.State == state && strings.Contains(j.Problem, problem) }
+}
+
+func caughtUp(j command.Job) bool {
+	return j.State == command.JobFollowing && j.Problem == "" && j.Lag.Changes == 0
+}
+
+func jobTo(kind command.JobKind, id string, to command.Endpoint) command.JobSpec {
+	return command.JobSpec{ID: id, Kind: kind, From: command.Endpoint{Prefix: to.Prefix}, To: []command.Endpoint{to}}
+}
+
+// begin starts a job, and waits until a mirror has caught up.
+func (s *side) begin(spec command.JobSpec) {
+	s.t.Helper()
+	s.ordered(s.kv.StartJob(s.ctx, spec))
+	if spec.Kind == command.JobMirror {
+		s.awaitJob(spec.ID, caughtUp)
+	}
+}
+
+func (s *side) ordered(_ command.Job, err error) {
+	s.t.Helper()
+	s.must(err)
+}

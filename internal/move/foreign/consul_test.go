@@ -1,0 +1,67 @@
+package foreign
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
+)
+
+// A mirror deletes what a listing lacks.
+func TestOnlyAWholeListingCounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		status                int
+		index, filtered, body string
+		want                  error
+	}{
+		"whole":         {200, "5", "", `[{"Key":"a"}]`, nil},
+		"empty":         {404, "5", "", "", nil},
+		"a proxy's 404": {404, "", "", "", command.ErrRemote},
+		"cut off":       {200, "5", "", `[{"Key":"a"}`, command.ErrRemote},
+		"filtered":      {200, "5", "true", `[{"Key":"a"}]`, command.ErrForbidden},
+		"token ended":   {403, "", "", "ACL not found", command.ErrForbidden},
+		"no leader":     {500, "5", "", "No cluster leader", command.ErrRemote},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Consul-Index", c.index)
+			w.Header().Set("X-Consul-Results-Filtered-By-ACLs", c.filtered)
+			w.WriteHeader(c.status)
+			_, _ = io.WriteString(w, c.body)
+		}))
+		link, err := move.NewLink(command.Endpoint{System: command.SystemConsul, Addresses: []string{server.URL}}, move.Network{
+			Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // however long it takes
+		})
+		must(t, err)
+		s, err := (&consul{link: link, dir: t.TempDir()}).Snapshot(t.Context(), move.Look{})
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
+		} else if err == nil {
+			s.Close()
+		}
+		server.Close()
+	}
+}
+
+func TestARefusedTransactionCostsOnlyItsCause(t *testing.T) {
+	var written []string
+	applied, err := applyInTransactions([]move.Item{{Key: "a"}, {Key: "bad"}, {Key: "b"}, {Key: "a"}, {Key: "c"}}, func(items []move.Item) error {
+		keys := ""
+		for _, it := range items {
+			if keys += it.Key; it.Key == "bad" {
+				return refusal("no")
+			}
+		}
+		written = append(written, keys)
+		return nil
+	})
+	if err != nil || !slices.Equal(written, []string{"a", "b", "ac"}) || !slices.Equal(applied.Rejected, []move.Rejection{{Index: 1, Reason: "no"}}) {
+		t.Error(written, applied, err)
+	}
+}
