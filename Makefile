@@ -117,6 +117,13 @@ bench-watch: ## what waiting clients cost, and how soon they are woken, as table
 bench-backup: ## what journals cost writers, and how fast they restore
 	go test -run '^TestMeasureBackup$$' -count 1 -timeout 30m -v ./cluster-tests -measure
 
+.PHONY: bench-send migrate-test
+bench-send: ## how fast keys go from one cluster to another, and what comparing them costs
+	go test -run '^TestMeasureSend$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(SEND_FLAGS)
+
+migrate-test: bin/peers/etcd ## in from a real etcd and out to it; with Consul too, if it is in the PATH
+	go test -run '^TestMigrate' -count 1 -timeout 20m -v ./cluster-tests -migrate
+
 bench-security: ## what TLS and tokens cost, as a table
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
@@ -155,7 +162,7 @@ image-context: ## bin/image: what `docker build --target prebuilt` packs
 
 compose-test: image-context ## docker-compose.yml up, a site cut off and joined again, down
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
-	HOLDFAST_IMAGE=holdfast:compose-test go test -run '^TestCompose$$' -count 1 -timeout 10m -v ./cluster-tests -compose
+	HOLDFAST_IMAGE=holdfast:compose-test go test -run '^TestCompose(Mirror)?$$' -count 1 -timeout 10m -v ./cluster-tests -compose
 
 clean: ## what the other targets made
 	rm -rf bin holdfast-dev

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -35,12 +36,14 @@ func TestMeasureSend(t *testing.T) {
 			a.must(err)
 			source, target := a.watchMemory(a.nodes[0]), b.watchMemory(b.nodes[0])
 			measure := func(what string, run func() command.Job) {
+				spent := -processorTime(a, b)
 				job := run()
+				spent += processorTime(a, b)
 				from, _ := source.phase()
 				to, _ := target.phase()
 				rate := float64(load.keys) / job.Seconds
-				fmt.Printf("%d keys of %d B, %s: %.2f s, %.0f keys/s, %.0f MB/s, %d bytes on the wire; memory %v and %v\n",
-					load.keys, load.size, what, job.Seconds, rate, rate*float64(load.size)/1e6, job.Counts.WireBytes, from, to)
+				fmt.Printf("%d keys of %d B, %s: %.2f s, %.0f keys/s, %.0f MB/s, %d bytes on the wire; %.2f s of processors; memory %v and %v\n",
+					load.keys, load.size, what, job.Seconds, rate, rate*float64(load.size)/1e6, job.Counts.WireBytes, spent, from, to)
 			}
 			send := func(sent int) func() command.Job {
 				return func() command.Job {
@@ -62,4 +65,17 @@ func TestMeasureSend(t *testing.T) {
 			})
 		})
 	}
+}
+
+// processorTime is what all nodes have used so far, in seconds.
+func processorTime(clusters ...*cluster) (sum float64) {
+	for _, c := range clusters {
+		for _, n := range c.nodes {
+			text, _ := n.metric("process_cpu_seconds_total")
+			seconds, err := strconv.ParseFloat(text, 64)
+			c.must(err)
+			sum += seconds
+		}
+	}
+	return sum
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +31,7 @@ type direct struct {
 	notes   []string
 	began   time.Time
 	closers []func()
+	waited  atomic.Bool
 }
 
 func (f *jobFlags) direct(cmd *cobra.Command) *direct {
@@ -95,7 +98,7 @@ func (d *direct) run(ctx context.Context) error {
 	if _, _, err := d.Check(ctx); err != nil { // without patience: a wrong address is said at once
 		return err
 	}
-	d.UseRetry(patiently)
+	d.UseRetry(d.patiently)
 	var err error
 	if d.Spec.Kind == command.JobCompare {
 		err = d.Compare(ctx, move.Look{Stale: d.stale})
@@ -110,10 +113,15 @@ func (d *direct) run(ctx context.Context) error {
 	}})
 }
 
-func patiently(ctx context.Context, do func() error) error {
+// patiently implements move.Retry.
+func (d *direct) patiently(ctx context.Context, do func() error) error {
 	for began := time.Now(); ; {
-		if err := do(); !errors.Is(err, command.ErrRemote) || time.Since(began) > directPatience {
+		err := do()
+		if !errors.Is(err, command.ErrRemote) || time.Since(began) > directPatience {
 			return err
+		}
+		if !d.report.json && !d.waited.Swap(true) {
+			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "trying again for a minute:", printable(err.Error()))
 		}
 		if err := move.Sleep(ctx, time.Second); err != nil {
 			return err

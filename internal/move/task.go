@@ -116,7 +116,7 @@ func (t *Task) sendOnce(ctx context.Context) error {
 	if err := targets.Wait(); err != nil || mode != command.ModeMove {
 		return err
 	}
-	return t.deleteArrived(ctx, from)
+	return t.deleteArrived(ctx, from, toInfo)
 }
 
 // compareChosen compares the keys that the job is about with one target.
@@ -183,7 +183,7 @@ func (t *Task) changed(ctx context.Context, from *Snapshot, fn func([]Item) erro
 
 // deleteArrived ends a move. It reads each key back from all targets, and deletes it at the source if they have it and
 // the source's has not changed since.
-func (t *Task) deleteArrived(ctx context.Context, from *Snapshot) error {
+func (t *Task) deleteArrived(ctx context.Context, from *Snapshot, toInfo []Info) error {
 	var targets []*Snapshot
 	for _, target := range t.To {
 		s, err := target.Snapshot(ctx, Look{Live: true})
@@ -196,7 +196,7 @@ func (t *Task) deleteArrived(ctx context.Context, from *Snapshot) error {
 	c := copier{to: recipient{Store: t.From, source: true, tally: t.Tally}}
 	return c.batching(ctx, func(ctx context.Context) error {
 		return t.chosen(ctx, from, func(items []Item) error {
-			items, err := t.arrived(ctx, items, targets)
+			items, err := t.arrived(ctx, items, targets, toInfo)
 			for i := range items {
 				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])
 			}
@@ -206,7 +206,7 @@ func (t *Task) deleteArrived(ctx context.Context, from *Snapshot) error {
 }
 
 // arrived returns those of the source's items that are safe at all targets, and that nobody holds.
-func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot) ([]Item, error) {
+func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot, toInfo []Info) ([]Item, error) {
 	for i, target := range targets {
 		pairs, err := pairUp(ctx, items, target)
 		if err != nil {
@@ -215,7 +215,9 @@ func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot) (
 		items = nil
 		for _, p := range pairs {
 			switch {
-			case p.from == nil || !p.same(false):
+			case p.from == nil || !p.same(toInfo[i].NoFlags):
+			case !p.same(false):
+				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "its flags would be lost, so it stays at the source"}, 0)
 			case p.from.Held:
 				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "locked at the source, and stays there"}, 0)
 			default:

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +46,11 @@ func (c *consul) do(ctx context.Context, method, path string, body []byte) (*htt
 }
 
 func escapedPath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
+
+// fitsPath reports whether a key can be named in a path. Consul redirects others, and takes them in transactions only.
+func fitsPath(key string) bool {
+	return key == "" || path.Clean("/kv/"+key) == "/kv/"+strings.TrimSuffix(key, "/")
+}
 
 // said is the beginning of an answer's text.
 func said(res *http.Response) string {
@@ -88,8 +94,8 @@ const topLevel = "&keys&separator=/"
 // Info implements move.Store. Consul names no cluster, so its address stands for it.
 func (c *consul) Info(ctx context.Context) (move.Info, error) {
 	info := move.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope}
-	if strings.HasPrefix(c.names.Prefix, "/") {
-		return info, command.ErrInvalidJob.With("the prefix %q begins with a slash, which Consul's keys do not", c.names.Prefix)
+	if !fitsPath(c.names.Prefix) {
+		return info, command.ErrInvalidJob.With("the prefix %q cannot be asked of Consul: it has an empty segment, or one of dots", c.names.Prefix)
 	}
 	// A listing is just empty for a token that may read nothing; the read of one key is refused.
 	_, h, err := c.read(ctx, c.names.Prefix+"-", "", nil)
@@ -215,6 +221,9 @@ func (c *consul) request(items []move.Item, conditional bool) (path string, body
 		ops = append(ops, struct{ KV op }{o})
 	}
 	if o := ops[0].KV; len(o.Value) > txnBytes { // which comes alone
+		if !fitsPath(o.Key) {
+			return "", nil, refusal("Consul takes such a key only in a transaction, for which the value is too large")
+		}
 		path = fmt.Sprintf("%s?flags=%d", escapedPath("/v1/kv/"+o.Key), o.Flags)
 		if conditional {
 			path += fmt.Sprint("&cas=", o.Index)
@@ -227,6 +236,9 @@ func (c *consul) request(items []move.Item, conditional bool) (path string, body
 
 // unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
 func (c *consul) unlessThere(ctx context.Context, it *move.Item) error {
+	if !fitsPath(c.names.theirs(it.Key)) {
+		return refusal("")
+	}
 	var now []consulEntry
 	if _, _, err := c.read(ctx, c.names.theirs(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
 		return err

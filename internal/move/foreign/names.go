@@ -66,7 +66,7 @@ func (n Names) needsEscape(key string) bool {
 // unescape returns the key that escaping has made this one of, if there is any.
 func (n Names) unescape(key string) (plain string, ok bool) {
 	plain, err := url.PathUnescape(key)
-	if err != nil || plain == key {
+	if err != nil || plain == key || len(key) > command.MaxKey { // which no escape helps
 		return "", false
 	}
 	again, _ := n.escape(plain)
@@ -94,6 +94,7 @@ func (n Names) escape(key string) (escaped string, odd bool) {
 }
 
 func inDotSegment(key string, at int) bool {
-	segment, _, _ := strings.Cut(key[strings.LastIndexByte(key[:at], '/')+1:], "/")
+	before, after := key[max(at-2, 0):at], key[at:min(at+3, len(key))]
+	segment, _, _ := strings.Cut(before[strings.LastIndexByte(before, '/')+1:]+after, "/")
 	return segment == "." || segment == ".."
 }

@@ -35,6 +35,7 @@ func FuzzEachKeyComesBackAsItWas(f *testing.F) {
 		f.Add(key)
 	}
 	f.Fuzz(func(t *testing.T, key string) {
+		key = key[:min(len(key), 600)] // escaped, it is within the limit
 		for _, n := range []Names{{}, {Under: "a"}, {Under: "a/"}} {
 			if ours, _ := n.ours(key); !takes(n.Under+ours) || n.theirs(ours) != key {
 				t.Errorf("in, under %q: %q became %q, and then %q", n.Under, key, ours, n.theirs(ours))
