@@ -14,6 +14,9 @@ const Level = 3
 // LevelTokens is the level that has SettingsChange, and commands with an Author.
 const LevelTokens = 3
 
+// LevelTraces is the level from which on members take the traces of writes from each other.
+const LevelTraces = 3
+
 // Limits that are part of the contract with every node. They are judged before
 // a command is proposed, never inside the state machine.
 const (

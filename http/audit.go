@@ -18,11 +18,12 @@ type auditEntry struct {
 	Node   string    `json:"node"`
 	Client string    `json:"client"` // its address
 	// Accessor and Token name the token; empty for one that does not exist.
-	Accessor string `json:"accessor,omitempty"`
-	Token    string `json:"token,omitempty"`
-	Method   string `json:"method"`
-	Path     string `json:"path"`
-	Status   int    `json:"status"`
+	Accessor  string `json:"accessor,omitempty"`
+	Token     string `json:"token,omitempty"`
+	Method    string `json:"method"`
+	Path      string `json:"path"`
+	Status    int    `json:"status"`
+	RequestID string `json:"request_id"`
 	// Login: the token was used for the first time since the node started, or asked who it is.
 	Login  bool         `json:"login,omitempty"`
 	Object *auditObject `json:"object,omitempty"`
@@ -54,7 +55,7 @@ func (x *exchange) audit(rt *route) {
 		return
 	}
 	client, _ := x.s.cfg.Access().clientAddress(x.r)
-	e := auditEntry{Time: x.start.UTC(), Node: x.s.node.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, Login: x.login}
+	e := auditEntry{Time: x.start.UTC(), Node: x.s.node.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, RequestID: x.id, Login: x.login}
 	if status != nethttp.StatusOK {
 		e.Path = x.failedPath()
 	} else {

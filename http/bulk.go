@@ -373,7 +373,7 @@ func (up *upload) finish(failure error) {
 	if failure != nil {
 		p, known := explain(failure)
 		if !known {
-			up.x.s.log.Error("bulk upload failed", "error", failure, "done", up.done)
+			up.x.log().Error("bulk upload failed", "error", failure, "done", up.done)
 		}
 		up.x.lateStatus = p.status
 		b = appendProblem(b, p, true)
@@ -421,7 +421,7 @@ func (s *Server) getBulk(x *exchange) {
 		return
 	}
 	if x.w.Written() {
-		s.log.Debug("export broke off", "prefix", prefix, "revision", revision, "error", err)
+		x.log().Debug("export broke off", "prefix", prefix, "revision", revision, "error", err)
 		// Only a cut connection tells the client that this is not all.
 		panic(nethttp.ErrAbortHandler)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gin-gonic/gin"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -36,6 +37,9 @@ type exchange struct {
 	start time.Time
 	q     query
 	base  string // of the route: the path before what the request names
+
+	id   string     // see requestID
+	span trace.Span // nil unless the request is traced
 
 	// out is the reply, or its last part when it has grown long; more has the
 	// parts before it.
@@ -100,9 +104,21 @@ func (s *Server) answerer(rt route) answerer {
 			if s.cfg.Audit != nil {
 				x.audit(&rt)
 			}
+			if s.log.IsTrace() {
+				x.logAnswer()
+			}
+			if x.span != nil {
+				x.endSpan()
+			}
 			observe(x.w.Status(), time.Since(x.start))
 			x.release()
 		}()
+		if x.wantsID(&rt) {
+			x.requestID()
+		}
+		if s.cfg.Tracer != nil {
+			x.startSpan(&rt)
+		}
 		x.serve(rt)
 		return true
 	}
@@ -161,7 +177,7 @@ func (x *exchange) recoverPanic(p any) bool {
 	if p == nethttp.ErrAbortHandler {
 		return false
 	}
-	x.s.log.Error("request handler panicked", "method", x.r.Method, "path", x.r.URL.Path, "panic", p, "stack", string(debug.Stack()))
+	x.log().Error("request handler panicked", "method", x.r.Method, "path", x.r.URL.Path, "panic", p, "stack", string(debug.Stack()))
 	if x.w.Written() {
 		return false
 	}
@@ -180,7 +196,7 @@ func (x *exchange) release() {
 		x.out = make([]byte, 0, usualBuffer)
 	}
 	x.s, x.node, x.guard, x.w, x.r = nil, nil, nil, nil, nil
-	x.login, x.object = false, nil
+	x.login, x.object, x.id, x.span = false, nil, "", nil
 	x.ownGuard = guard{}
 	x.read.clear()
 	x.known, x.pending, x.indenter, x.lateStatus = 0, pending{}, nil, 0
@@ -319,11 +335,12 @@ func (x *exchange) extendWriteDeadline() {
 
 // fail answers with the status and text of err.
 func (x *exchange) fail(err error) {
+	x.requestID()
 	p, known := explain(err)
 	if !known {
-		x.s.log.Error("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
+		x.log().Error("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
 	} else if p.status >= 500 && x.s.log.IsDebug() {
-		x.s.log.Debug("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
+		x.log().Debug("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
 	}
 	x.resetReply()
 	x.indenter = nil

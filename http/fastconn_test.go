@@ -63,6 +63,8 @@ func (c *script) SetDeadline(time.Time) error      { return nil }
 func (c *script) SetReadDeadline(time.Time) error  { return nil }
 func (c *script) SetWriteDeadline(time.Time) error { return nil }
 
+var drawnIDs = regexp.MustCompile(`X-Request-Id: [A-Z2-7]{26}`)
+
 var dates = regexp.MustCompile(`\r\nDate: [A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d GMT\r\n`)
 
 // played is what comes of a script: all that the client got, and all that was written.
@@ -101,7 +103,7 @@ func play(t *testing.T, input []byte, piece int, plain bool) (p played) {
 	_ = s.Shutdown(context.Background())
 	<-served
 	synctest.Wait()
-	return played{dates.ReplaceAllString(c.output.String(), "\r\nDate: some\r\n"), n.proposed, n.asked}
+	return played{dates.ReplaceAllString(drawnIDs.ReplaceAllString(c.output.String(), "X-Request-Id: some"), "\r\nDate: some\r\n"), n.proposed, n.asked}
 }
 
 // differs says how the answers to a script differ from net/http's.

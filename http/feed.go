@@ -112,7 +112,7 @@ func (s *Server) getFeed(x *exchange, prefix string) {
 	s.feeds.join(f, applied)
 	defer s.feeds.leave(f)
 	if err := f.run(); err != nil {
-		s.log.Debug("feed broke off", "prefix", prefix, "error", err)
+		x.log().Debug("feed broke off", "prefix", prefix, "error", err)
 		panic(nethttp.ErrAbortHandler)
 	}
 }

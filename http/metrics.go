@@ -163,6 +163,7 @@ var nodeMetrics = []nodeMetric{
 		}
 		return float64(s.node.Started.UnixMilli()) / 1000
 	}),
+	gauge("time_seconds", "This node's wall clock, in seconds since 1970.", func(*scrape) float64 { return float64(time.Now().UnixMilli()) / 1000 }),
 	gauge("revision", "Revision of this node's state.", func(s *scrape) float64 { return float64(s.node.Revision) }),
 	gauge("raft_term", "Raft's current term.", func(s *scrape) float64 { return float64(s.node.Term) }),
 	gauge("raft_last_index", "Raft index of the last entry in the log.", func(s *scrape) float64 { return float64(s.node.LastIndex) }),

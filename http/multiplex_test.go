@@ -88,7 +88,7 @@ func TestSharedConnectionsAnswerAsOthersDo(t *testing.T) {
 			t.Errorf("%s %s: %d %q, %v; alone %d %q", ask.method, ask.target, got.Status, got.Body, err, res.StatusCode, body)
 		}
 		for _, name := range slices.Sorted(maps.Keys(res.Header)) {
-			if name == "Date" || name == "Content-Length" {
+			if name == "Date" || name == headerRequestID || name == "Content-Length" {
 				continue
 			}
 			if got := got.Fields.Get(name); got != res.Header.Get(name) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/hashicorp/go-hclog"
+	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -167,8 +168,10 @@ type Config struct {
 	// Metrics are shown at /metrics beside the API's own and the node's.
 	Metrics []Metric
 	// Log, already named for this part, receives what goes wrong inside;
-	// requests are not logged.
+	// each request only at the level trace.
 	Log hclog.Logger
+	// Tracer, when set, records requests.
+	Tracer trace.Tracer
 }
 
 // Metric is one figure of another part of the process.
@@ -319,7 +322,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 	cfg := fastconn.Config{
 		Handlers: handlers,
 		Prefix:   keyPath,
-		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, "Idempotency-Key", "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", headerReason, "X-Holdfast-Min-Index"},
+		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, "Idempotency-Key", "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", headerReason, headerRequestID, "X-Holdfast-Min-Index"},
 
 		ReadHeaderTimeout: s.cfg.ReadHeaderTimeout, WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout,
 		BaseContext: s.requests, ConnContext: withConn, Foreign: otherProtocol,
@@ -335,6 +338,9 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 			}
 		},
 		Log: s.log,
+	}
+	if s.cfg.Tracer != nil {
+		cfg.Fields = append(cfg.Fields, "Traceparent", "Tracestate")
 	}
 	for _, p := range []param{paramIndex, paramRecurse, paramKeys, paramAwait, paramJournaled} {
 		cfg.UnsupportedParams = append(cfg.UnsupportedParams, paramNames[p])

@@ -33,7 +33,7 @@ func (s *Server) getSnapshot(x *exchange) {
 	switch {
 	case err == nil:
 	case x.w.Written():
-		s.log.Debug("archive broke off", "revision", info.Revision, "error", err)
+		x.log().Debug("archive broke off", "revision", info.Revision, "error", err)
 		// Only a cut connection tells the client that this is not all.
 		panic(nethttp.ErrAbortHandler)
 	default:

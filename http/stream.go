@@ -34,7 +34,7 @@ func (x *exchange) stream(next func() error) {
 		}
 		x.read.from = x.read.to
 		if err := next(); err != nil {
-			x.s.log.Debug("long answer broke off", "path", x.r.URL.Path, "error", err)
+			x.log().Debug("long answer broke off", "path", x.r.URL.Path, "error", err)
 			panic(nethttp.ErrAbortHandler)
 		}
 	}

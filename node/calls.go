@@ -29,6 +29,8 @@ const (
 	methodLineage         uint8 = 12 // revision -> lineage there
 	methodDecided         uint8 = 13 // term, write's ID -> applied index; leader only
 	methodRenew           uint8 = 14 // session's ID -> encoded session; leader only
+	methodProposeTraced   uint8 = 15 // span, and as methodPropose
+	methodTraceEntry      uint8 = 16 // span, index of an entry -> nothing; from the leader
 	methodReplicas        uint8 = 30 // nothing -> learners as the leader sees them; leader only
 	methodLag             uint8 = 35 // nothing -> command.LagHistory
 	methodWaiters         uint8 = 36 // nothing -> command.Waiters of the node
@@ -90,7 +92,7 @@ func (n *Node) winning() bool {
 }
 
 // ofVoters are the calls that only those who may vote can make, where certificates say who may.
-var ofVoters = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodStartAnew}
+var ofVoters = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodStartAnew}
 
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 	if from.MayOnlyLearn && slices.Contains(ofVoters, method) {
@@ -102,6 +104,10 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	switch method {
 	case methodPropose:
 		return n.answerPropose(ctx, from, req)
+	case methodProposeTraced:
+		return n.answerProposeTraced(ctx, from, req)
+	case methodTraceEntry:
+		return n.answerTraceEntry(ctx, req)
 	case methodTerm:
 		return n.answerTerm(), nil
 	case methodReadIndex, methodLeaseIndex:

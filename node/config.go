@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -90,9 +91,11 @@ type Config struct {
 	// another node may make it.
 	Judge func(ctx context.Context, author []byte, c command.Command) error
 	// Jobs, when set, answers AskJobs.
-	Jobs  func(ctx context.Context, question []byte) ([]byte, error)
-	Clock Clock
-	Log   hclog.Logger
+	Jobs func(ctx context.Context, question []byte) ([]byte, error)
+	// Tracer, when set, records the way of writes whose context has a sampled span.
+	Tracer trace.Tracer
+	Clock  Clock
+	Log    hclog.Logger
 	// RaftLog takes what the library says; Log named "raft" when nil.
 	RaftLog hclog.Logger
 }

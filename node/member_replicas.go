@@ -144,7 +144,7 @@ func (t *traffic) copies(id string) (full, delta uint64) {
 
 // requestNames are the requests of members that an operator has a word for.
 var requestNames = map[uint8]string{
-	methodPropose: "write", methodDecided: "write", methodReadIndex: "read", methodLeaseIndex: "read", methodProbe: "probe",
+	methodPropose: "write", methodProposeTraced: "write", methodDecided: "write", methodReadIndex: "read", methodLeaseIndex: "read", methodProbe: "probe",
 	methodJoin: "join", methodRenew: "renew", methodLineage: "compare",
 }
 

@@ -29,6 +29,7 @@ type Node struct {
 	refusal       atomic.Pointer[refusal] // the last one
 	group         *groupcommit.Group
 	pendingWrites *pendingWrites
+	traces        entryTraces
 	timers        *sessionTimers
 	reports       reports
 	lagLog        lagLog

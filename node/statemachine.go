@@ -27,6 +27,9 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 	if !m.node.raftLog.hold(l[len(l)-1].Index, nil) {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
 	}
+	if tracer := m.node.cfg.Tracer; tracer != nil {
+		defer m.node.traces.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
+	}
 	defer m.node.awaitsMend.Store(false)
 	for pause := mendPause; ; pause = min(2*pause, mendMaxPause) {
 		m.node.stateMu.RLock()

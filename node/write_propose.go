@@ -72,7 +72,7 @@ func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupc
 		if !n.pendingWrites.sentIn(pending, w.Term, applied, nil) {
 			return command.Result{}, command.ErrNotLeader
 		}
-		return n.submit(ctx, w)
+		return n.commit(ctx, w)
 	}
 	short, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -80,7 +80,7 @@ func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupc
 		return command.Result{}, command.ErrNotLeader
 	}
 	req := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(w.Encoded)), w.Term)
-	answer, err := n.parts.Transport.Call(short, leader, methodPropose, command.AppendLarge(req, w.Encoded))
+	answer, err := n.forward(short, leader, command.AppendLarge(req, w.Encoded))
 	var res command.Result
 	if err == nil {
 		if res, err = command.DecodeResult(answer); err == nil {
@@ -129,7 +129,7 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 		}
 	}
 	w.ID, w.Grows, w.Adds, w.Once, w.Trees = p.ID, grows(c), adds(c), onceKey(c), treeCommand(c)
-	res, err := n.submit(ctx, w)
+	res, err := n.commit(ctx, w)
 	n.parts.Transport.Hurry(from.ID)
 	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) {
 		// Refused for what it is, not for who leads. As a result that is final also for a

@@ -36,7 +36,7 @@ func TestWhoMayTalkToANodeFollowsTheFileWithSettings(t *testing.T) {
 		defer cancel()
 		var live atomic.Pointer[agent.Access]
 		live.Store(&cfg.Access)
-		go followAccess(ctx, cfg, &live, logger)
+		go followSettings(ctx, cfg, &live, &agent.Loggers{Node: logger, Raft: logger})
 		allowed := func() string {
 			var list []string
 			for _, p := range live.Load().Clients.Allow {

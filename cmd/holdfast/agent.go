@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/otlp"
 	"github.com/holdfast-db/holdfast/internal/pki"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -37,6 +38,8 @@ type agentConfig struct {
 	ConfigFile string
 	// TimerSlack is how late timers of the process may be: see withTimerSlack.
 	TimerSlack time.Duration
+	// Tracing is off without an endpoint.
+	Tracing otlp.Config
 }
 
 // defaultTimerSlack is a fiftieth of the shortest time in which nodes expect to hear
@@ -100,7 +103,7 @@ type agentFlags struct {
 	logRetention, catchUpRate byteSize
 	wanRate                   byteSize
 	diskReserve               byteSize
-	withParent                bool
+	withParent, validate      bool
 	config                    string
 }
 
@@ -129,7 +132,7 @@ and that over the file.`,
 		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := f.check()
-			if err != nil {
+			if err != nil || f.validate {
 				return err
 			}
 			ctx := cmd.Context()
@@ -195,6 +198,9 @@ and that over the file.`,
 	fs.DurationVar(&f.TimerSlack, "timer-slack", defaultTimerSlack, "how late timers may be, which spares processor time (Linux; 0: as the system has it)")
 	fs.StringVar(&f.logLevel, "log-level", "info", "trace, debug, info, warn or error")
 	fs.StringVar(&f.logFormat, "log-format", "text", "text or json")
+	fs.StringVar(&f.Tracing.Endpoint, "otlp-endpoint", "", "URL of a collector that takes traces by OTLP over HTTP (default: no traces)")
+	fs.Float64Var(&f.Tracing.Ratio, "trace-ratio", 0, "part of the requests without a traceparent that is traced, 0 to 1")
+	fs.BoolVar(&f.validate, "validate", false, "only check the settings")
 	fs.StringVar(&f.config, "config", "", "file with settings (.yaml, .toml or .json)")
 	fs.StringVar(&f.FaultSwitch, "fault-switch", "", "unix socket that cuts this node off, for tests")
 	fs.BoolVar(&f.withParent, "with-parent", false, "stop when standard input ends")
@@ -338,6 +344,9 @@ func (f agentFlags) check() (agentConfig, error) {
 	}
 	c.Disk.Reserve = uint64(f.diskReserve)
 
+	if err := c.checkTracing(); err != nil {
+		return c, err
+	}
 	if c.TimerSlack < 0 || c.TimerSlack > maxTimerSlack {
 		return c, refuse(fmt.Sprintf("give 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack)
 	}

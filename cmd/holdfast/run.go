@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/internal/agent"
@@ -15,6 +16,19 @@ func runAgent(ctx context.Context, cfg agentConfig) error {
 	limitMemory(ctx, cfg.MaxValue)
 	shareProcessors()
 	var host agent.Host
+	host.Loggers = agent.NewLoggers(cfg.Config, host)
+	if cfg.Tracing.Endpoint != "" {
+		stop, err := startTracing(cfg, &host)
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+	if os.Getenv("NOTIFY_SOCKET") != "" {
+		systemd := &notifier{ctx: ctx}
+		host.Serving = systemd.serving
+		go systemd.run()
+	}
 	if cfg.FaultSwitch != "" {
 		lines := cutnet.New(cutnet.Config{Name: cfg.Node, Site: cfg.Site, Introduction: transport.Introduction})
 		orders, err := devcluster.ServeFaultSwitch(cfg.FaultSwitch, lines.Cut)
@@ -28,7 +42,7 @@ func runAgent(ctx context.Context, cfg agentConfig) error {
 		var live atomic.Pointer[agent.Access]
 		live.Store(&cfg.Access)
 		host.Access = live.Load
-		go followAccess(ctx, cfg, &live, agent.NewLogger(cfg.Config, host))
+		go followSettings(ctx, cfg, &live, host.Loggers)
 	}
 	return agent.Run(ctx, cfg.Config, host)
 }

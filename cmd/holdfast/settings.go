@@ -30,7 +30,7 @@ func envName(flag string) string {
 // What a single request does (recurse, cas, ...) cannot: a variable that was
 // left behind must not turn one delete into many.
 func isSetting(cmd *cobra.Command, f *pflag.Flag) bool {
-	if f.Name == "help" || f.Name == "config" {
+	if f.Name == "help" || f.Name == "config" || f.Name == "validate" {
 		return false
 	}
 	return cmd.Name() == "agent" || cmd.Name() == "dev" || cmd.Root().Flags().Lookup(f.Name) != nil

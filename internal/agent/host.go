@@ -7,7 +7,9 @@ import (
 	"os"
 
 	"github.com/hashicorp/go-hclog"
+	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -34,6 +36,12 @@ type Host struct {
 	Parts func(node.Parts) node.Parts
 	// Log receives the log; nil is standard error.
 	Log io.Writer
+	// Loggers, when set, are those of all runs of the node, so that their level can be changed.
+	Loggers *Loggers
+	// Tracer, when set, records requests and the way of writes.
+	Tracer trace.Tracer
+	// Serving, when set, is called when a run of the node begins to answer, and what it returns when that run stops.
+	Serving func(status func() command.NodeStatus) (ended func())
 }
 
 func (h *Host) listen(address string) (net.Listener, error) {
@@ -60,13 +68,29 @@ func (h *Host) log() io.Writer {
 	return os.Stderr
 }
 
-// NewLogger returns the logger of a node.
-func NewLogger(cfg Config, host Host) hclog.Logger { return newLogger(cfg, host, "") }
+// Loggers are those of a node and of its Raft library.
+type Loggers struct{ Node, Raft hclog.Logger }
+
+// NewLoggers makes the loggers of a node.
+func NewLoggers(cfg Config, host Host) *Loggers {
+	return &Loggers{newLogger(cfg, host, ""), newLogger(cfg, host, "raft")}
+}
+
+// SetLevel changes the level of both, and of all loggers made from them.
+func (l *Loggers) SetLevel(level hclog.Level) {
+	l.Node.SetLevel(level)
+	l.Raft.SetLevel(level)
+}
 
 // newLogger returns the node's logger, or that of the Raft library, which says
 // for every heartbeat, and as an error, what the transport says once: that a peer is
 // away or paused. What else it says again and again is shown a few times.
 func newLogger(cfg Config, host Host, part string) hclog.Logger {
+	if l := host.Loggers; l != nil && part == "" {
+		return l.Node
+	} else if l != nil {
+		return l.Raft
+	}
 	o := &hclog.LoggerOptions{Name: cfg.Node, Level: cfg.LogLevel, JSONFormat: cfg.LogJSON, Output: host.log()}
 	if part != "" {
 		o.Name += "." + part

@@ -232,7 +232,7 @@ func (r *nodeRun) renewOutdated() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize,
-		MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
+		MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	if r.outdated.Outdated != nil && !r.start.renew(r.outdated, r.nodeConfig, r.transport) {
 		return errStopped
@@ -334,7 +334,7 @@ func (r *nodeRun) newNode() error {
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.api = http.New(http.Config{
-		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue),
+		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
 		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Jobs: r.jobs, Dial: r.host.dial,
 		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics()), Log: r.log.Named("http"),
 	}, front)
@@ -361,6 +361,10 @@ func (r *nodeRun) serve() {
 	r.monitoring.Go(func() { diskLost <- monitor.watch(r.ctx, r.failed) })
 	go func() { served <- r.api.Serve(r.clients.Leave()) }()
 	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
+	if r.host.Serving != nil {
+		ended := r.host.Serving(r.node.Status)
+		defer ended()
+	}
 
 	select {
 	case <-r.ctx.Done():

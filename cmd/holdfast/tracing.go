@@ -1,0 +1,41 @@
+package main
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/otlp"
+)
+
+// otlpHeadersVariable holds the collector's credentials. There is no flag: others on the host see those.
+const otlpHeadersVariable = "OTEL_EXPORTER_OTLP_HEADERS"
+
+// lastSpansLimit is how long a node that has stopped waits for the collector.
+const lastSpansLimit = 2 * time.Second
+
+func (c *agentConfig) checkTracing() error {
+	if c.Tracing.Endpoint == "" {
+		return nil
+	}
+	c.Tracing.Headers = os.Getenv(otlpHeadersVariable)
+	if err := c.Tracing.Check(); err != nil {
+		return refuse("check --otlp-endpoint, such as http://localhost:4318, --trace-ratio and "+otlpHeadersVariable, "traces cannot be sent: %w", err)
+	}
+	return nil
+}
+
+// startTracing gives the host a tracer. stop sends the spans that are left.
+func startTracing(cfg agentConfig, host *agent.Host) (stop func(), err error) {
+	provider, err := otlp.NewProvider(cfg.Tracing, cfg.Node, cfg.Site, cfg.Version, host.Loggers.Node.Named("otlp"))
+	if err != nil {
+		return nil, err
+	}
+	host.Tracer = provider.Tracer("holdfast")
+	return func() {
+		ctx, cancel := context.WithTimeout(context.Background(), lastSpansLimit)
+		defer cancel()
+		_ = provider.Shutdown(ctx) // the exporter has logged what failed
+	}, nil
+}

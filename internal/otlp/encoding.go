@@ -1,0 +1,52 @@
+package otlp
+
+import (
+	"strconv"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+)
+
+// message is one of OTLP's in JSON: ids are hexadecimal, enums numbers, and 64-bit integers strings.
+type message map[string]any
+
+// statusError is STATUS_CODE_ERROR, which the SDK numbers otherwise.
+const statusError = 2
+
+// encodeRequest makes an ExportTraceServiceRequest of the spans of one tracer. Ours have neither events nor links.
+func encodeRequest(spans []sdk.ReadOnlySpan) message {
+	encoded := make([]message, len(spans))
+	for i, s := range spans {
+		c := s.SpanContext()
+		encoded[i] = message{
+			"traceId": c.TraceID().String(), "spanId": c.SpanID().String(), "traceState": c.TraceState().String(),
+			"name": s.Name(), "kind": int(s.SpanKind()), "attributes": encodeAttributes(s.Attributes()),
+			"startTimeUnixNano": strconv.FormatInt(s.StartTime().UnixNano(), 10),
+			"endTimeUnixNano":   strconv.FormatInt(s.EndTime().UnixNano(), 10),
+		}
+		if s.Parent().IsValid() {
+			encoded[i]["parentSpanId"] = s.Parent().SpanID().String()
+		}
+		if s.Status().Code == codes.Error {
+			encoded[i]["status"] = message{"code": statusError, "message": s.Status().Description}
+		}
+	}
+	return message{"resourceSpans": []message{{
+		"resource":   message{"attributes": encodeAttributes(spans[0].Resource().Attributes())},
+		"scopeSpans": []message{{"scope": message{"name": spans[0].InstrumentationScope().Name}, "spans": encoded}},
+	}}}
+}
+
+// encodeAttributes knows what ours are: integers and strings.
+func encodeAttributes(attributes []attribute.KeyValue) []message {
+	encoded := make([]message, len(attributes))
+	for i, a := range attributes {
+		value := message{"stringValue": a.Value.AsString()}
+		if a.Value.Type() == attribute.INT64 {
+			value = message{"intValue": strconv.FormatInt(a.Value.AsInt64(), 10)}
+		}
+		encoded[i] = message{"key": a.Key, "value": value}
+	}
+	return encoded
+}
