@@ -175,3 +175,8 @@ func (o writeOptions) request(method string, body []byte) request {
 
 // newOnceKey draws a key that nobody else has.
 func newOnceKey() string { return rand.Text() }
+
+// Limit asks for only the first n items of a listing.
+func Limit(n int) ReadOption {
+	return func(o *readOptions) { o.query.Set("limit", strconv.Itoa(n)) }
+}

@@ -70,6 +70,9 @@ func decode(meta Meta, body []byte, v any) error {
 			*v = true
 			return nil
 		}
+	case *plainText:
+		*v = plainText(body)
+		return nil
 	case word:
 		if string(bytes.TrimSpace(body)) != string(v) {
 			return fmt.Errorf("%.40q instead of %q", body, v)

@@ -54,7 +54,7 @@ func TestWhoMayTalkToANodeFollowsTheFileWithSettings(t *testing.T) {
 		if got := allowed(); got != "10.0.0.0/8 192.0.2.0/24" {
 			t.Errorf("with a wrong file %s", got)
 		}
-		write("log-level: debug\n")
+		write("log-format: json\n")
 		eventually(t, "all may", func() bool { return allowed() == "" })
 		eventually(t, "it says what waits for a start", func() bool { return strings.Contains(*said.Load(), "wait for the next start") })
 		return nil

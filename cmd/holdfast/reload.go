@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
@@ -42,13 +44,8 @@ func followSettings(ctx context.Context, cfg agentConfig, live *atomic.Pointer[a
 			continue
 		}
 		seen = now
-		var next agentConfig
-		again := newRoot(func(_ context.Context, c agentConfig) error { next = c; return nil })
-		again.SetArgs(args)
-		again.SetIn(strings.NewReader(""))
-		again.SetOut(io.Discard)
-		again.SetErr(io.Discard)
-		if err := again.ExecuteContext(ctx); err != nil {
+		next, _, err := readAgentConfig(ctx, args)
+		if err != nil {
 			log.Warn("the settings have changed and are wrong: those before stay in force", "error", err)
 			continue
 		}
@@ -66,6 +63,17 @@ func followSettings(ctx context.Context, cfg agentConfig, live *atomic.Pointer[a
 			log.Warn("settings have changed that wait for the next start")
 		}
 	}
+}
+
+// readAgentConfig is what a node would run with if it were started now with these arguments.
+func readAgentConfig(ctx context.Context, args []string) (cfg agentConfig, flags *pflag.FlagSet, err error) {
+	root := newRoot(func(_ context.Context, c agentConfig) error { cfg = c; return nil })
+	root.SetArgs(args)
+	root.SetIn(strings.NewReader(""))
+	root.SetOut(io.Discard)
+	root.SetErr(io.Discard)
+	cmd, err := root.ExecuteContextC(ctx)
+	return cfg, cmd.Flags(), err
 }
 
 // fileStamp tells whether a file is as it was.

@@ -24,22 +24,29 @@ HOLDFAST_DATA_DIR, and so on.`,
 		SilenceUsage:       true,
 		DisableSuggestions: true,
 		TraverseChildren:   true, // root has flags of its own
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := inherit(cmd); err != nil {
-				return err
-			}
-			return applySettings(cmd)
-		},
+		PersistentPreRunE:  prepareFlags,
 	}
 	new(connectFlags).add(root)
 	root.Version = version // for --version
-	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(explainFlag)
 	root.AddCommand(newACL(), newAgent(run), newBench(), newCheck(), newDev(), newKV(), newLock(), newOperator(), newRejoin(), newReplica(), newReplicas(), newSession(), newSites(), newSnapshot(), newStatus(), newTxn(), newVersion())
 	root.AddCommand(newBackup(), newJournal(), newJournals(), newRestore(), newUndo())
 	root.AddCommand(newSend(), newMirror(), newMirrors(), newJobs(), newCompare(), newImport(), newExport())
+	root.AddCommand(newDoctor(), newMan(), newSupportBundle())
 	group(root)
 	return root
+}
+
+// prepareFlags gives a command's flags the values that do not stand behind it on the command line.
+func prepareFlags(cmd *cobra.Command, _ []string) error {
+	if cmd.Name() == cobra.ShellCompRequestCmd {
+		addCompletions(cmd.Root()) // only now: cobra keeps those of flags for the life of the process
+		return nil
+	}
+	if err := inherit(cmd); err != nil {
+		return err
+	}
+	return applySettings(cmd)
 }
 
 // inherit gives a command the connection flags that stood before it, as in

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/doctor"
+	"github.com/holdfast-db/holdfast/internal/problem"
+	"github.com/holdfast-db/holdfast/internal/units"
+)
+
+// examination is all that doctor has found out.
+type examination struct {
+	host     doctor.Host
+	cluster  doctor.Cluster
+	settings *pflag.FlagSet // of the node on this host; nil without
+	findings []doctor.Finding
+}
+
+type doctorFlags struct {
+	connectFlags
+	agentConfig string
+	timeout     time.Duration
+}
+
+func (f *doctorFlags) add(cmd *cobra.Command) {
+	f.connectFlags.add(cmd)
+	cmd.Flags().StringVar(&f.agentConfig, "agent-config", "", "settings file of the node on this host, to check its disk, ports and files too")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long each node may take to answer")
+}
+
+func newDoctor() *cobra.Command {
+	var f doctorFlags
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Look at this host and the cluster, and say what to mend first",
+		Long: `Ask every member about its clock, disk, limits, certificate, version, lag and
+backups, and list what is wrong with its remedy, the most urgent first. With
+--agent-config check this host too, whether its node runs or not. Nothing is
+changed. The exit status is 1 when there is more than notes.`,
+		Example: "  holdfast doctor --agent-config /etc/holdfast/holdfast.yaml",
+		Args:    exactArgs(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			e, err := f.examine(cmd)
+			if err != nil {
+				return err
+			}
+			if f.json {
+				err = writeJSON(cmd.OutOrStdout(), e.findings)
+			} else {
+				_, err = io.WriteString(cmd.OutOrStdout(), e.String())
+			}
+			if err == nil && !e.well() {
+				return errNo
+			}
+			return err
+		},
+	}
+	f.add(cmd)
+	return cmd
+}
+
+func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
+	if f.timeout <= 0 {
+		return e, refuse("give a duration such as 10s", "--timeout %v leaves no time", f.timeout)
+	}
+	var local *doctor.Settings
+	if f.agentConfig != "" {
+		if _, err := os.ReadFile(f.agentConfig); err != nil {
+			return e, problem.File(f.agentConfig, err)
+		}
+		cfg, flags, err := readAgentConfig(cmd.Context(), []string{"agent", "--config", f.agentConfig})
+		if e.host.BadSettings = err != nil; err == nil {
+			e.settings, local = flags, hostSettings(cfg)
+			if !cmd.Flags().Changed("http-addr") {
+				f.addresses = []string{cfg.clientAddress()}
+			}
+		}
+	}
+	given, err := f.open()
+	if err != nil {
+		return e, err
+	}
+	encrypted := func(address string) bool { return strings.HasPrefix(address, "https") }
+	dial := func(address string) (*client.Client, error) {
+		// Who asks by TLS does not want the token sent without.
+		if all := given.Addresses(); !encrypted(address) && !slices.Contains(all, address) && slices.ContainsFunc(all, encrypted) {
+			return nil, errors.New("it advertises a port without TLS")
+		}
+		conn := f.connectFlags
+		conn.addresses = []string{address}
+		return conn.open()
+	}
+	e.host.Examine(cmd.Context(), local, f.timeout)
+	e.cluster = doctor.Examine(cmd.Context(), given.Addresses(), dial, f.timeout)
+	e.findings = doctor.Diagnose(e.host, e.cluster)
+	return e, cmd.Context().Err()
+}
+
+func hostSettings(cfg agentConfig) *doctor.Settings {
+	ports := slices.DeleteFunc([]string{cfg.HTTP, cfg.HTTPS, cfg.Raft}, func(a string) bool { return a == "" || strings.HasPrefix(a, unixScheme) })
+	return &doctor.Settings{
+		Node: cfg.Node, DataDir: cfg.DataDir, Listen: ports, Join: cfg.Join,
+		SecretFile: cfg.TLS.SecretFile, CertFile: cfg.TLS.CertFile, KeyFile: cfg.TLS.KeyFile,
+	}
+}
+
+func (e examination) well() bool {
+	return len(e.findings) == 0 || e.findings[0].Severity == doctor.Note
+}
+
+// String is the report for people.
+func (e examination) String() string {
+	var b strings.Builder
+	for i, f := range e.findings {
+		fmt.Fprintf(&b, "%2d. %-8s  %s: %s\n%14s%s\n", i+1, f.Severity, printable(f.Where), printable(f.Problem), "-> ", printable(f.Remedy))
+	}
+	examined, verdict := 0, "begin with 1"
+	for _, n := range e.cluster.Nodes {
+		if n.Unexamined == "" {
+			examined++
+		}
+	}
+	if e.well() {
+		verdict = "nothing to mend"
+	}
+	fmt.Fprintf(&b, "examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "node"), verdict)
+	return b.String()
+}

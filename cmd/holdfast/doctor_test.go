@@ -1,0 +1,68 @@
+package main
+
+import (
+	"archive/zip"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func settingsFile(t *testing.T, format string, args ...any) string {
+	file := filepath.Join(t.TempDir(), "holdfast.yaml")
+	if err := os.WriteFile(file, fmt.Appendf(nil, format, args...), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func TestDoctorSaysWhyANodeWouldNotStart(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	file := settingsFile(t, "{node: n1, site: home, data-dir: '%[1]s/not/yet', http: 'unix://%[1]s/s', raft: '%s', tls: auto, tls-secret-file: '%[1]s/secret'}", t.TempDir(), taken.Addr())
+	r := cli(t, "", "doctor", "--agent-config", file)
+	lines := strings.Split(r.out, "\n")
+	if r.status != 1 || len(lines) < 3 || !strings.Contains(lines[0], "secret: no such file") || !strings.Contains(lines[2], taken.Addr().String()+" is in use") || strings.Contains(r.out, "not/yet") {
+		t.Errorf("%+v", r)
+	}
+	cli(t, "", "doctor", "--agent-config", file+".absent").refusal(t, ".absent")
+}
+
+func TestASupportBundleHasNoSecretsOrValues(t *testing.T) {
+	l := newLone(t)
+	l.start()
+	defer l.stop()
+	l.request("PUT", "/v1/kv/private-key", "private-value")
+	for settings, want := range map[string]string{
+		"tls: auto, join-token: private-token, otlp-endpoint: 'http://u:private@localhost'": `"join-token": "(hidden)"`,
+		"max-value: private-by-mistake": "would not start",
+	} {
+		file := settingsFile(t, "{node: n1, site: home, data-dir: ., http: '%s', raft: '%s', %s}", l.cfg.HTTP, l.cfg.Raft, settings)
+		bundle := filepath.Join(t.TempDir(), "bundle.zip")
+		cli(t, "", "support-bundle", bundle, "--agent-config", file, "--http-addr", l.cfg.HTTP, "--token", "private-secret", "--timeout", "1m").success(t, "saved "+bundle+"\n")
+		archive, err := zip.OpenReader(bundle)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer archive.Close()
+		var all string
+		for _, f := range archive.File {
+			content, err := fs.ReadFile(archive, f.Name)
+			if err != nil || strings.Contains(string(content), "private") {
+				t.Errorf("%s: %v\n%s", f.Name, err, content)
+			}
+			all += string(content)
+		}
+		for _, want := range []string{want, "holdfast_store_keys 1", "examined 1 of 1 node"} {
+			if !strings.Contains(all, want) {
+				t.Errorf("the bundle lacks %s:\n%.3000s", want, all)
+			}
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"archive/zip"
+	"fmt"
+	"io"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+func newSupportBundle() *cobra.Command {
+	var f doctorFlags
+	cmd := &cobra.Command{
+		Use:   "support-bundle FILE",
+		Short: "Save what doctor sees as a zip file, without secrets or values",
+		Long: `Save doctor's findings, the members, each node's status and metrics, and with
+--agent-config this host's settings, as a zip file. It names nodes, sites,
+addresses and files. Keys, values and tokens are never asked for, and of the
+settings only those are shown that cannot hold a secret. Logs are left out,
+since they name keys.`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			e, err := f.examine(cmd)
+			if err != nil {
+				return err
+			}
+			told, err := writeOutput(cmd, args[0], e.writeBundle)
+			if err != nil {
+				return err
+			}
+			return f.lineTo(told, map[string]string{"File": args[0]}, "saved %s", args[0])
+		},
+	}
+	f.add(cmd)
+	return cmd
+}
+
+func (e examination) writeBundle(w io.Writer) error {
+	type file struct {
+		name    string
+		content any // text, or what becomes JSON
+	}
+	files := []file{
+		{"doctor.txt", e.String()}, {"cluster.json", e.cluster}, {"host.json", e.host},
+		{"version.json", versionReport{version, commit, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}},
+	}
+	if e.settings != nil {
+		files = append(files, file{"settings.json", publicSettings(e.settings)})
+	}
+	for i, n := range e.cluster.Nodes {
+		if n.Metrics != "" {
+			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, namePattern.FindString(n.Name)), n.Metrics})
+		}
+	}
+	archive := zip.NewWriter(w)
+	for _, f := range files {
+		out, err := archive.CreateHeader(&zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: time.Now()})
+		if err != nil {
+			return err
+		}
+		if text, ok := f.content.(string); ok {
+			_, err = io.WriteString(out, text)
+		} else {
+			err = writeJSON(out, f.content)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return archive.Close()
+}
+
+// The settings that a bundle shows, by type and by name. Text is hidden unless it is listed, so a new flag cannot leak.
+var (
+	publicTypes = []string{"bool", "int", "uint64", "float64", "duration", "size"}
+	publicTexts = []string{
+		"node", "site", "role", "datacenter", "data-dir", "standby-data-dir", "http", "https", "raft", "advertise-http", "advertise-raft", "join",
+		"tls", "acl-default", "allow-clients", "allow-nodes", "proxies", "default-read", "log-store", "log-level", "log-format",
+	}
+)
+
+func publicSettings(flags *pflag.FlagSet) map[string]string {
+	settings := map[string]string{}
+	flags.VisitAll(func(f *pflag.Flag) {
+		switch {
+		case !f.Changed:
+		case slices.Contains(publicTypes, f.Value.Type()) || slices.Contains(publicTexts, f.Name):
+			settings[f.Name] = f.Value.String()
+		default:
+			settings[f.Name] = "(hidden)"
+		}
+	})
+	return settings
+}

@@ -1,0 +1,67 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func healthy() Cluster {
+	c := Cluster{Sites: []command.Site{{Leader: true}}}
+	for _, name := range []string{"n1", "n2", "n3"} {
+		c.Sites[0].Servers = append(c.Sites[0].Servers, command.Server{Name: name, Voter: true, Version: "1"})
+		c.Nodes = append(c.Nodes, Node{
+			Name: name, ClusterID: "c", gauges: map[string]float64{"holdfast_disk_free_bytes": 1 << 40, "process_max_fds": 1e5},
+			Replica: command.ReplicaStatus{Status: "level", TLS: &command.TLSState{Expires: time.Now().AddDate(0, 0, 20)}},
+		})
+	}
+	return c
+}
+
+func TestDiagnose(t *testing.T) {
+	var (
+		h  Host
+		c  Cluster
+		n2 *Node
+	)
+	for i, scene := range []struct {
+		harm func()
+		want string
+	}{
+		{func() {}, ""},
+		{func() { h = Host{Node: "n1", InUse: []string{":8500"}} }, ""},
+		{func() { h = Host{Node: "n4", InUse: []string{":8500"}} }, "critical ports host, warning disks host, warning limits host"},
+		{func() { h = Host{Unsynchronized: true, FileSystem: "NFS"} }, "warning disks host, note clocks host"},
+		{func() { c = Cluster{} }, "critical members cluster"},
+		{func() { c.Sites[0].Servers[1].State = "unreachable" }, "critical members n2"},
+		{func() { c.Sites[0].Servers[1].Version = "2" }, "warning versions cluster"},
+		{func() { c.Sites[0].Servers[1].Voter = false }, "note quorum cluster"},
+		{func() { n2.ClusterID = "d" }, "critical members n2"},
+		{func() { n2.ClockOffset = -time.Minute }, "warning clocks n2"},
+		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, 2) }, "warning certificates n2"},
+		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, -2) }, "critical certificates n2"},
+		{func() { n2.Replica.Staleness = 60_000 }, "warning lag n2"},
+		{func() { n2.Replica.Diverged = 7 }, "critical copies n2"},
+		{func() { n2.Replica.Unguarded = true }, "critical access n2"},
+		{func() { n2.gauges["process_open_fds"] = 7e4 }, "warning limits n2"},
+		{func() { n2.gauges["holdfast_store_file_bytes"] = 2 << 40 }, "warning disks n2"},
+		{func() {
+			c.Sites[0].Leader, c.Nodes[0].NotReady, n2.Replica.Disk = false, "no leader", command.DiskFailed
+		},
+			"critical disks n2, critical quorum cluster, critical copies n1"},
+	} {
+		h, c = Host{}, healthy()
+		n2 = &c.Nodes[1]
+		scene.harm()
+		var found []string
+		for _, f := range Diagnose(h, c) {
+			found = append(found, fmt.Sprintf("%s %s %s", f.Severity, f.Check, f.Where))
+		}
+		if got := strings.Join(found, ", "); got != scene.want {
+			t.Errorf("scene %d: got %q, want %q", i, got, scene.want)
+		}
+	}
+}

@@ -1,0 +1,149 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Cluster is what the nodes have said. It holds no key, value or secret.
+type Cluster struct {
+	Sites []command.Site // as the leader has them, if it answered
+	Nodes []Node
+}
+
+// Node is what one node has said.
+type Node struct {
+	Address, Name, ClusterID string
+	// Unexamined is why it said nothing, or not all.
+	Unexamined string `json:",omitempty"`
+	// NotReady is why it may not serve.
+	NotReady string `json:",omitempty"`
+	Replica  command.ReplicaStatus
+	// ClockOffset is how far its clock is ahead of this host's, at least.
+	ClockOffset time.Duration
+	// Metrics are as it sent them.
+	Metrics string `json:"-"`
+
+	gauges map[string]float64 // those without labels
+	sites  []command.Site
+}
+
+// Dial makes a client for one address.
+type Dial func(address string) (*client.Client, error)
+
+// nodesAtOnce bounds the connections to a large cluster.
+const nodesAtOnce = 64
+
+// Examine asks the nodes at the addresses, and then the other members that those know. Each has so long to answer.
+func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Duration) (c Cluster) {
+	askAll := func(nodes []Node) {
+		var g errgroup.Group
+		g.SetLimit(nodesAtOnce)
+		for i := range nodes {
+			g.Go(func() error {
+				ctx, cancel := context.WithTimeout(ctx, timeout)
+				defer cancel()
+				if err := nodes[i].ask(ctx, dial); err != nil {
+					nodes[i].Unexamined = err.Error()
+				}
+				return nil
+			})
+		}
+		_ = g.Wait() // each has kept its error
+		for _, n := range nodes {
+			if n.sites != nil && (c.Sites == nil || n.Replica.Mode == "leader") {
+				c.Sites = n.sites
+			}
+		}
+		c.Nodes = append(c.Nodes, nodes...)
+	}
+	var given, others []Node
+	for _, address := range addresses {
+		given = append(given, Node{Address: address})
+	}
+	askAll(given)
+	for _, s := range c.servers() {
+		if !slices.ContainsFunc(given, func(n Node) bool { return n.Name == s.Name || n.Address == s.HTTP }) {
+			others = append(others, Node{Address: s.HTTP, Name: s.Name})
+		}
+	}
+	askAll(others)
+	return c
+}
+
+func (c Cluster) servers() (all []command.Server) {
+	for _, site := range c.Sites {
+		all = append(all, site.Servers...)
+	}
+	return all
+}
+
+// ask begins with what a node answers even when it cannot start.
+func (n *Node) ask(ctx context.Context, dial Dial) error {
+	c, err := dial(n.Address)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	err = c.Ready(ctx)
+	if refusal, ok := errors.AsType[*client.Error](err); ok {
+		n.NotReady = refusal.Message
+	} else if err != nil {
+		return err
+	}
+	if n.Replica, _, err = c.ReplicaStatus(ctx); err != nil {
+		return err
+	}
+	for i, d := range n.Replica.Damaged { // the rest names keys
+		n.Replica.Damaged[i] = command.Damage{Table: d.Table, Found: d.Found}
+	}
+	if err := n.scrape(ctx, c); err != nil {
+		return err
+	}
+	self, _, err := c.Self(ctx)
+	if err != nil {
+		return err
+	}
+	if n.Name != "" && n.Name != self.Config.NodeName { // as when each advertises its loopback address
+		*n = Node{Name: n.Name, Address: n.Address}
+		return errors.New(self.Config.NodeName + " answers at its address")
+	}
+	n.Name, n.ClusterID = self.Config.NodeName, self.Meta["holdfast-cluster"]
+	n.sites, _, err = c.Sites(ctx)
+	return err
+}
+
+func (n *Node) scrape(ctx context.Context, c *client.Client) (err error) {
+	sent := time.Now()
+	if n.Metrics, _, err = c.Metrics(ctx); err != nil {
+		return err
+	}
+	received := time.Now()
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(strings.NewReader(n.Metrics))
+	if err != nil {
+		return err
+	}
+	n.gauges = map[string]float64{}
+	for name, family := range families {
+		if m := family.Metric[0]; m.Gauge != nil && len(m.Label) == 0 {
+			n.gauges[name] = m.Gauge.GetValue()
+		}
+	}
+	if seconds, ok := n.gauges["holdfast_time_seconds"]; ok {
+		// It read its clock between the two moments, so a slow line is not taken for a wrong clock.
+		its := time.UnixMilli(int64(seconds * 1000))
+		n.ClockOffset = max(its.Sub(received), 0) + min(its.Sub(sent), 0)
+	}
+	return nil
+}
