@@ -1,0 +1,5 @@
+upstream shop {
+{{- range ls "shop/servers" }}
+  server {{ .Value }}; # {{ .Key }}
+{{- end }}
+}

@@ -1,0 +1,68 @@
+// Command go-service shows what most services want of Holdfast: their settings in memory, kept up to date and still there
+// when the cluster is not, and one instance that leads.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"flag"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfast-db/holdfast/client"
+)
+
+func main() {
+	nodes := flag.String("holdfast", client.DefaultAddress, "addresses of nodes, separated by commas")
+	listen := flag.String("listen", "127.0.0.1:8080", "address of this instance")
+	flag.Parse()
+	c, err := client.New(client.Config{Addresses: strings.Split(*nodes, ",")})
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := new(service).run(ctx, c, *listen); ctx.Err() == nil {
+		log.Fatal(err)
+	}
+}
+
+type service struct {
+	settings localCopy
+	leading  atomic.Bool
+}
+
+func (s *service) run(ctx context.Context, c *client.Client, listen string) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.settings.follow(ctx, c, "shop/settings/") })
+	g.Go(func() error { return c.Campaign(ctx, "shop/leader", listen, client.LockOptions{}, s.lead) })
+	server := &http.Server{Addr: listen, Handler: s, ReadHeaderTimeout: 10 * time.Second}
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+	g.Go(server.ListenAndServe)
+	return g.Wait()
+}
+
+// lead is the place for what only one instance may do. It must stop when ctx ends.
+func (s *service) lead(ctx context.Context) error {
+	s.leading.Store(true)
+	defer s.leading.Store(false)
+	<-ctx.Done()
+	return nil
+}
+
+func (s *service) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	settings := s.settings.values.Load()
+	if settings == nil {
+		http.Error(w, "no settings yet", http.StatusServiceUnavailable)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(map[string]any{"leading": s.leading.Load(), "settings": settings})
+}
