@@ -36,7 +36,7 @@ SEED  ?= 0
 .PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-leader bench-peers bench-growth peers image-context compose-test clean
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-14s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## bin/holdfast
 	$(GO_BUILD) -o bin/holdfast ./cmd/holdfast
@@ -163,6 +163,8 @@ image-context: ## bin/image: what `docker build --target prebuilt` packs
 compose-test: image-context ## docker-compose.yml up, a site cut off and joined again, down
 	docker build -q --target prebuilt -t holdfast:compose-test -f Dockerfile bin/image
 	HOLDFAST_IMAGE=holdfast:compose-test go test -run '^TestCompose(Mirror)?$$' -count 1 -timeout 10m -v ./cluster-tests -compose
+
+include deploy/deploy.mk
 
 clean: ## what the other targets made
 	rm -rf bin holdfast-dev

@@ -156,7 +156,7 @@ func (c *certificates) authorities() []string {
 
 // hostNames are those by which clients and nodes know the node.
 func hostNames(cfg Config) []string {
-	names := []string{"localhost", "127.0.0.1", "::1", cfg.Node}
+	names := append([]string{"localhost", "127.0.0.1", "::1", cfg.Node}, cfg.Access.Clients.Names...)
 	if name, err := os.Hostname(); err == nil {
 		names = append(names, name)
 	}

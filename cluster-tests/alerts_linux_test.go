@@ -1,0 +1,204 @@
+package clustertests
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-db/holdfast/internal/faultfs"
+)
+
+var alertsFlag = flag.Bool("alerts", false, "run TestAlerts (make alerts-test)")
+
+// alertScene breaks a cluster in which no alert fires.
+type alertScene struct {
+	name  string
+	fires []string
+	// doctor is what holdfast doctor says then; empty where only the course of time shows the trouble.
+	doctor string
+	flags  []string
+	// once breaks it, and again is done before each scrape; either may be nil.
+	once, again func(*watched)
+}
+
+// watched is three voters and the learner e1, whose disk fails on request, with certificates from files.
+type watched struct {
+	*cluster
+	n1, e1 *node
+	disk   *faultfs.FS
+}
+
+func (w *watched) write() { put(w.n1, "k", time.Now().String(), "") }
+
+var alertScenes = []alertScene{
+	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing"}, doctor: "n3: the leader does not hear",
+		once: func(w *watched) { w.kill(w.node("n3")) }},
+	{name: "a majority dies", fires: []string{"NoLeader", "NodeNotReady", "RequestsFail"}, doctor: "no leader is known",
+		once: func(w *watched) { w.kill(w.node("n2"), w.node("n3")) }, again: (*watched).write},
+	{name: "leaders keep dying", fires: []string{"FrequentElections"},
+		again: func(w *watched) {
+			for range 3 {
+				leader := w.waitLeader()
+				w.kill(leader)
+				w.waitLeader(w.others(leader, w.e1)...)
+				w.start(leader)
+				w.waitLevel(time.Minute)
+			}
+		}},
+	{name: "a site is cut off", fires: []string{"CopyStale", "LearnerUnreachable", "LearnerLosingLog"}, doctor: "e1: it is cut off",
+		flags: []string{"--log-retention-outage", "1m"},
+		once: func(w *watched) {
+			w.cutOff("east")
+			for range 400 {
+				w.write()
+			}
+		}},
+	{name: "a record rots where nobody can mend it", fires: []string{"CopyWrong"}, doctor: "damaged range",
+		once: func(w *watched) {
+			const rots = "to be found on disk"
+			w.wait(time.Minute, "a write succeeds", func() bool { return put(w.n1, "rots", rots, "").ok })
+			w.waitLevel(time.Minute)
+			w.stop(w.e1)
+			w.start(w.e1)
+			w.waitReady(w.e1)
+			w.cutOff("east")
+			w.e1.spoil(w.t.(*testing.T), rots)
+		},
+		again: func(w *watched) { read(w.e1, "rots", "stale") }},
+	{name: "a disk fails", fires: []string{"DiskDown"}, doctor: "e1: its disk has failed",
+		once: func(w *watched) { sick(w.disk, faultfs.Fault{}) }, again: (*watched).write},
+	{name: "a disk is slow", fires: []string{"DiskSlow"}, doctor: "e1: an append to its log takes",
+		once: func(w *watched) { sick(w.disk, faultfs.Fault{Delay: 600 * time.Millisecond}) }, again: (*watched).write},
+	{name: "a disk fills", fires: []string{"DiskFull", "DiskFilling"}, doctor: "e1: its disk is full",
+		once: func(w *watched) { w.disk.SetFree(64 << 20) }},
+	{name: "descriptors are few", fires: []string{"FileDescriptorsLow"}, doctor: "e1: it may open",
+		once: func(w *watched) {
+			open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", w.e1.proc.Pid))
+			w.must(err)
+			most := uint64(len(open)) * 3 / 2
+			w.must(unix.Prlimit(w.e1.proc.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: most, Max: most}, nil))
+		}},
+	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate ends in",
+		once: func(w *watched) { w.certify(48 * time.Hour); w.writeFile("tls/e1/tls.key", "") }},
+	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: its clock differs",
+		once: func(w *watched) { w.e1.clock.Jump(time.Hour) }},
+	{name: "a bad release on one node", fires: []string{"VersionsDiffer", "ReplicationStalled"}, doctor: "versions differ",
+		once: func(w *watched) {
+			w.e1.bin = w.badRelease()
+			w.stop(w.e1)
+			w.start(w.e1)
+			w.waitLevel(time.Minute)
+		},
+		again: func(w *watched) { put(w.n1, "large", strings.Repeat("x", 20_000), "") }},
+}
+
+// badRelease builds a version that refuses large entries.
+func (w *watched) badRelease() string {
+	const head = "func (l *asyncLog) StoreLogs(logs []*raft.Log) error {"
+	file, err := filepath.Abs("../node/write_asynclog.go")
+	w.must(err)
+	source, err := os.ReadFile(file)
+	w.must(err)
+	bad := w.writeFile("bad.go", strings.Replace(string(source), head, head+"\nif len(logs[0].Data) > 10_000 { return raft.ErrLogNotFound }", 1))
+	bin, err := build("bad-release", "-ldflags=-w -X main.version=bad", "-overlay", w.writeFile("overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, file, bad)))
+	w.must(err)
+	return bin
+}
+
+func (w *watched) certify(life time.Duration) {
+	issue := w.newIssuer(life)
+	for _, n := range w.nodes {
+		for name, content := range issue(fmt.Sprintf("holdfast://%s/%s/%s", n.site, n.role, n.name)) {
+			w.writeFile(filepath.Join("tls", n.name, name), content)
+		}
+	}
+}
+
+// startWatched returns when no alert fires.
+func startWatched(t *testing.T, flags ...string) (*watched, *recording) {
+	disks, onDisks := withDisks(t, "e1")
+	c := newCluster(t, threeSites[:4], onDisks, withClocks, withFlags(flags...))
+	c.spoiled = true
+	w := &watched{c, c.node("n1"), c.node("e1"), disks["e1"]}
+	t.Cleanup(w.disk.Heal)
+	w.disk.SetFree(100 << 30)
+	w.certify(90 * 24 * time.Hour)
+	for _, n := range c.nodes {
+		dir := filepath.Join(c.dir, "tls", n.name)
+		n.args = append(n.args, "--tls", "files", "--tls-cert", dir+"/tls.crt", "--tls-key", dir+"/tls.key", "--tls-ca", dir+"/ca.crt")
+		c.start(n)
+	}
+	c.waitLevel(time.Minute)
+	r := &recording{c: c}
+	r.until(func() { w.write(); r.scrapes = nil }, "max_over_time(ALERTS[1d])")
+	return w, r
+}
+
+func TestAlerts(t *testing.T) {
+	if !*alertsFlag {
+		t.Skip("needs -alerts, and promtool")
+	}
+	for _, s := range alertScenes {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			w, r := startWatched(t, s.flags...)
+			do := func(step func(*watched)) {
+				if step != nil {
+					step(w)
+				}
+			}
+			var silent []string
+			for _, name := range s.fires {
+				silent = append(silent, fmt.Sprintf(`absent_over_time(ALERTS{alertname="Holdfast%s", alertstate="firing"}[1d])`, name))
+			}
+			do(s.once)
+			r.until(func() { do(s.again) }, silent...)
+			var said string
+			defer func() { t.Log("doctor:\n" + said) }()
+			w.wait(time.Minute, "doctor says "+s.doctor, func() bool {
+				said, _, _ = w.run(time.Minute, w.n1, "doctor")
+				return strings.Contains(said, s.doctor)
+			})
+		})
+	}
+	t.Run("each panel shows something", func(t *testing.T) {
+		t.Parallel()
+		w, r := startWatched(t)
+		variables := strings.NewReplacer("$job", "holdfast", "$instance", ".*", "$__rate_interval", "5m")
+		var empty []string
+		for _, name := range []string{"holdfast-cluster.json", "holdfast-nodes.json"} {
+			var dashboard struct {
+				Panels []struct{ Targets [1]struct{ Expr string } }
+			}
+			file, err := os.ReadFile(monitoringDir + name)
+			w.must(err)
+			w.must(json.Unmarshal(file, &dashboard))
+			for _, p := range dashboard.Panels {
+				empty = append(empty, "absent("+variables.Replace(p.Targets[0].Expr)+")")
+			}
+		}
+		r.until(w.write, empty...)
+	})
+}
+
+func TestEachAlertHasAScene(t *testing.T) {
+	rules, err := os.ReadFile(monitoringDir + "rules.yaml")
+	alerts := regexp.MustCompile(`alert: Holdfast(\w+)`).FindAllStringSubmatch(string(rules), -1)
+	if len(alerts) == 0 {
+		t.Fatal("no alerts: ", err)
+	}
+	for _, alert := range alerts {
+		if !slices.ContainsFunc(alertScenes, func(s alertScene) bool { return slices.Contains(s.fires, alert[1]) }) {
+			t.Errorf("no scene fires %s", alert[1])
+		}
+	}
+}

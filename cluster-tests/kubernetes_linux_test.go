@@ -1,0 +1,247 @@
+package clustertests
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+var kubernetesFlag = flag.Bool("kubernetes", false, "run TestKubernetes (make kubernetes-test)")
+
+// manifest has what kubelet reads of a StatefulSet, a ConfigMap or a Certificate.
+type manifest struct {
+	Kind     string
+	Metadata struct{ Name, Namespace string }
+	Data     map[string]string
+	Spec     struct {
+		Replicas    int
+		ServiceName string `yaml:"serviceName"`
+		Template    struct{ Spec podSpec }
+
+		SecretName string `yaml:"secretName"`
+		URIs       []string
+		DNSNames   []string `yaml:"dnsNames"`
+	}
+}
+
+type podSpec struct {
+	Containers [1]struct {
+		Args []string
+		Env  []struct {
+			Name string
+			From struct {
+				Secret *struct{ Name, Key string } `yaml:"secretKeyRef"`
+			} `yaml:"valueFrom"`
+		}
+		Mounts []struct {
+			Name string
+			Path string `yaml:"mountPath"`
+		} `yaml:"volumeMounts"`
+	}
+	Volumes []struct {
+		Name      string
+		ConfigMap struct{ Name string } `yaml:"configMap"`
+		Projected struct {
+			Sources []struct {
+				Secret struct {
+					Name  string
+					Items []struct{ Key, Path string }
+				}
+			}
+		}
+	}
+}
+
+// kubelet runs the pods of manifests as processes, with their own arguments, variables and volumes. Each start has a new
+// address of the loopback range, and /etc/hosts stands for the headless service.
+type kubelet struct {
+	*cluster
+	data      map[string]map[string]string // of Secrets and ConfigMaps
+	sets      map[*node]manifest
+	addresses int
+}
+
+func newKubelet(t *testing.T) *kubelet {
+	k := &kubelet{cluster: newCluster(t, nil), data: map[string]map[string]string{}, sets: map[*node]manifest{}}
+	k.must(syscall.Mount(k.writeFile("hosts", ""), "/etc/hosts", "", syscall.MS_BIND, ""))
+	t.Cleanup(func() { syscall.Unmount("/etc/hosts", syscall.MNT_DETACH) })
+	return k
+}
+
+func (k *kubelet) apply(name, site string, role command.Role) {
+	file, err := os.Open("../deploy/kubernetes/" + name)
+	k.must(err)
+	defer file.Close()
+	issue, before := k.newIssuer(time.Hour), len(k.nodes)
+	for decoder := yaml.NewDecoder(file); ; {
+		var m manifest
+		if err = decoder.Decode(&m); errors.Is(err, io.EOF) {
+			break
+		}
+		k.must(err)
+		switch m.Kind {
+		case "ConfigMap":
+			k.data[m.Metadata.Name] = m.Data
+		case "Certificate":
+			k.data[m.Spec.SecretName] = issue(m.Spec.URIs[0], m.Spec.DNSNames...)
+		case "StatefulSet":
+			for i := range m.Spec.Replicas {
+				pod := fmt.Sprint(m.Metadata.Name, "-", i)
+				root := filepath.Join(k.dir, pod)
+				n := &node{spec: spec{name: pod, site: site, role: role}, data: root + "/data", log: root + ".log"}
+				k.nodes, k.sets[n] = append(k.nodes, n), m
+			}
+		}
+	}
+	k.schedule(k.nodes[before:]...)
+}
+
+// schedule starts pods, and waits for their readiness probes.
+func (k *kubelet) schedule(pods ...*node) {
+	for _, n := range pods {
+		k.addresses++
+		ip := fmt.Sprint("127.0.1.", k.addresses)
+		n.http = ip + ":8500"
+		k.publishNames()
+		k.mountVolumes(n)
+		container := k.sets[n].Spec.Template.Spec.Containers[0]
+		inPod := strings.NewReplacer("$(POD_NAME)", n.name, "=:", "="+ip+":", "=/", "="+filepath.Join(k.dir, n.name)+"/")
+		n.args, k.env = nil, nil
+		for _, arg := range container.Args {
+			n.args = append(n.args, inPod.Replace(arg))
+		}
+		for _, v := range container.Env {
+			if s := v.From.Secret; s != nil {
+				k.env = append(k.env, v.Name+"="+k.data[s.Name][s.Key])
+			}
+		}
+		k.start(n)
+	}
+	for _, n := range pods {
+		k.waitReadyWithin(2*time.Minute, n)
+	}
+}
+
+func (k *kubelet) publishNames() {
+	var hosts strings.Builder
+	for n, set := range k.sets {
+		if ip, _, ok := strings.Cut(n.http, ":"); ok {
+			fmt.Fprintf(&hosts, "%s %s.%s.%s.svc.cluster.local\n", ip, n.name, set.Spec.ServiceName, set.Metadata.Namespace)
+		}
+	}
+	k.writeFile("hosts", hosts.String())
+}
+
+func (k *kubelet) mountVolumes(n *node) {
+	pod, at := k.sets[n].Spec.Template.Spec, map[string]string{}
+	for _, m := range pod.Containers[0].Mounts {
+		at[m.Name] = filepath.Join(n.name, m.Path)
+	}
+	k.must(os.MkdirAll(filepath.Join(n.data, "lost+found"), 0o700))
+	for _, v := range pod.Volumes {
+		for name, content := range k.data[v.ConfigMap.Name] {
+			k.writeFile(filepath.Join(at[v.Name], name), content)
+		}
+		for _, source := range v.Projected.Sources {
+			for _, item := range source.Secret.Items {
+				k.writeFile(filepath.Join(at[v.Name], item.Path), k.data[source.Secret.Name][item.Key])
+			}
+		}
+	}
+}
+
+// live does to the pods what Kubernetes does in the course of time.
+func (k *kubelet) live() {
+	k.spoiled = true // pods have no fault switch, which the last inspection needs; each step ends with one of its own
+	var written []string
+	after := func(step string) {
+		k.t.Helper()
+		k.acknowledged(k.nodes[len(k.nodes)-1], step, time.Now(), 2*time.Minute)
+		written = append(written, step)
+		k.waitLevel(2 * time.Minute)
+		for _, n := range k.nodes {
+			k.wait(2*time.Minute, n.name+" has its part after "+step, func() bool { return k.votes(n) != n.learner() })
+			for _, key := range written {
+				if a, err := read(n, key, "stale"); err != nil || len(a.entries) != 1 {
+					k.t.Fatalf("after %s, %s lacks %s: %v", step, n, key, err)
+				}
+			}
+		}
+		k.t.Log(time.Now().Format(time.TimeOnly), step)
+	}
+	after("the start")
+
+	for _, n := range slices.Backward(k.voters()) {
+		k.stop(n)
+		if strings.Contains(lastLines(n.log, 100), "leadership was not handed over") {
+			k.t.Errorf("%s has ended as the leader", n)
+		}
+		k.schedule(n)
+		after("the upgrade of " + n.name)
+	}
+
+	leader := k.waitLeader()
+	k.kill(leader)
+	k.schedule(leader)
+	after("a lost host")
+
+	for _, n := range []*node{k.nodes[0], k.nodes[len(k.nodes)-1]} {
+		k.kill(n)
+		k.must(os.RemoveAll(n.data))
+		k.schedule(n)
+		after("the lost volume of " + n.name)
+	}
+
+	k.kill(k.nodes...)
+	k.schedule(k.nodes...)
+	after("new addresses for all")
+	members := fmt.Sprintf("examined %d of %[1]d nodes", len(k.nodes))
+	k.wait(time.Minute, "doctor has "+members, func() bool {
+		said, _, _ := k.run(time.Minute, leader, "doctor")
+		return strings.Contains(said, members)
+	})
+}
+
+func TestKubernetes(t *testing.T) {
+	if !*kubernetesFlag {
+		t.Skip("needs -kubernetes, and root")
+	}
+	if os.Getenv("HOLDFAST_OWN_NAMESPACES") == "" { // for the network and /etc/hosts
+		bin, err := binary()
+		again := exec.Command("unshare", "--mount", "--net", "sh", "-ec", `ip link set lo up; exec "$0" -test.run ^TestKubernetes$ -test.v -kubernetes`, os.Args[0])
+		again.Env, again.Stdout, again.Stderr = append(os.Environ(), "HOLDFAST_OWN_NAMESPACES=1", "HOLDFAST_BINARY="+bin), os.Stdout, os.Stderr
+		if err := cmp.Or(err, again.Run()); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	t.Run("the cluster's own certificates", func(t *testing.T) {
+		k := newKubelet(t)
+		secret := k.operator("tls-secret")
+		k.data["holdfast-tls"] = map[string]string{
+			"secret": secret, "join-token": k.operator("join-token", "--site", "east", "--tls-secret-file", k.writeFile("secret", secret)),
+		}
+		k.apply("voters.yaml", "home", command.RoleVoter)
+		k.apply("learners.yaml", "east", command.RoleLearner)
+		k.live()
+	})
+	t.Run("cert-manager's", func(t *testing.T) {
+		k := newKubelet(t)
+		k.apply("voters-cert-manager.yaml", "home", command.RoleVoter)
+		k.live()
+	})
+}

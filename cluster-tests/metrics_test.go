@@ -1,0 +1,30 @@
+package clustertests
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+)
+
+// formerMetrics break Prometheus' rules for names, and stay beside those that keep them.
+var formerMetrics = map[string]string{"holdfast_tls_certificate_days_left": "holdfast_tls_certificate_expires_timestamp_seconds"}
+
+func TestMetricsAreNamedByPrometheusRules(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, []spec{voters[0], threeSites[3]}, withTLSOn)
+	var text []byte
+	c.wait(time.Minute, "the leader has metrics of its learner", func() bool {
+		var err error
+		_, text, err = get(t.Context(), c.node("n1"), "/metrics")
+		return err == nil && bytes.Contains(text, []byte("holdfast_learner_lag_seconds"))
+	})
+	problems, err := promlint.New(bytes.NewReader(text)).Lint()
+	c.must(err)
+	for _, p := range problems {
+		if now, former := formerMetrics[p.Metric]; !former || !bytes.Contains(text, []byte(now)) {
+			t.Errorf("%s: %s", p.Metric, p.Text)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package clustertests
+
+import (
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const monitoringDir = "../deploy/helm/holdfast/monitoring/"
+
+// recording is what Prometheus would have scraped of a cluster. promtool plays it in its own time: a scrape a minute,
+// and then the last one for longer than any alert waits.
+type recording struct {
+	c       *cluster
+	scrapes []map[string]float64 // by series; moments count from the scrape's own
+}
+
+const heldMinutes = 65
+
+// isMoment reports whether a series holds a time of the clock.
+func isMoment(series string) bool {
+	return strings.Contains(series, "_time_seconds{") || strings.Contains(series, "_timestamp_seconds{")
+}
+
+func (r *recording) scrape() {
+	values := map[string]float64{}
+	for _, n := range r.c.nodes {
+		target := fmt.Sprintf(`{job="holdfast",instance=%q,`, n.name)
+		_, text, err := get(r.c.t.Context(), n, "/metrics")
+		if values["up"+target+"}"] = 0; err != nil {
+			continue
+		}
+		values["up"+target+"}"] = 1
+		for line := range strings.Lines(string(text)) {
+			if line[0] == '#' {
+				continue
+			}
+			last := strings.LastIndexByte(line, ' ')
+			value, err := strconv.ParseFloat(strings.TrimSpace(line[last:]), 64)
+			r.c.must(err)
+			name, labels, _ := strings.Cut(strings.TrimSuffix(line[:last], "}"), "{")
+			series := name + target + labels + "}"
+			if isMoment(series) {
+				value -= float64(time.Now().Unix())
+			}
+			values[series] = value
+		}
+	}
+	r.scrapes = append(r.scrapes, values)
+}
+
+// samples is a series in promtool's notation.
+func (r *recording) samples(series string) string {
+	step := 0
+	if isMoment(series) {
+		step = 60
+	}
+	var samples []string
+	for i, scrape := range r.scrapes {
+		sample := "stale"
+		if value, ok := scrape[series]; ok {
+			if sample = strconv.FormatFloat(value+float64(i*step), 'f', -1, 64); i == len(r.scrapes)-1 {
+				sample += fmt.Sprintf("+%dx%d", step, heldMinutes)
+			}
+		}
+		samples = append(samples, sample)
+	}
+	return strings.Join(samples, " ")
+}
+
+// findsNothing has promtool run the rules over the recording, and says what the queries find at its end.
+func (r *recording) findsNothing(queries ...string) error {
+	type object = map[string]any
+	var input, tests []object
+	seen := map[string]bool{}
+	for _, scrape := range r.scrapes {
+		for series := range scrape {
+			if !seen[series] {
+				seen[series], input = true, append(input, object{"series": series, "values": r.samples(series)})
+			}
+		}
+	}
+	for _, q := range queries {
+		tests = append(tests, object{"expr": q, "eval_time": fmt.Sprint(len(r.scrapes)+heldMinutes-1, "m")})
+	}
+	rules, err := filepath.Abs(monitoringDir + "rules.yaml")
+	r.c.must(err)
+	file, err := json.Marshal(object{"rule_files": []string{rules}, "tests": []object{{"interval": "1m", "input_series": input, "promql_expr_test": tests}}})
+	r.c.must(err)
+	if out, err := exec.Command("promtool", "test", "rules", r.c.writeFile("promtool.json", string(file))).CombinedOutput(); err != nil {
+		return fmt.Errorf("promtool: %w\n%s", err, out)
+	}
+	return nil
+}
+
+// until does something and scrapes, again and again, until the queries find nothing.
+func (r *recording) until(do func(), queries ...string) {
+	r.c.t.Helper()
+	var err error
+	pace := time.Tick(2 * time.Second)
+	for deadline := time.Now().Add(3 * time.Minute); time.Now().Before(deadline); <-pace {
+		do()
+		r.scrape()
+		if err = r.findsNothing(queries...); err == nil {
+			return
+		}
+	}
+	r.c.t.Fatal(err)
+}

@@ -1,0 +1,46 @@
+# The targets for packages, the chart, monitoring and examples; part of the Makefile.
+
+PLATFORMS         ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+DIST              ?= bin/dist
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
+RELEASE            = $(or $(VERSION),$(shell sed -n 's/^var version = "\(.*\)"/\1/p' cmd/holdfast/version.go))
+TOOL_FLAGS        := -trimpath -buildvcs=false -ldflags=-w
+
+.PHONY: packages packages-test manifests chart-test kubernetes-test monitoring alerts-test examples-test
+
+bin/tools/%: export CGO_ENABLED := 0
+kubernetes-test alerts-test examples-test: export CGO_ENABLED := 0
+kubernetes-test alerts-test examples-test: export GOFLAGS += -trimpath -vet=off -count=1
+
+packages: bin/tools/release ## bin/dist: tarballs, deb, rpm, images, SBOMs and checksums for PLATFORMS
+	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $< -version $(RELEASE) -commit "$(COMMIT)" -out $(DIST) $(PLATFORMS)
+
+packages-test: ## packages built twice, installed, upgraded and purged; needs root and dpkg
+	deploy/packages/test
+
+manifests: bin/tools/helm ## deploy/kubernetes, from the chart
+	deploy/helm/test --write
+
+chart-test: bin/tools/helm ## the chart against the API types of Kubernetes
+	deploy/helm/test
+
+kubernetes-test: ## the pods of deploy/kubernetes as processes: upgraded, moved and emptied; needs root
+	go test -run '^TestKubernetes' -timeout 20m -v ./cluster-tests -kubernetes
+
+monitoring: ## rules, dashboards and the alerts' pages, from deploy/monitoring/source.yaml
+	go run ./deploy/monitoring
+
+alerts-test: ## each alert, fired by breaking a cluster; needs root and promtool
+	go test -run '^TestAlerts' -timeout 30m -parallel 2 -v ./cluster-tests -alerts
+
+examples-test: build bin/tools/consul-template ## each example whose program is there
+	examples/test
+
+bin/tools/release: $(wildcard deploy/tools/release/*)
+	go build -C deploy/tools/release $(TOOL_FLAGS) -o $(CURDIR)/$@ .
+
+bin/tools/helm: $(wildcard deploy/tools/kubecheck/*) # and kubecheck
+	go build -C deploy/tools/kubecheck $(TOOL_FLAGS) -o $(CURDIR)/bin/tools/ helm.sh/helm/v4/cmd/helm .
+
+bin/tools/consul-template: deploy/tools/consul-template.mod
+	go build -modfile $< $(TOOL_FLAGS) -o $@ github.com/hashicorp/consul-template

@@ -1,0 +1,3 @@
+tls:
+  mode: cert-manager
+  issuerRef: {kind: ClusterIssuer, name: holdfast}

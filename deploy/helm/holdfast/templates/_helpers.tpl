@@ -1,0 +1,22 @@
+{{/* The name has the site in it, since nodes are named after their pods and must differ over all sites. */}}
+{{- define "holdfast.name" -}}
+{{- $name := printf "%s-%s" .Release.Name .Values.site -}}
+{{- if gt (len $name) 52 }}{{ fail "release and site may have 51 characters together" }}{{ end -}}
+{{- $name -}}
+{{- end -}}
+
+{{- define "holdfast.domain" -}}
+{{- .Values.advertiseDomain | default (printf "%s.%s.svc.%s" (include "holdfast.name" .) .Release.Namespace .Values.clusterDomain) -}}
+{{- end -}}
+
+{{- define "holdfast.labels" -}}
+app.kubernetes.io/name: holdfast
+app.kubernetes.io/instance: {{ include "holdfast.name" . }}
+{{- end -}}
+
+{{/* All metadata but the name. It ends with the labels, so that more can follow. */}}
+{{- define "holdfast.metadata" -}}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "holdfast.labels" . | nindent 2 }}
+{{- end -}}

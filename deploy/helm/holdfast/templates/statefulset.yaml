@@ -1,0 +1,179 @@
+{{- $name := include "holdfast.name" . -}}
+{{- $domain := include "holdfast.domain" . -}}
+{{- $pods := until (int .Values.replicas) -}}
+{{- $auto := eq .Values.tls.mode "auto" -}}
+{{- $files := eq .Values.tls.mode "cert-manager" -}}
+{{- $secret := and $auto (or (eq .Values.role "voter") .Values.tls.learnersHaveSecret) -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  {{- include "holdfast.metadata" . | nindent 2 }}
+spec:
+  serviceName: {{ $name }}
+  replicas: {{ .Values.replicas }}
+  # No voter is ready before a majority runs. Upgrades still go pod by pod.
+  podManagementPolicy: Parallel
+  # Caches of DNS forget a pod's old address before the next one goes.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      {{- include "holdfast.labels" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "holdfast.labels" . | nindent 8 }}
+      annotations:
+        {{- merge (dict "checksum/settings" (toJson .Values.settings | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      # Their variables would begin with HOLDFAST_, as settings do.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      {{- if .Values.onePerHost }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "holdfast.labels" . | nindent 18 }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "holdfast.labels" . | nindent 14 }}
+      {{- range $field, $value := set (pick .Values "nodeSelector" "tolerations" "priorityClassName") "imagePullSecrets" .Values.image.pullSecrets }}
+      {{- if $value }}
+      {{ $field }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+      containers:
+        - name: holdfast
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          args:
+            - agent
+            - --config=/settings/holdfast.json
+            - --node=$(POD_NAME)
+            - --site={{ .Values.site }}
+            - --data-dir=/data/holdfast
+            - --http=:8500
+            - --raft=:8300
+            - --advertise-raft=$(POD_NAME).{{ $domain }}:8300
+            - --advertise-http=$(POD_NAME).{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:8500
+            {{- if eq .Values.role "voter" }}
+            - --home
+            {{- end }}
+            {{- range .Values.join }}
+            - --join={{ . }}
+            {{- else }}
+            - --bootstrap-expect={{ len $pods }}
+            {{- if gt (len $pods) 1 }}
+            {{- range $pods }}
+            - --join={{ $name }}-{{ . }}.{{ $domain }}:8300
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- if or $auto $files }}
+            - --https=:8501
+            - --tls={{ ternary "auto" "files" $auto }}
+            {{- end }}
+            {{- if $secret }}
+            - --tls-secret-file=/tls/secret
+            {{- else if $files }}
+            - --tls-cert=/tls/$(POD_NAME)/tls.crt
+            - --tls-key=/tls/$(POD_NAME)/tls.key
+            - --tls-ca=/tls/$(POD_NAME)/ca.crt
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            {{- if and $auto (not $secret) }}
+            - name: HOLDFAST_JOIN_TOKEN
+              valueFrom:
+                secretKeyRef: {name: {{ .Values.tls.secretName | quote }}, key: join-token}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: http, containerPort: 8500}
+            - {name: raft, containerPort: 8300}
+            {{- if or $auto $files }}
+            - {name: https, containerPort: 8501}
+            {{- end }}
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # Only the port: a restart does not help a node that waits for a majority, a copy or its disk.
+          livenessProbe:
+            tcpSocket: {port: http}
+            periodSeconds: 10
+            failureThreshold: 6
+          # Services stop sending clients. At the SIGTERM that follows, a leader hands over before it ends.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: settings, mountPath: /settings}
+            {{- if or $secret $files }}
+            - {name: tls, mountPath: /tls}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: settings
+          configMap: {name: {{ $name }}}
+        {{- if or $secret $files }}
+        - name: tls
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- if $secret }}
+              - secret:
+                  name: {{ .Values.tls.secretName | quote }}
+                  items: [{key: secret, path: secret}]
+              {{- else }}
+              {{- range $i := $pods }}
+              - secret:
+                  name: {{ $name }}-{{ $i }}-tls
+                  items:
+                    {{- range list "tls.crt" "tls.key" "ca.crt" }}
+                    - {key: {{ . }}, path: {{ $name }}-{{ $i }}/{{ . }}}
+                    {{- end }}
+              {{- end }}
+              {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}

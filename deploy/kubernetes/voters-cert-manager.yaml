@@ -1,0 +1,289 @@
+---
+# Source: holdfast/templates/disruptionbudget.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: holdfast-home
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: holdfast
+      app.kubernetes.io/instance: holdfast-home
+
+---
+# Source: holdfast/templates/settings.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: holdfast-home
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+data:
+  holdfast.json: |
+    {
+      "http-names": [
+        "holdfast-home-api.holdfast.svc"
+      ],
+      "log-format": "json"
+    }
+
+---
+# Source: holdfast/templates/services.yaml
+# For clients: the pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: holdfast-home-api
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+spec:
+  selector:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+  ports:
+    - {name: http, port: 8500}
+    - {name: https, port: 8501}
+
+---
+# Source: holdfast/templates/services.yaml
+# For nodes, which must find each other to become ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: holdfast-home
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+  ports:
+    - {name: raft, port: 8300}
+    - {name: http, port: 8500}
+
+---
+# Source: holdfast/templates/statefulset.yaml
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: holdfast-home
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+spec:
+  serviceName: holdfast-home
+  replicas: 3
+  # No voter is ready before a majority runs. Upgrades still go pod by pod.
+  podManagementPolicy: Parallel
+  # Caches of DNS forget a pod's old address before the next one goes.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: holdfast
+      app.kubernetes.io/instance: holdfast-home
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: holdfast
+        app.kubernetes.io/instance: holdfast-home
+      annotations:
+        checksum/settings: b54d9eaa98495f4761123ba14d0d2144033b9cc1fdf91a9f42b5e00afa29bcda
+    spec:
+      automountServiceAccountToken: false
+      # Their variables would begin with HOLDFAST_, as settings do.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: holdfast
+                  app.kubernetes.io/instance: holdfast-home
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: holdfast
+              app.kubernetes.io/instance: holdfast-home
+      containers:
+        - name: holdfast
+          image: "holdfast:0.1.0-dev"
+          args:
+            - agent
+            - --config=/settings/holdfast.json
+            - --node=$(POD_NAME)
+            - --site=home
+            - --data-dir=/data/holdfast
+            - --http=:8500
+            - --raft=:8300
+            - --advertise-raft=$(POD_NAME).holdfast-home.holdfast.svc.cluster.local:8300
+            - --advertise-http=$(POD_NAME).holdfast-home.holdfast.svc.cluster.local:8500
+            - --home
+            - --bootstrap-expect=3
+            - --join=holdfast-home-0.holdfast-home.holdfast.svc.cluster.local:8300
+            - --join=holdfast-home-1.holdfast-home.holdfast.svc.cluster.local:8300
+            - --join=holdfast-home-2.holdfast-home.holdfast.svc.cluster.local:8300
+            - --https=:8501
+            - --tls=files
+            - --tls-cert=/tls/$(POD_NAME)/tls.crt
+            - --tls-key=/tls/$(POD_NAME)/tls.key
+            - --tls-ca=/tls/$(POD_NAME)/ca.crt
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+          ports:
+            - {name: http, containerPort: 8500}
+            - {name: raft, containerPort: 8300}
+            - {name: https, containerPort: 8501}
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # Only the port: a restart does not help a node that waits for a majority, a copy or its disk.
+          livenessProbe:
+            tcpSocket: {port: http}
+            periodSeconds: 10
+            failureThreshold: 6
+          # Services stop sending clients. At the SIGTERM that follows, a leader hands over before it ends.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          resources:
+            requests:
+              cpu: 250m
+              memory: 512Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: settings, mountPath: /settings}
+            - {name: tls, mountPath: /tls}
+      volumes:
+        - name: settings
+          configMap: {name: holdfast-home}
+        - name: tls
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret:
+                  name: holdfast-home-0-tls
+                  items:
+                    - {key: tls.crt, path: holdfast-home-0/tls.crt}
+                    - {key: tls.key, path: holdfast-home-0/tls.key}
+                    - {key: ca.crt, path: holdfast-home-0/ca.crt}
+              - secret:
+                  name: holdfast-home-1-tls
+                  items:
+                    - {key: tls.crt, path: holdfast-home-1/tls.crt}
+                    - {key: tls.key, path: holdfast-home-1/tls.key}
+                    - {key: ca.crt, path: holdfast-home-1/ca.crt}
+              - secret:
+                  name: holdfast-home-2-tls
+                  items:
+                    - {key: tls.crt, path: holdfast-home-2/tls.crt}
+                    - {key: tls.key, path: holdfast-home-2/tls.key}
+                    - {key: ca.crt, path: holdfast-home-2/ca.crt}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}
+
+---
+# Source: holdfast/templates/certificates.yaml
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: holdfast-home-0
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+spec:
+  secretName: holdfast-home-0-tls
+  issuerRef:
+    kind: ClusterIssuer
+    name: holdfast
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always}
+  usages: [digital signature, server auth, client auth]
+  uris:
+    - holdfast://home/voter/holdfast-home-0
+  dnsNames:
+    - holdfast-home-0.holdfast-home.holdfast.svc.cluster.local
+    - holdfast-home-api.holdfast.svc
+
+---
+# Source: holdfast/templates/certificates.yaml
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: holdfast-home-1
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+spec:
+  secretName: holdfast-home-1-tls
+  issuerRef:
+    kind: ClusterIssuer
+    name: holdfast
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always}
+  usages: [digital signature, server auth, client auth]
+  uris:
+    - holdfast://home/voter/holdfast-home-1
+  dnsNames:
+    - holdfast-home-1.holdfast-home.holdfast.svc.cluster.local
+    - holdfast-home-api.holdfast.svc
+
+---
+# Source: holdfast/templates/certificates.yaml
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: holdfast-home-2
+  namespace: "holdfast"
+  labels:
+    app.kubernetes.io/name: holdfast
+    app.kubernetes.io/instance: holdfast-home
+spec:
+  secretName: holdfast-home-2-tls
+  issuerRef:
+    kind: ClusterIssuer
+    name: holdfast
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always}
+  usages: [digital signature, server auth, client auth]
+  uris:
+    - holdfast://home/voter/holdfast-home-2
+  dnsNames:
+    - holdfast-home-2.holdfast-home.holdfast.svc.cluster.local
+    - holdfast-home-api.holdfast.svc

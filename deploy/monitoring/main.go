@@ -1,0 +1,62 @@
+// Command monitoring makes Prometheus' rules, Grafana's dashboards and the alerts' pages of the manual from source.yaml.
+// `make monitoring` runs it in the repository's root.
+package main
+
+import (
+	"bytes"
+	_ "embed"
+	"log"
+	"os"
+
+	"go.yaml.in/yaml/v3"
+)
+
+//go:embed source.yaml
+var sourceFile []byte
+
+const (
+	manualFile = "docs/OPERATIONS.md"
+	outputDir  = "deploy/helm/holdfast/monitoring/" // a chart can read only its own files
+)
+
+type source struct {
+	Records    []struct{ Record, Expr string }
+	Alerts     []alert
+	Dashboards []dashboard
+}
+
+// object is one of JSON or YAML.
+type object = map[string]any
+
+func main() {
+	files, err := generate()
+	if err != nil {
+		log.Fatal(err)
+	}
+	for name, content := range files {
+		if err := os.WriteFile(name, content, 0o644); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+// generate returns the files as they should be, by name.
+func generate() (files map[string][]byte, err error) {
+	var s source
+	decoder := yaml.NewDecoder(bytes.NewReader(sourceFile))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(&s); err != nil {
+		return nil, err
+	}
+	files = map[string][]byte{}
+	for _, d := range s.Dashboards {
+		if files[outputDir+d.UID+".json"], err = d.grafana(); err != nil {
+			return nil, err
+		}
+	}
+	if files[outputDir+"rules.yaml"], err = s.rules(); err != nil {
+		return nil, err
+	}
+	files[manualFile], err = s.manual()
+	return files, err
+}

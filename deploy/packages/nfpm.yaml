@@ -1,0 +1,36 @@
+# The deb and the rpm. `make packages` sets the variables; STAGE holds what a tarball does.
+name: holdfast
+version: ${VERSION}
+version_schema: none
+release: 1
+arch: ${PACKAGE_ARCH}
+section: database
+maintainer: The Holdfast authors <holdfast-db@users.noreply.github.com>
+homepage: https://github.com/holdfast-db/holdfast
+license: Apache-2.0
+description: |-
+  consistent key-value store for a home site and remote sites
+  Voters at home replicate writes through Raft; learners at remote sites serve
+  a full copy, also while they are cut off. The API is Consul's KV dialect.
+recommends: [ca-certificates]
+contents:
+  - {src: "${STAGE}/holdfast", dst: /usr/bin/holdfast, expand: true}
+  - {src: "${STAGE}/holdfast.service", dst: /usr/lib/systemd/system/holdfast.service, expand: true}
+  - {src: "${STAGE}/holdfast.yaml", dst: /etc/holdfast/holdfast.yaml, type: config|noreplace, expand: true}
+  - {src: "${STAGE}/man/*", dst: /usr/share/man/man1/, expand: true}
+  - {src: "${STAGE}/monitoring/*", dst: /usr/share/holdfast/, expand: true}
+  - {src: "${STAGE}/docs/*", dst: /usr/share/doc/holdfast/, expand: true}
+  - {src: "${STAGE}/LICENSE", dst: /usr/share/doc/holdfast/copyright, expand: true}
+  - {src: "${STAGE}/completion/holdfast.bash", dst: /usr/share/bash-completion/completions/holdfast, expand: true}
+  - {src: "${STAGE}/completion/holdfast.fish", dst: /usr/share/fish/vendor_completions.d/holdfast.fish, expand: true}
+  - {src: "${STAGE}/completion/holdfast.zsh", dst: /usr/share/zsh/vendor-completions/_holdfast, packager: deb, expand: true}
+  - {src: "${STAGE}/completion/holdfast.zsh", dst: /usr/share/zsh/site-functions/_holdfast, packager: rpm, expand: true}
+scripts:
+  postinstall: deploy/packages/scripts/postinstall
+  preremove: deploy/packages/scripts/preremove
+  postremove: deploy/packages/scripts/postremove
+overrides:
+  deb: {depends: [passwd]}
+  rpm: {depends: [/usr/sbin/useradd]}
+rpm:
+  buildhost: holdfast
