@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -80,17 +81,30 @@ var alertScenes = []alertScene{
 		once: func(w *watched) { sick(w.disk, faultfs.Fault{Delay: 600 * time.Millisecond}) }, again: (*watched).write},
 	{name: "a disk fills", fires: []string{"DiskFull", "DiskFilling"}, doctor: "e1: its disk is full",
 		once: func(w *watched) { w.disk.SetFree(64 << 20) }},
-	{name: "descriptors are few", fires: []string{"FileDescriptorsLow"}, doctor: "e1: it may open",
+	{name: "a client leaves streams open", fires: []string{"FileDescriptorsLow"}, doctor: "e1: it may open",
 		once: func(w *watched) {
-			open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", w.e1.proc.Pid))
-			w.must(err)
-			most := uint64(len(open)) * 3 / 2
-			w.must(unix.Prlimit(w.e1.proc.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: most, Max: most}, nil))
+			w.must(unix.Prlimit(w.e1.proc.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 1000, Max: 1000}, nil))
+			for range 620 {
+				conn, err := net.Dial("tcp", w.e1.http)
+				w.must(err)
+				w.t.Cleanup(func() { conn.Close() })
+				fmt.Fprintf(conn, "GET /v1/changes/?stream HTTP/1.1\r\nHost: %s\r\n\r\n", w.e1.http)
+			}
 		}},
 	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate ends in",
 		once: func(w *watched) { w.certify(48 * time.Hour); w.writeFile("tls/e1/tls.key", "") }},
 	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: its clock differs",
 		once: func(w *watched) { w.e1.clock.Jump(time.Hour) }},
+	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "the journal backup is",
+		once: func(w *watched) { w.setBackup("volume/backup") }},
+	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, doctor: "trial restore has failed",
+		once: func(w *watched) {
+			said, _, err := w.run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.dir, "key"))
+			w.must(err)
+			_, _, err = w.run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.dir, "other"))
+			w.must(err)
+			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.dir, "other"))
+		}},
 	{name: "a bad release on one node", fires: []string{"VersionsDiffer", "ReplicationStalled"}, doctor: "versions differ",
 		once: func(w *watched) {
 			w.e1.bin = w.badRelease()
@@ -99,6 +113,12 @@ var alertScenes = []alertScene{
 			w.waitLevel(time.Minute)
 		},
 		again: func(w *watched) { put(w.n1, "large", strings.Repeat("x", 20_000), "") }},
+}
+
+func (w *watched) setBackup(to string, flags ...string) {
+	if _, said, err := w.run(time.Minute, w.n1, append([]string{"backup", "set", "--wait", "0", "--to", filepath.Join(w.dir, to)}, flags...)...); err != nil {
+		w.t.Log(said)
+	}
 }
 
 // badRelease builds a version that refuses large entries.
@@ -173,6 +193,7 @@ func TestAlerts(t *testing.T) {
 	t.Run("each panel shows something", func(t *testing.T) {
 		t.Parallel()
 		w, r := startWatched(t)
+		w.setBackup("backup")
 		variables := strings.NewReplacer("$job", "holdfast", "$instance", ".*", "$__rate_interval", "5m")
 		var empty []string
 		for _, name := range []string{"holdfast-cluster.json", "holdfast-nodes.json"} {

@@ -186,8 +186,12 @@ func (k *kubelet) live() {
 	after("the start")
 
 	for _, n := range slices.Backward(k.voters()) {
+		k.wait(time.Minute, n.name+" leads", func() bool {
+			k.run(time.Minute, n, "operator", "transfer-leader", "--id", n.name)
+			return k.waitLeader() == n
+		})
 		k.stop(n)
-		if strings.Contains(lastLines(n.log, 100), "leadership was not handed over") {
+		if log := lastLines(n.log, 1000); strings.LastIndex(log, "entering follower state") <= strings.LastIndex(log, "entering leader state") {
 			k.t.Errorf("%s has ended as the leader", n)
 		}
 		k.schedule(n)

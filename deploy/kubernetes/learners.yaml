@@ -182,8 +182,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tmp, mountPath: /tmp}
             - {name: settings, mountPath: /settings}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: settings
           configMap: {name: holdfast-east}
   volumeClaimTemplates:

@@ -182,9 +182,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tmp, mountPath: /tmp}
             - {name: settings, mountPath: /settings}
             - {name: tls, mountPath: /tls}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: settings
           configMap: {name: holdfast-home}
         - name: tls

@@ -156,6 +156,26 @@ alerts:
     summary: Nodes run different versions.
     cause: An upgrade has stopped halfway.
     remedy: "[Finish it](#rolling-restart-and-upgrade); `holdfast sites` shows each version."
+  - name: HoldfastJournalBehind
+    severity: warning
+    expr: max by (job, journal) (holdfast_journal_level) == 0
+    for: 10m
+    summary: A journal, or the backup, does not get the latest changes.
+    cause: Its writer is down, or its place is full, away, or refuses the credentials.
+    remedy: Mend what `holdfast journals` names before history ends, or [it will miss moments](BACKUP.md#journals).
+  - name: HoldfastBackupCheckFailed
+    severity: critical
+    expr: max by (job) (holdfast_backup_check_failed) == 1
+    summary: The backup's trial restore has failed.
+    cause: Files are damaged or missing, or the node lacks the space or the key.
+    remedy: Save a snapshot now. Then mend what `holdfast backup status` names; see [broken journals](BACKUP.md#journals).
+  - name: HoldfastBackupNotChecked
+    severity: warning
+    expr: time() - max by (job) (holdfast_backup_check_timestamp_seconds) > 26 * 3600
+    for: 1h
+    summary: The backup has had no trial restore for a day.
+    cause: No node can write it, or the trial does not end.
+    remedy: "`holdfast backup status` names the node: read its log."
 
 # In a panel, $here selects what the dashboard's variables do. The legend is the instance unless it says otherwise.
 dashboards:
@@ -179,6 +199,9 @@ dashboards:
       - {title: Staleness, unit: s, expr: "holdfast_replica_staleness_seconds{$here}"}
       - {title: Log that learners lack, unit: bytes, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_lag_bytes{$here})"}
       - {title: "Of the log kept, learners lack", unit: percentunit, legend: "{{learner}}", expr: "max by (learner) (holdfast_learner_log_used_ratio{$here})"}
+      - {title: Revisions that journals lack, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_lag_revisions{$here})"}
+      - {title: Size of journals, unit: bytes, legend: "{{journal}}", expr: "max by (journal) (holdfast_journal_size_bytes{$here})"}
+      - {title: Since the backup was checked, unit: s, legend: age, expr: "time() - max(holdfast_backup_check_timestamp_seconds{$here} != 0)"}
   - uid: holdfast-nodes
     title: Holdfast nodes
     variables: [job, instance]

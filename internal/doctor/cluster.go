@@ -26,6 +26,7 @@ func (c Cluster) diagnose(r reporter) {
 		r.add(Critical, "members", "start a node, or check --http-addr and --token", "no node has said who is in the cluster")
 		return
 	}
+	c.Backups.diagnose(r)
 	voters, versions := 0, map[string][]string{}
 	for _, s := range c.servers() {
 		versions[s.Version] = append(versions[s.Version], s.Name)
@@ -39,7 +40,7 @@ func (c Cluster) diagnose(r reporter) {
 			r.at(s.Name).add(severity, "lag", "read the leader's log", "it answers, but its log has not advanced for %.0f s", s.Lag.Stalled)
 		}
 	}
-	if !slices.ContainsFunc(c.Sites, func(s command.Site) bool { return s.Leader }) {
+	if !hasLeader(c.Sites) {
 		r.add(Critical, "quorum", "bring a majority of the voters back, or mend the line to them", "no leader is known: writes fail")
 	}
 	if voters < 3 || voters%2 == 0 {

@@ -10,7 +10,7 @@ import (
 )
 
 func healthy() Cluster {
-	c := Cluster{Sites: []command.Site{{Leader: true}}}
+	c := Cluster{Sites: []command.Site{{Leader: true}}, Backups: Backups{Set: true, Checked: time.Now(), Restored: true}}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		c.Sites[0].Servers = append(c.Sites[0].Servers, command.Server{Name: name, Voter: true, Version: "1"})
 		c.Nodes = append(c.Nodes, Node{
@@ -39,6 +39,10 @@ func TestDiagnose(t *testing.T) {
 		{func() { c.Sites[0].Servers[1].State = "unreachable" }, "critical members n2"},
 		{func() { c.Sites[0].Servers[1].Version = "2" }, "warning versions cluster"},
 		{func() { c.Sites[0].Servers[1].Voter = false }, "note quorum cluster"},
+		{func() { c.Backups = Backups{} }, "note backups cluster"},
+		{func() { c.Backups.Failed = true }, "critical backups cluster"},
+		{func() { c.Backups.Checked = time.Now().AddDate(0, 0, -2) }, "warning backups cluster"},
+		{func() { c.Backups.Journals = map[string]string{"a": "level", "b": "silent"} }, "warning backups cluster"},
 		{func() { n2.ClusterID = "d" }, "critical members n2"},
 		{func() { n2.ClockOffset = -time.Minute }, "warning clocks n2"},
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, 2) }, "warning certificates n2"},

@@ -17,8 +17,9 @@ import (
 
 // Cluster is what the nodes have said. It holds no key, value or secret.
 type Cluster struct {
-	Sites []command.Site // as the leader has them, if it answered
-	Nodes []Node
+	Sites   []command.Site // as the leader has them, if it answered
+	Nodes   []Node
+	Backups Backups
 }
 
 // Node is what one node has said.
@@ -78,7 +79,20 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		}
 	}
 	askAll(others)
+	c.Backups.Unexamined = "no leader is known"
+	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return hasLeader(n.sites) }); i >= 0 {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		c.Backups = Backups{}
+		if err := c.Backups.ask(ctx, dial, c.Nodes[i].Address); err != nil {
+			c.Backups.Unexamined = err.Error()
+		}
+	}
 	return c
+}
+
+func hasLeader(sites []command.Site) bool {
+	return slices.ContainsFunc(sites, func(s command.Site) bool { return s.Leader })
 }
 
 func (c Cluster) servers() (all []command.Server) {

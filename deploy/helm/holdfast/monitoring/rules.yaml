@@ -168,3 +168,27 @@ groups:
         for: 1h
         labels:
           severity: info
+      - alert: HoldfastJournalBehind
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastjournalbehind
+          summary: A journal, or the backup, does not get the latest changes.
+        expr: max by (job, journal) (holdfast_journal_level) == 0
+        for: 10m
+        labels:
+          severity: warning
+      - alert: HoldfastBackupCheckFailed
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastbackupcheckfailed
+          summary: The backup's trial restore has failed.
+        expr: max by (job) (holdfast_backup_check_failed) == 1
+        for: 0s
+        labels:
+          severity: critical
+      - alert: HoldfastBackupNotChecked
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastbackupnotchecked
+          summary: The backup has had no trial restore for a day.
+        expr: time() - max by (job) (holdfast_backup_check_timestamp_seconds) > 26 * 3600
+        for: 1h
+        labels:
+          severity: warning

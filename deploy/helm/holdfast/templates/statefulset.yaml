@@ -134,6 +134,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tmp, mountPath: /tmp}
             - {name: settings, mountPath: /settings}
             {{- if or $secret $files }}
             - {name: tls, mountPath: /tls}
@@ -142,6 +143,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: settings
           configMap: {name: {{ $name }}}
         {{- if or $secret $files }}
