@@ -27,6 +27,8 @@ background() {
 stop() {
 	started=$(printf '%s\n' $started | grep -vx "$1" || true)
 	kill "$1" 2>/dev/null || true
+	for _ in {1..600}; do kill -0 "$1" 2>/dev/null && sleep 0.1 || break; done
+	kill -KILL "$1" 2>/dev/null || true
 	wait "$1" 2>/dev/null || true
 }
 

@@ -5,3 +5,5 @@ template {
   source      = "upstreams.tpl"
   destination = "upstreams.conf"
 }
+
+kill_signal = "SIGTERM"
