@@ -42,8 +42,8 @@ func TestMeasureSend(t *testing.T) {
 				from, _ := source.phase()
 				to, _ := target.phase()
 				rate := float64(load.keys) / job.Seconds
-				fmt.Printf("%d keys of %d B, %s: %.2f s, %.0f keys/s, %.0f MB/s, %d bytes on the wire; %.2f s of processors; memory %v and %v\n",
-					load.keys, load.size, what, job.Seconds, rate, rate*float64(load.size)/1e6, job.Counts.WireBytes, spent, from, to)
+				fmt.Printf("%d keys of %d B, %s: %.2f s, %.0f keys/s, %.0f MB/s, %d bytes on the wire; %.2f s of processors; memory %d and %d MiB\n",
+					load.keys, load.size, what, job.Seconds, rate, rate*float64(load.size)/1e6, job.Counts.WireBytes, spent, from>>20, to>>20)
 			}
 			send := func(sent int) func() command.Job {
 				return func() command.Job {

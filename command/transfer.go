@@ -46,7 +46,7 @@ func (c *Transfer) append(b []byte) []byte {
 		size += len(c.Writes[i].Key) + len(c.Writes[i].Value) + 3*binary.MaxVarintLen64
 	}
 	b = appendBytes(appendBytes(appendBytes(b, c.Mirror), c.Expect), c.Cursor)
-	b = binary.AppendUvarint(slices.Grow(b, size), uint64(len(c.Writes)))
+	b = binary.AppendUvarint(GrowLarge(b, size), uint64(len(c.Writes)))
 	for i := range c.Writes {
 		w := &c.Writes[i]
 		b = appendBool(b, w.Delete)
