@@ -75,10 +75,21 @@ func (s *State) buildAhead(c *command.Restore) (*restoreAhead, error) {
 	a := &restoreAhead{command: *c, origin: origin, built: make(chan struct{}), hurry: sync.OnceFunc(func() { close(due) })}
 	s.ahead.n++
 	a.file = s.newRestorer(c, fmt.Sprintf("ahead-%d", s.ahead.n), func() (*overlay, error) { return s.lookAhead(origin) })
-	a.file.pace = pace{stop: due, rate: rewriteRate, began: time.Now()} // others write meanwhile
+	a.file.pace = pace{stop: due, rate: rewriteRate, began: time.Now(), alone: s.unwritten()}
 	s.ahead.now = a
 	s.running.Go(func() { s.runRestoreAhead(a) })
 	return a, nil
+}
+
+// unwritten returns a function that reports whether it has seen no write for a second, as in a new cluster.
+func (s *State) unwritten() func() bool {
+	revision, written := s.Revision(), time.Time{}
+	return func() bool {
+		if now := s.Revision(); now != revision {
+			revision, written = now, time.Now()
+		}
+		return time.Since(written) > time.Second
+	}
 }
 
 // lookAhead is a view to read a piece under. There is none once another state has taken

@@ -288,11 +288,17 @@ type pace struct {
 	rate  int64 // bytes per second
 	began time.Time
 	bytes int64
+	// alone, when set, reports that nobody else writes, and so nobody is to be spared.
+	alone func() bool
 }
 
 // after waits until bytes more may have been written, or until stop.
 func (p *pace) after(bytes int) {
 	if p.rate == 0 {
+		return
+	}
+	if p.alone != nil && p.alone() {
+		p.began, p.bytes = time.Now(), 0
 		return
 	}
 	p.bytes += int64(bytes)
