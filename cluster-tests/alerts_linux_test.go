@@ -24,7 +24,7 @@ var alertsFlag = flag.Bool("alerts", false, "run TestAlerts (make alerts-test)")
 type alertScene struct {
 	name  string
 	fires []string
-	// doctor is what holdfast doctor says then; empty where only the course of time shows the trouble.
+	// doctor is what holdfast doctor says then; empty for what it does not look at.
 	doctor string
 	flags  []string
 	// once breaks it, and again is done before each scrape; either may be nil.
@@ -105,6 +105,14 @@ var alertScenes = []alertScene{
 			w.must(err)
 			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.dir, "other"))
 		}},
+	{name: "a mirror's target dies", fires: []string{"JobTroubled"},
+		once: func(w *watched) {
+			other := startCluster(w.t, voters[:1])
+			_, _, err := w.run(time.Minute, w.n1, "mirror", "", "--to", "http://"+other.nodes[0].http)
+			w.must(err)
+			other.kill(other.nodes...)
+		},
+		again: (*watched).write},
 	{name: "a bad release on one node", fires: []string{"VersionsDiffer", "ReplicationStalled"}, doctor: "versions differ",
 		once: func(w *watched) {
 			w.e1.bin = w.badRelease()

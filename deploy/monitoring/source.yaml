@@ -176,6 +176,13 @@ alerts:
     summary: The backup has had no trial restore for a day.
     cause: No node can write it, or the trial does not end.
     remedy: "`holdfast backup status` names the node: read its log."
+  - name: HoldfastJobTroubled
+    severity: warning
+    expr: max by (job) (holdfast_jobs_troubled) > 0 or max by (job) (holdfast_mirror_lag_seconds) > 300
+    for: 10m
+    summary: A transfer or mirror waits, or is five minutes behind.
+    cause: The other store is away, full or refuses its token, or the line is too thin.
+    remedy: Mend what `holdfast jobs` names; [the job](CLUSTERS.md#jobs) goes on by itself.
 
 # In a panel, $here selects what the dashboard's variables do. The legend is the instance unless it says otherwise.
 dashboards:

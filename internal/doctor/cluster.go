@@ -79,7 +79,7 @@ func (n Node) diagnose(r reporter) {
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "start it with --acl", "the cluster has tokens, and this node lets everybody in")
 	}
-	if n.Replica.Refused != "" {
+	if n.Replica.Refused != "" && n.Replica.Status != "level" { // a newcomer refuses the leader for a moment
 		r.add(Critical, "members", "read its log", "another node refuses it: %s", n.Replica.Refused)
 	}
 	if tls := n.Replica.TLS; tls != nil {

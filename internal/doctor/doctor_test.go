@@ -43,6 +43,8 @@ func TestDiagnose(t *testing.T) {
 		{func() { c.Backups.Failed = true }, "critical backups cluster"},
 		{func() { c.Backups.Checked = time.Now().AddDate(0, 0, -2) }, "warning backups cluster"},
 		{func() { c.Backups.Journals = map[string]string{"a": "level", "b": "silent"} }, "warning backups cluster"},
+		{func() { n2.Replica.Refused = "by a newcomer" }, ""},
+		{func() { n2.Replica.Refused, n2.Replica.Status = "by all", "cut-off" }, "critical members n2, warning lag n2"},
 		{func() { n2.ClusterID = "d" }, "critical members n2"},
 		{func() { n2.ClockOffset = -time.Minute }, "warning clocks n2"},
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, 2) }, "warning certificates n2"},

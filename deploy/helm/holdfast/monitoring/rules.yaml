@@ -192,3 +192,11 @@ groups:
         for: 1h
         labels:
           severity: warning
+      - alert: HoldfastJobTroubled
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastjobtroubled
+          summary: A transfer or mirror waits, or is five minutes behind.
+        expr: max by (job) (holdfast_jobs_troubled) > 0 or max by (job) (holdfast_mirror_lag_seconds) > 300
+        for: 10m
+        labels:
+          severity: warning
