@@ -79,6 +79,9 @@ func (s *Server) getSearch(x *exchange) {
 	nextPage := func() error {
 		from := reached // a read may be evaluated twice
 		return x.pageAt(revision, func(v command.View) (err error) {
+			if then := v.(past); then.Revision() == revision {
+				v = then.View // a scan of the past would walk over all deleted keys, too
+			}
 			out := bytes.NewBuffer(x.out)
 			reached, err = wanted.page(v, from, out)
 			x.out = out.Bytes()

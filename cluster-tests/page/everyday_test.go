@@ -110,6 +110,8 @@ func rearrange(c cluster) {
 
 	p.opens("key/from/b").clicks("Copy…").types("New name, with its folders", "to/c").clicks("Copy").sees("to/c Download")
 	c.has("from/b", "b", "to/c", "b")
+	p.clicks("Delete…", "Delete 1 key", "Undo").misses("Putting back")
+	c.has("to/c", "b")
 	p.opens("keys/to/").clicks("Select to/a", "Select to/dir/", "Delete…", "Delete 132 keys").sees("Deleted 132 keys")
 	c.answers("kv/to/?keys", `["to/c"]`)
 	c.put("to/c", "later")
@@ -163,6 +165,7 @@ func rights(c cluster) {
 	p.types("Token", team.token).clicks("Log in").misses("Log in")
 	p.opens("key/team/own/k").sees("ours").misses("Edit value").edits().sees("Edit value")
 	p.opens("keys/team/").sees("2 keys").misses("secret", "New key", "Delete")
+	p.types("Name begins with", "own/empty/").presses(kb.Enter).sees("New key")
 	p.opens("key/team/shared").sees("Download").misses("Edit value")
 	p.opens("jobs/").sees("may not see these")
 	p.opens("sites/").sees("5 nodes at 3 sites").misses("Remove", "Pause")

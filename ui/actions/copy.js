@@ -38,8 +38,6 @@ async function carry(records, move, options) {
   }
   const { errors } = await transact(steps.flat(), options);
   if (errors.length === 0) return [];
-  const invalid = errors.find((error) => /too long|invalid key/i.test(error.What));
-  if (invalid) throw new Error(invalid.What);
   const left = new Set(errors.map((error) => records[Math.floor(error.OpIndex / steps[0].length)]));
   return [...left, ...await carry(records.filter((record) => !left.has(record)), move, options)];
 }

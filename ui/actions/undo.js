@@ -85,7 +85,7 @@ export async function chooseMoment(prefix) {
 const stepTable = (steps) => table("Difference", [["Key", "named"], ["Going back, it", "tight"], ["Now", "clipped.half"], ["Then", "clipped.half"], ["Last changed by", "aside"]],
   steps.map((s) => [
     h("a.item", { href: link("history", s.Key) }, name(s.Key)),
-    [badge(...effects[s.Action]), " ", s.Conflict && badge(s.Conflict, "warn")],
+    [s.Conflict && s.Conflict !== byOthers ? badge("stays") : badge(...effects[s.Action]), " ", s.Conflict && badge(s.Conflict, "warn")],
     s.Now && glimpse(s.Now.Value), s.Then && glimpse(s.Then.Value), author(s.Author),
   ]));
 
@@ -104,7 +104,7 @@ export async function goBack(prefix, rev, writable, viewEnds) {
       h("p", `Since then ${number(plan.create)} deleted, ${number(plan.revert)} changed, ${number(plan.delete)} created.`, plan.keys > stepsShown && ` The first ${stepsShown}:`),
       stepTable(plan.steps),
       offered && plan.ofOthers > 0 && h("label", h("input", { type: "checkbox", name: "force", value: "true" }), " ",
-        h("span", "Also undo what others have written"), ` (${plural(plan.ofOthers, "key")})`),
+        h("span", "Also undo what others have written"), ` (${plural(plan.ofOthers, "key")}, left alone otherwise)`),
       offered && reasonField(`back to revision ${rev}`),
     ],
     choices: offered ? [{ label: "Go back", kind: "danger", run }] : [],

@@ -118,10 +118,14 @@ export async function write(target, options) {
   }
 }
 
-/** transact carries out operations, all or none. It gives the revision, and the places of those that failed. */
+/** transact carries out operations, all or none. It gives the revision, and errors for those whose key has changed. */
 export async function transact(operations, options) {
   operations.forEach((op) => checkName(op.Key));
   const text = JSON.stringify(operations.map((KV) => ({ KV }))).replace(/"Flags":"(\d+)"/g, '"Flags":$1');
   const reply = await write("txn", { ...options, body: text });
-  return { revision: indexOf(reply), errors: (await body(reply)).Errors ?? [] };
+  const answer = await body(reply);
+  if (!reply.ok && !answer.Errors) throw new Refusal(reply.status, answer);
+  const other = answer.Errors?.find((error) => !error.What.endsWith("index is stale"));
+  if (other) throw new Error(other.What);
+  return { revision: indexOf(reply), errors: answer.Errors ?? [] };
 }

@@ -19,10 +19,11 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
   const [top, tools, list] = [h("div.stack"), h("div.actions.far"), h("div.stack")];
   const selected = new Set();
   const here = (changed) => link("keys", prefix, { rev, at, begins, ...changed });
+  const jump = (values) => go(values.begins.endsWith("/") ? link("keys", prefix + values.begins, { rev, at }) : here(values));
   let shown;
 
   fill(root, top, h("div.bar",
-    form((values) => go(here(values)), input({ name: "begins", value: begins, placeholder: "Name begins with…", "aria-label": "Name begins with" })),
+    form(jump, input({ name: "begins", value: begins, placeholder: "Name begins with…", "aria-label": "Name begins with" })),
     tools), list);
 
   live("data", async () => {
@@ -100,7 +101,8 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
 
   function nothing() {
     if (state.guarded && !state.user) return empty("This cluster asks for a token", button("Log in", () => $("#account").click(), { kind: "primary" }));
-    return empty(state.guarded ? "No keys here that you may read" : "No keys here", !state.editing && !rev && !begins && "Switch on Edit to create or import some.");
+    return empty(state.guarded ? "No keys here that you may read" : "No keys here",
+      !rev && !shown.mayAdd && (state.editing ? "To open a folder in which you may write, type its name above with a / at the end." : "Switch on Edit to create or import some."));
   }
 
   function pager() {
