@@ -1,8 +1,8 @@
 // Back to what was: after a delete, and for a whole folder.
 
-import { fromBase64, get, getKey, path, records, request, write } from "../kit/api.js";
+import { Refusal, fromBase64, get, getKey, path, records, request, write } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
-import { h } from "../kit/dom.js";
+import { h, pause } from "../kit/dom.js";
 import { author, name, number, plural } from "../kit/format.js";
 import { badge, button, empty, failure, field, input, notice, table, toast } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
@@ -11,6 +11,7 @@ import { glimpse } from "../kit/value.js";
 
 const stepsShown = 200;
 const tellEvery = 1000; // keys
+const tries = 5;
 const byOthers = "changed by others";
 const effects = { create: ["comes back", "good"], revert: ["is set back", "info"], delete: ["is deleted", "bad"] };
 
@@ -18,7 +19,7 @@ const effects = { create: ["comes back", "good"], revert: ["is set back", "info"
 async function undo(prefix, options, progress) {
   const found = { steps: [], keys: 0, create: 0, revert: 0, delete: 0, left: 0, ofOthers: 0 };
   for await (const line of records(await request(path("undo", prefix), options))) {
-    if (line.Errors?.length) throw Object.assign(new Error(line.Errors[0].message), { hint: line.Errors[0].hint });
+    if (line.Errors?.length) throw new Refusal(line.Errors[0].status, line.Errors[0]);
     if (line.Summary) return found;
     if (!line.Key) continue;
     if (found.steps.length < stepsShown) found.steps.push(line);
@@ -28,6 +29,19 @@ async function undo(prefix, options, progress) {
     if (++found.keys % tellEvery === 0) progress(`${plural(found.keys, "key")}…`);
   }
   throw new Error("The answer broke off. Another try does what is left.");
+}
+
+/** carryOut goes on over a change of leader: an undo against one index does what is left, and counts the whole. */
+async function carryOut(prefix, options, progress) {
+  for (let tried = 1; ; tried++) {
+    try {
+      return await undo(prefix, { ...options, method: "PUT" }, progress);
+    } catch (error) {
+      if (tried === tries || ![500, 503].includes(error.status)) throw error;
+      progress("(waiting for the cluster)…");
+      await pause(1000, options.signal);
+    }
+  }
 }
 
 /** undeleteKey writes one key again. To /v1/undo its name would be a prefix, and so of other keys too. */
@@ -51,7 +65,7 @@ export async function undoDelete(entries, revision) {
   for (const [i, { Key, Folder }] of entries.entries()) {
     try {
       const { keys, left } = Folder
-        ? await undo(Key, { method: "PUT", query: { change: revision }, reason }, (text) => progress.replaceChildren(text))
+        ? await carryOut(Key, { query: { change: revision, index: revision }, reason }, (text) => progress.replaceChildren(text))
         : await undeleteKey(Key, revision, reason);
       total.keys += keys;
       total.left += left;
@@ -95,7 +109,7 @@ export async function goBack(prefix, rev, writable, viewEnds) {
   const query = { rev, index: state.revision };
   const plan = await undo(prefix, { query, signal: viewEnds }, (text) => toast(`Compared ${text}`));
   const offered = writable && plan.keys > 0;
-  const run = ({ force, reason, signal, say }) => undo(prefix, { method: "PUT", query: { ...query, force }, reason, signal }, say);
+  const run = ({ force, reason, signal, say }) => carryOut(prefix, { query: { ...query, force }, reason, signal }, say);
   const done = await dialog({
     title: `${prefix || "All keys"} now, and at revision ${number(rev)}`,
     wide: true,

@@ -72,12 +72,17 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       const crowded = rows[ofOneRevision - 1]?.Index === data.Index;
       rows = [{ ...data, Prev: null, KV: { ...data.KV, Value: null }, value: glimpse(data.KV.Value), crowded }, ...rows.slice(0, kept - 1)];
       timer ??= setTimeout(draw, drawEvery);
-      if (crowded) {
-        place = String(data.Index);
-        return;
-      }
+      if (crowded) return skip(data.Index);
     }
     await pause(1000, signal);
+  }
+
+  /** skip leaves the rest of a revision out. Within a long import it leaps ahead, unless the person looks for something. */
+  function skip(revision) {
+    const recent = state.revision - kept / ofOneRevision;
+    const leaps = rows.length === kept && revision < recent && !prefix && Object.keys(query).length === 0;
+    if (leaps) [rows, from, atOldest] = [[], recent + 1, false];
+    place = String(leaps ? recent : revision);
   }
 
   /** beginAt starts anew where history begins; or half way to now, where revisions leap because another site became home. */
