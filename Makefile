@@ -73,7 +73,7 @@ page-test: ## everyday work on the web page, in a browser
 	$(PAGE_TEST)
 
 page-test-all: ## the same, and every view's looks, faults, the operator's orders, a million keys; with times
-	$(PAGE_TEST) -v -all
+	$(PAGE_TEST) -v -all -patience 10m
 
 pictures: ## the pictures of docs/PAGE.md
 	$(PAGE_TEST) -run '^TestEveryView$$' -all -pictures $(CURDIR)/docs/page
