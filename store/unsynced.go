@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -61,11 +62,34 @@ func awaitMistrust(path string) {
 
 // syncOrReload makes the files of a directory read as the disk has them. Nobody else may use them.
 func syncOrReload(path string) error {
-	if err := eachFile(path, disk.SyncPath); err != nil {
+	if err := errors.Join(eachFile(path, disk.SyncPath), syncNames(path)); err != nil {
 		mistrust(path)
 		awaitMistrust(path)
 	}
 	return forgetUnsynced(path)
+}
+
+// syncNames makes the way to a directory and its log durable, on their volume: an operator may just have made or copied them.
+// Folders that this user may not read are left out.
+func syncNames(path string) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	volume := func(folder string) uint64 {
+		var s syscall.Stat_t
+		_ = syscall.Stat(folder, &s) // then it is none
+		return uint64(s.Dev)
+	}
+	for last, folder := "", filepath.Join(path, raftlog.WALDir); folder != last; last, folder = folder, filepath.Dir(folder) {
+		if volume(folder) != volume(path) {
+			continue
+		}
+		if err := disk.SyncPath(folder); err != nil && !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+	}
+	return nil
 }
 
 // forgetUnsynced has the system forget what it holds of the files of a directory, if a write

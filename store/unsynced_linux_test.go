@@ -146,3 +146,20 @@ func TestWhatANodeMayNotUseDoesNotKeepItFromStarting(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// An operator makes or copies a data directory, and syncs nothing.
+func TestADirectoryThatOthersHaveMadeOutlastsALossOfPower(t *testing.T) {
+	volume := faultfs.Mount(t)
+	path := filepath.Join(volume.Path(), "lib", "data")
+	if err := os.MkdirAll(path, dirMode); err != nil {
+		t.Fatal(err)
+	}
+	d, err := OpenDir(path, NewIdentity("n1", "home"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	if _, ok, err := Inspect(filepath.Join(volume.Crash(volume.Ops(), 0).Path(), "lib", "data")); !ok {
+		t.Errorf("it is gone: %v", err)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/url"
 	"os"
@@ -21,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/simnet"
+	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -235,7 +237,13 @@ func (c *Cluster) PutBack(_ context.Context, name string) error {
 	if err := os.RemoveAll(m.cfg.DataDir); err != nil {
 		return err
 	}
-	return copyTree(c.backup(m), m.cfg.DataDir)
+	if err := copyTree(c.backup(m), m.cfg.DataDir); err != nil {
+		return err
+	}
+	// A loss of power may come before the next start has synced it.
+	return errors.Join(disk.SyncPath(filepath.Dir(m.cfg.DataDir)), filepath.WalkDir(m.cfg.DataDir, func(path string, _ fs.DirEntry, _ error) error {
+		return disk.SyncPath(path)
+	}))
 }
 
 // Move implements fault.Memberships: the node port moves.
