@@ -98,20 +98,25 @@ func (p person) picture(name string) {
 	check(p.t, os.WriteFile(filepath.Join(*pictures, name+".png"), png, 0o644))
 }
 
-// It logs the time from the start of the navigation until the first rows are there, in browsers with empty caches.
+// It logs the time from the start of the navigation until the first rows are there.
 func TestTheFirstView(t *testing.T) {
 	heavy(t)
 	c := startCluster(t)
 	c.fill("k%03d", 100)
-	var times []float64
+	shownAfter := func(p person) float64 {
+		ms, err := chromedp.Run(p.sees("k099 ok").tab, chromedp.Evaluate[float64](`performance.getEntriesByName("folder shown")[0].startTime`))
+		check(p.t, err)
+		return ms
+	}
+	var first, again []float64
 	for i := range 7 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			p := c.in(t).reader().sees("k099 ok")
-			ms, err := chromedp.Run(p.tab, chromedp.Evaluate[float64](`performance.getEntriesByName("folder shown")[0].startTime`))
-			check(t, err)
-			times = append(times, ms)
+			p := c.in(t).reader()
+			first = append(first, shownAfter(p))
+			again = append(again, shownAfter(p.do(chromedp.Reload())))
 		})
 	}
-	slices.Sort(times)
-	t.Logf("first view after %.0f ms", times)
+	slices.Sort(first)
+	slices.Sort(again)
+	t.Logf("in a new profile %.0f ms, reloaded %.0f ms", first, again)
 }
