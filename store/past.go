@@ -94,12 +94,16 @@ func (v *View) ScanChangesAt(prefix, after string, rev uint64, fn func(command.C
 		c      change
 		wall   int64
 		wallOf uint64 // the revision: neighbours were often written together
+		ahead  readAhead
 	)
 	return v.scanAt(prefix, after, rev, func(key string, l located) (_ bool, err error) {
 		if l.change != nil {
 			c = *l.change
-		} else if err = v.load(l.at, key, &c); err != nil {
-			return false, err
+		} else {
+			if err = v.load(l.at, key, &c); err != nil {
+				return false, err
+			}
+			ahead.passed(c.enc)
 		}
 		if c.deleted || c.table != tableKV {
 			return false, v.badPointer(key, "it leads to a delete")
