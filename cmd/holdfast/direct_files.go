@@ -36,12 +36,19 @@ func (d *direct) openFile(cmd *cobra.Command, path, prefix, under string) (move.
 	return spool, nil
 }
 
+// isBlank reports whether a file has no more than a byte-order mark and white space, as a shell leaves it of no output.
+func isBlank(r io.Reader) bool {
+	text, _ := decodeText(r)
+	_, err := beginsArray(text)
+	return errors.Is(err, io.EOF)
+}
+
 // readKeys reads a file of any kind that has keys, and lists what else it has.
 func readKeys(f *os.File, names foreign.Names, add func(move.Item) error) (leftBehind []string, err error) {
 	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
 	var magic [2]byte
-	switch n, _ := f.ReadAt(magic[:], 0); {
-	case n == 0: // to repair by it would delete all
+	switch _, _ = f.ReadAt(magic[:], 0); {
+	case isBlank(whole()): // to repair by it would delete all
 		return nil, errors.New("it is empty")
 	case foreign.IsEtcdSnapshot(f):
 		return foreign.ReadEtcdSnapshot(f, names.Adding(add))

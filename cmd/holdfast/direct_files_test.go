@@ -1,0 +1,26 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/move/foreign"
+)
+
+// A repair deletes what a file lacks.
+func TestABlankFileIsNoEmptyStore(t *testing.T) {
+	for text, refused := range map[string]bool{"": true, "\n": true, "\xef\xbb\xbf": true, "\xff\xfe\r\x00\n\x00": true, "[]\n": false} {
+		f, err := os.Create(filepath.Join(t.TempDir(), "export"))
+		if err == nil {
+			_, err = f.WriteString(text)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := readKeys(f, foreign.Names{}, nil); (err != nil) != refused {
+			t.Errorf("%q: %v", text, err)
+		}
+		_ = f.Close()
+	}
+}
