@@ -43,6 +43,7 @@ var everyCommand = []Command{
 	&SettingsChange{Changes: []SettingChange{{Name: "a", Value: []byte("{}"), CAS: true}, {Name: "b", Value: []byte{}, Delete: true, Index: 9}}},
 	&Transfer{Mirror: "m", Expect: []byte("1"), Cursor: []byte("2"), Writes: []TransferWrite{
 		{KV: KV{Key: "a", Value: []byte("v"), Flags: 7}, Revision: 9, Written: -1}, {KV: KV{Key: "b", Value: []byte{}}, Delete: true},
+		{KV: KV{Key: "c", Value: []byte{}}, Touch: true, Revision: 3},
 	}},
 	&MirrorSet{Mirror: Mirror{ID: "m", Scope: Scope{Prefix: "a/", Except: []string{"b/"}}, Forward: true}, Release: true},
 	&Stage{ID: "a", Piece: 7, Data: []byte("piece")},

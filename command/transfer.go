@@ -18,15 +18,35 @@ type Transfer struct {
 	Writes         []TransferWrite
 }
 
-// TransferWrite sets or deletes one key.
+// TransferWrite sets, deletes or touches one key.
 type TransferWrite struct {
 	KV
 	Delete bool
+	// Touch, without Delete and a mirror, gives a key that still has Revision a new one, and changes nothing else. Its
+	// only condition is that the key exists.
+	Touch bool
 	// Revision, without a mirror, is the ModifyRevision that the key must have, 0 for an absent one. A key that is as
 	// wanted already passes, too. In a mirror it is the source's: where it changes, a new revision begins here.
 	Revision uint64
 	// Written is when the change was first made, in nanoseconds since 1970; 0 when that is not known.
 	Written int64
+}
+
+// What a TransferWrite does, as it is encoded.
+const (
+	transferSet byte = iota
+	transferDelete
+	transferTouch
+)
+
+func (w *TransferWrite) action() byte {
+	switch {
+	case w.Delete:
+		return transferDelete
+	case w.Touch:
+		return transferTouch
+	}
+	return transferSet
 }
 
 // MaxCursor is the longest cursor of a mirror in bytes.
@@ -49,7 +69,7 @@ func (c *Transfer) append(b []byte) []byte {
 	b = binary.AppendUvarint(GrowLarge(b, size), uint64(len(c.Writes)))
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		b = appendBool(b, w.Delete)
+		b = append(b, w.action())
 		b = binary.AppendUvarint(b, w.Revision)
 		b = binary.AppendVarint(b, w.Written)
 		b = binary.AppendUvarint(b, w.Flags)
@@ -67,8 +87,9 @@ func decodeTransfer(body *reader) *Transfer {
 	}
 	c.Writes = make([]TransferWrite, 0, n)
 	for range n {
+		action := body.Byte()
 		c.Writes = append(c.Writes, TransferWrite{
-			Delete: body.Byte() == 1, Revision: body.Uvarint(), Written: body.Varint(),
+			Delete: action == transferDelete, Touch: action == transferTouch, Revision: body.Uvarint(), Written: body.Varint(),
 			KV: KV{Flags: body.Uvarint(), Key: body.string(), Value: body.Bytes()},
 		})
 	}

@@ -35,6 +35,8 @@ func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
 	switch {
 	case err != nil:
 		return false, err
+	case w.Touch:
+		return exists, nil
 	case modified == w.Revision:
 		return true, nil
 	case w.Delete || !exists:
@@ -85,5 +87,17 @@ func (t *transferWriter) write(w *command.TransferWrite) error {
 	if w.Delete {
 		return erase(t.b, w.Key)
 	}
+	if w.Touch {
+		return touch(t.b, w.Key, w.Revision)
+	}
 	return t.b.Set(w.Key, w.Value, w.Flags)
+}
+
+// touch gives a key that has some revision a new one.
+func touch(b *store.Batch, key string, revision uint64) error {
+	rec, ok, err := b.Get(key)
+	if ok && rec.ModifyRevision == revision {
+		b.Put(rec)
+	}
+	return err
 }

@@ -141,6 +141,10 @@ func TestPairOwnershipFromBeginningToEnd(t *testing.T) {
 		a.net.Block(nil)
 		a.awaitJob("m", in(command.JobFailed, "released"))
 		b.awaitKeys("theirs/k=own")
+		a.await(func() string {
+			troubled := a.metric(a.ctx, a.members[0], "holdfast_jobs_troubled")
+			return unless(troubled == "1", "%q jobs are troubled, though a mirror has failed", troubled)
+		})
 	})
 }
 
@@ -230,6 +234,23 @@ func (s *side) tokens() func(rules string) client.Token {
 		s.must(err)
 		return token
 	}
+}
+
+func TestPairWrongCredentialsAtAResumeCostNoKeys(t *testing.T) {
+	guarded := plan{edit: func(c *agent.Config) { c.ACL = agent.ACL{Enabled: true, Allow: true} }}
+	withPair(t, plan{}, guarded, func(t *testing.T, a, b *side) {
+		b.tokens()
+		rooted, _, err := b.kv.PutToken(b.ctx, client.Token{Root: "team/"})
+		b.must(err)
+		b.write("m/k=1 team/m/k=other")
+		a.begin(command.JobSpec{ID: "m", Kind: command.JobMirror, From: b.at("m/"), To: []command.Endpoint{{Prefix: "m/"}}})
+		a.awaitKeys("m/k=1")
+		_, err = a.kv.ResumeJob(a.ctx, "m", command.Credentials{Key: "no key"})
+		wantError(t, err, command.ErrInvalidJob, "PEM")
+		a.ordered(a.kv.ResumeJob(a.ctx, "m", command.Credentials{Token: rooted.SecretID}))
+		a.awaitJob("m", in(command.JobFailed, "another root"))
+		a.awaitKeys("m/k=1")
+	})
 }
 
 func TestPairTokensAreJudgedOnBothSidesAndEnd(t *testing.T) {

@@ -35,16 +35,17 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 			return value
 		}
 	}
+	troubled := over(func(so float64, p *command.JobProgress) float64 {
+		if p.Problem != "" {
+			so++
+		}
+		return so
+	})
 	return []http.Metric{
 		{Name: "holdfast_jobs_running", Help: "Sends, mirrors and comparisons that this node runs.",
 			Value: over(func(so float64, _ *command.JobProgress) float64 { return so + 1 })},
-		{Name: "holdfast_jobs_troubled", Help: "Those of them that wait for something, or whose keys a mirror's target refuses.",
-			Value: over(func(so float64, p *command.JobProgress) float64 {
-				if p.Problem != "" {
-					so++
-				}
-				return so
-			})},
+		{Name: "holdfast_jobs_troubled", Help: "Those of them that wait for something, or whose keys a mirror's target refuses; and the cluster's mirrors that have failed.",
+			Value: func() float64 { return troubled() + float64(m.FailedMirrors()) }},
 		{Name: "holdfast_mirror_lag_seconds", Help: "Largest lag of the mirrors that this node runs.",
 			Value: over(func(so float64, p *command.JobProgress) float64 { return max(so, p.Lag.Seconds) })},
 		{Name: "holdfast_mirror_lag_changes", Help: "Most changes that the target of one of them is known to lack.",

@@ -32,6 +32,7 @@ func (m *Manager) Run(ctx context.Context) {
 		if records, err := m.records(ctx, command.ReadStale); err != nil {
 			again = time.After(claimEvery)
 		} else {
+			m.failedMirrors.Store(countFailedMirrors(records))
 			stops = m.attendAll(ctx, &attending, records, stops)
 		}
 		select {

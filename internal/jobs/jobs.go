@@ -11,6 +11,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
@@ -45,7 +46,8 @@ type Config struct {
 // Manager is the jobs as one node has to do with them.
 type Manager struct {
 	Config
-	keys keyring
+	keys          keyring
+	failedMirrors atomic.Int64
 
 	mu   sync.Mutex
 	runs []*run                     // those under way here, and the last that have ended

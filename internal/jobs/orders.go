@@ -74,9 +74,13 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 		return command.Job{}, err
 	}
 	defer t.close()
-	if spec.Kind == command.JobMirror {
+	from, to, err := t.Check(ctx)
+	if err != nil {
+		return command.Job{}, err
+	}
+	if r.Stores = move.Identify(from, to...); spec.Kind == command.JobMirror {
 		err = m.createMirror(ctx, r, t)
-	} else if _, _, err = t.Check(ctx); err == nil {
+	} else {
 		err = m.change(ctx, r.ordering(command.JobProgress{})...)
 	}
 	return r.job(nil), err
@@ -203,6 +207,9 @@ func (m *Manager) renew(ctx context.Context, r *record, renewed []command.Creden
 			c, n := &credentials[i], renewed[others%len(renewed)]
 			*c = command.Credentials{Token: cmp.Or(n.Token, c.Token), Certificate: cmp.Or(n.Certificate, c.Certificate), Key: cmp.Or(n.Key, c.Key)}
 			others++
+			if _, err := move.NewLink(command.Endpoint{System: e.System, Addresses: e.Addresses, Credentials: *c}, move.Network{}); err != nil {
+				return err // and the job keeps those that it has
+			}
 		}
 	}
 	if len(renewed) != 1 && len(renewed) != others {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
 )
 
 // record is a job as the cluster keeps it.
@@ -19,7 +20,8 @@ type record struct {
 	Created time.Time
 	// Author is whose rights the job has in this cluster.
 	Author      command.Author
-	Credentials sealed `json:",omitzero"`
+	Credentials sealed          `json:",omitzero"`
+	Stores      move.Identities `json:",omitempty"`
 	// Mirror is the ID by which the target knows a mirror.
 	Mirror         string `json:",omitempty"`
 	Paused, Switch bool

@@ -46,7 +46,7 @@ func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.Canc
 	r.tally.Each, r.results.dir = r.results.add, m.Dir
 	if rec.Spec.Kind == command.JobMirror {
 		r.results.quiet = true
-		r.mirror = &move.Mirror{ID: rec.Mirror, Retry: r.retry, Tally: &r.tally, Switch: rec.Switch, Last: *cmp.Or(last, &command.MirrorLag{})}
+		r.mirror = &move.Mirror{ID: rec.Mirror, Retry: r.retry, Tally: &r.tally, Known: rec.Stores, Switch: rec.Switch, Last: *cmp.Or(last, &command.MirrorLag{})}
 	}
 	m.forgetRuns(keptRuns)
 	m.mu.Lock()
@@ -88,6 +88,18 @@ func (m *Manager) Running() (all []command.JobProgress) {
 		}
 	}
 	return all
+}
+
+// FailedMirrors counts the cluster's mirrors that have failed. No node runs them, and their targets fall behind.
+func (m *Manager) FailedMirrors() int64 { return m.failedMirrors.Load() }
+
+func countFailedMirrors(records []*record) (n int64) {
+	for _, r := range records {
+		if r.Spec.Kind == command.JobMirror && r.outcome.State == command.JobFailed {
+			n++
+		}
+	}
+	return n
 }
 
 // work does the job, and notes what came of it unless ctx has ended.

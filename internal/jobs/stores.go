@@ -30,7 +30,7 @@ func (m *Manager) open(ctx context.Context, r *record, tally *move.Tally) (*task
 	if err != nil {
 		return nil, err
 	}
-	t, author, ownLimit := &task{Task: move.Task{Spec: r.Spec, Tally: tally}}, r.Author, move.NewLimit(r.Spec.Rate)
+	t, author, ownLimit := &task{Task: move.Task{Spec: r.Spec, Tally: tally, Known: r.Stores}}, r.Author, move.NewLimit(r.Spec.Rate)
 	author.Reason = cmp.Or(r.Spec.Reason, string(r.Spec.Kind)+" "+r.Spec.ID)
 	var stores []move.Store
 	for i, e := range endpoints(&r.Spec) {

@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,6 +86,7 @@ type Mirror struct {
 	To    Target
 	Retry Retry
 	Tally *Tally
+	Known Identities
 	// Switch has Run release the target and return, once a comparison finds both sides equal.
 	Switch bool
 	// Last is the lag that the run before has reported. It is counted on from there while the target does not answer.
@@ -189,7 +191,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	if own.OwnerCluster != "" && own.OwnerCluster != m.fromInfo.Cluster {
 		return command.ErrInvalidJob.With("the source is another cluster than when the mirror was made: %s, not %s", m.fromInfo.Cluster, own.OwnerCluster)
 	}
-	if err := checkCircle(&m.fromInfo, &m.toInfo); err != nil {
+	if err := cmp.Or(m.Known.check(m.fromInfo, m.toInfo), checkCircle(&m.fromInfo, &m.toInfo)); err != nil {
 		return err
 	}
 	if !reflect.DeepEqual(m.fromInfo.origins(), m.cursor.Origins) {
@@ -258,7 +260,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 }
 
 func (m *Mirror) compare(ctx context.Context) error {
-	t := Task{From: m.from, To: []Store{m.to}, Tally: m.Tally}
+	t := Task{From: m.from, To: []Store{m.to}, Tally: m.Tally, Known: m.Known}
 	return t.Compare(ctx, Look{})
 }
 

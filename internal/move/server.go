@@ -147,7 +147,7 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 	err = c.view(ctx, o, func(v command.View) error {
 		mirrors, err := Mirrors(v)
 		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
-		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, MaxValue: c.MaxValue, Mirrors: mirrors}
+		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
 		return err
 	})
 	return info, err

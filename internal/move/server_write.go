@@ -39,7 +39,8 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 		}
 		indexes = append(indexes, i)
 		t.Writes = append(t.Writes, command.TransferWrite{
-			KV: command.KV{Key: key, Value: it.Value, Flags: it.Flags}, Delete: it.Deleted, Revision: it.Revision, Written: it.Written,
+			KV: command.KV{Key: key, Value: it.Value, Flags: it.Flags}, Delete: it.Deleted, Touch: b.Touch,
+			Revision: it.Revision, Written: it.Written,
 		})
 	}
 	if b.Cursor != nil && b.Mirror != "" {

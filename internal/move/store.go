@@ -76,6 +76,8 @@ type Info struct {
 	// Cluster identifies the store; empty for a file. Scope names the keys in full.
 	Cluster string
 	Scope   command.Scope
+	// Revision is its newest; 0 for a store that cannot touch keys.
+	Revision uint64 `json:",omitempty"`
 	// MaxValue is the largest value it takes; 0 when that is not known.
 	MaxValue uint64 `json:",omitempty"`
 	// NoFlags: its keys have none.
@@ -122,6 +124,8 @@ type Batch struct {
 	Mirror string  `json:",omitempty"`
 	Expect []byte  `json:",omitempty"`
 	Cursor *Cursor `json:",omitempty"`
+	// Touch only gives the keys a new revision, and rejects those that are absent.
+	Touch bool `json:",omitempty"`
 }
 
 // Applied is what came of a Batch.

@@ -17,6 +17,7 @@ type Task struct {
 	From  Store
 	To    []Store
 	Tally *Tally
+	Known Identities
 }
 
 // UseRetry has all calls of the task's stores go through retry.
@@ -27,7 +28,8 @@ func (t *Task) UseRetry(retry Retry) {
 	}
 }
 
-// Check asks all stores what they are, and refuses a send that would write to its own source, or to a mirror.
+// Check asks all stores what they are, and refuses a send that would write to its own source, to a mirror, or twice
+// to the same keys.
 func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
 	if from, err = t.From.Info(ctx); err != nil {
 		return from, nil, err
@@ -41,13 +43,15 @@ func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
 		case err != nil:
 			return from, nil, err
 		case t.Spec.Kind != command.JobSend:
-		case from.Cluster == to[i].Cluster && from.Scope.Overlaps(to[i].Scope):
+		case to[i].overlaps(from):
 			return from, nil, command.ErrInvalidJob.With("source and target are the same cluster, and %q and %q overlap", from.Scope.Prefix, to[i].Scope.Prefix)
+		case slices.ContainsFunc(to[:i], to[i].overlaps):
+			return from, nil, command.ErrInvalidJob.With("two targets are the same cluster, and overlap at %q", to[i].Scope.Prefix)
 		case len(to[i].Mirrors) > 0:
 			return from, nil, to[i].Mirrors[0].Refusal()
 		}
 	}
-	return from, to, nil
+	return from, to, t.Known.check(from, to...)
 }
 
 // Compare names each key in which the source and the first target differ. Two nodes of one cluster are read at one
@@ -103,6 +107,11 @@ func (t *Task) sendOnce(ctx context.Context) error {
 	}
 	defer from.Close()
 	mode := t.Spec.Mode
+	if mode == command.ModeMove { // secure needs the targets' revisions as they are now
+		if _, toInfo, err = t.Check(ctx); err != nil {
+			return err
+		}
+	}
 	if mode == command.ModeOverwrite && t.Spec.FirstRevision != 0 {
 		mode = command.ModeRepair // the deletes among the changes count, too
 	}
@@ -179,51 +188,4 @@ func (t *Task) changed(ctx context.Context, from *Snapshot, fn func([]Item) erro
 		at = changes.Reached
 	}
 	return nil
-}
-
-// deleteArrived ends a move. It reads each key back from all targets, and deletes it at the source if they have it and
-// the source's has not changed since.
-func (t *Task) deleteArrived(ctx context.Context, from *Snapshot, toInfo []Info) error {
-	var targets []*Snapshot
-	for _, target := range t.To {
-		s, err := target.Snapshot(ctx, Look{Live: true})
-		if err != nil {
-			return err
-		}
-		defer s.Close()
-		targets = append(targets, s)
-	}
-	c := copier{to: recipient{Store: t.From, source: true, tally: t.Tally}}
-	return c.batching(ctx, func(ctx context.Context) error {
-		return t.chosen(ctx, from, func(items []Item) error {
-			items, err := t.arrived(ctx, items, targets, toInfo)
-			for i := range items {
-				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])
-			}
-			return err
-		})
-	})
-}
-
-// arrived returns those of the source's items that are safe at all targets, and that nobody holds.
-func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot, toInfo []Info) ([]Item, error) {
-	for i, target := range targets {
-		pairs, err := pairUp(ctx, items, target)
-		if err != nil {
-			return nil, err
-		}
-		items = nil
-		for _, p := range pairs {
-			switch {
-			case p.from == nil || !p.same(toInfo[i].NoFlags):
-			case !p.same(false):
-				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "its flags would be lost, so it stays at the source"}, 0)
-			case p.from.Held:
-				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "locked at the source, and stays there"}, 0)
-			default:
-				items = append(items, *p.from)
-			}
-		}
-	}
-	return items, nil
 }

@@ -28,6 +28,8 @@ type etcd struct {
 	names Names
 	dir   string
 	token atomic.Value // string
+	// cluster is the ID of the one that answered first.
+	cluster atomic.Uint64
 }
 
 // under completes a request for the keys of the prefix from one on.
@@ -42,12 +44,16 @@ func (e *etcd) under(from string, request object) object {
 	return request
 }
 
-// header is that of the newest state. It fails when a revision other than 0 cannot be read.
+// header is that of the newest state. It fails when a revision other than 0 cannot be read, and when the address
+// has come to lead to another cluster.
 func (e *etcd) header(ctx context.Context, revision uint64) (etcdHeader, error) {
 	var r etcdRange
 	err := e.call(ctx, "/v3/kv/range", object{"key": []byte(e.names.Prefix + "-"), "count_only": true, "revision": revision}, &r)
 	if err == nil && r.Header.Revision == 0 {
 		err = e.link.Failed(errors.New("it does not answer as etcd would"))
+	}
+	if id := r.Header.Cluster; err == nil && !e.cluster.CompareAndSwap(0, id) && e.cluster.Load() != id {
+		err = command.ErrInvalidJob.With("another cluster answers than at first: etcd %x, not %x", id, e.cluster.Load())
 	}
 	return r.Header, err
 }
@@ -55,7 +61,7 @@ func (e *etcd) header(ctx context.Context, revision uint64) (etcdHeader, error) 
 // Info implements move.Store.
 func (e *etcd) Info(ctx context.Context) (move.Info, error) {
 	h, err := e.header(ctx, 0)
-	return move.Info{Cluster: fmt.Sprintf("etcd %x", h.Cluster), Scope: e.names.Scope, NoFlags: true}, err
+	return move.Info{Cluster: fmt.Sprintf("etcd %x", h.Cluster), Scope: e.names.Scope, Revision: h.Revision, NoFlags: true}, err
 }
 
 // Snapshot implements move.Store.
@@ -175,10 +181,18 @@ func (e *etcd) takeEvents(d *json.Decoder, q *move.ChangeQuery, c *move.Changes)
 
 // Apply implements move.Store.
 func (e *etcd) Apply(ctx context.Context, b move.Batch) (move.Applied, error) {
+	if _, err := e.header(ctx, 0); err != nil {
+		return move.Applied{}, err
+	}
 	return applyInTransactions(b.Items, func(items []move.Item) error {
 		var conditions, writes []object
 		for _, it := range items {
 			key := []byte(e.names.theirs(it.Key))
+			if b.Touch {
+				conditions = append(conditions, object{"key": key, "target": "MOD", "result": "GREATER", "mod_revision": 0})
+				writes = append(writes, object{"request_put": object{"key": key, "ignore_value": true, "ignore_lease": true}})
+				continue
+			}
 			if b.Mirror == "" {
 				conditions = append(conditions, object{"key": key, "target": "MOD", "mod_revision": it.Revision})
 			}
@@ -192,7 +206,7 @@ func (e *etcd) Apply(ctx context.Context, b move.Batch) (move.Applied, error) {
 		switch err := e.call(ctx, "/v3/kv/txn", object{"compare": conditions, "success": writes}, &answer); {
 		case err != nil || answer.Succeeded:
 			return err
-		case len(items) > 1:
+		case len(items) > 1 || b.Touch:
 			return refusal("")
 		}
 		return e.unlessThere(ctx, &items[0])
