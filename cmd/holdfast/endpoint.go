@@ -29,6 +29,9 @@ func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 	if strings.Contains(hosts, "@") {
 		return e, refuse("give the token, or etcd's USER:PASSWORD, by its flag", "an address cannot have a user or password")
 	}
+	if strings.Contains(rest, "?") {
+		return e, refuse("leave it out, or write a question mark of the prefix as %3F", "an address cannot have a query")
+	}
 	switch system, secure := strings.CutSuffix(scheme, "+https"); command.System(system) {
 	case command.SystemConsul, command.SystemEtcd:
 		if e.System, scheme = command.System(system), "http"; secure {

@@ -42,3 +42,12 @@ func TestJobsThatMakeNoSenseAreRefused(t *testing.T) {
 		})
 	}
 }
+
+func TestQueriesAndPatternsAreNoPrefixes(t *testing.T) {
+	if e, err := parseEndpoint("consul://a:8500/?dc=east", ""); err == nil {
+		t.Errorf("a query is taken as %q", e.Prefix)
+	}
+	if f := (jobFlags{except: []string{"secret/*"}}); f.complete() == nil {
+		t.Errorf("a pattern is taken as %q", f.spec.Except)
+	}
+}

@@ -45,6 +45,11 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 // complete puts into the job what the flags say, once its source is known.
 func (f *jobFlags) complete() (err error) {
 	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.reason
+	for _, prefix := range f.except {
+		if strings.HasSuffix(prefix, "*") { // it would leave nothing out
+			return refuse("leave the star out", "--except takes a prefix, and %q is a pattern", prefix)
+		}
+	}
 	f.spec.Except, err = withoutPrefix(f.spec.From.Prefix, "--except", f.except)
 	return err
 }

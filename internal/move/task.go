@@ -106,6 +106,9 @@ func (t *Task) sendOnce(ctx context.Context) error {
 		return err
 	}
 	defer from.Close()
+	if first := t.Spec.FirstRevision; first > from.At.Revision+1 {
+		return command.ErrInvalidJob.With("revision %d was never given by the source, which is at %d", first, from.At.Revision)
+	}
 	mode := t.Spec.Mode
 	if mode == command.ModeMove { // secure needs the targets' revisions as they are now
 		if _, toInfo, err = t.Check(ctx); err != nil {

@@ -210,3 +210,14 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestASendFromAFutureRevisionIsRefused(t *testing.T) {
+	a := newNode(t, "a")
+	next := a.put("a/k=1") + 1
+	for first, want := range map[uint64]error{next: nil, next + 1: command.ErrInvalidJob} {
+		task := Task{Spec: command.JobSpec{FirstRevision: first}, From: a.under("a/"), To: []Store{a.under("b/")}, Tally: &Tally{}}
+		if err := task.Send(t.Context()); !errors.Is(err, want) {
+			t.Errorf("from %d: %v, want %v", first, err, want)
+		}
+	}
+}
