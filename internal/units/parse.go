@@ -48,7 +48,7 @@ func ParseSpan(text string) (time.Duration, error) {
 	return time.Duration(sum), nil
 }
 
-var timePattern = regexp.MustCompile(`(?i)^(today|yesterday|\d{4}[-/]\d\d?[-/]\d\d?)?[ T_,]*(?:at )?(\d\d?(?::\d\d(?::\d\d(?:[.,]\d+)?)?)? ?[ap]m\b|\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?)? ?(.*)$`)
+var timePattern = regexp.MustCompile(`(?i)^(today|yesterday|\d{4}[-/]\d\d?[-/]\d\d?)?[- T_,]*(?:at )?(\d\d?(?::\d\d(?::\d\d(?:[.,]\d+)?)?)? ?[ap]m\b|\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?)? ?(.*)$`)
 
 // ParseTime reads a time as people write it: 2026-03-01 14:05, yesterday 2:05pm, 14:05 UTC, 10 minutes ago, or RFC 3339. Without
 // a zone it is in that of now, and without a date the last time that the clock showed it.
@@ -63,7 +63,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 		return now.Add(-d), err
 	}
 	m := timePattern.FindStringSubmatch(text)
-	if m == nil || m[1] == "" && m[2] == "" {
+	if m == nil || m[1] == "" && m[2] == "" || strings.HasPrefix(text, "-") {
 		return now, wrong
 	}
 	zone, err := parseZone(m[3], now)
@@ -103,20 +103,26 @@ func parseAny(text string, layouts ...string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// parseZone takes no abbreviation but that of now: most mean several zones.
+// offsetPattern matches the offsets that zones have, so that 14:05-14:10 is none. The zone's abbreviation may follow.
+var offsetPattern = regexp.MustCompile(`^(?:UTC|GMT)?([-+](?:0?\d|1[0-2])|\+1[34])(?::?(00|30|45))?(?: [A-Z]{3,4}| [-+]\d+)?$`)
+
+// parseZone takes no abbreviation but those of the local zone: most mean several zones.
 func parseZone(text string, now time.Time) (*time.Location, error) {
 	upper := strings.ToUpper(text)
-	switch name, offset := now.Zone(); upper {
+	switch upper {
 	case "":
 		return now.Location(), nil
 	case "Z", "UTC", "GMT":
 		return time.UTC, nil
-	case name:
-		return time.FixedZone(name, offset), nil
 	}
-	if t, ok := parseAny(strings.TrimPrefix(strings.Fields(upper)[0], "UTC"), "-07:00", "-0700", "-07"); ok {
-		_, offset := t.Zone()
-		return time.FixedZone("", offset), nil
+	for months := range 12 {
+		if name, offset := now.AddDate(0, -months, 0).Zone(); name == upper {
+			return time.FixedZone(name, offset), nil
+		}
+	}
+	if m := offsetPattern.FindStringSubmatch(upper); m != nil {
+		offset, err := time.ParseDuration(m[1] + "h" + cmp.Or(m[2], "0") + "m")
+		return time.FixedZone("", int(offset.Seconds())), err
 	}
 	if zone, err := time.LoadLocation(text); err == nil && strings.Contains(text, "/") {
 		return zone, nil
