@@ -36,6 +36,8 @@ type Catalog struct {
 	// unexplained are bases with a gap before them.
 	unexplained []File
 	others      []Object
+	// begun is the highest number of a timeline that has a base, or the mark of one.
+	begun uint64
 }
 
 // Err is nil for a journal without faults.
@@ -142,7 +144,11 @@ func (c *Catalog) fault(format string, args ...any) {
 func (c *Catalog) addTimeline(files []File) {
 	var bases, segments []File
 	explained := map[uint64]bool{}
+	next := c.begun + 1
 	for _, f := range files {
+		if f.Kind != kindSegment {
+			c.begun = max(c.begun, f.Timeline.Number)
+		}
 		switch f.Kind {
 		case kindBase:
 			bases = append(bases, f)
@@ -173,6 +179,9 @@ func (c *Catalog) addTimeline(files []File) {
 			} else {
 				missing(base.Timeline, at)
 			}
+		} else if base.Timeline.Number > next && !explained[at] {
+			c.unexplained = append(c.unexplained, base)
+			c.fault("timeline %d is missing", base.Timeline.Number-1)
 		}
 		c.Spans = append(c.Spans, Span{Timeline: base.Timeline, Bases: []File{base}, Last: base.To})
 		for span = c.newest(); len(segments) > 0 && segments[0].From <= span.Last.Revision; segments = segments[1:] {

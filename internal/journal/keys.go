@@ -1,10 +1,12 @@
 package journal
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -67,6 +69,17 @@ func NewKey() (secret, public string, err error) {
 		return "", "", err
 	}
 	return id.String(), id.Recipient().String(), nil
+}
+
+// mark is the name of the file which says that a base is encrypted for just these keys.
+func (r Recipients) mark(base *File) string {
+	var keys []string
+	for _, key := range r {
+		keys = append(keys, fmt.Sprintln(key))
+	}
+	slices.Sort(keys)
+	sum := sha256.Sum256([]byte(strings.Join(keys, "")))
+	return base.as(fmt.Sprintf("%s%x", markFor, sum[:4]))
 }
 
 func (r Recipients) encrypt(w io.Writer) (io.WriteCloser, error) {

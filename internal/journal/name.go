@@ -35,6 +35,8 @@ const (
 	markOldest = "oldest"
 	// markResumed says that an operator knows of the gap before the base.
 	markResumed = "resumed"
+	// markFor, with a digest of public keys, says for which the base is encrypted: age does not tell.
+	markFor = "for-"
 )
 
 // File is what the name of a file says.
@@ -51,7 +53,7 @@ type File struct {
 
 const timeInNames = "20060102T150405.000000000Z"
 
-var namePattern = regexp.MustCompile(`^(.{1,8})-e(\d+)-t(\d+)\.(\d+)-(\d+)-(\d+)-([0-9T.]+Z)-(\d+)s-([0-9a-f]{32})-([0-9a-f]{16})\.([a-z]+)(\.age)?$`)
+var namePattern = regexp.MustCompile(`^(.{1,8})-e(\d+)-t(\d+)\.(\d+)-(\d+)-(\d+)-([0-9T.]+Z)-(\d+)s-([0-9a-f]{32})-([0-9a-f]{16})\.([a-z0-9-]+)(\.age)?$`)
 
 // stem is the name before the checksum.
 func (f *File) stem() string {

@@ -204,7 +204,7 @@ func (r *Reader) AtTime(ctx context.Context, t time.Time) (Point, error) {
 		}
 	}
 	if len(found) == 0 || len(r.foreign) > 0 {
-		return Point{}, r.lacks(t.UTC().Format(time.RFC3339))
+		return Point{}, r.lacks(t.UTC().Format(time.RFC3339Nano))
 	}
 	best := command.Narrowest(found)
 	return Point{best, spans[best.Lineage]}, nil
@@ -220,7 +220,7 @@ func (r *Reader) lacks(what string) error {
 	}
 	var has []string
 	for _, s := range r.Spans {
-		has = append(has, fmt.Sprintf("%s to %s (revisions %d to %d)", s.First().Time.Format(time.RFC3339), s.Last.Time.Format(time.RFC3339), s.First().Revision, s.Last.Revision))
+		has = append(has, fmt.Sprintf("%s to %s (revisions %d to %d)", s.First().Time.Format(time.RFC3339Nano), s.Last.Time.Format(time.RFC3339Nano), s.First().Revision, s.Last.Revision))
 	}
 	return command.ErrNoMoment.With("the journal lacks %s; it has %s", what, strings.Join(has, ", "))
 }

@@ -47,6 +47,9 @@ func locateBucket(location string) (Store, error) {
 		if !slices.Contains([]string{"endpoint", "region", "profile", "iam"}, name) {
 			return nil, fmt.Errorf("%q is none of endpoint, region, profile and iam; %s", name, credentialsHint)
 		}
+		if name != "iam" && q.Get(name) == "" { // the default is another server, or another account
+			return nil, fmt.Errorf("its %s is empty", name)
+		}
 	}
 	endpoint, err := url.Parse(cmp.Or(q.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
 	if err != nil || endpoint.User != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {

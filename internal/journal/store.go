@@ -96,6 +96,11 @@ func (d Dir) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	return os.Open(filepath.Join(string(d), name))
 }
 
+func (d Dir) lacks(name string) bool {
+	_, err := os.Stat(filepath.Join(string(d), name))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
 // List implements Store.
 func (d Dir) List(context.Context) (all []Object, err error) {
 	entries, err := os.ReadDir(string(d))

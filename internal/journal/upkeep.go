@@ -36,7 +36,7 @@ func (w *Writer) upkeep(ctx context.Context, t Timeline) error {
 	if s == nil || s.Timeline != t || s.Last.Revision < ack.Durable.Revision {
 		return errLookAgain
 	}
-	if w.baseDue(s) {
+	if w.baseDue(s) || w.hasNewKeys(c, s) {
 		err = w.addBase(ctx, command.BaseRequest{Revision: s.Last.Revision}, func(base command.Base) (Timeline, error) {
 			if base.Lineage != s.Last.Lineage {
 				return t, errLookAgain
@@ -54,6 +54,14 @@ func (w *Writer) baseDue(s *Span) bool {
 	base := s.base(s.Last.Revision)
 	age := max(s.Last.Time.Sub(base.To.Time), time.Duration(s.Last.Stamp-base.To.Stamp))
 	return age >= w.cfg.BaseEvery || w.wantsBase.Load() || !base.Encrypted && len(w.cfg.Recipients) > 0
+}
+
+// hasNewKeys reports whether changes follow a base that is for other keys than the writer's, which alone restore nothing then.
+func (w *Writer) hasNewKeys(c *Catalog, s *Span) bool {
+	base := s.base(s.Last.Revision)
+	mark := w.cfg.Recipients.mark(base)
+	return len(w.cfg.Recipients) > 0 && base.To.Revision < s.Last.Revision &&
+		!slices.ContainsFunc(c.files, func(f File) bool { return f.Name == mark })
 }
 
 // Neighbours below one of these sizes are merged once they reach it together, so a change is copied a few times at most. The

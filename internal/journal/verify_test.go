@@ -3,6 +3,7 @@ package journal_test
 import (
 	"context"
 	"errors"
+	"maps"
 	"strings"
 	"syscall"
 	"testing"
@@ -69,5 +70,27 @@ func TestAStoreThatFailsIsNotTakenForDamage(t *testing.T) {
 		if v, err := s.open(s.files).Verify(t.Context()); !errors.Is(err, syscall.EIO) || len(v.Drop) > 0 {
 			t.Errorf("%+v, %v", v, err)
 		}
+	})
+}
+
+func TestATimelineThatIsGoneAltogetherIsMissed(t *testing.T) {
+	play(t, func(t *testing.T, s *scene) {
+		_, stop := s.follow(journal.Config{})
+		s.write(3, 2*time.Second)
+		stop()
+		next := newScene(t, "cafe0001 but another")
+		next.write(5, time.Second)
+		next.follow(journal.Config{Store: s.files})
+		time.Sleep(5 * time.Second)
+		files := s.files.Files()
+		maps.DeleteFunc(files, func(name, _ string) bool { return strings.Contains(name, "-t1.") })
+		left := journaltest.With(files)
+		r := s.open(left)
+		v := must(r.Verify(t.Context()))
+		if len(v.Faults) != 1 || len(v.Drop) > 0 {
+			t.Fatalf("%+v", v)
+		}
+		must(0, r.Repair(t.Context(), v))
+		next.whole(left, next.Revision())
 	})
 }

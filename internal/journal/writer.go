@@ -227,6 +227,9 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 		}
 		return err
 	})
+	if err == nil && f.Encrypted {
+		err = putBytes(ctx, w.cfg.Store, w.cfg.Recipients.mark(&f), nil)
+	}
 	if err == nil {
 		w.cfg.Log.Info("base written", "revision", f.To.Revision, "bytes", f.Size, "to", w.cfg.Store.String())
 	}
@@ -274,6 +277,10 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 		hurry := w.hurry.Wait()
 		awaited := w.wanted.Load() > segment.from.Revision && len(pages) == 0
 		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
+			// A directory that was emptied, or has lost its volume, would take a segment that no base leads to.
+			if dir, ok := w.cfg.Store.(Dir); ok && dir.lacks(s.base(s.Last.Revision).Name) {
+				return errLookAgain
+			}
 			if err := w.put(ctx, segment, s.Timeline); err != nil {
 				return err
 			}

@@ -18,6 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/journal"
 	"github.com/holdfast-db/holdfast/internal/journal/journaltest"
@@ -284,5 +286,31 @@ func TestAWriterWithoutTheSecretKeyMergesAndOnlyTheKeyReads(t *testing.T) {
 		must(0, os.WriteFile(path, []byte("\ufeff# as saved on Windows\r\n\r\n"+secret+" \r\n"), 0o600))
 		s.ids = must(journal.ReadIdentities(path))
 		s.whole(s.files, 1)
+	})
+}
+
+func TestNewKeysGetABaseAndTheSameOnesDoNot(t *testing.T) {
+	play(t, func(t *testing.T, s *scene) {
+		lost, key := must(age.GenerateX25519Identity()), must(age.GenerateX25519Identity())
+		for _, id := range []*age.X25519Identity{lost, key, key} {
+			_, stop := s.follow(journal.Config{Recipients: journal.Recipients{id.Recipient()}})
+			s.write(4, 35*time.Second)
+			stop()
+		}
+		s.ids = journal.Identities{key}
+		if bases := s.whole(s.files, s.Revision()).Spans[0].Bases; len(bases) != 2 {
+			t.Errorf("%d bases", len(bases))
+		}
+	})
+}
+
+func TestWhatIsAcknowledgedIntoAnEmptiedDirectoryCanBeRestored(t *testing.T) {
+	play(t, func(t *testing.T, s *scene) {
+		dir := journal.Dir(t.TempDir())
+		w, _ := s.follow(journal.Config{Store: dir})
+		must(0, cmp.Or(os.RemoveAll(string(dir)), dir.Make()))
+		s.write(2, 2*time.Second)
+		ack, _ := w.Status()
+		s.whole(dir, ack.Durable.Revision)
 	})
 }
