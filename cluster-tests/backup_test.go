@@ -53,7 +53,7 @@ func TestTheWayBackFromAWrongDelete(t *testing.T) {
 	good, then := exported(t, c, n), time.Now().Format("2006-01-02 15:04:05.000000 -07:00")
 	kill()
 	run(n, true, "", "kv", "delete", "--recurse", "app/", "--reason", "cleanup")
-	for query, want := range map[string]string{"1:vault,backup&wait=9s": "200 backup ", "vault&wait=10ms": "200  timeout", "typo": "404  ", "3:vault": "400  "} {
+	for query, want := range map[string]string{"1:vault,backup&wait=9s": "200 backup ", "vault&wait=10ms": "200  timeout", "typo": "404  ", "3:vault": "400  ", "backup&journaled=vault": "400  "} {
 		status, _, h, _ := call(t.Context(), n, http.MethodPut, "/v1/kv/app/b?journaled="+query, []byte("later"))
 		if got := fmt.Sprint(status, " ", h.Get("X-Holdfast-Journaled"), " ", h.Get("X-Holdfast-Await")); got != want {
 			t.Errorf("journaled=%s: %q, want %q", query, got, want)

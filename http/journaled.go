@@ -24,6 +24,9 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 	if !x.q.has(paramJournaled) {
 		return a, nil
 	}
+	if len(x.r.URL.Query()["journaled"]) > 1 { // the first alone would pass for all
+		return a, badRequest("Invalid journaled: it is given more than once").advise("write journaled=vault,offsite for both")
+	}
 	if x.s.cfg.Backups == nil {
 		return a, command.ErrUnknownJournal
 	}

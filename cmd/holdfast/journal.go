@@ -109,6 +109,7 @@ restore can bring back any moment. It goes on where the files end, at whichever 
 --http-addr answers, and tells the cluster what is on disk: see holdfast journals.
 
 A broken journal is refused. With --repair it says what it would drop, asks, and ends.`,
+		PreRunE: notEmpty("recipient"),
 	}
 	group(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -165,18 +166,18 @@ func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *
 	if err := cmp.Or(r.Err(), r.VerifyNewest(ctx)); err != nil {
 		return err
 	}
-	all, err := c.Journals(ctx)
-	if errors.Is(err, command.ErrForbidden) {
-		return err
-	}
+	all, _ := c.Journals(ctx) // its token need not see the others
 	for _, j := range all {
 		if j.Name == cfg.Name && j.SilentSeconds < 3 && j.Location != "" && j.Location != cfg.Store.String() {
 			return refuse("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
 		}
 	}
 	end, err := r.Newest()
-	if err != nil {
-		return nil // it is new
+	if err != nil { // it is new, so a moment of no cluster tries the token
+		if _, err := c.JournalChanges(ctx, command.Moment{Cluster: "none", Revision: 1, Lineage: "none"}); errors.Is(err, command.ErrForbidden) {
+			return err
+		}
+		return nil
 	}
 	if bases := end.Span.Bases; bases[len(bases)-1].Encrypted && len(cfg.Recipients) == 0 {
 		return refuse("give --recipient, or another place", "the journal is encrypted, and would go on in readable form")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -10,6 +11,7 @@ import (
 	"iter"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -133,7 +135,8 @@ print --json writes them:
 Neighbours with the same Index become one revision; revisions are counted anew. A change
 without a Time has that of the one before, or is of 1970. The journal belongs to no cluster:
 it can be printed and restored, but not continued.`,
-		Args: exactArgs(1, 2),
+		Args:    exactArgs(1, 2),
+		PreRunE: notEmpty("recipient"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in, err := openSource(cmd, append(args, "-")[1])
 			if err != nil {
@@ -161,10 +164,8 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 	return func(yield func(command.Change, error) bool) {
 		text, _ := decodeText(in)
 		lines := json.NewDecoder(text)
-		lines.DisallowUnknownFields()
 		for n, at := 1, time.Unix(0, 0); ; n++ {
-			var line kvChange
-			err := lines.Decode(&line)
+			line, err := nextChange(lines)
 			op := client.Op(strings.ToLower(string(line.Op)))
 			switch at = cmp.Or(line.Time, at); {
 			case err == io.EOF:
@@ -191,6 +192,21 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 			}
 		}
 	}
+}
+
+// nextChange refuses other encodings than UTF-8: JSON would replace their letters, and name another key.
+func nextChange(lines *json.Decoder) (line kvChange, err error) {
+	var text json.RawMessage
+	if err := lines.Decode(&text); err != nil {
+		return line, err
+	}
+	if !utf8.Valid(text) {
+		return line, errors.New("it is not UTF-8")
+	}
+	strict := json.NewDecoder(bytes.NewReader(text))
+	strict.DisallowUnknownFields()
+	err = strict.Decode(&line)
+	return line, err
 }
 
 // reachableKey reports whether requests could name a key.

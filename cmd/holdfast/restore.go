@@ -31,7 +31,8 @@ restore: the revision goes on, sessions keep what they hold, and all other keys 
 
 With --prefix only that folder is made as it was, by transactions, whoever has changed it
 since; locked keys are kept. holdfast undo keeps what others have written.`,
-		Args: exactArgs(0, 0),
+		Args:    exactArgs(0, 0),
+		PreRunE: notEmpty("output"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.files.place == "" {
 				return refuse("give "+placeHelp, "--from is missing")

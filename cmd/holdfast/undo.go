@@ -54,7 +54,8 @@ unless --force is given; locked keys are always kept.
 
 Exit status: 0 the keys are as they were, 1 conflicts are left or it was refused, 2 it
 broke off.`,
-		Args: exactArgs(1, 1),
+		Args:    exactArgs(1, 1),
+		PreRunE: notEmpty("from"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch err := f.when.parse(cmd); {
 			case err != nil:
@@ -205,4 +206,17 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	}
 	_, err := fmt.Fprintln(w, printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
 	return err
+}
+
+// notEmpty refuses flags that are there without a value, as after a variable that is not set, where the command would do
+// something else without them.
+func notEmpty(names ...string) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, _ []string) error {
+		for _, name := range names {
+			if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {
+				return refuse("give it a value, or leave it out", "--%s is empty", name)
+			}
+		}
+		return nil
+	}
 }

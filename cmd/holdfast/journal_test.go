@@ -1,0 +1,24 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+func TestBackupCommandsRefuseWhatTheyWouldMisread(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Error(w, `{"Error":"forbidden","Hint":"ask for a token","Message":"`+r.URL.Path+`"}`, http.StatusForbidden)
+	}))
+	defer node.Close()
+	t.Setenv("HOLDFAST_HTTP_ADDR", node.URL)
+	dir := t.TempDir()
+	cli(t, "", "restore", "--from", dir, "-o", "", "--yes").refusal(t, "--output is empty")
+	cli(t, "", "undo", "a/", "--rev=1", "--from=").refusal(t, "--from is empty")
+	cli(t, "", "journal", "--name=v", "--to", dir, "--recipient=").refusal(t, "--recipient is empty")
+	cli(t, "", "journal", "write", dir, "--recipient=").refusal(t, "--recipient is empty")
+	cli(t, "", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).refusal(t, "region is empty")
+	cli(t, `{"Op":"put","KV":{"Key":"caf`+"\xe9"+`"}}`, "journal", "write", dir).refusal(t, "change 1", "UTF-8")
+	// A journal's token has to read changes, not to list journals.
+	cli(t, "", "journal", "--name=v", "--to", dir).refusal(t, "/v1/journal/changes")
+}
