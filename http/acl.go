@@ -278,6 +278,8 @@ type authorization struct {
 	Allow                     bool
 	// Why is the rule that decided.
 	Why string `json:",omitempty"`
+	// Mirror is the one that stands in the way of a write which the token may make.
+	Mirror string `json:",omitempty"`
 }
 
 // authorizeAll is POST /v1/internal/acl/authorize: what the token of the request may do.
@@ -301,6 +303,7 @@ func (s *Server) authorizeAll(x *exchange) {
 			return
 		}
 	}
+	mirrors, _ := x.mirrors(command.ReadOptions{Mode: command.ReadStale}) // an extra: rights are told without it, too
 	for i := range asked {
 		a := &asked[i]
 		r, prefix, known := acl.ResourceNamed(a.Resource)
@@ -334,6 +337,9 @@ func (s *Server) authorizeAll(x *exchange) {
 		}
 		if a.Allow = d.Allowed; d.Rule != nil {
 			a.Why = d.Rule.String()
+		}
+		if a.Allow && r == acl.Key && access == acl.Write {
+			a.Mirror = mirrorOver(mirrors, a.Segment, prefix)
 		}
 	}
 	x.replyValue(orNone(asked))

@@ -39,3 +39,13 @@ func (s *Server) deleteMirror(x *exchange) {
 	}
 	x.replyOrFail(true, err)
 }
+
+// mirrorOver is the ID of a mirror that owns a key, or any key under a prefix; empty when there is none.
+func mirrorOver(all []move.Owned, name string, prefix bool) string {
+	for _, m := range all {
+		if m.Contains(name) || prefix && m.Overlaps(command.Scope{Prefix: name}) {
+			return m.ID
+		}
+	}
+	return ""
+}

@@ -22,7 +22,8 @@ func TestEverydayWork(t *testing.T) {
 	c := startCluster(t, "--acl").at("e1")
 	for name, job := range map[string]func(cluster){
 		"edit": edit, "two people": twoPeople, "kinds and files": kindsAndFiles, "rearrange": rearrange, "past": past,
-		"keyboard and search": keyboardAndSearch, "rights": rights, "locks": locks,
+		"keyboard and search": keyboardAndSearch, "rights": rights, "locks": locks, "line ends": lineEnds, "mirrored": mirrored,
+		"flags in conflicts": flagsInConflicts, "folder changes before delete": folderChangesBeforeDelete, "export comes back": exportComesBack,
 	} {
 		t.Run(name, func(t *testing.T) { job(c.in(t)) })
 	}
@@ -156,6 +157,8 @@ func keyboardAndSearch(c cluster) {
 	p.presses("t" + kb.ArrowLeft).isAt("a/").presses(kb.ArrowLeft).finds(`!document.querySelector("#tree [aria-current]")`)
 	p.opens("search/find/?q=db&in=values").sees("1 match in 3 keys.")
 	p.types("Search for", "(").chooses("Match as", "regexp").clicks("Search").sees("missing closing )")
+	c.put("find/.env", "dotted")
+	p.opens("keys/find/?begins=.").sees(".env dotted").misses("b-db x")
 }
 
 func rights(c cluster) {

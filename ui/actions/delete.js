@@ -9,15 +9,21 @@ import { undoDelete } from "./undo.js";
 
 const manyKeys = 1000; // from here on a click is not enough
 
-/** remove deletes entries of a listing, and reports whether it has. */
-export async function remove(entries) {
-  const amounts = await Promise.all(entries.map((e) => (e.Folder ? count(e.Key) : { Keys: 1, Bytes: e.Bytes })));
-  const total = (what) => amounts.reduce((sum, amount) => sum + amount[what], 0);
+const measure = (entries, query, signal) => Promise.all(entries.map((e) => (e.Folder ? count(e.Key, query, signal) : { Keys: 1, Bytes: e.Bytes })));
+
+/**
+ * remove deletes entries of a listing, and reports whether it has. When folders hold more than the person was told, it
+ * asks again with the grown amounts; but only once, or a busy folder could never be deleted.
+ */
+export async function remove(entries, grown) {
+  const amounts = grown ?? await measure(entries);
+  const total = (what, all = amounts) => all.reduce((sum, amount) => sum + amount[what], 0);
   const keys = plural(total("Keys"), "key");
-  const revision = await dialog({
+  const { now, revision } = await dialog({
     title: `Delete ${keys} (${size(total("Bytes"))})?`,
     writes: true,
     content: [
+      grown && notice("warn", "Nothing was deleted: keys have been added meanwhile.", "If you go on, any that still come are deleted too."),
       h("ul.card.scrolls.entries", entries.map((e, i) =>
         h("li", icon(e.Folder ? "folder" : "key"), name(e.Key), h("span.muted.far", e.Folder ? plural(amounts[i].Keys, "key") : size(e.Bytes))))),
       entries.some((e) => e.Locked) && notice("warn", "A session holds a lock here.", "It loses the lock, and undoing does not give it back."),
@@ -29,13 +35,17 @@ export async function remove(entries) {
       label: `Delete ${keys}`,
       kind: "danger",
       async run({ reason, signal }) {
+        const now = await measure(entries, { stale: false, consistent: true }, signal);
+        if (total("Keys", now) === 0) throw new Error("Nothing is left to delete.");
+        if (!grown && now.some((amount, i) => amount.Keys > amounts[i].Keys)) return { now };
         const operations = entries.map(({ Key, Folder, ModifyIndex }) => (Folder ? { Verb: "delete-tree", Key } : { Verb: "delete-cas", Key, Index: ModifyIndex }));
         const done = await transact(operations, { reason, signal });
         if (done.errors.length) throw new Error(`Nothing was deleted: ${entries[done.errors[0].OpIndex].Key} has changed meanwhile. Look at it first.`);
-        return done.revision;
+        return { now, revision: done.revision };
       },
     }],
-  });
-  if (revision) toast(`Deleted ${keys}`, button("Undo", () => undoDelete(entries, revision)));
+  }) ?? {};
+  if (now && !revision) return remove(entries, now);
+  if (revision) toast(`Deleted ${plural(total("Keys", now), "key")}`, button("Undo", () => undoDelete(entries, revision)));
   return Boolean(revision);
 }

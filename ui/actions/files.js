@@ -2,14 +2,16 @@
 
 import { path, read, records, request } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
-import { download, h } from "../kit/dom.js";
-import { lastPart, plural } from "../kit/format.js";
+import { download, fill, h } from "../kit/dom.js";
+import { lastPart, name, plural } from "../kit/format.js";
 import { field, linkButton, notice, select, toast } from "../kit/parts.js";
 import { link } from "../kit/route.js";
 import { pulse, state } from "../kit/state.js";
 
+const stemOf = (prefix) => lastPart(prefix).replace("/", "") || "holdfast";
+
 export async function exportFolder(prefix, rev) {
-  const file = `${lastPart(prefix).replace("/", "") || "holdfast"}${rev ? `-at-${rev}` : ""}.json`;
+  const file = `${stemOf(prefix)}${rev ? `-at-${rev}` : ""}.json`;
   toast(`Preparing ${file}…`);
   download(file, await (await read(path("bulk", prefix), { rev })).blob());
   toast(`Exported ${file}`);
@@ -36,14 +38,44 @@ async function upload({ file, under = "", reason, signal, say }) {
   toast(`Imported ${plural(last.Done, "key")}`, linkButton("See it as it was before", link("keys", under, { rev: before })));
 }
 
-export const importFolder = (prefix) => dialog({
-  title: "Import keys",
-  writes: true,
-  content: [
-    field("File of an export, JSON or NDJSON", h("input", { type: "file", name: "file", required: true })),
-    prefix && field("Names", select({ name: "under" }, { [prefix]: `Put ${prefix} before each name`, "": "As the file has them (an export has whole names)" }, prefix)),
-    notice("info", "Keys of the same names are overwritten.", "Their history keeps what they were, and other keys stay."),
-    reasonField("", false),
-  ],
-  choices: [{ label: "Import", run: upload }],
-});
+/** firstKey is the name with which an export begins; empty for any other file, of which the node says what is wrong. */
+async function firstKey(file) {
+  try {
+    const start = await (await inUTF8(file.slice(0, 1 << 16))).text();
+    return JSON.parse(start.match(/"key"\s*:\s*("(?:[^"\\]|\\.)*")/i)[1]);
+  } catch {
+    return "";
+  }
+}
+
+export function importFolder(prefix) {
+  const example = h("p.muted", { role: "status" });
+  const under = select({ name: "under", onchange: choose }, { [prefix]: `Put ${prefix} before each name`, "": "As the file has them (an export has whole names)" }, prefix);
+  let [first, chosen] = ["", false];
+  const showExample = () => fill(example, first && ["The first key becomes ", name(under.value + first)]);
+
+  function choose() {
+    chosen = true;
+    showExample();
+  }
+
+  async function look({ target }) {
+    first = await firstKey(target.files[0]);
+    // A folder's own export goes back where it came from. One of a folder above may begin alike, but has another name.
+    if (!chosen) under.value = first.startsWith(prefix) && target.files[0]?.name.startsWith(stemOf(prefix)) ? "" : prefix;
+    showExample();
+  }
+
+  return dialog({
+    title: "Import keys",
+    writes: true,
+    content: [
+      field("File of an export, JSON or NDJSON", h("input", { type: "file", name: "file", required: true, onchange: look })),
+      prefix && field("Names", under),
+      example,
+      notice("info", "Keys of the same names are overwritten.", "Their history keeps what they were, and other keys stay."),
+      reasonField("", false),
+    ],
+    choices: [{ label: "Import", run: upload }],
+  });
+}

@@ -16,7 +16,7 @@ import { readValue } from "../kit/value.js";
 export async function save({ key, base, bytes, flags, warning, reason }) {
   const over = (seen) => async (form) => {
     reason = form.reason ?? reason;
-    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? seen?.Flags };
+    const query = { cas: seen?.ModifyIndex ?? 0, flags: flags ?? (seen ?? base)?.Flags };
     const reply = await write(path("kv", key), { query, body: bytes, reason, signal: form.signal });
     if (!await reply.json()) return { conflict: await newest(key, form.signal) };
     toast(`Saved ${key}`);
@@ -58,7 +58,8 @@ function choose(key, base, mine, { theirs, change }, overwrite) {
         moment(change?.Time, "an unknown date"), change?.Author?.Reason ? `: ${change.Author.Reason}` : "."),
       h("div.versions",
         column("What you began with", original ? original.show(original.likely) : h("p.empty", "There was no such key.")),
-        column("Theirs", theirs ? difference(before, fromBase64(theirs.Value)) : h("p.empty", "Deleted.")),
+        column(["Theirs", theirs && theirs.Flags !== (base?.Flags ?? "0") && `, with flags ${theirs.Flags}`],
+          theirs ? difference(before, fromBase64(theirs.Value)) : h("p.empty", "Deleted.")),
         column("Yours", difference(before, mine))),
     ],
     choices: [

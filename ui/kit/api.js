@@ -65,7 +65,7 @@ export const get = async (target, query, signal) => body(await read(target, quer
 
 export const getKey = async (key, query, signal) => (await get(path("kv", key), query, signal))?.[0] ?? null;
 
-export const count = (prefix, signal) => get(path("kv", prefix), { count: true }, signal);
+export const count = (prefix, query, signal) => get(path("kv", prefix), { ...query, count: true }, signal);
 
 /** lines yields the whole lines of a reply as they arrive, some at a time. Who leaves early hangs up. */
 export async function* lines(reply) {

@@ -25,6 +25,9 @@ export const badge = (text, tone = "") => h(`span.badge.${tone}`, text);
 /** notice says what is the case, and what to do next. */
 export const notice = (tone, what, ...next) => h(`div.notice.${tone}`, icon(tone), h("div", h("strong", what), " ", next));
 
+/** mirrored says why keys cannot be edited, if a mirror is why. */
+export const mirrored = (id) => id && notice("info", "This is a read-only mirror.", `Edit at its owner, which holdfast mirrors lists under ${id}.`);
+
 const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[^.]$/, "$&.")} `;
 
 export const failure = (error) => notice("bad", sentence(error.message), sentence(error.outcome), sentence(error.hint));

@@ -68,17 +68,30 @@ export async function identify() {
   }
 }
 
-/** may answers questions of the form [access, resource, name] by the node's own judgement of the token. */
-export async function may(...questions) {
-  if (!state.guarded) return questions.map(() => true);
+/** authorize answers questions of the form [access, resource, name] by the node's own judgement of the token. */
+async function authorize(questions) {
+  if (!state.guarded) return withoutTokens(questions);
   const body = JSON.stringify(questions.map(([Access, Resource, Segment]) => ({ Access, Resource, Segment })));
   const reply = await request("internal/acl/authorize", { method: "POST", body });
-  return (await reply.json()).map((answer) => answer.Allow);
+  return reply.json();
 }
 
-/** mayRead is may for one question. Where the node does not say, as at a host name it does not know, the read itself decides. */
-export const mayRead = (resource, name) => may(["read", resource, name]).then(([allowed]) => allowed, () => true);
+/** withoutTokens answers for a node that judges nobody: only a mirror can be in the way. */
+async function withoutTokens(questions) {
+  const writesKeys = ([access, resource]) => access === "write" && resource.startsWith("key");
+  const mirrors = questions.some(writesKeys) ? await get("mirrors") : [];
+  const owns = ([, resource, name], { Prefix, Except = [] }) =>
+    (name.startsWith(Prefix) ? !Except.some((rest) => name.startsWith(Prefix + rest)) : resource === "key_prefix" && Prefix.startsWith(name));
+  return questions.map((q) => ({ Allow: true, Mirror: writesKeys(q) && mirrors.find((m) => owns(q, m))?.ID }));
+}
 
-/** mayWrite answers questions of the form [resource, name]; with no while the page is read-only. */
-export const mayWrite = async (...questions) =>
-  (state.editing ? may(...questions.map((q) => ["write", ...q])) : questions.map(() => false));
+/** mayRead asks one question. Where the node does not say, as at a host name it does not know, the read itself decides. */
+export const mayRead = (resource, name) => authorize([["read", resource, name]]).then(([answer]) => answer.Allow, () => true);
+
+/** writeRights answers questions of the form [resource, name] with {writable, mirror}; with no while the page is read-only. */
+export async function writeRights(...questions) {
+  const answers = state.editing ? await authorize(questions.map((q) => ["write", ...q])) : questions.map(() => ({ Allow: false }));
+  return answers.map(({ Allow, Mirror }) => ({ writable: Allow && !Mirror, mirror: Mirror }));
+}
+
+export const mayWrite = async (...questions) => (await writeRights(...questions)).map((right) => right.writable);

@@ -2,15 +2,32 @@
 
 import { save } from "../actions/save.js";
 import { checkName, fromBase64, getKey } from "../kit/api.js";
-import { difference } from "../kit/diff.js";
+import { compare, difference } from "../kit/diff.js";
 import { fill, h, render } from "../kit/dom.js";
 import { size } from "../kit/format.js";
-import { button, crumbs, empty, field, heading, input, linkButton, notice, select, toast } from "../kit/parts.js";
+import { button, crumbs, empty, field, heading, input, linkButton, mirrored, notice, select, toast } from "../kit/parts.js";
 import { draft, go, link } from "../kit/route.js";
-import { mayWrite, state } from "../kit/state.js";
+import { state, writeRights } from "../kit/state.js";
 import { coloured, kinds, languageOf, problemOf, textOf, textPart } from "../kit/value.js";
 
 const largestValue = 32 << 20; // that a node can be set to take
+
+/** withLineEnds gives each line the end that it has in the original, since a text area turns them all into \n. */
+function withLineEnds(text, original) {
+  const anyEnd = /\r\n?|\n/g;
+  const ends = original.match(anyEnd) ?? [];
+  const usual = ends.find((end) => end !== "\r") ?? "\n";
+  if (ends.every((end) => end === usual)) return text.replaceAll("\n", usual);
+  const kept = [];
+  let [read, replaced] = [0, 0]; // lines of the original
+  for (const { sign } of compare(original.split(anyEnd), text.split("\n"))) {
+    if (sign === "=") replaced = read;
+    if (sign !== "+") read++;
+    if (sign !== "-") kept.push(replaced < read && ends[replaced++]);
+  }
+  let line = 0;
+  return text.replaceAll("\n", () => kept[line++] || usual);
+}
 
 /** textBox is a text area over its coloured likeness. Bytes that nobody has edited come back as they went in. */
 function textBox(key) {
@@ -38,14 +55,15 @@ function textBox(key) {
     load(bytes) {
       const text = textOf(bytes);
       const mark = text?.startsWith("\uFEFF") ? "\uFEFF" : "";
-      area.value = text?.slice(mark.length) ?? "";
+      const original = text?.slice(mark.length) ?? "";
+      area.value = original;
       area.readOnly = text === null;
       area.placeholder = text === null ? `${size(bytes.length)} that are no text. Upload a file to replace them.` : "";
       area.setSelectionRange(0, 0);
-      loaded = { bytes, mark, text: area.value, newline: /^[^\n]*\r\n/.test(text) ? "\r\n" : "\n" }; // a text area knows only \n
+      loaded = { bytes, mark, original, text: area.value };
       paint();
     },
-    bytes: () => (area.value === loaded.text ? loaded.bytes : new TextEncoder().encode(loaded.mark + area.value.replaceAll("\n", loaded.newline))),
+    bytes: () => (area.value === loaded.text ? loaded.bytes : new TextEncoder().encode(loaded.mark + withLineEnds(area.value, loaded.original))),
   };
 }
 
@@ -61,10 +79,10 @@ async function warningFor(language, text) {
 export default async function showEditor({ root, view, key: named, signal, live }) {
   const isNew = view === "new";
   const back = link(isNew ? "keys" : "key", named);
-  let [[writable], base] = await Promise.all([mayWrite(["key", named]), isNew ? null : getKey(named, {}, signal)]);
+  let [[{ writable, mirror }], base] = await Promise.all([writeRights(["key", named]), isNew ? null : getKey(named, {}, signal)]);
   signal.throwIfAborted();
   if (!writable) {
-    fill(root, heading(crumbs(named)), empty(state.editing ? "Your token may not write here" : "Switch on Edit to change this", h("a", { href: back }, "Only look at it")));
+    fill(root, heading(crumbs(named)), mirrored(mirror) || empty(state.editing ? "Your token may not write here" : "Switch on Edit to change this", h("a", { href: back }, "Only look at it")));
     return;
   }
   const nameInput = input({ placeholder: "name, or folder/name", required: isNew });
@@ -98,6 +116,8 @@ export default async function showEditor({ root, view, key: named, signal, live 
       fill(news);
       fill(theirChange, h("section.card.scrolls.short", h("h2.strip", "Their change: work in what is to stay"), difference(fromBase64(base?.Value), fromBase64(outcome.theirs?.Value))));
       base = outcome.theirs;
+      const shown = flags() ?? base?.Flags ?? flagsInput.value;
+      Object.assign(flagsInput, { defaultValue: base?.Flags ?? "0", value: shown });
     }
   }
 

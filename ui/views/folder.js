@@ -3,9 +3,9 @@
 import { count, search } from "../kit/api.js";
 import { $, fill, h, render } from "../kit/dom.js";
 import { author, moment, name, number, parentOf, plural, size } from "../kit/format.js";
-import { badge, button, crumbs, empty, excerpt, form, heading, icon, input, linkButton, notice, table } from "../kit/parts.js";
+import { badge, button, crumbs, empty, excerpt, form, heading, icon, input, linkButton, mirrored, notice, table } from "../kit/parts.js";
 import { go, link, linkTo } from "../kit/route.js";
-import { mayWrite, state } from "../kit/state.js";
+import { state, writeRights } from "../kit/state.js";
 
 const page = 100; // and so at most one transaction for what is selected
 
@@ -20,6 +20,8 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
   const selected = new Set();
   const here = (changed) => link("keys", prefix, { rev, at, begins, ...changed });
   const jump = (values) => go(values.begins.endsWith("/") ? link("keys", prefix + values.begins, { rev, at }) : here(values));
+  // No path can end in /. or /.., so names that begin so are searched for.
+  const [under, filter] = /^\.\.?$/.test(begins) ? [prefix, { q: `^\\.{${begins.length}}`, match: "regexp", in: "keys" }] : [prefix + begins];
   let shown;
 
   fill(root, top, h("div.bar",
@@ -27,9 +29,10 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
     tools), list);
 
   live("data", async () => {
-    const [found, amount] = await Promise.all([search(prefix + begins, { separator: "/", limit: page, after, rev }, signal), !rev && count(prefix, signal)]);
-    const [mayAdd, mayAll, ...each] = await mayWrite(["key", prefix], ["key_prefix", prefix], ...found.matches.map((e) => [e.Folder ? "key_prefix" : "key", e.Key]));
-    shown = { amount, mayAdd, mayAll, more: found.More, entries: found.matches.map((e, i) => ({ ...e, writable: each[i] })) };
+    const [found, amount] = await Promise.all([search(under, { ...filter, separator: "/", limit: page, after, rev }, signal), !rev && count(prefix, {}, signal)]);
+    const [own, all, ...each] = await writeRights(["key", prefix], ["key_prefix", prefix], ...found.matches.map((e) => [e.Folder ? "key_prefix" : "key", e.Key]));
+    const entries = found.matches.map((e, i) => ({ ...e, ...each[i] }));
+    shown = { amount, entries, mayAdd: own.writable, mayAll: all.writable, mirror: own.mirror, more: found.More };
     draw();
     if (!performance.getEntriesByName("folder shown").length) performance.mark("folder shown");
   });
@@ -45,6 +48,7 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
           button("Import…", async () => (await action("files")).importFolder(prefix)),
           linkButton("New key", link("new", prefix), { kind: "primary", key: "n" }),
         ]),
+      mirrored(shown.mirror),
       rev && notice("info", ["As it was at ", at && [moment(at), ", "], `revision ${number(rev)}.`], h("a", { href: link("keys", prefix) }, "Show the present")));
     render(tools, rev ? button(mayAll ? "Go back to this…" : "Compare with now", async () => (await action("undo")).goBack(prefix, rev, mayAll, signal), { kind: "primary" }) : changers());
     render(list, entries.length ? rows() : nothing(), pager());
@@ -85,7 +89,7 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
 
   function rows() {
     const { entries } = shown;
-    const selectable = !rev && entries.some((e) => e.writable);
+    const selectable = !rev && entries.some((e) => e.writable || e.mirror);
     return table("Contents of the folder",
       [selectable && [checkbox("Select all on this page", entries), "tight"], ["Name", "named"], ["Value", "clipped"], ["Size", "figure.aside"], ["Changed", "aside"], state.guarded && ["By", "aside"]],
       entries.map((e) => [

@@ -5,9 +5,9 @@ import { remove } from "../actions/delete.js";
 import { get, getKey, path } from "../kit/api.js";
 import { download, fill, h } from "../kit/dom.js";
 import { author, lastPart, moment, number, parentOf, size } from "../kit/format.js";
-import { button, crumbs, empty, facts, heading, keyTabs, linkButton, notice, select } from "../kit/parts.js";
+import { button, crumbs, empty, facts, heading, keyTabs, linkButton, mirrored, notice, select } from "../kit/parts.js";
 import { go, link } from "../kit/route.js";
-import { mayWrite } from "../kit/state.js";
+import { writeRights } from "../kit/state.js";
 import { kinds, readValue } from "../kit/value.js";
 
 export default function showKey({ root, key, query: { rev, as }, signal, live }) {
@@ -16,8 +16,8 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
     const record = await getKey(key, { rev }, signal);
     const revision = record?.ModifyIndex ?? 0;
     if (revision === drawn) return;
-    const [[writable], changes] = await Promise.all([
-      mayWrite(["key", key]),
+    const [[{ writable, mirror }], changes] = await Promise.all([
+      writeRights(["key", key]),
       record && get(path("history", key), { limit: 1, to: revision }, signal).catch(() => null), // a new copy may lack it
     ]);
     const value = record && readValue(record);
@@ -27,6 +27,7 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
         record && button("Download", () => download(lastPart(key), value.bytes)),
         writable && !rev && (record ? changers(record, value) : linkButton("Create it", link("edit", key), { kind: "primary", key: "e" }))),
       keyTabs(key, "key"),
+      mirrored(mirror),
       rev && notice("info", `As it was at revision ${number(rev)}.`, h("a", { href: link("key", key) }, "Show the present")),
       record ? [about(record, changes?.[0]), card(value)] : empty("There is no such key", "If it was deleted, its history has what it held."));
   });

@@ -1,0 +1,89 @@
+package page
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"testing"
+)
+
+// Jobs in which the page could change more than the person means to.
+
+func lineEnds(c cluster) {
+	c.put("ends/k", "a\r\nb\nc\rd\ne\r\nf")
+	c.editor().opens("edit/ends/k").types("Value", "new\na\nB\nc\nd\ne\nf\ng").clicks("Review and save", "Save").sees("Edit value")
+	c.has("ends/k", "new\r\na\r\nB\nc\rd\ne\r\nf\r\ng")
+}
+
+func flagsInConflicts(c cluster) {
+	c.put("flags/k?flags=9007199254740993", "first")
+	p := c.editor().opens("edit/flags/k").types("Value", "mine")
+	c.ask("DELETE", "kv/flags/k", "")
+	p.clicks("Review and save", "Save", "Overwrite with mine").sees("Edit value")
+	c.answers("kv/flags/k?", `"Flags":9007199254740993`)
+
+	p.opens("edit/flags/k").types("Value", "again")
+	c.put("flags/k?flags=7", "mine")
+	p.clicks("Review and save", "Save").sees("Theirs, with flags 7").clicks("Merge by hand").sees("Their change")
+	c.ask("DELETE", "kv/flags/k", "")
+	p.clicks("Review and save", "Save", "Merge by hand", "Review and save", "Save").sees("Edit value")
+	c.answers("kv/flags/k?", `"Flags":7,`)
+}
+
+func folderChangesBeforeDelete(c cluster) {
+	c.put("grows/a", "a")
+	p := c.editor().opens("keys/grows/").clicks("Delete…").sees("Delete 1 key")
+	c.fill("grows/%d", 5)
+	p.clicks("Delete 1 key").sees("Nothing was deleted", "Delete 6 keys")
+	c.has("grows/4", "ok")
+	p.clicks("Delete 6 keys").sees("Deleted 6 keys").clicks("Dismiss")
+
+	c.put("grows/a", "a")
+	p.opens("keys/grows/").clicks("Delete…").sees("Delete 1 key")
+	c.ask("DELETE", "kv/grows/?recurse", "")
+	p.clicks("Delete 1 key").sees("Nothing is left to delete").misses("Undo")
+}
+
+func exportComesBack(c cluster) {
+	key := "round/" + url.PathEscape(` +%2F?#\"Flags":1 ü`)
+	c.put(key+"?flags=18446744073709551615", "\x00\xff\r\n")
+	p := c.editor().opens("keys/round/")
+	export := p.downloads("Export", "round.json")
+	c.put(key, "spoilt")
+	p.clicks("Import…").uploads("round.json", "\uFEFF"+export).sees("The first key becomes round/ +").clicks("Import").sees("See it as it was before")
+	c.answers("kv/round/?count", `"Keys":1,`)
+	c.answers("kv/"+key+"?", `"Flags":18446744073709551615,"Value":"AP8NCg=="`)
+}
+
+func mirrored(c cluster) {
+	c.put("owner/k", "theirs", "tenant/copy/own/k", "ours")
+	eventually(c.t, func() error { // a lost answer leaves the job made
+		_, refusal := c.try("POST", "jobs", `{"ID": "copy", "Kind": "mirror", "From": {"Prefix": "owner/"}, "To": [{"Prefix": "tenant/copy/"}], "Except": ["own/"]}`, "")
+		if _, err := c.try("GET", "jobs/copy", "", ""); err != nil {
+			return errors.Join(refusal, err)
+		}
+		return nil
+	})
+	c.has("tenant/copy/k", "theirs")
+	root := "tenant/"
+	if c.token != "" {
+		c, root = c.rootedAt(root), "" // which may not list mirrors
+	}
+	p := c.editor().opens("keys/"+root+"copy/").sees("read-only mirror").misses("New key", "Delete")
+	p.opens("key/" + root + "copy/k").sees("read-only mirror").misses("Edit value")
+	p.opens("key/" + root + "copy/own/k").sees("Edit value")
+	p.opens("keys/"+root).clicks("Select "+root+"copy/").sees("New key", "Copy…").misses("Delete")
+}
+
+func TestMirroredWithoutTokens(t *testing.T) {
+	heavy(t)
+	mirrored(startCluster(t).at("e1"))
+}
+
+// rootedAt makes a token that sees only a folder, and goes on with that.
+func (c cluster) rootedAt(root string) cluster {
+	var made struct{ SecretID string }
+	c.decode(&made, "PUT", "acl/token", fmt.Sprintf(`{"Root": %q, "Policies": [{"Name": "global-management"}]}`, root))
+	c.token = made.SecretID
+	return c
+}
