@@ -6,7 +6,8 @@
 #   docker build --target prebuilt -t holdfast -f Dockerfile bin/image
 #       packs a static Linux binary that exists already. The build context is a
 #       directory with the file `holdfast` and an empty directory `data`; no
-#       other image is needed, so this works without a registry.
+#       other image is needed, so this works without a registry. It has no
+#       public authorities: mount them at /etc/ssl/certs to reach S3 by HTTPS.
 #
 # Builders without BuildKit run all stages above the target. So `prebuilt` stands before the
 # compiler's stage, and its patterns also find something in the sources, where it is of no use.
@@ -47,6 +48,7 @@ RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
     && mkdir /out/data
 
 FROM base
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/holdfast /bin/holdfast
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532

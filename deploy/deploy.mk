@@ -16,6 +16,7 @@ packages: bin/tools/release ## bin/dist: tarballs, deb, rpm, images, SBOMs and c
 	SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) $< -version $(RELEASE) -commit "$(COMMIT)" -out $(DIST) $(PLATFORMS)
 
 packages-test: ## packages built twice, installed, upgraded and purged; needs root and dpkg
+	go test -C deploy/tools/release -trimpath .
 	deploy/packages/test
 
 manifests: bin/tools/helm ## deploy/kubernetes, from the chart

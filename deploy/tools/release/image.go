@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"io/fs"
@@ -13,9 +14,21 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
 const nonRoot = 65532
+
+// publicAuthorities are Mozilla's in PEM, for S3 and other servers. They come from a module, since those of the machine
+// would make each machine's image another. One that is trusted only in part is left out: PEM cannot say so.
+func publicAuthorities() (all []byte) {
+	for root := range bundle.Roots() {
+		if root.Constraint == nil {
+			all = append(all, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
+		}
+	}
+	return all
+}
 
 // writeImage writes what the Dockerfile describes, for `docker load`. Docker itself would put the time of the build in.
 func (r *release) writeImage(to, goarch string, program []byte) error {
@@ -23,6 +36,10 @@ func (r *release) writeImage(to, goarch string, program []byte) error {
 		{name: "bin", mode: fs.ModeDir | 0o755},
 		{name: "bin/holdfast", mode: 0o755, content: program},
 		{name: "data", mode: fs.ModeDir | 0o755, owner: nonRoot},
+		{name: "etc", mode: fs.ModeDir | 0o755},
+		{name: "etc/ssl", mode: fs.ModeDir | 0o755},
+		{name: "etc/ssl/certs", mode: fs.ModeDir | 0o755},
+		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: publicAuthorities()},
 	}.tarGzip("", r.date)
 	if err != nil {
 		return err
