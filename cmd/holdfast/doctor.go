@@ -43,8 +43,8 @@ func newDoctor() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Look at this host and the cluster, and say what to mend first",
-		Long: `Ask every member about its clock, disk, limits, certificate, version, lag and
-backups, and list what is wrong with its remedy, the most urgent first. With
+		Long: `Ask every member about its clock, disk, limits, certificate, version, lag, jobs
+and backups, and list what is wrong with its remedy, the most urgent first. With
 --agent-config check this host too, whether its node runs or not. Nothing is
 changed. The exit status is 1 when there is more than notes.`,
 		Example: "  holdfast doctor --agent-config /etc/holdfast/holdfast.yaml",

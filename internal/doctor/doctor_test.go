@@ -45,6 +45,8 @@ func TestDiagnose(t *testing.T) {
 		{func() { c.Backups.Journals = map[string]string{"a": "level", "b": "silent"} }, "warning backups cluster"},
 		{func() { n2.Replica.Refused = "by a newcomer" }, ""},
 		{func() { n2.Replica.Refused, n2.Replica.Status = "by all", "cut-off" }, "critical members n2, warning lag n2"},
+		{func() { c.Jobs.All = []Job{{State: command.JobFollowing}, {State: command.JobWaiting}} }, "warning jobs cluster"},
+		{func() { c.Jobs.All = []Job{{State: command.JobDone}, {State: command.JobFailed}} }, "warning jobs cluster"},
 		{func() { n2.ClusterID = "d" }, "critical members n2"},
 		{func() { n2.ClockOffset = -time.Minute }, "warning clocks n2"},
 		{func() { n2.Replica.TLS.Expires = time.Now().AddDate(0, 0, 2) }, "warning certificates n2"},

@@ -20,6 +20,7 @@ type Cluster struct {
 	Sites   []command.Site // as the leader has them, if it answered
 	Nodes   []Node
 	Backups Backups
+	Jobs    Jobs
 }
 
 // Node is what one node has said.
@@ -86,6 +87,9 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 		c.Backups = Backups{}
 		if err := c.Backups.ask(ctx, dial, c.Nodes[i].Address); err != nil {
 			c.Backups.Unexamined = err.Error()
+		}
+		if err := c.Jobs.ask(ctx, dial, c.Nodes[i].Address); err != nil {
+			c.Jobs.Unexamined = err.Error()
 		}
 	}
 	return c
