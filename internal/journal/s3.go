@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -55,6 +56,10 @@ func locateBucket(location string) (Store, error) {
 	if err != nil || endpoint.User != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("its endpoint is not https://host:port")
 	}
+	provider, err := providerOf(q)
+	if err != nil {
+		return nil, err
+	}
 	secure := endpoint.Scheme == "https"
 	transport, err := minio.DefaultTransport(secure)
 	if err != nil {
@@ -63,21 +68,26 @@ func locateBucket(location string) (Store, error) {
 	transport.DialContext = dialWatched
 	b := &bucket{location: location, name: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/")}
 	b.client, err = minio.New(endpoint.Host, &minio.Options{
-		Creds: credentialsOf(q), Secure: secure, Transport: transport, MaxRetries: 3,
+		Creds: credentials.New(provider), Secure: secure, Transport: transport, MaxRetries: 3,
 		Region: cmp.Or(q.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	})
 	return b, err
 }
 
-// credentialsOf asks the host's metadata service only when told to.
-func credentialsOf(q url.Values) *credentials.Credentials {
+// providerOf says where credentials come from: from the host's metadata service only when told so.
+func providerOf(q url.Values) (credentials.Provider, error) {
+	iam, err := strconv.ParseBool(cmp.Or(q.Get("iam"), strconv.FormatBool(q.Has("iam"))))
 	switch {
-	case q.Has("iam"):
-		return credentials.NewIAM("")
+	case err != nil:
+		return nil, errors.New("its iam is neither true nor false")
+	case iam && q.Has("profile"):
+		return nil, errors.New("it has both iam and a profile: credentials come from one of them")
+	case iam:
+		return &credentials.IAM{}, nil
 	case q.Has("profile"):
-		return credentials.NewFileAWSCredentials("", q.Get("profile"))
+		return &credentials.FileAWSCredentials{Profile: q.Get("profile")}, nil
 	}
-	return credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
+	return &credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}}, nil
 }
 
 func dialWatched(ctx context.Context, network, address string) (net.Conn, error) {

@@ -1,0 +1,21 @@
+package journal
+
+import (
+	"fmt"
+	"net/url"
+	"testing"
+)
+
+// No provider is asked for anything here.
+func TestTheHostsRoleIsUsedOnlyWhenAskedFor(t *testing.T) {
+	const role, profile, usual, refused = "*credentials.IAM", "*credentials.FileAWSCredentials", "*credentials.Chain", "<nil>"
+	for query, want := range map[string]string{
+		"": usual, "iam": role, "iam=true": role, "iam=false": usual, "iam=0": usual, "iam=false&profile=p": profile,
+		"iam=no": refused, "iam&profile=p": refused,
+	} {
+		q, _ := url.ParseQuery(query)
+		if p, err := providerOf(q); fmt.Sprintf("%T", p) != want || (err != nil) != (want == refused) {
+			t.Errorf("%q: %T, %v; want %s", query, p, err, want)
+		}
+	}
+}
