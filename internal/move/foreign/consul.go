@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -28,7 +30,16 @@ type consul struct {
 	link  *move.Link
 	names Names
 	dir   string
+	// counted is when a count of all keys last agreed with a position.
+	counted atomic.Pointer[time.Time]
 }
+
+// The index of a prefix can hide deletes: it falls back when Consul drops their tombstones, after 15 minutes, and the
+// delete of a folder above leaves none under the prefix. So a position has the number of keys as its lineage, and
+// Changes counts them again every recountEvery.
+const recountEvery = time.Minute
+
+func lineageOf(keys uint64) []byte { return binary.AppendUvarint(nil, keys) }
 
 // consulEntry is a key, in the API and in snapshots.
 type consulEntry struct {
@@ -117,48 +128,80 @@ func (c *consul) Info(ctx context.Context) (move.Info, error) {
 
 // Snapshot implements move.Store. One listing is of one state.
 func (c *consul) Snapshot(ctx context.Context, _ move.Look) (*move.Snapshot, error) {
-	var at move.Position
+	var (
+		at   move.Position
+		keys uint64
+	)
 	spool, err := move.NewSpool(c.dir, func(add func(move.Item) error) (err error) {
-		at, _, err = c.read(ctx, c.names.Prefix, "&recurse", func(d *json.Decoder) error { return c.each(d, c.names.Adding(add)) })
+		add = c.names.Adding(distinct(add))
+		at, _, err = c.read(ctx, c.names.Prefix, "&recurse", func(d *json.Decoder) error {
+			return eachListed(c.link, d, func(e consulEntry) error { keys++; return add(e.item()) })
+		})
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
+	at.Lineage = lineageOf(keys)
 	return spool.As(at), nil
 }
 
-// each reads a listing entry by entry, to its end.
-func (c *consul) each(d *json.Decoder, add func(move.Item) error) error {
+// distinct refuses keys that have become one: Consul's JSON has U+FFFD for each byte that is not UTF-8.
+func distinct(add func(move.Item) error) func(move.Item) error {
+	seen := map[string]bool{}
+	return func(it move.Item) error {
+		if seen[it.Key] {
+			return command.ErrInvalidJob.With("Consul lists several keys that are not UTF-8 as %q: rename them, leave them out with --except, or import a snapshot", it.Key)
+		}
+		if strings.ContainsRune(it.Key, utf8.RuneError) {
+			seen[it.Key] = true
+		}
+		return add(it)
+	}
+}
+
+// eachListed reads a listing entry by entry, to its end.
+func eachListed[E any](link *move.Link, d *json.Decoder, fn func(E) error) error {
 	if _, err := d.Token(); err != nil {
-		return c.link.Failed(err)
+		return link.Failed(err)
 	}
 	for d.More() {
-		var e consulEntry
+		var e E
 		if err := d.Decode(&e); err != nil {
-			return c.link.Failed(err)
+			return link.Failed(err)
 		}
-		if err := add(e.item()); err != nil {
+		if err := fn(e); err != nil {
 			return err
 		}
 	}
 	if _, err := d.Token(); err != nil {
-		return c.link.Failed(fmt.Errorf("the listing was cut off: %w", err))
+		return link.Failed(fmt.Errorf("the listing was cut off: %w", err))
 	}
 	return nil
 }
 
 // Changes implements move.Store.
 func (c *consul) Changes(ctx context.Context, q move.ChangeQuery) (move.Changes, error) {
-	query := topLevel
+	query, now, last := topLevel, time.Now(), c.counted.Load()
+	recount := last == nil || now.Sub(*last) >= recountEvery
+	if recount {
+		query = "&keys"
+	}
 	if q.Wait > 0 {
 		query += fmt.Sprintf("&index=%d&wait=%dms", q.After.Revision, q.Wait/time.Millisecond)
 	}
-	at, _, err := c.read(ctx, c.names.Prefix, query, nil)
-	if err == nil && at.Revision != q.After.Revision {
+	var keys uint64
+	at, _, err := c.read(ctx, c.names.Prefix, query, func(d *json.Decoder) error {
+		return eachListed(c.link, d, func(string) error { keys++; return nil })
+	})
+	switch {
+	case err != nil:
+	case at.Revision != q.After.Revision, (recount || keys == 0) && !bytes.Equal(lineageOf(keys), q.After.Lineage):
 		err = move.ErrNoHistory
+	case recount:
+		c.counted.Store(&now)
 	}
-	return move.Changes{Reached: at}, err
+	return move.Changes{Reached: q.After}, err
 }
 
 // Apply implements move.Store.

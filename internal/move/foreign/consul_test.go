@@ -2,12 +2,14 @@ package foreign
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -63,5 +65,67 @@ func TestARefusedTransactionCostsOnlyItsCause(t *testing.T) {
 	})
 	if err != nil || !slices.Equal(written, []string{"a", "b", "ac"}) || !slices.Equal(applied.Rejected, []move.Rejection{{Index: 1, Reason: "no"}}) {
 		t.Error(written, applied, err)
+	}
+}
+
+// consulWith serves keys of the folder f/, always with the same index, until set gives it others.
+func consulWith(t *testing.T, keys ...string) (c *consul, set func(...string)) {
+	var now atomic.Value
+	now.Store(keys)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var listing []any
+		for _, key := range now.Load().([]string) {
+			switch q := r.URL.Query(); {
+			case q.Has("separator"):
+				listing = []any{"f/"}
+			case q.Has("keys"):
+				listing = append(listing, "f/"+key)
+			default:
+				listing = append(listing, consulEntry{Key: "f/" + key})
+			}
+		}
+		if w.Header().Set("X-Consul-Index", "5"); listing == nil {
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(listing)
+	}))
+	t.Cleanup(server.Close)
+	link, err := move.NewLink(command.Endpoint{System: command.SystemConsul, Addresses: []string{server.URL}}, move.Network{
+		Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // however long it takes
+	})
+	must(t, err)
+	return &consul{link: link, dir: t.TempDir()}, func(keys ...string) { now.Store(keys) }
+}
+
+func TestDeletesThatConsulsIndexHidesAreFound(t *testing.T) {
+	c, set := consulWith(t, "a", "b", "left out")
+	c.names.Except = []string{"f/left"}
+	s, err := c.Snapshot(t.Context(), move.Look{})
+	must(t, err)
+	s.Close()
+	q := move.ChangeQuery{After: s.At}
+	for range 3 {
+		changes, err := c.Changes(t.Context(), q)
+		must(t, err)
+		q.After = changes.Reached
+	}
+	set()
+	if _, err := c.Changes(t.Context(), q); !errors.Is(err, move.ErrNoHistory) {
+		t.Errorf("after the folder above was deleted: %v", err)
+	}
+	set("b", "left out")
+	resumed := &consul{link: c.link, names: c.names}
+	for range 2 { // the meter may ask before the mirror does
+		if _, err := resumed.Changes(t.Context(), q); !errors.Is(err, move.ErrNoHistory) {
+			t.Errorf("after a tombstone was dropped: %v", err)
+		}
+	}
+}
+
+func TestKeysThatConsulListsUnderOneNameAreRefused(t *testing.T) {
+	c, _ := consulWith(t, "gr\xf6n", "gr\xfcn")
+	if _, err := c.Snapshot(t.Context(), move.Look{}); !errors.Is(err, command.ErrInvalidJob) {
+		t.Error(err)
 	}
 }
