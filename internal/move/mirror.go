@@ -55,6 +55,9 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 		}
 	}
 	m.OwnerCluster = from.Cluster
+	if m.Forward {
+		m.Owner.Prefix = from.Scope.Prefix // with the root of the job's token, which clients' tokens do not have
+	}
 	if err := target.Own(ctx, m); err != nil {
 		return err
 	}

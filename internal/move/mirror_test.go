@@ -164,3 +164,15 @@ func TestAnEmptyClusterInTheSourcesPlaceDeletesNothing(t *testing.T) {
 		b.want("k=1")
 	})
 }
+
+// The job names app/, and its token at the source has the root team/.
+func TestWritesAreForwardedToTheKeysThatAreMirrored(t *testing.T) {
+	a, b := newNode(t, "a"), newNode(t, "b")
+	m := command.Mirror{ID: "m", Forward: true, Owner: command.Endpoint{Addresses: []string{"http://a"}, Prefix: "app/"}}
+	must(t, Establish(t.Context(), m, a.under("team/app/"), b.under("app/"), false))
+	info, err := b.under("app/").Info(t.Context())
+	must(t, err)
+	if got := info.Mirrors[0].Owner.Prefix; got != "team/app/" {
+		t.Errorf("writes go to %q", got)
+	}
+}
