@@ -119,15 +119,6 @@ func (d *differ) merge(ctx context.Context, from, to *listing) error {
 	}
 }
 
-// some compares the keys of some items of the source.
-func (d *differ) some(ctx context.Context, items []Item) error {
-	pairs, err := pairUp(ctx, items, d.to)
-	if err != nil {
-		return err
-	}
-	return d.judge(pairs)
-}
-
 // judge counts the pairs that agree, and passes the others on.
 func (d *differ) judge(pairs []pair) error {
 	different := pairs[:0]

@@ -137,13 +137,20 @@ func (t *Task) compareChosen(ctx context.Context, d *differ, target int) error {
 		return d.all(ctx)
 	}
 	return t.chosen(ctx, d.from, func(items []Item) error {
-		return d.some(ctx, slices.DeleteFunc(items, func(it Item) bool {
-			missing := it.Deleted && len(t.Spec.Keys) > 0 && t.Spec.Mode != command.ModeRepair
-			if missing {
-				t.Tally.add(command.KeyResult{Key: it.Key, Target: target, Outcome: command.OutcomeMissing}, 0)
+		pairs, err := pairUp(ctx, items, d.to)
+		if err != nil {
+			return err
+		}
+		var existing []pair
+		for i, p := range pairs {
+			switch listed := len(t.Spec.Keys) > 0; {
+			case listed && p.from == nil && (p.to == nil || t.Spec.Mode != command.ModeRepair):
+				t.Tally.add(command.KeyResult{Key: items[i].Key, Target: target, Outcome: command.OutcomeMissing}, 0)
+			case p.from != nil || p.to != nil:
+				existing = append(existing, p)
 			}
-			return missing
-		}))
+		}
+		return d.judge(existing)
 	})
 }
 

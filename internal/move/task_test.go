@@ -35,6 +35,7 @@ func TestEachModeAndChoiceOfKeys(t *testing.T) {
 		{spec{Mode: command.ModeRepair}, "deleted:gone deleted:own sent:new sent:other", source, source},
 		{spec{Mode: command.ModeMove}, "conflict:other moved:new moved:same sent:new", "other=1", "same=1 other=2 new=1 own=2 gone=1"},
 		{spec{Mode: command.ModeMove, Keys: []string{"new", "own", "new", "ne"}}, "missing:ne missing:own moved:new sent:new", "same=1 other=1", "same=1 other=2 new=1 own=2 gone=1"},
+		{spec{Mode: command.ModeRepair, Keys: []string{"same", "own", "ne"}}, "deleted:own missing:ne", source, "same=1 other=2 gone=1"},
 		{spec{Mode: command.ModeOverwrite, FirstRevision: 3}, "deleted:gone sent:new", source, "same=1 other=2 new=1 own=2"},
 		{spec{Mode: command.ModeOverwrite, FirstRevision: 3, LastRevision: 3}, "sent:new", source, "same=1 other=2 new=0 own=2 gone=1"},
 		{spec{Mode: command.ModeKeep, FirstRevision: 1}, "conflict:other sent:new", source, "same=1 other=2 new=1 own=2 gone=1"},
@@ -219,5 +220,16 @@ func TestASendFromAFutureRevisionIsRefused(t *testing.T) {
 		if err := task.Send(t.Context()); !errors.Is(err, want) {
 			t.Errorf("from %d: %v, want %v", first, err, want)
 		}
+	}
+}
+
+func TestAKeyThatCameAndWentIsNotCounted(t *testing.T) {
+	a := newNode(t, "a")
+	first := a.put("a/k=1")
+	a.do(&command.Delete{Key: "a/k"})
+	task := Task{Spec: command.JobSpec{FirstRevision: first}, From: a.under("a/"), To: []Store{a.under("b/")}, Tally: &Tally{}}
+	must(t, task.Send(t.Context()))
+	if got := task.Tally.Counts(); got != (command.JobCounts{}) {
+		t.Errorf("%+v", got)
 	}
 }
