@@ -53,7 +53,9 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 func (x *exchange) forward(c command.Command, refusal error) error {
 	w, ok := forwardable(c)
 	once := headerValue(x.r.Header, "Idempotency-Key")
-	if !ok || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
+	// Nobody would wait for this cluster's journals or sites, and the answer would pass for theirs.
+	waits := x.q.has(paramJournaled) || x.q.has(paramAwait) && x.q.get(paramAwait) != "none"
+	if !ok || waits || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
 		return refusal
 	}
 	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})

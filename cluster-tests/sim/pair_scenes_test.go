@@ -112,6 +112,8 @@ func TestPairOwnershipFromBeginningToEnd(t *testing.T) {
 		a.awaitKeys("ours/a%b?=1")
 		_, _, err := b.kv.Put(b.ctx, "theirs/k", nil, client.CAS(0))
 		wantError(t, err, command.ErrMirrored, "http://a-n1:8500/ours/")
+		_, _, err = b.kv.Put(b.ctx, "theirs/k", nil, client.Await("", 0))
+		wantError(t, err, command.ErrMirrored, "http://a-n1:8500/ours/")
 		_, err = a.kv.StartJob(a.ctx, jobTo(command.JobMirror, "second", b.at("theirs/x/")))
 		wantError(t, err, command.ErrMirrored, "mirror m@")
 
