@@ -74,6 +74,9 @@ func NewProvider(c Config, node, site, version string, log hclog.Logger) (*sdk.T
 	return sdk.NewTracerProvider(sdk.WithBatcher(e), sdk.WithResource(who), sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(c.Ratio)))), nil
 }
 
+// client follows no redirect: it would take the headers' credentials elsewhere, and a login page would pass for the collector.
+var client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+
 // exporter implements sdk.SpanExporter, whose calls never overlap.
 type exporter struct {
 	url     string
@@ -109,9 +112,9 @@ func (e *exporter) post(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 		return err
 	}
 	req.Header = e.header
-	res, err := http.DefaultClient.Do(req)
+	res, err := client.Do(req)
 	if err != nil {
-		return err
+		return errors.Unwrap(err) // a url.Error, which would quote credentials in the endpoint
 	}
 	defer res.Body.Close()
 	_, _ = io.CopyN(io.Discard, res.Body, 64<<10) // so that the connection is used again
