@@ -31,6 +31,7 @@ FROM base AS prebuilt
 COPY [gh]o[l.]* /bin/
 # A named volume takes the owner of the directory it covers.
 COPY --chown=65532:65532 d[ao][tc][as] /data
+COPY --chown=65532:65532 d[ao][tc][as] /tmp
 USER 65532:65532
 VOLUME /data
 
@@ -51,5 +52,6 @@ FROM base
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/holdfast /bin/holdfast
 COPY --from=build --chown=65532:65532 /out/data /data
+COPY --from=build --chown=65532:65532 /out/data /tmp
 USER 65532:65532
 VOLUME /data

@@ -36,6 +36,7 @@ func (r *release) writeImage(to, goarch string, program []byte) error {
 		{name: "bin", mode: fs.ModeDir | 0o755},
 		{name: "bin/holdfast", mode: 0o755, content: program},
 		{name: "data", mode: fs.ModeDir | 0o755, owner: nonRoot},
+		{name: "tmp", mode: fs.ModeDir | 0o755, owner: nonRoot},
 		{name: "etc", mode: fs.ModeDir | 0o755},
 		{name: "etc/ssl", mode: fs.ModeDir | 0o755},
 		{name: "etc/ssl/certs", mode: fs.ModeDir | 0o755},
