@@ -119,7 +119,8 @@ func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Durat
 
 func (h Host) diagnose(r reporter, c Cluster) {
 	if h.BadSettings {
-		r.add(Critical, "settings", "holdfast agent --validate --config FILE says why", "a node would not start with these settings")
+		r.add(Critical, "settings", "holdfast agent --validate --config FILE says why; first export the node's variables, such as those in holdfast.env",
+			"a node would not start with these settings and this shell's variables")
 	}
 	if h.Unsynchronized {
 		r.add(Note, "clocks", "run chrony or systemd-timesyncd", "nothing keeps the clock right")
