@@ -29,7 +29,8 @@ data:
   holdfast.json: |
     {
       "http-names": [
-        "holdfast-east-api.holdfast.svc"
+        "holdfast-east-api.holdfast.svc",
+        "holdfast-east-api.holdfast.svc.cluster.local"
       ],
       "log-format": "json"
     }
@@ -89,8 +90,6 @@ spec:
   replicas: 2
   # No voter is ready before a majority runs. Upgrades still go pod by pod.
   podManagementPolicy: Parallel
-  # Caches of DNS forget a pod's old address before the next one goes.
-  minReadySeconds: 30
   selector:
     matchLabels:
       app.kubernetes.io/name: holdfast

@@ -29,7 +29,8 @@ data:
   holdfast.json: |
     {
       "http-names": [
-        "holdfast-home-api.holdfast.svc"
+        "holdfast-home-api.holdfast.svc",
+        "holdfast-home-api.holdfast.svc.cluster.local"
       ],
       "log-format": "json"
     }
@@ -89,8 +90,6 @@ spec:
   replicas: 3
   # No voter is ready before a majority runs. Upgrades still go pod by pod.
   podManagementPolicy: Parallel
-  # Caches of DNS forget a pod's old address before the next one goes.
-  minReadySeconds: 30
   selector:
     matchLabels:
       app.kubernetes.io/name: holdfast
@@ -163,6 +162,9 @@ spec:
             - {name: https, containerPort: 8501}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
+            # Caches of DNS forget a voter's old address before the next one goes. With minReadySeconds,
+            # neither a drain nor, in Kubernetes 1.30, an upgrade of parallel pods would wait.
+            initialDelaySeconds: 30
             periodSeconds: 2
             timeoutSeconds: 2
           # Only the port: a restart does not help a node that waits for a majority, a copy or its disk.
@@ -243,6 +245,7 @@ spec:
   dnsNames:
     - holdfast-home-0.holdfast-home.holdfast.svc.cluster.local
     - holdfast-home-api.holdfast.svc
+    - holdfast-home-api.holdfast.svc.cluster.local
 
 ---
 # Source: holdfast/templates/certificates.yaml
@@ -266,6 +269,7 @@ spec:
   dnsNames:
     - holdfast-home-1.holdfast-home.holdfast.svc.cluster.local
     - holdfast-home-api.holdfast.svc
+    - holdfast-home-api.holdfast.svc.cluster.local
 
 ---
 # Source: holdfast/templates/certificates.yaml
@@ -289,3 +293,4 @@ spec:
   dnsNames:
     - holdfast-home-2.holdfast-home.holdfast.svc.cluster.local
     - holdfast-home-api.holdfast.svc
+    - holdfast-home-api.holdfast.svc.cluster.local

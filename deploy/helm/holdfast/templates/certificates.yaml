@@ -19,5 +19,6 @@ spec:
   dnsNames:
     - {{ $name }}-{{ . }}.{{ include "holdfast.domain" $ }}
     - {{ $name }}-api.{{ $.Release.Namespace }}.svc
+    - {{ $name }}-api.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
 {{- end }}
 {{- end }}

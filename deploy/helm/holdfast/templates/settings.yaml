@@ -6,5 +6,5 @@ metadata:
 data:
   holdfast.json: |
     {{- $service := printf "%s-api.%s.svc" (include "holdfast.name" .) .Release.Namespace }}
-    {{- $names := append (get .Values.settings "http-names" | default list) $service }}
+    {{- $names := concat (get .Values.settings "http-names" | default list) (list $service (printf "%s.%s" $service .Values.clusterDomain)) }}
     {{- set (deepCopy .Values.settings) "http-names" $names | toPrettyJson | nindent 4 }}

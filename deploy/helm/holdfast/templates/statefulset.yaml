@@ -14,8 +14,6 @@ spec:
   replicas: {{ .Values.replicas }}
   # No voter is ready before a majority runs. Upgrades still go pod by pod.
   podManagementPolicy: Parallel
-  # Caches of DNS forget a pod's old address before the next one goes.
-  minReadySeconds: 30
   selector:
     matchLabels:
       {{- include "holdfast.labels" . | nindent 6 }}
@@ -115,6 +113,11 @@ spec:
             {{- end }}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
+            {{- if and (eq .Values.role "voter") (gt (len $pods) 1) }}
+            # Caches of DNS forget a voter's old address before the next one goes. With minReadySeconds,
+            # neither a drain nor, in Kubernetes 1.30, an upgrade of parallel pods would wait.
+            initialDelaySeconds: 30
+            {{- end }}
             periodSeconds: 2
             timeoutSeconds: 2
           # Only the port: a restart does not help a node that waits for a majority, a copy or its disk.
