@@ -19,7 +19,7 @@ func TestMeasureBackup(t *testing.T) {
 	measured(t, "make bench-backup")
 	t.Run("writes", measureJournaledWrites)
 	fmt.Print("\n| restored | disk alone | to an archive | memory | into a node | written on the way | of the disk's rate |\n|---|--:|--:|--:|--:|--:|--:|\n")
-	for _, size := range []struct{ keys, bytes int }{{1500, 64 << 10}, {15_000, 64 << 10}, {200_000, 256}, {2_000_000, 256}} {
+	for _, size := range []struct{ keys, bytes int }{{1000, 64 << 10}, {10_000, 64 << 10}, {100_000, 256}, {1_000_000, 256}} {
 		t.Run("restore", func(t *testing.T) { measureRestore(t, size.keys, size.bytes) })
 	}
 }
@@ -110,5 +110,5 @@ func measureRestore(t *testing.T, keys, size int) {
 		written = append(written, float64(used.Oublock+n.state.SysUsage().(*syscall.Rusage).Oublock)*512/1e6/mb)
 	}
 	fmt.Printf("| %d × %d B | %.0f MB/s | %.0f MB/s | %d MiB | %.0f MB/s | %.1f × | %.2f |\n",
-		keys, size, median(disk), median(archive), memory>>10, median(node), median(written), median(node)*median(written)/median(disk))
+		keys, size, median(disk), median(archive), memory>>10, median(node), median(written), median(node)/median(disk))
 }
