@@ -61,20 +61,20 @@ func edit(c cluster) {
 
 func twoPeople(c cluster) {
 	c.put("two/k", "first")
-	ana := c.as("Ana", writeAll).editor().opens("edit/two/k").types("Value", "by Ana")
-	ben := c.as("Ben", writeAll).at("w1").editor().opens("edit/two/k").types("Value", "by Ben")
-	ana.clicks("Review and save", "Save").sees("Edit value")
-	ben.sees("has changed since you began").clicks("Review and save", "Save").sees("Ana wrote it", "What you began with first", "+ by Ana", "+ by Ben")
-	c.has("two/k", "by Ana")
+	onCall := c.as("on-call", writeAll).editor().opens("edit/two/k").types("Value", "by on-call")
+	releaser := c.as("releaser", writeAll).at("w1").editor().opens("edit/two/k").types("Value", "by releaser")
+	onCall.clicks("Review and save", "Save").sees("Edit value")
+	releaser.sees("has changed since you began").clicks("Review and save", "Save").sees("on-call wrote it", "What you began with first", "+ by on-call", "+ by releaser")
+	c.has("two/k", "by on-call")
 
-	c.put("two/k", "third") // while Ben thinks
-	ben.clicks("Overwrite with mine").sees("+ third").clicks("Merge by hand").sees("Their change")
-	ben.types("Value", "third, by Ben").clicks("Review and save", "Save")
-	ana.sees("third, by Ben").clicks("Delete…").sees("Delete 1 key")
+	c.put("two/k", "third") // while releaser thinks
+	releaser.clicks("Overwrite with mine").sees("+ third").clicks("Merge by hand").sees("Their change")
+	releaser.types("Value", "third, by releaser").clicks("Review and save", "Save")
+	onCall.sees("third, by releaser").clicks("Delete…").sees("Delete 1 key")
 	c.put("two/k", "fourth")
-	ana.clicks("Delete 1 key").sees("Nothing was deleted")
+	onCall.clicks("Delete 1 key").sees("Nothing was deleted")
 
-	ana.opens("new/two/").types("Name of the new key", "k").clicks("Review and save", "Save", "Keep theirs").sees("Edit value")
+	onCall.opens("new/two/").types("Name of the new key", "k").clicks("Review and save", "Save", "Keep theirs").sees("Edit value")
 	c.has("two/k", "fourth")
 }
 
@@ -121,14 +121,14 @@ func rearrange(c cluster) {
 }
 
 func past(c cluster) {
-	c.as("Ana", writeAll).because("ticket 42").put("past/k", "one", "past/k", "two", "past/k", "three")
+	c.as("on-call", writeAll).because("ticket 42").put("past/k", "one", "past/k", "two", "past/k", "three")
 	var versions []struct {
 		Index uint64
 		Time  time.Time
 	}
 	c.decode(&versions, "GET", "history/past/k?consistent", "")
 	local := time.FixedZone(zone, 330*60)
-	p := c.editor().opens("history/past/k").sees("Ana 127.0.0.1 ticket 42", "− two", versions[0].Time.In(local).Format(time.TimeOnly))
+	p := c.editor().opens("history/past/k").sees("on-call 127.0.0.1 ticket 42", "− two", versions[0].Time.In(local).Format(time.TimeOnly))
 	p.clicks(fmt.Sprint("Compare from revision ", versions[2].Index)).sees("− one", "+ three")
 
 	moment := time.Now().Truncate(time.Second).Add(time.Second) // the form has whole seconds
@@ -138,9 +138,9 @@ func past(c cluster) {
 
 	p.opens("changes/past/").sees("changed past/k one")
 	c.fill("past/many/%02d", 30)
-	c.as("Ben", writeAll).put("past/new", "fresh")
+	c.as("releaser", writeAll).put("past/new", "fresh")
 	p.sees("created past/new fresh", "left out").misses("many/29")
-	p.types("Who, from where or why", "ben").clicks("Filter").misses("past/k").sees("past/new")
+	p.types("Who, from where or why", "releaser").clicks("Filter").misses("past/k").sees("past/new")
 
 	p.opens("keys/past/").clicks("As it was…").chooses("Moment, in your time zone", moment.In(local).Format("2006-01-02T15:04:05")).clicks("Show")
 	p.sees("k three").misses("fresh").clicks("Go back to this…").sees("past/new")

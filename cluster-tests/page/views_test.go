@@ -24,30 +24,30 @@ payments:
 `
 
 // furnish gives a cluster what a small shop would keep in it, and returns its people.
-func furnish(c cluster) (ana, ben cluster) {
-	ana = c.as("Ana Lindqvist", writeAll+` operator = "write" agent_prefix "" { policy = "write" }`)
-	ben = c.as("Ben Okafor", writeAll)
+func furnish(c cluster) (onCall, releaser cluster) {
+	onCall = c.as("on-call", writeAll+` operator = "write" agent_prefix "" { policy = "write" }`)
+	releaser = c.as("release team", writeAll)
 	robot := c.as("deploy pipeline", writeAll).because("release 4.12")
 	robot.fill("shop/checkout/tenants/t%04d", 1240)
 	robot.put("dns/ttl", "300", "terraform/network", `{"version": 4}`, "shop/catalog/replicas", "3", "shop/search/replicas", "2",
 		"shop/checkout/config.yaml", strings.NewReplacer("pool: 40", "pool: 20", "replicas: 6", "replicas: 4").Replace(config),
 		"shop/checkout/limits.json", `{"perMinute": 600, "burst": 50}`, "shop/checkout/version", "4.12.0",
 		"shop/catalog/database", "postgres://db-primary.internal/catalog", "dns/db-primary", "10.0.4.17")
-	ben.because("winter sale").put("shop/checkout/flags/one-click", "true", "shop/checkout/banner%20text", "Free delivery until Sunday",
+	releaser.because("winter sale").put("shop/checkout/flags/one-click", "true", "shop/checkout/banner%20text", "Free delivery until Sunday",
 		"shop/checkout/config.yaml", strings.Replace(config, "pool: 40", "pool: 20", 1))
-	ana.because("OPS-412: the pool ran dry").put("shop/checkout/config.yaml", config)
-	ana.because("no longer used").ask("DELETE", "kv/shop/search/replicas", "")
+	onCall.because("OPS-412: the pool ran dry").put("shop/checkout/config.yaml", config)
+	onCall.because("no longer used").ask("DELETE", "kv/shop/search/replicas", "")
 	robot.put("locks/deploy?acquire="+c.session("deploy 4.12"), "", "shop/checkout/leader?acquire="+c.session("checkout-7f9c"), "checkout-7f9c")
-	return ana, ben
+	return onCall, releaser
 }
 
 // Each view has contrast and names in both themes, and fits a phone. The manual's pictures are made on the way.
 func TestEveryView(t *testing.T) {
 	heavy(t)
 	c := startCluster(t, "--acl")
-	ana, ben := furnish(c)
+	onCall, releaser := furnish(c)
 	const key = "shop/checkout/config.yaml"
-	p := ana.editor()
+	p := onCall.editor()
 	p.opens("keys/shop/checkout/").sees("1,240 keys").inspects("folder")
 	p.opens("key/" + key).sees("OPS-412").inspects("key")
 	p.opens("history/" + key).sees("From revision").inspects("history")
@@ -57,7 +57,7 @@ func TestEveryView(t *testing.T) {
 	p.opens("locks/").sees("at w1").inspects("locks")
 
 	p.opens("edit/"+key).types("Value", strings.Replace(config, "2.5", "4", 1)).inspects("editor")
-	ben.because("more for the weekend").put(key, strings.Replace(config, "replicas: 6", "replicas: 9", 1))
+	releaser.because("more for the weekend").put(key, strings.Replace(config, "replicas: 6", "replicas: 9", 1))
 	p.clicks("Review and save", "Save").sees("Yours is not saved").inspects("conflict").clicks("Keep theirs").sees("Edit value")
 
 	var versions []struct{ Index uint64 }
@@ -74,7 +74,7 @@ func TestEveryView(t *testing.T) {
 	p.opens("sites/").sees("All is well").finds(`document.querySelector(".chart path").getAttribute("d").split("L").length > 4`)
 	c.dev("cut", "west")
 	p.sees("Site west is cut off").finds(`document.querySelector(".chart.warn")`).inspects("cluster")
-	ana.at("w1").reader().opensAtOnce("sites/").sees("reaches no leader", "its data is up to").clicks("Dark or light").inspects("cut-off")
+	onCall.at("w1").reader().opensAtOnce("sites/").sees("reaches no leader", "its data is up to").clicks("Dark or light").inspects("cut-off")
 }
 
 func (p person) inspects(view string) person {
