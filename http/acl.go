@@ -326,7 +326,7 @@ func (s *Server) authorizeAll(x *exchange) {
 			switch {
 			case r == acl.Key && who == x.guard.who():
 				a.Segment = root + a.Segment // as in all its requests
-			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !underRoot(r):
+			case r == acl.Key && !strings.HasPrefix(a.Segment, root), !underRoot(access, r):
 				a.Why = "the token sees only " + root
 				continue
 			}

@@ -239,7 +239,7 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 }
 
 func (g *guard) need(access acl.Access, r acl.Resource, name string) error {
-	if root := g.who().Root; root != "" && !underRoot(r) {
+	if root := g.who().Root; root != "" && !underRoot(access, r) {
 		return g.refuse(fmt.Sprintf("%v:%v'", r, access), "", nil, "it sees only "+root)
 	}
 	return g.judge(g.who().Decide(access, r, name), access, r, name, "")
@@ -266,7 +266,9 @@ func (g *guard) judge(d acl.Decision, access acl.Access, r acl.Resource, name, k
 
 // underRoot reports whether a token that sees a folder as the whole store may have rights to a resource: tokens, members
 // and all that concerns the cluster lie outside of any folder.
-func underRoot(r acl.Resource) bool { return r != acl.ACL && r != acl.Operator }
+func underRoot(access acl.Access, r acl.Resource) bool {
+	return r != acl.ACL && r != acl.Operator && (r != acl.Agent || access != acl.Write)
+}
 
 // refuse says what the token lacks, in words that clients know, and which rule would give it.
 func (g *guard) refuse(permission, missing string, decided *acl.Rule, why string) error {

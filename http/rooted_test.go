@@ -116,7 +116,7 @@ func TestTokensWithRootsKeepApart(t *testing.T) {
 
 	var token struct{ SecretID, AccessorID string }
 	s.json(&token, s.root, "PUT", "/v1/acl/token", `{"Root": "team-a/", "Policies": [{"ID": "`+acl.ManagementPolicy+`"}]}`)
-	for _, path := range []string{"PUT /v1/acl/token", "GET /v1/acl/tokens", "GET /v1/snapshot", "DELETE /v1/operator/raft/peer?id=n2"} {
+	for _, path := range []string{"PUT /v1/acl/token", "GET /v1/acl/tokens", "GET /v1/snapshot", "PUT /v1/replica/pause", "DELETE /v1/operator/raft/peer?id=n2"} {
 		method, target, _ := strings.Cut(path, " ")
 		if w := ask(t, s, method, target, "{}", "X-Consul-Token", token.SecretID); w.Code != 403 {
 			t.Errorf("%s by a token that sees a folder only: %d %s", path, w.Code, w.Body)
