@@ -2,10 +2,8 @@
 
 import { h } from "./dom.js";
 
-const numbers = new Intl.NumberFormat("en");
-const moments = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
-
-export const number = (n) => numbers.format(n);
+// Intl is not used: to load it would hold up the first view.
+export const number = (n) => String(n).replace(/^-?\d+/, (whole) => whole.replace(/\B(?=(\d{3})+$)/g, ","));
 export const plural = (n, one, many = `${one}s`) => `${number(n)} ${n === 1 ? one : many}`;
 
 export function size(n) {
@@ -26,7 +24,9 @@ export function span(ms) {
 /** moment shows a time in the viewer's zone. Go writes the year 1 for "never". */
 export function moment(time, otherwise = "–") {
   const date = new Date(time);
-  return date > 0 ? h("time", { datetime: date.toISOString(), title: date.toString() }, moments.format(date)) : otherwise;
+  if (!(date > 0)) return otherwise;
+  const [utc, local] = [date, new Date(date - date.getTimezoneOffset() * 60e3)].map((d) => d.toISOString());
+  return h("time", { datetime: utc, title: utc }, `${local.slice(0, 10)} ${local.slice(11, 19)}`);
 }
 
 /** name shows a key so that spaces, and characters without a shape, can be seen. */
