@@ -97,6 +97,7 @@ lint: ## gofmt, go vet, staticcheck
 	if [ -n "$$unformatted" ]; then echo "gofmt wants to change:"; echo "$$unformatted"; exit 1; fi
 	go vet ./...
 	go vet -C cluster-tests/page .
+	go vet -C cluster-tests/peers/etcdclient .
 	go run $(STATICCHECK) ./...
 
 bench: ## throughput and latency of a three-voter cluster, as a table
