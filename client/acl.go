@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -178,7 +177,7 @@ func (c *Client) Authorize(ctx context.Context, accessor string, asked ...Permis
 	if err != nil {
 		return nil, Meta{}, err
 	}
-	q := url.Values{}
+	var q query
 	if accessor != "" {
 		q.Set("accessor", accessor)
 	}
@@ -191,7 +190,7 @@ func writeACL[T any](ctx context.Context, c *Client, path string, v T, known uin
 	if err != nil {
 		return made, Meta{}, err
 	}
-	q := url.Values{}
+	var q query
 	if known > 0 {
 		q.Set("cas", strconv.FormatUint(known, 10))
 	}

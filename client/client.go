@@ -226,7 +226,7 @@ type Meta struct {
 type request struct {
 	method string
 	path   string // unescaped
-	query  url.Values
+	query  query
 	body   []byte
 	stream io.ReadSeeker // sent instead of body; nil when there is none
 	accept string        // application/json when empty
@@ -290,11 +290,13 @@ func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
 			ctx, cancel = context.WithTimeout(ctx, c.timeout+r.wait)
 			defer cancel()
 		}
-		res, sent, err := c.fetch(ctx, s, r)
+		room := replyRooms.Get().(*replyRoom)
+		defer replyRooms.Put(room)
+		res, sent, err := c.fetch(ctx, s, r, room[:])
 		if err != nil {
 			return sent, err
 		}
-		meta := parseMeta(s, &res.Fields)
+		meta := res.meta
 		if err := decode(meta, res.Body, v); err != nil {
 			if meta.ofNode() { // what it has done is not known
 				return true, fmt.Errorf("read the answer: %w", err)
@@ -304,7 +306,7 @@ func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
 		if r.query.Has("journaled") && meta.Journaled == "" {
 			meta.AwaitTimeout = true // also at an older node, which knows of no journals
 		}
-		got = answer{meta: meta, next: number(&res.Fields, "X-Holdfast-Next")}
+		got = answer{meta: meta, next: res.next}
 		return true, nil
 	})
 	return got, err
@@ -315,7 +317,7 @@ func (c *Client) each(ctx context.Context, r request, try func(server) (sent boo
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // no server is to blame
 	}
-	var unreached UnreachableError
+	var unreached []Try
 	servers := *c.servers.Load()
 	first := int(c.at.Load()) % len(servers)
 	var last error
@@ -352,12 +354,12 @@ func (c *Client) each(ctx context.Context, r request, try func(server) (sent boo
 			c.at.CompareAndSwap(int64(n), int64((n+1)%len(servers)))
 			return lostAnswer(s, err)
 		}
-		unreached.Tries = append(unreached.Tries, Try{Address: s.address, Err: err})
+		unreached = append(unreached, Try{Address: s.address, Err: err})
 	}
 	if last != nil {
 		return last
 	}
-	return &unreached
+	return &UnreachableError{Tries: unreached}
 }
 
 // sendOnce makes one try. sent reports, with an error, whether the server may have
@@ -366,7 +368,7 @@ func (c *Client) each(ctx context.Context, r request, try func(server) (sent boo
 func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
 	u := s.base
 	u.Path = r.path
-	u.RawQuery = r.query.Encode()
+	u.RawQuery = string(r.query)
 	// A request whose headers did not go out whole cannot have been acted on.
 	var wrote atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})

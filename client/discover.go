@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"sync"
@@ -52,7 +51,7 @@ func (c *Client) Servers() []string { return addresses(*c.servers.Load()) }
 func (c *Client) sitesSince(ctx context.Context, index uint64) ([]command.Site, Meta, error) {
 	r := request{method: http.MethodGet, path: "/v1/sites"}
 	if index > 0 {
-		r.query = url.Values{"index": {strconv.FormatUint(index, 10)}, "wait": {discoverEvery.String()}}
+		r.query = param("index", strconv.FormatUint(index, 10)).and(param("wait", discoverEvery.String()))
 		r.wait = discoverEvery + discoverEvery/16
 	}
 	var sites []command.Site

@@ -83,8 +83,7 @@ func (e *UnreachableError) Unwrap() []error {
 
 // absent is the Meta of an answer that there is no such key; nil when err is no such answer.
 func absent(err error) *Meta {
-	var named *Error
-	if errors.As(err, &named) {
+	if named, ok := errors.AsType[*Error](err); ok {
 		return named.absent
 	}
 	return nil

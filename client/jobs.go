@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -71,7 +70,7 @@ func (c *Client) orderJob(ctx context.Context, method, path string, body any) (j
 func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 	r := request{method: http.MethodDelete, path: jobsPath + "/" + id, write: true, wait: jobCheck}
 	if force {
-		r.query = url.Values{"force": {"true"}}
+		r.query = param("force", "true")
 	}
 	_, err := c.ask(ctx, r, new(bool))
 	return err
@@ -80,7 +79,7 @@ func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 // JobResults returns the page of a job's results that follows the one whose Next is after, the first for "".
 // command.ErrCompacted says that the node which ran it has them no more.
 func (c *Client) JobResults(ctx context.Context, id, after string) (page command.JobResults, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodGet, path: jobsPath + "/" + id + "/results", query: url.Values{"after": {after}}}, &page)
+	_, err = c.ask(ctx, request{method: http.MethodGet, path: jobsPath + "/" + id + "/results", query: param("after", after)}, &page)
 	return page, err
 }
 

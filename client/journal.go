@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -75,9 +74,9 @@ func (c *Client) AckJournal(ctx context.Context, name string, ack command.Journa
 // JournalChanges returns the next revisions after a moment in the form that journals keep; none after a second without any.
 // With command.ErrCompacted the cluster does not go on from that moment.
 func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page []byte, err error) {
-	r := request{method: http.MethodGet, path: "/v1/journal/changes", query: url.Values{
-		"after": {fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage)},
-	}}
+	r := request{method: http.MethodGet, path: "/v1/journal/changes", query: param(
+		"after", fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage),
+	)}
 	err = c.each(ctx, r, func(s server) (bool, error) {
 		ctx, dog := watch(ctx, c.timeout)
 		defer dog.stop()
@@ -95,7 +94,7 @@ func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page
 
 // JournalBase writes an archive to what begin returns, which it tells of which moment that is.
 func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
-	r := request{method: http.MethodGet, path: "/v1/journal/base", query: url.Values{}}
+	r := request{method: http.MethodGet, path: "/v1/journal/base"}
 	if want.Earliest {
 		r.query.Set("rev", "earliest")
 	} else if want.Revision > 0 {

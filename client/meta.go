@@ -1,49 +1,61 @@
 package client
 
 import (
+	"net/http"
 	"strconv"
 	"time"
-)
 
-// header is that of a reply. Names are asked for as http.CanonicalHeaderKey has them.
-type header interface{ Get(name string) string }
+	"github.com/holdfast-db/holdfast/internal/multiplex"
+)
 
 const stalenessUnknown = "unknown"
 
-// parseMeta reads the headers of a reply. What is absent stays zero.
-func parseMeta(s server, h header) Meta {
-	m := Meta{
-		Address:     s.address,
-		Index:       number(h, "X-Consul-Index"),
-		Applied:     number(h, "X-Holdfast-Applied"),
-		Oldest:      number(h, "X-Holdfast-Oldest"),
-		Node:        h.Get("X-Holdfast-Node"),
-		Site:        h.Get("X-Holdfast-Site"),
-		KnownLeader: h.Get("X-Consul-Knownleader") == "true",
-		LastContact: time.Duration(number(h, "X-Consul-Lastcontact")) * time.Millisecond,
+// parseMeta reads the header of a response.
+func parseMeta(s server, h http.Header) Meta { return parseFields(s, multiplex.FieldsOf(h)).meta }
+
+// parseFields reads the fields of a reply, whose names are canonical. What is absent stays zero.
+func parseFields(s server, fields multiplex.Fields) (a answer) {
+	m := &a.meta
+	m.Address = s.address
+	for name, value := range fields.All() {
+		switch name {
+		case "X-Consul-Index":
+			m.Index = number(value)
+		case "X-Holdfast-Applied":
+			m.Applied = number(value)
+		case "X-Holdfast-Oldest":
+			m.Oldest = number(value)
+		case "X-Holdfast-Next":
+			a.next = number(value)
+		case "X-Holdfast-Node":
+			m.Node = value
+		case "X-Holdfast-Site":
+			m.Site = value
+		case "X-Consul-Knownleader":
+			m.KnownLeader = value == "true"
+		case "X-Consul-Lastcontact":
+			m.LastContact = time.Duration(number(value)) * time.Millisecond
+		case "X-Holdfast-Staleness":
+			if value != stalenessUnknown {
+				ms, err := strconv.ParseFloat(value, 64)
+				m.Staleness, m.StalenessKnown = time.Duration(ms*float64(time.Millisecond)), err == nil
+			}
+		case "X-Holdfast-Await":
+			m.AwaitTimeout = value == "timeout"
+		case "X-Holdfast-Journaled":
+			m.Journaled = value
+		case "X-Holdfast-Fresh-As-Of":
+			m.FreshAsOf, _ = time.Parse(time.RFC3339, value)
+		}
 	}
-	if age := h.Get("X-Holdfast-Staleness"); age != "" && age != stalenessUnknown {
-		ms, err := strconv.ParseFloat(age, 64)
-		m.StalenessKnown = err == nil
-		m.Staleness = time.Duration(ms * float64(time.Millisecond))
-	}
-	m.AwaitTimeout = h.Get("X-Holdfast-Await") == "timeout"
-	m.Journaled = h.Get("X-Holdfast-Journaled")
-	if asOf := h.Get("X-Holdfast-Fresh-As-Of"); asOf != "" {
-		m.FreshAsOf, _ = time.Parse(time.RFC3339, asOf)
-	}
-	return m
+	return a
 }
 
 // ofNode reports whether a reply has headers that only nodes send. All replies to writes of data do.
 func (m Meta) ofNode() bool { return m.Index > 0 || m.Node != "" }
 
-// number reads a header that is a number; 0 when it is absent.
-func number(h header, name string) uint64 {
-	text := h.Get(name)
-	if text == "" {
-		return 0 // without the cost of an error
-	}
+// number is 0 for what is none.
+func number(text string) uint64 {
 	n, _ := strconv.ParseUint(text, 10, 64)
 	return n
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strconv"
 	"time"
 
@@ -36,7 +35,7 @@ func (c *Client) RaftConfiguration(ctx context.Context, opts ...ReadOption) ([]R
 // complete one when to is empty. Requests wait meanwhile and do not fail. When it
 // returns nil there is a new leader; command.ErrNoTarget says that nothing changed.
 func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
-	q := url.Values{}
+	var q query
 	if to != "" {
 		q.Set("id", to)
 	}
@@ -51,7 +50,7 @@ func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
 // are reached. Errors, after which nothing has changed: command.ErrHomeReachable,
 // command.ErrPlanChanged, command.ErrNoTarget.
 func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, Meta, error) {
-	q := url.Values{"site": {site}}
+	q := param("site", site)
 	if confirm != "" {
 		q.Set("confirm", confirm)
 	}
@@ -67,7 +66,7 @@ func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bo
 // come back but as a new member, with an empty data directory. command.ErrNoTarget
 // says that there is none, or that the others would be no majority.
 func (c *Client) RemovePeer(ctx context.Context, id string) (Meta, error) {
-	return c.ask(ctx, request{method: http.MethodDelete, path: "/v1/operator/raft/peer", query: url.Values{"id": {id}}, write: true}, nil)
+	return c.ask(ctx, request{method: http.MethodDelete, path: "/v1/operator/raft/peer", query: param("id", id), write: true}, nil)
 }
 
 // Autopilot is the cluster's setting of that name.
@@ -131,7 +130,7 @@ func (c *Client) SetAutopilot(ctx context.Context, v Autopilot) (bool, Meta, err
 	var ok bool
 	meta, err := c.ask(ctx, request{
 		method: http.MethodPut, path: "/v1/operator/autopilot/configuration",
-		query: url.Values{"cas": {strconv.FormatUint(v.ModifyIndex, 10)}}, body: body, kind: "application/json", write: true,
+		query: param("cas", strconv.FormatUint(v.ModifyIndex, 10)), body: body, kind: "application/json", write: true,
 	}, &ok)
 	return ok, meta, err
 }

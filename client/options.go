@@ -3,7 +3,6 @@ package client
 import (
 	"crypto/rand"
 	"net/http"
-	"net/url"
 	"strconv"
 	"time"
 )
@@ -14,7 +13,7 @@ import (
 type ReadOption func(*readOptions)
 
 type readOptions struct {
-	query url.Values
+	query query
 	wait  time.Duration
 }
 
@@ -84,7 +83,7 @@ func Block(n uint64, d time.Duration) ReadOption {
 }
 
 func read(opts []ReadOption) readOptions {
-	o := readOptions{query: url.Values{}}
+	o := readOptions{}
 	for _, opt := range opts {
 		opt(&o)
 	}
@@ -100,7 +99,7 @@ func (o readOptions) request(path string) request {
 type WriteOption func(*writeOptions)
 
 type writeOptions struct {
-	query url.Values
+	query query
 	// once is the idempotency key; empty when the write has none.
 	once string
 	wait time.Duration // that the server was asked to wait
@@ -161,7 +160,7 @@ func Await(site string, d time.Duration) WriteOption {
 }
 
 func write(opts []WriteOption) writeOptions {
-	o := writeOptions{query: url.Values{}}
+	o := writeOptions{}
 	for _, opt := range opts {
 		opt(&o)
 	}

@@ -3,9 +3,7 @@ package client
 import (
 	"context"
 	"io"
-	"maps"
 	"net/http"
-	"net/url"
 	"sync/atomic"
 )
 
@@ -24,7 +22,7 @@ func (s *seen) note(revision uint64) {
 }
 
 // plainRead reports whether a query leaves it to the server how new its answer is.
-func plainRead(q url.Values) bool {
+func plainRead(q query) bool {
 	for _, mode := range []string{"stale", "consistent", "max_stale", "min_index", "rev"} {
 		if q.Has(mode) {
 			return false
@@ -33,50 +31,50 @@ func plainRead(q url.Values) bool {
 	return true
 }
 
-// send makes one try, as sendOnce does. A plain read that is answered from a state older
+// send is sendOnce for an answer that is fresh enough.
+func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
+	err = c.freshest(&r, func() (Meta, error) {
+		if res != nil {
+			_, _ = io.CopyN(io.Discard, res.Body, maxErrorBody) // so that the connection serves on
+			_ = res.Body.Close()
+		}
+		if res, sent, err = c.sendOnce(ctx, s, r, dog); err != nil {
+			return Meta{}, err
+		}
+		return parseMeta(s, res.Header), nil
+	})
+	return res, sent, err
+}
+
+// fetch is send for an answer that is read as a whole, into room if it fits.
+func (c *Client) fetch(ctx context.Context, s server, r request, room []byte) (res reply, sent bool, err error) {
+	err = c.freshest(&r, func() (Meta, error) {
+		res.Answer, sent, err = c.fetchOnce(ctx, s, r, room)
+		res.answer = parseFields(s, res.Fields)
+		return res.meta, err
+	})
+	return res, sent, err
+}
+
+// freshest makes one try of r. A plain read that is answered from a state older
 // than what this client has seen is made again of the newest one. If that is older too, the
 // cluster was built anew, and what was seen before counts no longer.
-func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (*http.Response, bool, error) {
-	return freshest(c, r, func(r request) (*http.Response, bool, error) { return c.sendOnce(ctx, s, r, dog) }, func(res *http.Response) header {
-		return res.Header
-	}, func(res *http.Response) {
-		_, _ = io.CopyN(io.Discard, res.Body, maxErrorBody) // so that the connection serves on
-		_ = res.Body.Close()
-	})
-}
-
-// fetch is send for an answer that is read as a whole.
-func (c *Client) fetch(ctx context.Context, s server, r request) (*reply, bool, error) {
-	return freshest(c, r, func(r request) (*reply, bool, error) { return c.fetchOnce(ctx, s, r) }, func(res *reply) header { return &res.Fields }, func(*reply) {})
-}
-
-// freshest makes one try, and a second one where the answer is too old. drop is called with an answer that does not count.
-func freshest[T any](c *Client, r request, try func(request) (*T, bool, error), headerOf func(*T) header, drop func(*T)) (res *T, sent bool, err error) {
-	revisions := func(res *T, err error) (index, applied uint64) {
+func (c *Client) freshest(r *request, try func() (Meta, error)) error {
+	revisions := func() (index, applied uint64, err error) {
+		meta, err := try()
+		if err == nil {
+			return meta.Index, meta.Applied, nil
+		}
 		if missing := absent(err); missing != nil {
-			return missing.Index, missing.Applied
+			return missing.Index, missing.Applied, err
 		}
-		if err != nil {
-			return 0, 0
-		}
-		h := headerOf(res)
-		return number(h, "X-Consul-Index"), number(h, "X-Holdfast-Applied")
+		return 0, 0, err
 	}
 	seen := c.seen.revision.Load()
-	res, sent, err = try(r)
-	index, applied := revisions(res, err)
+	index, applied, err := revisions()
 	if r.plain && 0 < applied && applied < seen {
-		if res != nil {
-			drop(res)
-		}
-		r.query = maps.Clone(r.query)
-		if r.query == nil {
-			r.query = url.Values{}
-		}
 		r.query.Set("consistent", "")
-		res, sent, err = try(r)
-		index, applied = revisions(res, err)
-		if 0 < applied && applied < seen {
+		if index, applied, err = revisions(); 0 < applied && applied < seen {
 			c.seen.revision.CompareAndSwap(seen, applied)
 		}
 	}
@@ -84,5 +82,5 @@ func freshest[T any](c *Client, r request, try func(request) (*T, bool, error), 
 	if r.reads {
 		c.seen.note(applied)
 	}
-	return res, sent, err
+	return err
 }

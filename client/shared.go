@@ -85,39 +85,46 @@ func (c *sharedConns) close() {
 }
 
 // reply is an answer that was read as a whole.
-type reply = multiplex.Answer
+type reply struct {
+	multiplex.Answer
+	answer
+}
+
+// replyRoom takes a short answer until it is decoded.
+type replyRoom [1 << 10]byte
+
+var replyRooms = sync.Pool{New: func() any { return new(replyRoom) }}
 
 // fetchOnce makes one try, over a shared connection where that can be.
-func (c *Client) fetchOnce(ctx context.Context, s server, r request) (*reply, bool, error) {
-	plain := func() (reply, bool, error) {
+func (c *Client) fetchOnce(ctx context.Context, s server, r request, room []byte) (multiplex.Answer, bool, error) {
+	plain := func() (multiplex.Answer, bool, error) {
 		res, sent, err := c.sendOnce(ctx, s, r, nil)
 		if err != nil {
-			return reply{}, sent, err
+			return multiplex.Answer{}, sent, err
 		}
 		a, err := multiplex.ReadAnswer(res)
 		return a, true, err
 	}
 	pool := c.shared.to(&s)
 	if pool == nil || r.stream != nil || r.accept != "" {
-		a, sent, err := plain()
-		return &a, sent, err
+		return plain()
 	}
-	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body}
+	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: room}
 	if r.kind != "" {
-		ask.Fields = append(ask.Fields, "Content-Type", r.kind)
+		ask.Fields = ask.Fields.With("Content-Type", r.kind)
 	}
 	if r.once != "" { // HTTP drops the spaces around a value, and a repeat may go that way
-		ask.Fields = append(ask.Fields, "Idempotency-Key", textproto.TrimString(r.once))
+		ask.Fields = ask.Fields.With("Idempotency-Key", textproto.TrimString(r.once))
 	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.also {
 		err = readError(s, a.Response())
 	}
-	return &a, sent, err
+	return a, sent, err
 }
 
 // target is a path with a query as a request line has them.
-func target(path string, query url.Values) string {
+func target(path string, query query) string {
 	escaped := path
 	for i := range len(path) {
 		if c := path[i]; (c < 'a' || c > 'z') && (c < '/' || c > '9') && (c < 'A' || c > 'Z') && c != '-' && c != '_' && c != '.' {
@@ -128,5 +135,5 @@ func target(path string, query url.Values) string {
 	if len(query) == 0 {
 		return escaped
 	}
-	return escaped + "?" + query.Encode()
+	return escaped + "?" + string(query)
 }

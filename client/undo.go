@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -79,7 +78,7 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 }
 
 func (o *UndoOptions) request(prefix string) request {
-	r := request{method: http.MethodGet, path: "/v1/undo/" + prefix, query: url.Values{}}
+	r := request{method: http.MethodGet, path: "/v1/undo/" + prefix}
 	if o.Archive != nil {
 		r.method, r.path, r.stream, r.kind = http.MethodPost, "/v1/restore/"+prefix, o.Archive, "application/x-gzip"
 	}

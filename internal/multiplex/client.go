@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -30,6 +29,8 @@ type Request struct {
 	Target string // path and query, escaped
 	Fields Fields // beside those of the connection
 	Body   []byte // at most MaxBody
+	// Room takes the answer if it fits, so that callers can use one buffer for many.
+	Room []byte
 
 	alone bool // its pool has no other under way
 }
@@ -44,8 +45,8 @@ type Answer struct {
 // Response is the answer as net/http has it.
 func (a Answer) Response() *http.Response {
 	h := http.Header{}
-	for i := 0; i+1 < len(a.Fields); i += 2 {
-		h.Add(a.Fields[i], a.Fields[i+1])
+	for name, value := range a.Fields.All() {
+		h.Add(name, value)
 	}
 	return &http.Response{
 		StatusCode: a.Status, Status: fmt.Sprint(a.Status, " ", http.StatusText(a.Status)), Header: h,
@@ -138,8 +139,8 @@ func (c *Conn) closeIfLeft() {
 
 // read hands out the answers until the connection ends.
 func (c *Conn) read(in *bufio.Reader) {
-	for {
-		switch id, kind, payload, err := readFrame(in); {
+	for room := make([]byte, readBuffer); ; {
+		switch id, kind, payload, err := readFrame(in, room); {
 		case err != nil:
 			c.end(err)
 			return
@@ -168,7 +169,7 @@ func (c *Conn) receive(id uint32, kind byte, payload []byte) *call {
 		one.pieces = append(one.pieces, payload...)
 		return nil
 	}
-	one.kind, one.answer = kind, payload
+	one.kind, one.answer = kind, append(one.answer, payload...)
 	delete(c.calls, id)
 	c.closeIfLeft()
 	return one
@@ -211,6 +212,7 @@ func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err err
 		return Answer{}, false, ErrElsewhere
 	}
 	one := c.newCall()
+	one.answer = r.Room[:0]
 	c.asked, c.calls[id] = id, one
 	c.mu.Unlock()
 	// The caller writes by itself only where that cannot block.
@@ -263,20 +265,10 @@ func (c *Conn) giveUp(id, answered uint32) bool {
 }
 
 // headSize is about what the request takes without its body.
-func (r *Request) headSize() int {
-	n := len(r.Method) + len(r.Target)
-	for _, text := range r.Fields {
-		n += len(text) + binary.MaxVarintLen16
-	}
-	return n
-}
+func (r *Request) headSize() int { return len(r.Method) + len(r.Target) + len(r.Fields) }
 
 func (r *Request) append(b []byte) []byte {
-	b = appendText(appendText(b, r.Method), r.Target)
-	b = binary.AppendUvarint(b, uint64(len(r.Fields)/2))
-	for _, text := range r.Fields {
-		b = appendText(b, text)
-	}
+	b = appendText(appendText(appendText(b, r.Method), r.Target), string(r.Fields))
 	return append(b, r.Body...)
 }
 
@@ -291,7 +283,7 @@ func (c *call) decode() (a Answer, err error) {
 		return a, io.ErrUnexpectedEOF
 	}
 	f := command.Fields{Left: c.answer}
-	a.Status, a.Fields = int(f.Uvarint()), takeFields(&f)
+	a.Status, a.Fields = int(f.Uvarint()), Fields(f.Bytes())
 	if err := f.Err(); err != nil {
 		return Answer{}, fmt.Errorf("the answer is %w", err)
 	}

@@ -103,7 +103,7 @@ func TestALongAnswerIsNotGatheredAtTheServer(t *testing.T) {
 
 func TestAFrameThatClaimsTooMuchGetsNoMemory(t *testing.T) {
 	in := bufio.NewReader(bytes.NewReader([]byte{0, 0x10, 0, 0, 0, 0, 0, 1, kindRequest}))
-	if _, _, payload, err := readFrame(in); err == nil || payload != nil {
+	if _, _, payload, err := readFrame(in, nil); err == nil || payload != nil {
 		t.Errorf("%d bytes, %v", len(payload), err)
 	}
 }
@@ -114,7 +114,7 @@ func TestARequestCannotChangeWhoTheClientIs(t *testing.T) {
 			t.Errorf("the handler got %v", r.Header)
 			return true
 		})
-		r := &Request{Method: "PUT", Target: "/", Fields: Fields{"X-Forwarded-For", "127.0.0.1"}}
+		r := &Request{Method: "PUT", Target: "/", Fields: Fields("").With("X-Forwarded-For", "127.0.0.1")}
 		if _, _, err := p.Do(t.Context(), r); !errors.Is(err, ErrElsewhere) {
 			t.Errorf("it ends with %v", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 )
@@ -118,8 +119,8 @@ func (l *line) fail(err error) {
 	l.drained.Broadcast()
 }
 
-// readFrame reads a frame. The caller owns the payload.
-func readFrame(r *bufio.Reader) (id uint32, kind byte, payload []byte, err error) {
+// readFrame reads a frame. The payload is in room if it fits there.
+func readFrame(r *bufio.Reader, room []byte) (id uint32, kind byte, payload []byte, err error) {
 	head, err := r.Peek(frameHead)
 	if err != nil {
 		return 0, 0, nil, err
@@ -129,7 +130,8 @@ func readFrame(r *bufio.Reader) (id uint32, kind byte, payload []byte, err error
 		return 0, 0, nil, errors.New("a frame of an impossible size")
 	}
 	_, _ = r.Discard(frameHead) // it is buffered
-	payload = make([]byte, size-(frameHead-4))
+	n := int(size - (frameHead - 4))
+	payload = slices.Grow(room[:0], n)[:n]
 	_, err = io.ReadFull(r, payload)
 	return id, kind, payload, err
 }

@@ -10,8 +10,8 @@
 // where size counts what follows it, and id is the client's number for a request. Numbers are
 // big endian; within a payload, numbers are uvarints and texts a uvarint length and their bytes.
 //
-//	request    method | target | count of fields | name, value ... | body
-//	answer     status | count of fields | name, value ... | body
+//	request    method | target | Fields, as a text | body
+//	answer     status | Fields, as a text | body
 //	cancel     nobody waits for the answer any more
 //	piece      a part of a long body; the answer follows with the last one
 //	elsewhere  the request had no effect: ask by HTTP alone
@@ -23,16 +23,13 @@ package multiplex
 
 import (
 	"encoding/binary"
-	"net/http"
 	"strings"
-
-	"github.com/holdfast-db/holdfast/command"
 )
 
 const (
 	// Path is what is asked for, and Protocol what the connection is to be upgraded to.
 	Path     = "/v1/multiplex"
-	Protocol = "holdfast-frames/1"
+	Protocol = "holdfast-frames/2"
 
 	// MaxBody is the largest body of a request, and of the answer to a read.
 	MaxBody = 64 << 10
@@ -57,60 +54,8 @@ const (
 	maxHead = 8 << 10
 )
 
-// Fields are the header fields of a request or an answer: names and values in turn.
-type Fields []string
-
-// Get is the first value of a name, which must be spelt as it was sent.
-func (f Fields) Get(name string) string {
-	for i := 0; i+1 < len(f); i += 2 {
-		if f[i] == name {
-			return f[i+1]
-		}
-	}
-	return ""
-}
-
-// FieldsOf lists the fields of a header.
-func FieldsOf(h http.Header) Fields {
-	f := make(Fields, 0, 2*len(h))
-	for name, values := range h {
-		for _, v := range values {
-			f = append(f, name, v)
-		}
-	}
-	return f
-}
-
 func appendText[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
-// takeFields reads fields, which share memory with one string.
-func takeFields(f *command.Fields) Fields {
-	n := f.Uvarint()
-	if n > uint64(len(f.Left)) {
-		f.Fail("fields")
-		return nil
-	}
-	if n == 0 {
-		return nil
-	}
-	start, rest := f.Left, *f
-	for range 2 * n {
-		rest.Bytes()
-	}
-	all := string(start[:len(start)-len(rest.Left)])
-	fields := make(Fields, 0, 2*n)
-	for range 2 * n {
-		before := len(f.Left)
-		value := f.Bytes()
-		end := len(start) - len(f.Left)
-		if f.Failed() || before == 0 {
-			return nil
-		}
-		fields = append(fields, all[end-len(value):end])
-	}
-	return fields
 }
 
 // Suits reports whether a request for a target may share a connection: it is about a key, a

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/holdfast-db/holdfast/command"
 )
 
 // pair is a client and a server that answers it, with a line between them.
@@ -78,7 +76,7 @@ func TestManyRequestsShareAConnectionAndWaitForNoOther(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range many {
 			all.Go(func() {
-				a, sent, err := p.Do(t.Context(), &Request{Method: "PUT", Target: fmt.Sprintf("/a%%20b/%d?n=%d", i, i), Fields: Fields{"Idempotency-Key", fmt.Sprint("f", i)}, Body: fmt.Append(nil, "body ", i)})
+				a, sent, err := p.Do(t.Context(), &Request{Method: "PUT", Target: fmt.Sprintf("/a%%20b/%d?n=%d", i, i), Fields: Fields("").With("Idempotency-Key", fmt.Sprint("f", i)), Body: fmt.Append(nil, "body ", i)})
 				want := fmt.Sprintf("PUT /a b/%d f%d body %d", i, i, i)
 				if err != nil || !sent || a.Status != 201 || a.Fields.Get("X-Index") != fmt.Sprint(i) || string(a.Body) != want {
 					t.Errorf("%d: %+v %q, %v", i, a, a.Body, err)
@@ -204,7 +202,7 @@ func TestWhoDoesNotKnowTheProtocolIsLeftAlone(t *testing.T) {
 
 // Whatever comes, it is a request or an error.
 func FuzzRequest(f *testing.F) {
-	r := Request{Method: "PUT", Target: "/a?b", Fields: Fields{"A", "b", "C", ""}, Body: []byte("body")}
+	r := Request{Method: "PUT", Target: "/a?b", Fields: Fields("").With("A", "b").With("C", ""), Body: []byte("body")}
 	f.Add(r.append(nil))
 	f.Add([]byte{1, 'G', 1, '/', 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1})
 	f.Fuzz(func(t *testing.T, payload []byte) {
@@ -214,9 +212,10 @@ func FuzzRequest(f *testing.F) {
 		if err := w.take(payload); err == nil && w.r.URL.Path == "" {
 			t.Errorf("%q is a request for nothing", payload)
 		}
-		fields := command.Fields{Left: payload}
-		if got := takeFields(&fields); len(got)%2 != 0 {
-			t.Errorf("%q", got)
+		for name, value := range Fields(payload).All() {
+			if got := Fields("").With(name, value).Get(name); got != value {
+				t.Errorf("%q: %q comes back as %q", name, value, got)
+			}
 		}
 	})
 }

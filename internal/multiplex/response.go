@@ -83,16 +83,7 @@ func (w *Response) Write(b []byte) (int, error) {
 
 // append appends the payload of the answer.
 func (w *Response) append(b []byte) []byte {
-	b = binary.AppendUvarint(b, uint64(w.Status()))
-	n := 0
-	for _, values := range w.header {
-		n += len(values)
-	}
-	b = binary.AppendUvarint(b, uint64(n))
-	for name, values := range w.header {
-		for _, v := range values {
-			b = appendText(appendText(b, name), v)
-		}
-	}
+	var room [256]byte
+	b = appendText(binary.AppendUvarint(b, uint64(w.Status())), appendHeader(room[:0], w.header))
 	return append(b, w.body...)
 }

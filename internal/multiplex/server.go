@@ -8,14 +8,10 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/holdfast-db/holdfast/command"
 )
 
 // Server answers the requests that come over one connection.
@@ -36,9 +32,13 @@ type Server struct {
 	running   sync.WaitGroup
 
 	mu      sync.Mutex
-	busy    map[uint32]*worker // guarded by mu; by the id of the request that each answers
-	idle    []*worker          // guarded by mu
-	workers []*worker          // all; of the goroutine that reads
+	queue   []task    // guarded by mu; from taken on, the requests that no worker has begun
+	taken   int       // guarded by mu
+	workers []*worker // guarded by mu; all
+	idle    []*worker // guarded by mu
+	busy    int       // guarded by mu; how many workers answer a request
+	called  bool      // guarded by mu; a worker is on its way to the queue
+	ended   bool      // guarded by mu; no more requests come
 }
 
 // mostUnderWay is how many requests of a connection may be under way. Further ones are declined.
@@ -49,7 +49,7 @@ const leavePatience = 5 * time.Second
 
 // Serve answers until the client leaves, and returns when all is answered.
 func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
-	s.line, s.busy = newLine(conn, s.WriteTimeout), map[uint32]*worker{}
+	s.line = newLine(conn, s.WriteTimeout)
 	ctx, cancel := context.WithCancel(s.Base.Context())
 	defer cancel()
 	context.AfterFunc(ctx, func() { s.line.fail(net.ErrClosed) })
@@ -66,9 +66,7 @@ func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
 		cancel() // nobody hears the answers
 	}
 	close(left)
-	for _, w := range s.workers {
-		close(w.tasks)
-	}
+	s.endWorkers()
 	s.running.Wait()
 	s.line.flushers.Wait()
 }
@@ -106,173 +104,13 @@ func (s *Server) read(ctx context.Context, in *bufio.Reader) error {
 			s.extendDeadline()
 			extended = time.Now()
 		}
-		switch id, kind, payload, err := readFrame(in); {
+		switch id, kind, payload, err := readFrame(in, nil); {
 		case err != nil:
 			return err
 		case kind == kindCancel:
 			s.cancel(id)
-		case kind == kindRequest && !s.dispatch(ctx, task{id, payload, in.Buffered() == 0}):
+		case kind == kindRequest && !s.dispatch(ctx, task{id: id, payload: payload, alone: in.Buffered() == 0}):
 			_ = s.line.send(id, kindElsewhere, nil, false) // a broken line fails the next read
 		}
 	}
 }
-
-// cancel ends the context of a request that is under way.
-func (s *Server) cancel(id uint32) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if w := s.busy[id]; w != nil {
-		w.end()
-	}
-}
-
-// dispatch gives a request to a worker, and reports false if there is none for it.
-func (s *Server) dispatch(ctx context.Context, t task) bool {
-	s.mu.Lock()
-	var w *worker
-	switch n := len(s.idle); {
-	case n > 0:
-		w, s.idle = s.idle[n-1], s.idle[:n-1]
-	case len(s.workers) < mostUnderWay:
-		w = &worker{s: s, parent: ctx, tasks: make(chan task, 1)}
-		s.workers = append(s.workers, w)
-		s.running.Go(w.work)
-	default:
-		s.mu.Unlock()
-		return false
-	}
-	if w.r == nil || w.r.Context().Err() != nil {
-		w.begin()
-	}
-	t.alone = t.alone && len(s.busy) == 0
-	s.busy[t.id] = w
-	s.mu.Unlock()
-	w.tasks <- t
-	return true
-}
-
-// task is a request as it came.
-type task struct {
-	id      uint32
-	payload []byte
-	alone   bool // no other came with it or was under way
-}
-
-// worker answers one request after the other. Each finds what the one before has left: a context,
-// unless that was cancelled, and a stack as large as it takes.
-type worker struct {
-	s      *Server
-	tasks  chan task
-	parent context.Context
-	end    context.CancelFunc // of the context of r; called with Server.mu held
-	r      *http.Request
-	url    url.URL
-	body   body
-}
-
-// work answers requests until the connection ends.
-func (w *worker) work() {
-	for t := range w.tasks {
-		w.answer(t)
-		w.s.mu.Lock()
-		delete(w.s.busy, t.id)
-		w.s.idle = append(w.s.idle, w)
-		w.s.mu.Unlock()
-	}
-}
-
-// begin makes a request with a context of its own.
-func (w *worker) begin() {
-	var ctx context.Context
-	ctx, w.end = context.WithCancel(w.parent)
-	base := w.s.Base
-	w.r = (&http.Request{
-		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Host: base.Host, RemoteAddr: base.RemoteAddr, TLS: base.TLS, URL: &w.url,
-	}).WithContext(ctx)
-}
-
-// take makes r the request of a payload.
-func (w *worker) take(payload []byte) error {
-	f := command.Fields{Left: payload}
-	method, target := methodOf(f.Bytes()), string(f.Bytes())
-	fields := takeFields(&f)
-	if f.Failed() || len(f.Left) > MaxBody || len(target) == 0 || target[0] != '/' {
-		return errors.New("a request that is none")
-	}
-	r := w.r
-	r.Method, r.RequestURI, r.Header, r.Pattern = method, target, w.s.Base.Header, ""
-	if r.URL = &w.url; strings.IndexByte(target, '%') < 0 {
-		w.url = url.URL{}
-		w.url.Path, w.url.RawQuery, _ = strings.Cut(target, "?")
-	} else {
-		u, err := url.ParseRequestURI(target)
-		if err != nil {
-			return err
-		}
-		w.url = *u
-	}
-	if len(fields) > 0 {
-		r.Header = r.Header.Clone()
-		for i := 0; i+1 < len(fields); i += 2 {
-			switch name := fields[i]; name {
-			case "Content-Type", "Idempotency-Key":
-				r.Header[name] = fields[i+1 : i+2 : i+2]
-			default: // the connection says who the client is
-				return errors.New("a field that only the connection may have")
-			}
-		}
-	}
-	r.Body, r.ContentLength = http.NoBody, int64(len(f.Left))
-	if len(f.Left) > 0 {
-		w.body = body{f.Left}
-		r.Body = &w.body
-	}
-	return nil
-}
-
-// methodOf is the method without memory of its own, for the usual ones.
-func methodOf(b []byte) string {
-	switch string(b) {
-	case http.MethodGet:
-		return http.MethodGet
-	case http.MethodPut:
-		return http.MethodPut
-	case http.MethodDelete:
-		return http.MethodDelete
-	}
-	return string(b)
-}
-
-// answer answers a request. HTTP has the better words for one that is not understood.
-func (w *worker) answer(t task) {
-	out := responses.Get().(*Response)
-	defer out.release()
-	whole := false
-	if w.take(t.payload) != nil {
-		out.Decline()
-	} else {
-		out.line, out.id, out.repeatable = w.s.line, t.id, w.r.Method == http.MethodGet
-		whole = w.s.Answer(out, w.r)
-	}
-	w.body = body{}
-	kind, fill := kindAnswer, out.append
-	if out.declined {
-		kind, fill = kindElsewhere, nil
-	} else if !whole {
-		kind, fill = kindBroken, nil
-	}
-	_ = w.s.line.send(t.id, kind, fill, t.alone) // a client that is gone needs no answer
-}
-
-// body is a request's, which has come whole.
-type body struct{ left []byte }
-
-func (b *body) Read(p []byte) (int, error) {
-	n := copy(p, b.left)
-	if b.left = b.left[n:]; n == 0 && len(p) > 0 {
-		return 0, io.EOF
-	}
-	return n, nil
-}
-
-func (b *body) Close() error { return nil }

@@ -1,0 +1,51 @@
+package client
+
+import (
+	"net/url"
+	"strings"
+)
+
+// query is the parameters of a request, encoded, in the order of their names. It stands in for
+// url.Values, whose map costs as much memory as all the rest of a read.
+type query string
+
+// param is a query of one parameter.
+func param(name, value string) query { return query(name + "=" + url.QueryEscape(value)) }
+
+// around returns the parameters before a name and behind it, and whether it is there.
+func (q query) around(name string) (before, behind query, found bool) {
+	for rest := string(q); rest != ""; {
+		one, next, _ := strings.Cut(rest, "&")
+		if have, _, _ := strings.Cut(one, "="); have >= name {
+			before = q[:max(len(q)-len(rest)-1, 0)]
+			if have == name {
+				return before, query(next), true
+			}
+			return before, query(rest), false
+		}
+		rest = next
+	}
+	return q, "", false
+}
+
+func (q query) and(more query) query {
+	if q == "" || more == "" {
+		return q + more
+	}
+	return q + "&" + more
+}
+
+func (q query) Has(name string) bool {
+	_, _, found := q.around(name)
+	return found
+}
+
+func (q *query) Set(name, value string) {
+	before, behind, _ := q.around(name)
+	*q = before.and(param(name, value)).and(behind)
+}
+
+func (q *query) Del(name string) {
+	before, behind, _ := q.around(name)
+	*q = before.and(behind)
+}
