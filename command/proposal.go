@@ -16,7 +16,11 @@ type Proposal struct {
 func AppendProposal(entry []byte, p *Proposal) []byte {
 	const mostFixed = 1 + 8 + 3*binary.MaxVarintLen64
 	mostHead := mostFixed + len(p.Author)
-	full := p.Command.append(make([]byte, mostHead, mostHead+64))
+	room := 64
+	if put, ok := p.Command.(*Put); ok {
+		room = 16 + len(put.Session) + len(put.Key) + len(put.Value)
+	}
+	full := p.Command.append(make([]byte, mostHead, mostHead+room))
 	body := full[mostHead:]
 	head := make([]byte, 1, mostHead)
 	head[0] = byte(p.Command.Kind())

@@ -4,6 +4,8 @@ import (
 	"context"
 	"runtime"
 	"sync"
+
+	"github.com/holdfast-db/holdfast/internal/deadline"
 )
 
 // flight lets many callers share runs of one function, so that each gets the
@@ -34,13 +36,11 @@ func (f *flight[T]) do(ctx context.Context, fn func() (T, error)) (T, error) {
 		go f.work(fn)
 	}
 	f.mu.Unlock()
-	select {
-	case <-r.done:
-		return r.value, r.err
-	case <-ctx.Done():
+	if !deadline.Wait(ctx, r.done) {
 		var zero T
 		return zero, ctx.Err()
 	}
+	return r.value, r.err
 }
 
 // work makes runs for as long as callers ask for another one.

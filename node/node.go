@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/deadline"
 	"github.com/holdfast-db/holdfast/internal/wake"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
@@ -50,6 +51,7 @@ type Node struct {
 	watchdog  watchdog
 	shortcuts shortcuts
 	leaderCtx leaderContext
+	deadlines deadline.Source
 	rounds    flight[leadershipProof]
 	lastProof atomic.Pointer[leadershipProof] // nil while not leading
 	readAsks  flight[ReadIndex]

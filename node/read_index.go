@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +25,9 @@ import (
 type leadershipProof struct {
 	term  uint64
 	began Instant
+	// by are the voters that confirmed first, and allAsked is when a round last asked every voter.
+	by       []string
+	allAsked Instant
 }
 
 // proveLeadership returns the outcome of a round that began after it was called,
@@ -49,17 +53,8 @@ func (n *Node) confirmRound() (leadershipProof, error) {
 	need := (len(voters)+self)/2 + 1 - self
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RoundTimeout)
 	defer cancel()
-	answers := n.askTerms(ctx, voters, c.term)
-	for left := len(voters); need > 0; left-- {
-		if left < need {
-			return c, command.ErrNotLeader.With("no majority of the voters confirms term %d", c.term)
-		}
-		switch err := <-answers; {
-		case err == nil:
-			need--
-		case errors.Is(err, errNewerTerm):
-			return c, command.ErrNotLeader.With("a voter is in a later term than %d", c.term)
-		}
+	if err := n.gatherTerms(ctx, &c, voters, need); err != nil {
+		return c, err
 	}
 	if !n.leads(c.term) {
 		return c, command.ErrNotLeader
@@ -94,13 +89,66 @@ var (
 	errOlderTerm = errors.New("voter has not reached this term")
 )
 
-// askTerms asks voters for their terms, all at once; each gives one answer.
-func (n *Node) askTerms(ctx context.Context, voters []string, term uint64) (answers <-chan error) {
-	all := make(chan error, len(voters))
-	for _, id := range voters {
-		go func() { all <- n.askTerm(ctx, id, term) }()
+// Rounds that follow each other closely ask only the voters that were quickest, which halves their
+// messages. The others are asked when one of those fails or takes hedgeAfter, and every askAllEvery.
+const (
+	hedgeAfter  = 5 * time.Millisecond
+	askAllEvery = 20 * time.Millisecond
+)
+
+// gatherTerms returns once so many of the voters have confirmed the term of c.
+func (n *Node) gatherTerms(ctx context.Context, c *leadershipProof, voters []string, need int) error {
+	type answer struct {
+		from string
+		err  error
 	}
-	return all
+	answers := make(chan answer, len(voters))
+	ask := func(id string) {
+		term := c.term
+		go func() { answers <- answer{id, n.askTerm(ctx, id, term)} }()
+	}
+	var unasked []string
+	last := n.lastProof.Load()
+	for _, id := range voters {
+		if last != nil && last.allAsked.Age(c.began) < askAllEvery && slices.Contains(last.by, id) {
+			c.allAsked = last.allAsked
+			ask(id)
+		} else {
+			unasked = append(unasked, id)
+		}
+	}
+	askRest := func() {
+		for _, id := range unasked {
+			ask(id)
+		}
+		unasked, c.allAsked = nil, c.began
+	}
+	var hedge <-chan time.Time
+	if len(voters)-len(unasked) < need {
+		askRest()
+	} else if len(unasked) > 0 {
+		hedge = time.After(hedgeAfter)
+	}
+	for possible := len(voters); len(c.by) < need; {
+		if possible < need {
+			return command.ErrNotLeader.With("no majority of the voters confirms term %d", c.term)
+		}
+		select {
+		case <-hedge:
+			askRest()
+		case a := <-answers:
+			switch {
+			case a.err == nil:
+				c.by = append(c.by, a.from)
+			case errors.Is(a.err, errNewerTerm):
+				return command.ErrNotLeader.With("a voter is in a later term than %d", c.term)
+			default:
+				possible--
+				askRest()
+			}
+		}
+	}
+	return nil
 }
 
 // askTerm asks one voter for its term. It returns nil when the voter is the one

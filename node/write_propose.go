@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/deadline"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -74,7 +75,7 @@ func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupc
 		}
 		return n.commit(ctx, w)
 	}
-	short, cancel := context.WithCancel(ctx)
+	short, cancel := deadline.WithCancel(ctx)
 	defer cancel()
 	if !n.pendingWrites.sentIn(pending, w.Term, applied, cancel) {
 		return command.Result{}, command.ErrNotLeader
@@ -237,7 +238,7 @@ func (n *Node) admitWrite(w groupcommit.Write) error {
 // nothing was done because there is another one, or none yet. It gives up after
 // Config.Wait, and at once while this copy is paused.
 func (n *Node) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, n.cfg.Wait, command.ErrNoLeader)
+	ctx, cancel := n.deadlines.WithTimeoutCause(ctx, n.cfg.Wait, command.ErrNoLeader)
 	defer cancel()
 	var last error
 	for {

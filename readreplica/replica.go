@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/deadline"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -75,6 +76,8 @@ type Replica struct {
 	clock node.Clock
 	state node.State
 	began time.Duration // steady clock
+
+	deadlines deadline.Source
 
 	cert        certificate
 	failed      atomic.Uint64 // consecutive failed probes
@@ -219,9 +222,13 @@ func (r *Replica) appliedIndex() uint64 {
 	return index
 }
 
+// certifyStep is by how much the certificate on disk may be older than the one in memory. Each
+// consistent read proves a newer one, and would cost a system call.
+const certifyStep = 10 * time.Millisecond
+
 // prove records a certificate, also for the next start of the process.
 func (r *Replica) prove(t node.Instant) {
-	if r.cert.prove(t) {
+	if r.cert.prove(t) && t.Wall.Sub(r.state.LastCertified()) >= certifyStep {
 		r.state.Certify(t.Wall)
 	}
 }
@@ -327,7 +334,7 @@ func (r *Replica) awaitReadIndex(ctx context.Context, lease bool) (node.Instant,
 	if err != nil {
 		return node.Instant{}, err
 	}
-	short, cancel := context.WithTimeout(ctx, r.cfg.Wait)
+	short, cancel := r.deadlines.WithTimeoutCause(ctx, r.cfg.Wait, nil)
 	defer cancel()
 	if err := r.node.Await(short, p); err != nil {
 		switch {

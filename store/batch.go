@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"hash"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +34,6 @@ type Batch struct {
 	sessions bool // among them is one of a session
 	settings bool // the batch changes a setting
 	author   []byte
-	rolled   hash.Hash
 	done     bool
 	err      error
 
@@ -55,7 +53,7 @@ func (s *State) Begin() *Batch {
 	snap := s.current.Load()
 	b := &Batch{
 		s: s, base: snap, meta: snap.meta, members: snap.members,
-		own: len(snap.active.history), closed: len(snap.active.history), rolled: s.rolled,
+		own: len(snap.active.history), closed: len(snap.active.history),
 	}
 	b.overlay = overlay{
 		top: snap.active.fork(), under: snap.immutable, oldest: snap.meta.Oldest, floor: snap.file.floor(snap.meta.Oldest),
@@ -440,7 +438,7 @@ func (b *Batch) Step() uint64 {
 	if b.sessions {
 		m.SessionsRevision = m.Revision
 	}
-	m.Lineage = extendLineage(b.rolled, m.Lineage, m.Revision, b.revision())
+	m.Lineage = extendLineage(m.Lineage, m.Revision, b.revision())
 	for _, c := range b.revision() {
 		c.seal(command.Lineage(m.Lineage))
 	}
@@ -448,19 +446,14 @@ func (b *Batch) Step() uint64 {
 	return m.Revision
 }
 
-func extendLineage(h hash.Hash, l digest, rev uint64, changes []*change) digest {
-	h.Reset()
-	var r [8]byte
-	binary.BigEndian.PutUint64(r[:], rev)
-	_, _ = h.Write(l[:])
-	_, _ = h.Write(r[:])
-	for _, c := range changes {
-		command.WriteLarge(h, c.body())
-	}
+func extendLineage(l digest, rev uint64, changes []*change) digest {
+	h := sha256.New() // it stays on the stack as long as it is handed to nobody
 	var sum [sha256.Size]byte
-	h.Sum(sum[:0])
-	copy(l[:], sum[:])
-	return l
+	_, _ = h.Write(binary.BigEndian.AppendUint64(append(sum[:0], l[:]...), rev))
+	for _, c := range changes {
+		_, _ = h.Write(c.body()) // in pieces, between which the collector may stop it
+	}
+	return digest(h.Sum(sum[:0]))
 }
 
 // Entry begins a command entry: the state stands for index from now on, cluster

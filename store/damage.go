@@ -109,8 +109,8 @@ func (d *damageList) tell(r *damagedRange) {
 // note puts err on the list if it is damage with a place, and returns it. What is
 // on the list already is not told of again.
 func (d *damageList) note(err error) error {
-	e := new(damageError)
-	if err == nil || !errors.As(err, &e) {
+	e, ok := errors.AsType[*damageError](err)
+	if !ok {
 		return err
 	}
 	d.mu.Lock()

@@ -134,7 +134,7 @@ func AppendRevision(page []byte, after command.Moment, wall time.Time, changes [
 		made[k] = &change{at: position{rev, uint32(k)}, prev: position{c.Prev.Revision, c.Prev.K}, deleted: c.Deleted, rec: c.Record}
 		made[k].encode(nil, h, c.Author)
 	}
-	h.lineage = command.Lineage(extendLineage(sha256.New(), before, rev, made))
+	h.lineage = command.Lineage(extendLineage(before, rev, made))
 	for _, c := range made {
 		c.seal(h.lineage)
 		page = appendChange(page, c.at, c.enc)

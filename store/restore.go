@@ -346,7 +346,7 @@ func (r *restorer) begins(b *Batch) error {
 	}
 	var archive digest
 	copy(archive[:], r.checksum[:])
-	m.Lineage = extendLineage(sha256.New(), archive, m.Revision, changes)
+	m.Lineage = extendLineage(archive, m.Revision, changes)
 	for _, c := range changes {
 		c.seal(command.Lineage(m.Lineage))
 		if err := r.put(c); err != nil {

@@ -3,10 +3,8 @@ package store
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"hash"
 	"os"
 	"path/filepath"
 	"sync"
@@ -94,8 +92,7 @@ type State struct {
 
 	// applying is held by the batch, and by a swap.
 	applying sync.Mutex
-	arena    arena     // guarded by applying
-	rolled   hash.Hash // guarded by applying
+	arena    arena // guarded by applying
 
 	// flushing is held from the moment a memtable becomes immutable to its drop, and by a swap.
 	flushing sync.Mutex
@@ -153,7 +150,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 		return nil, err
 	}
 	s := &State{
-		cfg: cfg, log: cfg.Log, rolled: sha256.New(),
+		cfg: cfg, log: cfg.Log,
 		flushSignal: make(chan struct{}, 1), stop: make(chan struct{}),
 		applied: newWaitlist(), revised: newWaitlist(), damageFound: make(chan struct{}, 1), leavesPast: muchPast,
 	}

@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -76,7 +75,6 @@ func inspect(t testing.TB, dir string) {
 	pointers := map[string]position{}
 	var open []*change
 	var lineage digest
-	h := sha256.New()
 	closeRevision := func() {
 		if len(open) == 0 || open[0].at.rev < whole {
 			open = open[:0]
@@ -86,7 +84,7 @@ func inspect(t testing.TB, dir string) {
 			lineage, open = digest(open[0].lineage()), open[:0]
 			return
 		}
-		lineage = extendLineage(h, lineage, open[0].at.rev, open)
+		lineage = extendLineage(lineage, open[0].at.rev, open)
 		if digest(open[0].lineage()) != lineage {
 			t.Errorf("lineage of revision %d", open[0].at.rev)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/deadline"
 )
 
 // callIdle is how long a call connection may go unused before it is closed.
@@ -214,9 +215,7 @@ func (l *callLink) call(ctx context.Context, method uint8, req []byte) ([]byte, 
 	l.used = true
 	l.mu.Unlock()
 
-	select {
-	case <-w.done:
-	case <-ctx.Done():
+	if !deadline.Wait(ctx, w.done) {
 		if err := l.giveUp(ctx, id, w); err != nil {
 			l.t.waiters.Put(w)
 			return nil, err

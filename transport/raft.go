@@ -25,7 +25,7 @@ const (
 	// timeoutScale bytes get one Config.Timeout.
 	timeoutScale = 256 << 10
 	// keepScratch is the largest buffer a Raft connection holds on to.
-	keepScratch = 64 << 10
+	keepScratch = 256 << 10
 )
 
 // remoteError is an error with which the peer's Raft answered: the peer is there.

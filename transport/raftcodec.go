@@ -84,7 +84,7 @@ type insert struct {
 }
 
 // largeEntry is from how many bytes on the data of an entry is inserted.
-const largeEntry = 256 << 10
+const largeEntry = 64 << 10
 
 // appendEntries encodes a request with entries. With inserts, large data stays where it is
 // and is added to these.

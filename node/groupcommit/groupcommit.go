@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/deadline"
 )
 
 // Config is what a group works with.
@@ -103,12 +104,10 @@ func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 	g.bytes += len(w.Encoded)
 	g.launch()
 	g.mu.Unlock()
-	select {
-	case <-p.done:
-		return p.result, p.err
-	case <-ctx.Done():
+	if !deadline.Wait(ctx, p.done) {
 		return command.Result{}, command.ErrOutcomeUnknown.With("no answer in time")
 	}
+	return p.result, p.err
 }
 
 // refuses says why a write is not let in. Called with mu held.

@@ -9,7 +9,7 @@ import (
 func TestAllocations(t *testing.T) {
 	allocs.Check(t, 100, allocs.Ceilings{
 		"BenchmarkAppend/wal/1x256B":     10,
-		"BenchmarkAppend/wal/64x256B":    262,
+		"BenchmarkAppend/wal/64x256B":    135,
 		"BenchmarkAppend/boltdb/1x256B":  95,
 		"BenchmarkAppend/boltdb/64x256B": 2200,
 	})

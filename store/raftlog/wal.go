@@ -10,6 +10,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -65,6 +67,9 @@ type walLog struct {
 	*wal.WAL
 	meta  *walMeta
 	files *walFiles
+
+	storing sync.Mutex
+	scratch *[]byte // of the codec; guarded by storing
 }
 
 // openWAL opens the log in a directory, or creates it there. A crash while it
@@ -84,10 +89,11 @@ func openWAL(dir string, segmentBytes int, watched *disk.Disk, log hclog.Logger)
 	db := &metadb.BoltMetaDB{}
 	files := &walFiles{Filer: segment.NewFiler(dir, walfs.New()), dir: dir, meta: db, disk: watched}
 	meta := &walMeta{BoltMetaDB: db, files: files}
+	codec := walCodec{scratch: new([]byte)}
 	var w *wal.WAL
 	err := boltfile.Guard(dir, func() (err error) {
 		w, err = wal.Open(dir, wal.WithMetaStore(meta), wal.WithSegmentFiler(files),
-			wal.WithCodec(walCodec{}), wal.WithSegmentSize(segmentBytes), wal.WithLogger(log.Named("wal")))
+			wal.WithCodec(codec), wal.WithSegmentSize(segmentBytes), wal.WithLogger(log.Named("wal")))
 		return err
 	})
 	if err != nil {
@@ -95,13 +101,16 @@ func openWAL(dir string, segmentBytes int, watched *disk.Disk, log hclog.Logger)
 		meta.Close()
 		return nil, err
 	}
-	return &walLog{WAL: w, meta: meta, files: files}, nil
+	return &walLog{WAL: w, meta: meta, files: files, scratch: codec.scratch}, nil
 }
 
 // StoreLogs implements raft.LogStore. raft-wal starts a new segment beside its
 // callers and only logs when that fails: what it then says of the full one it went on
 // with is given its cause.
 func (w *walLog) StoreLogs(logs []*raft.Log) error {
+	w.storing.Lock()
+	defer w.storing.Unlock()
+	*w.scratch = (*w.scratch)[:0]
 	err := w.WAL.StoreLogs(logs)
 	if why := w.files.refused.Load(); why != nil && errors.Is(err, wal.ErrSealed) {
 		return fmt.Errorf("start a segment: %w", *why)
@@ -122,7 +131,24 @@ func (w *walLog) Close() error {
 
 // walCodec is raft-wal's own encoding of an entry, made in one piece, with its
 // CRC32C at the end (4 bytes, big endian).
-type walCodec struct{ binary wal.BinaryCodec }
+type walCodec struct {
+	binary wal.BinaryCodec
+	// scratch, if any, holds the entries of one append. segmentWriter keeps none of them.
+	scratch *[]byte
+}
+
+// keptScratch is up to which size the entries of an append take no new memory.
+const keptScratch = 2 << 20
+
+// reserve returns an empty slice with room for an entry.
+func (c walCodec) reserve(size int) []byte {
+	if c.scratch == nil || len(*c.scratch)+size > keptScratch {
+		return make([]byte, 0, size)
+	}
+	from := len(*c.scratch)
+	*c.scratch = slices.Grow(*c.scratch, size)[:from+size]
+	return (*c.scratch)[from : from : from+size]
+}
 
 const walCodecID = wal.FirstExternalCodecID + 1
 
@@ -131,22 +157,14 @@ const walCodecID = wal.FirstExternalCodecID + 1
 func (walCodec) ID() uint64 { return walCodecID }
 
 // Encode implements wal.Codec.
-func (walCodec) Encode(l *raft.Log, w io.Writer) error {
-	var b []byte
-	buf, ok := w.(*bytes.Buffer)
-	if size := len(l.Data) + len(l.Extensions) + entryOverhead; ok && size <= gatherBytes {
-		buf.Grow(size)
-		b = buf.AvailableBuffer()
-	} else {
-		b = make([]byte, 0, size)
-	}
-	b, err := appendEntry(b, l)
+func (c walCodec) Encode(l *raft.Log, w io.Writer) error {
+	b, err := appendEntry(c.reserve(len(l.Data)+len(l.Extensions)+entryOverhead), l)
 	if err != nil {
 		return err
 	}
 	b = binary.BigEndian.AppendUint32(b, command.CRC32C(0, b))
-	if ok && buf.Cap() == 0 {
-		*buf = *bytes.NewBuffer(b) // which is large, without another copy
+	if buf, ok := w.(*bytes.Buffer); ok && buf.Cap() == 0 {
+		*buf = *bytes.NewBuffer(b) // without another copy
 		return nil
 	}
 	_, err = w.Write(b)
