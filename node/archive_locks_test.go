@@ -20,8 +20,8 @@ type meddled struct {
 	meanwhile func()
 }
 
-func (s meddled) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(io.Reader, [sha256.Size]byte, command.Held) error) error {
-	return s.State.SpoolRestore(ctx, r, ready, func(archive io.Reader, sum [sha256.Size]byte, held command.Held) error {
+func (s meddled) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(io.Reader, func() [sha256.Size]byte, command.Held) error) error {
+	return s.State.SpoolRestore(ctx, r, ready, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
 		s.meanwhile()
 		return use(archive, sum, held)
 	})

@@ -21,7 +21,7 @@ const (
 	// other writes do not wait for it.
 	stagePiece = 128 << 10
 	// stageInFlight bounds the pieces under way at once.
-	stageInFlight = 4
+	stageInFlight = 8
 	// restorePatience is for how long a piece, and the restore itself, is proposed
 	// again while the cluster does not answer. A large archive keeps the nodes busy
 	// for longer than a write may wait.
@@ -57,10 +57,11 @@ func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Write
 func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
 	ended := n.restoring.begin()
 	defer n.restoring.end(ended)
-	err = n.parts.State.SpoolRestore(ctx, archive, func() error { return n.upToDate(ctx) }, func(archive io.Reader, sum [sha256.Size]byte, held command.Held) error {
-		c := command.Restore{ID: rand.Text(), SHA256: sum}
+	err = n.parts.State.SpoolRestore(ctx, archive, func() error { return n.upToDate(ctx) }, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
+		c := command.Restore{ID: rand.Text()}
 		var staged uint64
 		if c.Pieces, staged, err = n.stage(ctx, c.ID, archive); err == nil {
+			c.SHA256 = sum()
 			err = n.buildEverywhere(ctx, &building{Restore: c, Staged: staged})
 		}
 		if err == nil {
@@ -102,10 +103,13 @@ func (n *Node) stage(ctx context.Context, id string, archive io.Reader) (pieces,
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var under sync.WaitGroup
-	room := make(chan struct{}, stageInFlight)
+	room := make(chan []byte, stageInFlight) // Propose keeps no piece
+	for range stageInFlight {
+		room <- make([]byte, stagePiece)
+	}
 	var staged sync.Mutex // guards revision
 	for ctx.Err() == nil {
-		data := make([]byte, stagePiece)
+		data := <-room
 		size, err := io.ReadFull(archive, data)
 		if errors.Is(err, io.EOF) {
 			break
@@ -116,7 +120,6 @@ func (n *Node) stage(ctx context.Context, id string, archive io.Reader) (pieces,
 		}
 		piece := &command.Stage{ID: id, Piece: pieces, Data: data[:size]}
 		pieces++
-		room <- struct{}{}
 		under.Go(func() {
 			res, err := n.proposeUntilDecided(ctx, piece)
 			if err != nil {
@@ -125,7 +128,7 @@ func (n *Node) stage(ctx context.Context, id string, archive io.Reader) (pieces,
 			staged.Lock()
 			revision = max(revision, res.Revision)
 			staged.Unlock()
-			<-room
+			room <- data
 		})
 		if piece.Piece == 0 {
 			under.Wait() // the others are refused before it

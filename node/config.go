@@ -261,7 +261,7 @@ type State interface {
 	// SpoolRestore takes in an archive that is to be restored. Once it is verified and ready
 	// has returned, it puts the present sessions and locks in the place of those in it, and
 	// calls use with it and with them.
-	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum [sha256.Size]byte, held command.Held) error) error
+	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error
 	// BuildRestore builds the state of a restore whose pieces are there, ahead of its
 	// entry. With the error of the context the work goes on.
 	BuildRestore(ctx context.Context, c *command.Restore) error

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"math/bits"
 	"slices"
 	"strings"
 	"time"
@@ -138,24 +139,49 @@ func (a *archiver) write(m *meta, begin func(revision uint64) io.Writer) error {
 // writeAll writes an archive of the records that live gives, in the order of their changes;
 // it is called twice. Their number and size need not be in info and meta.
 func (a *archiver) writeAll(info ArchiveInfo, meta raft.SnapshotMeta, begin func(revision uint64) io.Writer, live func(fn func(position, *command.Record) error) error) error {
-	size := len(archiveMagic)
-	if err := live(func(at position, rec *command.Record) error {
-		info.count(rec)
-		size += len(a.record(at, rec))
-		return nil
-	}); err != nil {
+	t := archiveTally{info: info}
+	if err := live(t.add); err != nil {
 		return err
 	}
+	return a.writeCounted(t, meta, begin(info.Revision), live)
+}
+
+// archiveTally is what an archive says of its records before they come.
+type archiveTally struct {
+	info ArchiveInfo
+	size int // of their items
+}
+
+func (t *archiveTally) add(at position, rec *command.Record) error {
+	t.info.count(rec)
+	body := itemSize(at, rec)
+	t.size += 1 + uvarintSize(uint64(body)) + body
+	return nil
+}
+
+// writeCounted is writeAll for records that were counted.
+func (a *archiver) writeCounted(t archiveTally, meta raft.SnapshotMeta, w io.Writer, live func(fn func(position, *command.Record) error) error) error {
+	return stream(func(files io.Writer) error { return a.writeFiles(t, meta, files, live) }, func(files io.Reader) error {
+		zip, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
+		if err != nil {
+			return err
+		}
+		if _, err := io.Copy(zip, files); err != nil {
+			return err
+		}
+		return zip.Close()
+	})
+}
+
+// writeFiles writes the tar file of an archive.
+func (a *archiver) writeFiles(t archiveTally, meta raft.SnapshotMeta, w io.Writer, live func(fn func(position, *command.Record) error) error) error {
+	info := t.info
 	header := appendItem(nil, itemHeader, mustJSON(&info))
 	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.records()))
-	size += len(header) + len(end)
+	size := len(archiveMagic) + len(header) + t.size + len(end)
 	meta.Size = int64(size)
 
-	zip, err := gzip.NewWriterLevel(begin(info.Revision), gzip.BestSpeed)
-	if err != nil {
-		return err
-	}
-	out := archiveWriter{tar: tar.NewWriter(zip), made: info.Wall}
+	out := archiveWriter{tar: tar.NewWriter(w), made: info.Wall}
 	out.file(archiveMeta, mustJSON(meta))
 	state := bufio.NewWriterSize(out.begin(archiveState, size), 64<<10)
 	_, _ = state.WriteString(archiveMagic) // a bufio.Writer keeps its first error
@@ -174,9 +200,6 @@ func (a *archiver) writeAll(info ArchiveInfo, meta raft.SnapshotMeta, begin func
 	out.file(archiveSums, []byte(out.sums.String()))
 	if out.err == nil {
 		out.err = out.tar.Close()
-	}
-	if out.err == nil {
-		out.err = zip.Close()
 	}
 	return out.err
 }
@@ -234,26 +257,32 @@ func (a *archiver) live(fn func(at position, rec *command.Record) error) error {
 
 // record returns a record's item, which is valid until the next call.
 func (a *archiver) record(at position, rec *command.Record) []byte {
-	var body [7 * binary.MaxVarintLen64]byte
-	b := body[:0]
-	for _, n := range [...]uint64{at.rev, uint64(at.k), rec.CreateRevision, rec.Flags, rec.LockIndex} {
-		b = binary.AppendUvarint(b, n)
+	a.item = binary.AppendUvarint(append(a.item[:0], itemRecord), uint64(itemSize(at, rec)))
+	for _, n := range itemNumbers(at, rec) {
+		a.item = binary.AppendUvarint(a.item, n)
 	}
-	texts := textSize(rec.Session) + textSize(rec.Key) + textSize(rec.Value)
-	a.item = append(a.item[:0], itemRecord)
-	a.item = binary.AppendUvarint(a.item, uint64(len(b)+texts))
-	a.item = append(a.item, b...)
 	a.item = appendText(a.item, rec.Session)
 	a.item = appendText(a.item, rec.Key)
 	a.item = appendText(a.item, rec.Value)
 	return a.item
 }
 
-// textSize is how many bytes appendText appends.
-func textSize[T string | []byte](v T) int {
-	var b [binary.MaxVarintLen64]byte
-	return binary.PutUvarint(b[:], uint64(len(v))) + len(v)
+func itemNumbers(at position, rec *command.Record) [5]uint64 {
+	return [...]uint64{at.rev, uint64(at.k), rec.CreateRevision, rec.Flags, rec.LockIndex}
 }
+
+// itemSize is that of the body of a record's item.
+func itemSize(at position, rec *command.Record) (size int) {
+	for _, n := range itemNumbers(at, rec) {
+		size += uvarintSize(n)
+	}
+	for _, n := range [...]int{len(rec.Session), len(rec.Key), len(rec.Value)} {
+		size += uvarintSize(uint64(n)) + n
+	}
+	return size
+}
+
+func uvarintSize(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
 func appendItem(b []byte, kind byte, body []byte) []byte {
 	b = append(b, kind)

@@ -360,9 +360,9 @@ func TestAnArchiveIsRestoredWithTheSessionsAndLocksOfNow(t *testing.T) {
 	_, archive := archivedCluster(t) // s1 holds lock/a and lock/b
 	spool := func(s *State) (now []byte, held command.Held) {
 		t.Helper()
-		if err := s.SpoolRestore(t.Context(), bytes.NewReader(archive), func() error { return nil }, func(r io.Reader, sum [sha256.Size]byte, h command.Held) (err error) {
+		if err := s.SpoolRestore(t.Context(), bytes.NewReader(archive), func() error { return nil }, func(r io.Reader, sum func() [sha256.Size]byte, h command.Held) (err error) {
 			held = h
-			if now, err = io.ReadAll(r); sum != sha256.Sum256(now) {
+			if now, err = io.ReadAll(r); sum() != sha256.Sum256(now) {
 				t.Error("the checksum is another")
 			}
 			return err

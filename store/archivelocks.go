@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -36,10 +35,41 @@ func ofThePresent(key string) bool {
 	return slices.ContainsFunc(presentSpaces, func(space string) bool { return strings.HasPrefix(key, space) })
 }
 
-// SpoolRestore takes in an archive that is to be restored, as SpoolArchive does, with the
+// Restorable reports whether a restore takes a record from the archive, as opposed to the present state.
+func Restorable(key string) bool {
+	return !isSystem(key) || key != tlsSettingKey && !strings.HasPrefix(key, SpaceSessions) && !ofThePresent(key)
+}
+
+// keptRecords counts what a restore keeps of an archive, if no key is held now.
+type keptRecords struct {
+	archiveTally
+	changed   bool // a record is left out, or loses its holder
+	hasTokens bool
+	uses      map[string]bool
+}
+
+func (k *keptRecords) add(at position, rec *command.Record) error {
+	switch {
+	case !Restorable(rec.Key):
+		k.changed = true
+		return nil
+	case strings.HasPrefix(rec.Key, spaceUses): // the anonymous token is used before any is made
+		if k.uses == nil {
+			k.uses = map[string]bool{}
+		}
+		k.uses[rec.Key] = true
+	case strings.HasPrefix(rec.Key, spaceTokens):
+		k.hasTokens = true
+	}
+	k.changed, rec.Session = k.changed || rec.Session != "", ""
+	return k.archiveTally.add(at, rec)
+}
+
+// SpoolRestore takes in an archive that is to be restored, as spool does, with the
 // sessions of now. When it has come it calls ready, which sees to it that this state is the
-// newest, and then use with the archive, and with the locks that are in it.
-func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum [sha256.Size]byte, held command.Held) error) error {
+// newest, and then use with the archive, and with the locks that are in it. sum gives the
+// archive's checksum once it is read to its end.
+func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error {
 	return s.spool(ctx, r, func(a *spooled) error {
 		if err := ready(); err != nil {
 			return err
@@ -48,23 +78,21 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		if err != nil {
 			return err
 		}
-		if a.info.Sessions == 0 && a.info.Settings == 0 && len(p.records)+len(p.tokens) == 0 {
-			return use(a.file, a.sum, p.held) // nothing in it speaks of processes
+		for _, rec := range p.tokens {
+			if !a.kept.hasTokens && !a.kept.uses[rec.Key] {
+				p.records = append(p.records, rec)
+			}
 		}
-		file, err := nameless(filepath.Join(s.cfg.Dir, archivesName))
-		if err != nil {
-			return err
+		if !a.kept.changed && len(p.records) == 0 {
+			return use(a.file, func() [sha256.Size]byte { return a.sum }, p.held)
 		}
-		defer file.Close()
-		sum := sha256.New()
-		if err := p.join(ctx, a, io.MultiWriter(file, sum)); err != nil {
-			return err
-		}
-		if _, err := file.Seek(0, io.SeekStart); err != nil {
-			return err
-		}
-		_ = a.file.Truncate(0) // its space is needed now
-		return use(file, [sha256.Size]byte(sum.Sum(nil)), p.held)
+		return stream(func(joined io.Writer) error {
+			defer func() { _ = a.file.Truncate(0) }() // the restored state needs its space
+			return p.join(ctx, a, joined)
+		}, func(joined io.Reader) error {
+			sum := sha256.New()
+			return use(io.TeeReader(joined, sum), func() [sha256.Size]byte { return [sha256.Size]byte(sum.Sum(nil)) }, p.held)
+		})
 	})
 }
 
@@ -138,24 +166,26 @@ func (p *presentLocks) add(rec command.Record) command.Record {
 // join writes an archive anew, with these sessions and locks instead of its own.
 func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) error {
 	info := ArchiveInfo{Format: a.info.Format, Cluster: a.info.Cluster, Datacenter: a.info.Datacenter, Revision: a.info.Revision, Wall: a.info.Wall}
-	if len(p.records)+len(p.tokens) > 0 {
+	if len(p.records) > 0 {
 		info.Revision = max(info.Revision, p.revision) + 1
 	}
-	return (&archiver{}).writeAll(info, a.meta, func(uint64) io.Writer { return out }, func(fn func(position, *command.Record) error) error {
+	present := func(fn func(position, *command.Record) error) error {
+		for k := range p.records {
+			if err := fn(position{info.Revision, uint32(k)}, &p.records[k]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	all := func(fn func(position, *command.Record) error) error {
 		if _, err := a.file.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		hasTokens, uses := false, map[string]bool{}
 		if _, err := readArchive(contextReader{ctx, a.file}, archiveTaker{
 			begin: func(*ArchiveInfo) error { return nil },
 			record: func(at position, rec *command.Record) error {
-				if _, held := p.held.Keys[rec.Key]; held || rec.Key == tlsSettingKey || strings.HasPrefix(rec.Key, SpaceSessions) || ofThePresent(rec.Key) {
+				if _, held := p.held.Keys[rec.Key]; held || !Restorable(rec.Key) {
 					return nil
-				}
-				if strings.HasPrefix(rec.Key, spaceUses) { // the anonymous token is used before any is made
-					uses[strings.Clone(rec.Key)] = true
-				} else if strings.HasPrefix(rec.Key, spaceTokens) {
-					hasTokens = true
 				}
 				rec.Session = ""
 				return fn(at, rec)
@@ -163,17 +193,15 @@ func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) erro
 		}); err != nil {
 			return err
 		}
-		last := slices.Clone(p.records)
-		for _, rec := range p.tokens {
-			if !hasTokens && !uses[rec.Key] {
-				last = append(last, rec)
-			}
-		}
-		for k := range last {
-			if err := fn(position{info.Revision, uint32(k)}, &last[k]); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+		return present(fn)
+	}
+	t, uncounted := archiveTally{info: info}, all
+	if kept := &a.kept; len(p.held.Keys) == 0 {
+		t.size, t.info.Keys, t.info.Bytes, t.info.Settings = kept.size, kept.info.Keys, kept.info.Bytes, kept.info.Settings
+		uncounted = present
+	}
+	if err := uncounted(t.add); err != nil {
+		return err
+	}
+	return (&archiver{}).writeCounted(t, a.meta, out, all)
 }

@@ -14,6 +14,7 @@ import (
 	"io/fs"
 	"math"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -36,11 +37,18 @@ const (
 //
 // Errors: command.ErrArchive when it is not one that could be restored; those of r.
 func CheckArchive(r io.Reader, tmp string) (ArchiveInfo, raft.SnapshotMeta, error) {
+	return checkArchive(r, tmp, func(position, *command.Record) error { return nil })
+}
+
+// checkArchive is CheckArchive that shows each record to visit.
+func checkArchive(r io.Reader, tmp string, visit func(position, *command.Record) error) (ArchiveInfo, raft.SnapshotMeta, error) {
 	keys := keySorter{dir: tmp}
 	defer keys.close()
 	a, err := readArchive(r, archiveTaker{
-		begin:  func(*ArchiveInfo) error { return nil },
-		record: func(at position, rec *command.Record) error { return keys.add(rec.Key, pointer{at: at}) },
+		begin: func(*ArchiveInfo) error { return nil },
+		record: func(at position, rec *command.Record) error {
+			return cmp.Or(keys.add(rec.Key, pointer{deleted: true}), visit(at, rec))
+		},
 	})
 	if err == nil {
 		err = keys.each(func([]byte) error { return nil })
@@ -57,24 +65,20 @@ func makeFolder(path string) error {
 	return nil
 }
 
-// SpoolArchive takes in an archive and, once it is whole and verified, calls use
-// with it and the checksum of all its bytes. What was spooled is gone when it
-// returns.
-//
-// Errors: command.ErrArchive, also when the archive does not fit on the disk;
-// those of r, of use and of the context, as they are.
-func (s *State) SpoolArchive(ctx context.Context, r io.Reader, use func(archive io.Reader, sum [sha256.Size]byte) error) error {
-	return s.spool(ctx, r, func(a *spooled) error { return use(a.file, a.sum) })
-}
-
 // spooled is an archive that was taken in.
 type spooled struct {
 	file *os.File // at its beginning
 	sum  [sha256.Size]byte
 	info ArchiveInfo
 	meta raft.SnapshotMeta
+	kept keptRecords
 }
 
+// spool takes in an archive and, once it is whole and verified, calls use with it. What was spooled is
+// gone when it returns.
+//
+// Errors: command.ErrArchive, also when the archive does not fit on the disk;
+// those of r, of use and of the context, as they are.
 func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error) error {
 	scratch, err := s.Scratch()
 	if err != nil {
@@ -86,24 +90,19 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error
 		return err
 	}
 	defer spool.Close()
-	sum := sha256.New()
-	switch n, err := io.Copy(io.MultiWriter(spool, sum), io.LimitReader(r, room+1)); {
+	a, sum, limited := &spooled{file: spool}, sha256.New(), &io.LimitedReader{R: contextReader{ctx, r}, N: room + 1}
+	a.info, a.meta, err = checkArchive(io.TeeReader(limited, io.MultiWriter(spool, sum)), folder, a.kept.add)
+	switch {
+	case limited.N == 0:
+		return command.ErrArchive.With("this node has no space for it: it can spare %d MiB", room>>20)
 	case err != nil:
 		return err
-	case n > room:
-		return command.ErrArchive.With("this node has no space for it: it can spare %d MiB", room>>20)
 	}
 	if _, err := spool.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	info, meta, err := CheckArchive(contextReader{ctx, bufio.NewReaderSize(spool, 64<<10)}, folder)
-	if err != nil {
-		return err
-	}
-	if _, err := spool.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	return use(&spooled{file: spool, sum: [sha256.Size]byte(sum.Sum(nil)), info: info, meta: meta})
+	sum.Sum(a.sum[:0])
+	return use(a)
 }
 
 // nameless creates a file that is gone when it is closed.
@@ -135,7 +134,7 @@ func (r contextReader) Read(b []byte) (int, error) {
 // archiveTaker takes what an archive holds.
 type archiveTaker struct {
 	begin func(*ArchiveInfo) error
-	// record takes the next record; its value is valid during the call.
+	// record takes the next record; it is valid during the call.
 	record func(at position, rec *command.Record) error
 }
 
@@ -199,6 +198,17 @@ func (a *archiveReader) read(r *bufio.Reader) error {
 		return err
 	}
 	zip.Multistream(false)
+	if err := stream(copying(zip), a.readFiles); err != nil {
+		return err
+	}
+	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
+		return cmp.Or(err, error(command.ErrArchive.With("something follows it")))
+	}
+	return nil
+}
+
+// readFiles reads the tar file of an archive.
+func (a *archiveReader) readFiles(zip io.Reader) error {
 	files := tar.NewReader(zip)
 	var sums strings.Builder
 	for _, f := range []struct {
@@ -234,9 +244,6 @@ func (a *archiveReader) read(r *bufio.Reader) error {
 		return err
 	} else if n == smallFileMax {
 		return command.ErrArchive.With("something follows the tar file in it")
-	}
-	if _, err := r.ReadByte(); !errors.Is(err, io.EOF) {
-		return cmp.Or(err, error(command.ErrArchive.With("something follows it")))
 	}
 	return nil
 }
@@ -305,7 +312,8 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 		return err
 	}
 	var found ArchiveInfo
-	var last position
+	var last, at position
+	var rec command.Record
 	for {
 		kind, body, err := a.item(r)
 		if err != nil {
@@ -313,8 +321,7 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 		}
 		switch kind {
 		case itemRecord:
-			at, rec, err := decodeArchived(body)
-			if err != nil {
+			if at, rec, err = decodeArchived(body); err != nil {
 				return err
 			}
 			if !last.less(at) || at.rev > a.info.Revision {
@@ -357,7 +364,7 @@ func (a *archiveReader) item(r *bufio.Reader) (kind byte, body []byte, err error
 	a.buf = a.buf[:0]
 	for left := int(n); left > 0; {
 		step, have := min(left, max(cap(a.buf)-len(a.buf), 64<<10)), len(a.buf)
-		a.buf = append(a.buf, make([]byte, step)...)
+		a.buf = slices.Grow(a.buf, step)[:have+step]
 		if _, err := io.ReadFull(r, a.buf[have:]); err != nil {
 			return 0, nil, err
 		}

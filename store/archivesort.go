@@ -33,6 +33,12 @@ func (s *keySorter) key(k heldKey) []byte { return s.page[k.name:k.end] }
 // add takes a key and where it leads.
 func (s *keySorter) add(key string, p pointer) error {
 	from := len(s.page)
+	if cap(s.page)-from < pointerHead+longestPointer+len(key) { // append alone would copy each key five times
+		s.page = slices.Grow(s.page, max(min(from, sorterBytes-from), 0))
+	}
+	if len(s.held) == cap(s.held) {
+		s.held = slices.Grow(s.held, len(s.held))
+	}
 	s.page = appendPointer(s.page, key, p)
 	s.held = append(s.held, heldKey{uint32(from), uint32(len(s.page) - len(key)), uint32(len(s.page))})
 	if len(s.page)+12*len(s.held) < sorterBytes {

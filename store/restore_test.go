@@ -289,9 +289,9 @@ func TestAnUploadIsVerifiedBeforeItIsUsedAndGoneAfterwards(t *testing.T) {
 	_, archive := archivedCluster(t)
 	s := openTestState(t, StateConfig{})
 	used := false
-	if err := s.SpoolArchive(t.Context(), bytes.NewReader(archive), func(r io.Reader, sum [sha256.Size]byte) error {
+	if err := s.spool(t.Context(), bytes.NewReader(archive), func(a *spooled) error {
 		used = true
-		if b, err := io.ReadAll(r); err != nil || !bytes.Equal(b, archive) || sum != sha256.Sum256(archive) {
+		if b, err := io.ReadAll(a.file); err != nil || !bytes.Equal(b, archive) || a.sum != sha256.Sum256(archive) {
 			t.Errorf("%d bytes of %d, %v", len(b), len(archive), err)
 		}
 		return nil
@@ -303,7 +303,7 @@ func TestAnUploadIsVerifiedBeforeItIsUsedAndGoneAfterwards(t *testing.T) {
 		"damaged": bytes.NewReader(archive[:len(archive)/2]),
 		"broken":  io.MultiReader(bytes.NewReader(archive[:10]), failingReader{broken}),
 	} {
-		err := s.SpoolArchive(t.Context(), r, func(io.Reader, [sha256.Size]byte) error {
+		err := s.spool(t.Context(), r, func(*spooled) error {
 			t.Errorf("%s: it was used", what)
 			return nil
 		})

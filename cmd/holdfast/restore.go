@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -19,8 +20,8 @@ import (
 
 func newRestore() *cobra.Command {
 	var (
-		f              undoFlags
-		prefix, output string
+		f      undoFlags
+		prefix string
 	)
 	cmd := &cobra.Command{
 		Use:   "restore --from PLACE",
@@ -50,8 +51,8 @@ since; locked keys are kept. holdfast undo keeps what others have written.`,
 			}
 			return f.withArchive(cmd, folder, func(a archived) error {
 				switch {
-				case output != "" && !f.dryRun:
-					return f.save(cmd, a, output)
+				case f.output != "" && !f.dryRun:
+					return f.save(cmd, a, f.output)
 				case folder != nil || f.dryRun:
 					return f.undo(cmd, c, prefix, client.UndoOptions{Archive: a.file, Force: true})
 				}
@@ -61,7 +62,7 @@ since; locked keys are kept. holdfast undo keeps what others have written.`,
 	}
 	f.add(cmd, "at")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "restore only the keys that begin with this")
-	cmd.Flags().StringVarP(&output, "output", "o", "", "write an archive of the moment to this file, and ask no cluster")
+	cmd.Flags().StringVarP(&f.output, "output", "o", "", "write an archive of the moment to this file, and ask no cluster")
 	return cmd
 }
 
@@ -118,7 +119,28 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, folder *string, to io.Writer
 		source += ", which ends there"
 	}
 	tellMoment(cmd, p.Found, source)
-	return r.Archive(ctx, to, p, folder, store.Scratch{})
+	return f.writeArchive(ctx, to, func(fn func(*command.Change) error) (store.ArchiveInfo, error) {
+		info, err := r.Replay(ctx, p, p.Revision, folder, fn)
+		info.Revision, info.Wall = p.Revision, p.Time
+		return info, err
+	})
+}
+
+// writeArchive writes an archive of what replay gives. One for a cluster lacks what the node would leave out, so that
+// it need not write the archive anew.
+func (f *undoFlags) writeArchive(ctx context.Context, to io.Writer, replay func(fn func(*command.Change) error) (store.ArchiveInfo, error)) (info store.ArchiveInfo, err error) {
+	err = buffered(to, func(w io.Writer) error {
+		return store.WriteArchive(ctx, w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
+			info, err = replay(func(c *command.Change) error {
+				if f.output == "" && !store.Restorable(c.Record.Key) {
+					return nil
+				}
+				return fn(c)
+			})
+			return err
+		})
+	})
+	return info, err
 }
 
 func (f *undoFlags) fromArchive(cmd *cobra.Command, folder *string, to io.Writer) (info store.ArchiveInfo, err error) {
@@ -130,11 +152,8 @@ func (f *undoFlags) fromArchive(cmd *cobra.Command, folder *string, to io.Writer
 		return info, err
 	}
 	defer in.Close()
-	err = buffered(to, func(w io.Writer) error {
-		return store.WriteArchive(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
-			info, err = store.ReplayArchive(in, store.Under(folder, fn))
-			return err
-		})
+	info, err = f.writeArchive(cmd.Context(), to, func(fn func(*command.Change) error) (store.ArchiveInfo, error) {
+		return store.ReplayArchive(in, store.Under(folder, fn))
 	})
 	if err == nil {
 		tellMoment(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the archive")

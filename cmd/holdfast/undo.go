@@ -24,6 +24,7 @@ type undoFlags struct {
 	files       journalFlags
 	when        momentFlags
 	dryRun, yes bool
+	output      string // of restore: a file instead of the cluster
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {

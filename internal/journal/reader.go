@@ -90,6 +90,8 @@ func (r *Reader) walk(ctx context.Context, s *Span, at command.Moment, through u
 
 // eachBlock calls step for the blocks that lead from a moment to a revision.
 func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, through uint64, step func(*File, *block, command.Moment) (command.Moment, error)) (command.Moment, error) {
+	ahead := newReadAhead(ctx, r.store)
+	defer ahead.close()
 	for files, gone := s.Segments, ""; at.Revision < through; {
 		i := slices.IndexFunc(files, func(f File) bool {
 			return f.Kind == kindSegment && f.Timeline == s.Timeline && f.From <= at.Revision && at.Revision < f.To.Revision
@@ -99,7 +101,10 @@ func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, thro
 		}
 		f := &files[i]
 		files = files[i+1:]
-		blocks, err := f.blocks(ctx, r.store)
+		blocks, err := ahead.blocks(f)
+		if err == nil && f.To.Revision < through && len(files) > 0 && files[0].Kind == kindSegment {
+			ahead.begin(&files[0])
+		}
 		if errors.Is(err, fs.ErrNotExist) { // a writer has merged it
 			now, err := List(ctx, r.store)
 			if err != nil {

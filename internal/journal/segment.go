@@ -140,8 +140,16 @@ func (r *hashingReader) Read(b []byte) (n int, err error) {
 }
 
 // blocks reads a segment.
-func (f *File) blocks(ctx context.Context, from Store) (all []block, err error) {
-	data := bytes.NewBuffer(make([]byte, 0, min(f.Size, 2*segmentSize)+bytes.MinRead))
+func (f *File) blocks(ctx context.Context, from Store) ([]block, error) {
+	return f.blocksIn(ctx, from, new(bytes.Buffer))
+}
+
+// blocksIn reads a segment into data, whose memory the blocks share.
+func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (all []block, err error) {
+	data.Reset()
+	if size := int(min(f.Size, 2*segmentSize)) + bytes.MinRead; size > data.Cap() {
+		*data = *bytes.NewBuffer(make([]byte, 0, size+size/8)) // the next may be a little larger
+	}
 	if err := f.read(ctx, from, func(r io.Reader) error { _, err := data.ReadFrom(r); return err }); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,87 @@
+package store
+
+import "io"
+
+// Archives are compressed, hashed and parsed in turn, and each step takes a processor of its own. A stream runs
+// two steps at the same time.
+const (
+	streamChunk  = 128 << 10
+	streamChunks = 8
+)
+
+// stream runs produce beside consume, which reads what that writes and then its error, or io.EOF. It returns the error
+// of consume once both have ended; writes fail when consume has.
+func stream(produce func(io.Writer) error, consume func(io.Reader) error) error {
+	p := &pipe{full: make(chan []byte, streamChunks), spare: make(chan []byte, streamChunks), closed: make(chan struct{})}
+	for range streamChunks {
+		p.spare <- nil
+	}
+	go func() {
+		defer close(p.full)
+		if p.err = produce(p); p.err == nil {
+			p.err = io.EOF
+		}
+		p.flush()
+	}()
+	defer func() {
+		close(p.closed)
+		for range p.full {
+		}
+	}()
+	return consume(p)
+}
+
+// copying is a step of a stream that passes on what a reader has.
+func copying(r io.Reader) func(io.Writer) error {
+	return func(w io.Writer) error { _, err := io.Copy(w, r); return err }
+}
+
+// pipe carries chunks from one goroutine to another, and back for reuse.
+type pipe struct {
+	full, spare chan []byte // each has room for all chunks
+	closed      chan struct{}
+	err         error // set before full is closed
+
+	filling       []byte // of the writer
+	chunk, unread []byte // of the reader
+}
+
+func (p *pipe) Write(b []byte) (done int, err error) {
+	for done < len(b) {
+		if p.filling == nil {
+			select {
+			case p.filling = <-p.spare:
+			case <-p.closed:
+				return done, io.ErrClosedPipe
+			}
+		}
+		n := min(len(b)-done, streamChunk-len(p.filling))
+		p.filling = append(p.filling, b[done:done+n]...)
+		if done += n; len(p.filling) == streamChunk {
+			p.flush()
+		}
+	}
+	return done, nil
+}
+
+func (p *pipe) flush() {
+	if p.filling != nil {
+		p.full <- p.filling
+		p.filling = nil
+	}
+}
+
+func (p *pipe) Read(b []byte) (int, error) {
+	if len(p.unread) == 0 {
+		if p.chunk != nil {
+			p.spare <- p.chunk[:0]
+		}
+		if p.chunk = <-p.full; p.chunk == nil {
+			return 0, p.err
+		}
+		p.unread = p.chunk
+	}
+	n := copy(b, p.unread)
+	p.unread = p.unread[n:]
+	return n, nil
+}

@@ -1,0 +1,41 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"testing"
+	"testing/iotest"
+)
+
+func TestStreamGivesAllBytesAndThenTheError(t *testing.T) {
+	for _, size := range []int{0, 1, streamChunk, streamChunk + 1, 3*streamChunk*streamChunks - 1} {
+		for _, end := range []error{nil, errors.New("broken")} {
+			want := make([]byte, size)
+			_, _ = rand.NewChaCha8([32]byte{}).Read(want)
+			var got []byte
+			err := stream(func(w io.Writer) error {
+				return errors.Join(copying(iotest.HalfReader(bytes.NewReader(want)))(w), end)
+			}, func(r io.Reader) (err error) {
+				got, err = io.ReadAll(r)
+				return err
+			})
+			if !errors.Is(err, end) || !bytes.Equal(got, want) {
+				t.Errorf("%d bytes and %v: got %d and %v", size, end, len(got), err)
+			}
+		}
+	}
+}
+
+func TestStreamEndsItsProducer(t *testing.T) {
+	enough := errors.New("enough")
+	var told error
+	err := stream(func(w io.Writer) error {
+		told = copying(rand.NewChaCha8([32]byte{}))(w)
+		return told
+	}, func(io.Reader) error { return enough })
+	if err != enough || told != io.ErrClosedPipe {
+		t.Errorf("%v; the producer has %v", err, told)
+	}
+}
