@@ -71,13 +71,14 @@ type link struct {
 	heard atomic.Uint64 // reads that brought something
 	wake  chan struct{} // to the writer: the buffer is no longer empty
 
-	mu      sync.Mutex  // guards what follows
-	buf     []byte      // not yet given to the kernel
-	spare   []byte      // the other buffer, when the writer does not hold it
-	base    uint64      // position of buf[0] in the stream
-	room    wake.Signal // told when there is some again
-	err     error       // why the link is dead; nothing is appended any more
-	maySent uint64      // once dead: the peer can have seen no frame that ends behind this
+	mu       sync.Mutex  // guards what follows
+	buf      []byte      // not yet given to the kernel
+	spare    []byte      // the other buffer, when the writer does not hold it
+	buffered int         // frames in buf
+	base     uint64      // position of buf[0] in the stream
+	room     wake.Signal // told when there is some again
+	err      error       // why the link is dead; nothing is appended any more
+	maySent  uint64      // once dead: the peer can have seen no frame that ends behind this
 }
 
 func newLink(c *conn) *link {
@@ -122,6 +123,7 @@ func (l *link) put(ctx context.Context, kind frameKind, method uint8, id uint64,
 		b = binary.BigEndian.AppendUint32(b, wait)
 	}
 	l.buf = command.AppendLarge(b, body)
+	l.buffered++
 	return start, l.base + uint64(len(l.buf)), nil
 }
 
@@ -145,6 +147,7 @@ func (l *link) write(beat func() error) error {
 	patience := int(l.t.cfg.DeadAfter / l.t.cfg.PingInterval)
 	var silent int
 	var heard uint64
+	var crowded int // for so many more writes, others are expected beside the first caller
 	for {
 		select {
 		case <-l.done:
@@ -161,38 +164,42 @@ func (l *link) write(beat func() error) error {
 			}
 			l.ping()
 		}
-		for {
-			// Whoever is ready to run adds its frame to this write first. Alone on
-			// the connection that costs nothing; with sixteen callers it saves two
-			// writes of three.
+		if crowded > 0 {
+			crowded--
+			// Whoever is ready to run adds its frame to this write first: with sixteen callers
+			// that saves two writes of three. For a lone one it would only wake another thread.
 			runtime.Gosched()
-			l.mu.Lock()
-			b := l.buf
-			if len(b) == 0 {
-				l.mu.Unlock()
-				break
-			}
-			l.buf, l.spare = l.spare, nil
-			l.base += uint64(len(b))
-			l.room.Notify()
-			l.mu.Unlock()
-
-			n, err := l.flush(b)
-			l.mu.Lock()
-			if err != nil {
-				if l.err == nil {
-					l.err = err
-					l.maySent = l.base - uint64(len(b)-n)
-				}
-				l.mu.Unlock()
-				return err
-			}
-			if cap(b) <= keepBuffer {
-				l.spare = b[:0]
-			}
-			l.mu.Unlock()
+		}
+		frames, err := l.writeBuffered()
+		if err != nil {
+			return err
+		}
+		if frames > 1 {
+			crowded = 8
 		}
 	}
+}
+
+// writeBuffered writes the frames that wait, and returns their number.
+func (l *link) writeBuffered() (frames int, err error) {
+	l.mu.Lock()
+	b, frames := l.buf, l.buffered
+	l.buf, l.spare, l.buffered = l.spare, nil, 0
+	l.base += uint64(len(b))
+	l.room.Notify()
+	l.mu.Unlock()
+
+	n, err := l.flush(b)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil && l.err == nil {
+		l.err = err
+		l.maySent = l.base - uint64(len(b)-n)
+	}
+	if cap(b) <= keepBuffer {
+		l.spare = b[:0]
+	}
+	return frames, err
 }
 
 // flush writes b, giving up when the kernel takes nothing for DeadAfter.
