@@ -10,10 +10,10 @@ func TestAllocations(t *testing.T) {
 	// Few operations, so that all are done before the buffer is written to the file in
 	// the background.
 	allocs.Check(t, 100, allocs.Ceilings{
-		"BenchmarkApply64Puts/over_0_keys":    477,
-		"BenchmarkPublishBesideWatches/10000": 14,
+		"BenchmarkApply64Puts/over_0_keys":    147,
+		"BenchmarkPublishBesideWatches/10000": 9,
 		"BenchmarkGet/memory":                 0,
-		"BenchmarkGet/file":                   11,
+		"BenchmarkGet/file":                   7,
 		"BenchmarkView":                       5,
 		"BenchmarkScan1000/keys_only_false":   1008,
 		"BenchmarkScan1000/keys_only_true":    1008,
