@@ -376,3 +376,20 @@ func BenchmarkCall(b *testing.B) {
 		}
 	}
 }
+
+// A link is dead a moment before its socket is closed. What its writer sent in between would be served,
+// while the caller is told that it was not sent, and repeats it.
+func TestADeadLinkSendsNothingMore(t *testing.T) {
+	n1, _, _ := pair(t, nil)
+	c, err := n1.dialPeer(within(t, patience), purposeCall, "n2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	l, before := newLink(c), c.written.Load()
+	l.ping()
+	l.err = errChanged
+	if _, err := l.writeBuffered(); err == nil || c.written.Load() != before {
+		t.Errorf("%d bytes were sent: %v", c.written.Load()-before, err)
+	}
+}

@@ -183,6 +183,10 @@ func (l *link) write(beat func() error) error {
 // writeBuffered writes the frames that wait, and returns their number.
 func (l *link) writeBuffered() (frames int, err error) {
 	l.mu.Lock()
+	if err := l.err; err != nil { // the callers of these frames are told that they were not sent
+		l.mu.Unlock()
+		return 0, err
+	}
 	b, frames := l.buf, l.buffered
 	l.buf, l.spare, l.buffered = l.spare, nil, 0
 	l.base += uint64(len(b))
