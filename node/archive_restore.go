@@ -114,7 +114,7 @@ func (n *Node) stage(ctx context.Context, id string, archive io.Reader) (pieces,
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if size == 0 || err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 			cancel(err)
 			break
 		}

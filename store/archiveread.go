@@ -95,6 +95,9 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error
 	switch {
 	case limited.N == 0:
 		return command.ErrArchive.With("this node has no space for it: it can spare %d MiB", room>>20)
+	case errors.Is(err, command.ErrArchive):
+		_, _ = io.Copy(io.Discard, limited) // most clients read no answer before they have sent all
+		return err
 	case err != nil:
 		return err
 	}

@@ -316,6 +316,14 @@ func TestAnUploadIsVerifiedBeforeItIsUsedAndGoneAfterwards(t *testing.T) {
 	}
 }
 
+// Most clients read no answer before they have sent all.
+func TestABadUploadIsReadToItsEnd(t *testing.T) {
+	upload := bytes.NewReader(make([]byte, 4<<20))
+	if err := openTestState(t, StateConfig{}).spool(t.Context(), upload, nil); !errors.Is(err, command.ErrArchive) || upload.Len() > 0 {
+		t.Errorf("%v, with %d bytes to go", err, upload.Len())
+	}
+}
+
 type failingReader struct{ err error }
 
 func (r failingReader) Read([]byte) (int, error) { return 0, r.err }

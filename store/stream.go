@@ -1,6 +1,10 @@
 package store
 
-import "io"
+import (
+	"fmt"
+	"io"
+	"runtime/debug"
+)
 
 // Archives are compressed, hashed and parsed in turn, and each step takes a processor of its own. A stream runs
 // two steps at the same time.
@@ -10,22 +14,35 @@ const (
 )
 
 // stream runs produce beside consume, which reads what that writes and then its error, or io.EOF. It returns the error
-// of consume once both have ended; writes fail when consume has.
+// of consume once both have ended; writes fail when consume has. A panic of produce reaches the caller.
 func stream(produce func(io.Writer) error, consume func(io.Reader) error) error {
 	p := &pipe{full: make(chan []byte, streamChunks), spare: make(chan []byte, streamChunks), closed: make(chan struct{})}
 	for range streamChunks {
 		p.spare <- nil
 	}
+	var panicked error
 	go func() {
 		defer close(p.full)
-		if p.err = produce(p); p.err == nil {
+		defer func() {
+			if cause := recover(); cause != nil {
+				panicked = fmt.Errorf("%v\n%s", cause, debug.Stack())
+				p.err = panicked
+			}
+		}()
+		switch p.err = produce(p); p.err {
+		case nil:
 			p.err = io.EOF
+		case io.EOF:
+			p.err = io.ErrUnexpectedEOF
 		}
 		p.flush()
 	}()
 	defer func() {
 		close(p.closed)
 		for range p.full {
+		}
+		if panicked != nil {
+			panic(panicked)
 		}
 	}()
 	return consume(p)

@@ -39,3 +39,16 @@ func TestStreamEndsItsProducer(t *testing.T) {
 		t.Errorf("%v; the producer has %v", err, told)
 	}
 }
+
+func TestStreamHidesNoFailureOfItsProducer(t *testing.T) {
+	readAll := func(r io.Reader) error { _, err := io.ReadAll(r); return err }
+	if stream(func(io.Writer) error { return io.EOF }, readAll) == nil {
+		t.Error("an error was taken for the end")
+	}
+	defer func() {
+		if recover() == nil {
+			t.Error("the panic has not reached the caller")
+		}
+	}()
+	_ = stream(func(io.Writer) error { panic("a bug") }, readAll)
+}
