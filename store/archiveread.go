@@ -77,7 +77,7 @@ type spooled struct {
 // spool takes in an archive and, once it is whole and verified, calls use with it. What was spooled is
 // gone when it returns.
 //
-// Errors: command.ErrArchive, also when the archive does not fit on the disk;
+// Errors: command.ErrArchive; command.ErrDiskFull;
 // those of r, of use and of the context, as they are.
 func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error) error {
 	scratch, err := s.Scratch()
@@ -94,7 +94,7 @@ func (s *State) spool(ctx context.Context, r io.Reader, use func(*spooled) error
 	a.info, a.meta, err = checkArchive(io.TeeReader(limited, io.MultiWriter(spool, sum)), folder, a.kept.add)
 	switch {
 	case limited.N == 0:
-		return command.ErrArchive.With("this node has no space for it: it can spare %d MiB", room>>20)
+		return command.ErrDiskFull.With("this node has no space for the archive: it can spare %d MiB", room>>20)
 	case errors.Is(err, command.ErrArchive):
 		_, _ = io.Copy(io.Discard, limited) // most clients read no answer before they have sent all
 		return err
