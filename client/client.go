@@ -95,6 +95,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.DialTimeout <= 0 {
 		cfg.DialTimeout = DefaultDialTimeout
 	}
+	cfg.Token = strings.TrimSpace(cfg.Token)
 	var shared *sharedConns
 	if cfg.HTTP == nil {
 		dialer := &net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
@@ -237,6 +238,8 @@ type request struct {
 	write bool
 	// reads: the answer shows the state. plain: of whichever age the server gives it.
 	reads, plain bool
+	// long: the answer may be of any size, and would hold up others on a shared connection.
+	long bool
 	// once is the idempotency key of a write: with one it may be sent again.
 	once string
 	wait time.Duration // that the server was asked to wait
@@ -256,12 +259,26 @@ func (c *Client) do(ctx context.Context, r request, v any) (answer, error) {
 	if r.once == "" {
 		return c.round(ctx, r, v)
 	}
+	var unknown error // of a try that may have happened
 	for {
 		a, err := c.round(ctx, r, v)
-		if !errors.Is(err, command.ErrOutcomeUnknown) || pause(ctx, leastRetry) != nil {
+		switch {
+		case errors.Is(err, command.ErrOutcomeUnknown):
+			if unknown = err; pause(ctx, leastRetry) != nil {
+				return a, err
+			}
+		case unknown == nil || decided(err):
 			return a, err
+		default:
+			return a, unknown
 		}
 	}
+}
+
+// decided reports whether the state machine gave the outcome of a write, and so of its earlier tries. Other
+// refusals speak of one try only.
+func decided(err error) bool {
+	return err == nil || errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession)
 }
 
 // ask is do for answers that have no next.

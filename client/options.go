@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -131,7 +132,7 @@ func Release(session string) WriteOption {
 // Once makes the write happen exactly once, however often and through whichever
 // servers it has to be sent: the client repeats it until it knows what became of
 // it. The servers remember it for some minutes, which costs them about as much as a
-// small write.
+// small write. If no server decides a repeat, the error is command.ErrOutcomeUnknown.
 func Once() WriteOption {
 	return func(o *writeOptions) { o.once = newOnceKey() }
 }
@@ -140,6 +141,9 @@ func Once() WriteOption {
 // characters, so that another process may repeat the write too: the same key with
 // another write is command.ErrKeyReused.
 func IdempotencyKey(key string) WriteOption {
+	if trimmed := strings.TrimSpace(key); trimmed != "" { // as HTTP does, which only some tries go by
+		key = trimmed
+	}
 	return func(o *writeOptions) { o.once = key }
 }
 

@@ -121,7 +121,8 @@ func (c *Client) keepSession(ctx context.Context, id string, ttl time.Duration) 
 			return nil
 		}
 		sent := time.Now()
-		bounded, cancel := context.WithDeadline(ctx, renewed.Add(ttl))
+		// A server that hangs must leave time for the next.
+		bounded, cancel := context.WithTimeout(ctx, min(ttl/3, ttl-time.Since(renewed)))
 		_, _, err := c.RenewSession(bounded, id)
 		cancel()
 		switch {
@@ -132,7 +133,7 @@ func (c *Client) keepSession(ctx context.Context, id string, ttl time.Duration) 
 		case time.Since(renewed) >= ttl || !mayPass(err):
 			return err
 		default:
-			next = min(ttl/10, time.Second)
+			next = min(ttl/10, time.Second) - time.Since(sent)
 		}
 	}
 }

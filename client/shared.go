@@ -6,8 +6,8 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
-	"net/textproto"
 	"net/url"
+	"strings"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/internal/multiplex"
@@ -106,15 +106,15 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, room []byte
 		return a, true, err
 	}
 	pool := c.shared.to(&s)
-	if pool == nil || r.stream != nil || r.accept != "" {
+	if pool == nil || r.long || r.stream != nil || r.accept != "" {
 		return plain()
 	}
 	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: room}
 	if r.kind != "" {
 		ask.Fields = ask.Fields.With("Content-Type", r.kind)
 	}
-	if r.once != "" { // HTTP drops the spaces around a value, and a repeat may go that way
-		ask.Fields = ask.Fields.With("Idempotency-Key", textproto.TrimString(r.once))
+	if r.once != "" {
+		ask.Fields = ask.Fields.With("Idempotency-Key", strings.TrimSpace(r.once))
 	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.also {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -63,6 +64,7 @@ func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (Txn
 	r := write(opts).request(http.MethodPut, body)
 	r.path, r.kind, r.write, r.also = "/v1/txn", "application/json", writes, http.StatusConflict
 	r.reads, r.plain = !writes, !writes
+	r.long = slices.ContainsFunc(ops, func(op TxnOp) bool { return op.Verb == command.VerbGetTree })
 	var answer struct {
 		Results []struct{ KV entry }
 		Errors  []TxnError

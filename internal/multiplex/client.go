@@ -73,6 +73,8 @@ type Conn struct {
 	asked    uint32           // guarded by mu; how many requests were sent, and so the id of the last one
 	answered uint32           // guarded by mu; how many of them were answered
 	calls    map[uint32]*call // guarded by mu
+	long     map[uint32]bool  // guarded by mu; the answers that are coming in pieces
+	heard    time.Time        // guarded by mu; when a frame came last, or the wait for one began
 	free     []*call          // guarded by mu; for requests to come
 }
 
@@ -111,7 +113,7 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 		_ = conn.Close()
 		return nil, err
 	}
-	c := &Conn{line: newLine(conn, limit), calls: map[uint32]*call{}}
+	c := &Conn{line: newLine(conn, limit), calls: map[uint32]*call{}, long: map[uint32]bool{}}
 	go c.read(in)
 	return c, nil
 }
@@ -158,7 +160,11 @@ func (c *Conn) read(in *bufio.Reader) {
 func (c *Conn) receive(id uint32, kind byte, payload []byte) *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if kind != kindPiece {
+	c.heard = time.Now()
+	if kind == kindPiece {
+		c.long[id] = true
+	} else {
+		delete(c.long, id)
 		c.answered++
 	}
 	one := c.calls[id]
@@ -194,6 +200,9 @@ func (c *Conn) end(err error) {
 // mostDirect is the size of a request that an empty socket takes without waiting.
 const mostDirect = 2 << 10
 
+// longestSilence is after how long without an answer a connection may be dead, and gets no new requests.
+const longestSilence = time.Second
+
 // Do sends a request and waits for its answer, no longer than ctx lasts. sent reports, with an
 // error, whether the request may have had an effect.
 func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err error) {
@@ -203,8 +212,14 @@ func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err err
 	head := r.headSize()
 	c.mu.Lock()
 	id, answered, idle := c.asked+1, c.answered, c.asked == c.answered
+	if idle {
+		c.heard = time.Now()
+	} else if time.Since(c.heard) > longestSilence {
+		c.leaving.Store(true)
+		c.closeIfLeft()
+	}
 	var taken, first bool
-	if c.Usable() && head <= maxHead && len(r.Body) <= MaxBody {
+	if c.Usable() && len(c.long) == 0 && head <= maxHead && len(r.Body) <= MaxBody {
 		taken, first = c.line.offer(id, kindRequest, r.append)
 	}
 	if !taken {

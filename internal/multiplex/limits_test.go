@@ -120,3 +120,33 @@ func TestARequestCannotChangeWhoTheClientIs(t *testing.T) {
 		}
 	})
 }
+
+func TestNoRequestQueuesBehindSilenceOrALongAnswer(t *testing.T) {
+	for _, behind := range []struct {
+		bytes int
+		wait  time.Duration
+	}{{0, 2 * time.Second}, {2 * MaxBody, time.Millisecond}} {
+		synctest.Test(t, func(t *testing.T) {
+			p := connect(t, func(w *Response, r *http.Request) bool {
+				if r.Method == "PUT" {
+					_, _ = w.Write(make([]byte, behind.bytes))
+					time.Sleep(3 * time.Second)
+				}
+				return true
+			})
+			time.Sleep(10 * time.Second) // to be idle is not to be silent
+			first := make(chan error, 1)
+			go func() { _, _, err := p.Do(t.Context(), &Request{Method: "PUT", Target: "/"}); first <- err }()
+			time.Sleep(behind.wait)
+			if _, sent, err := p.get(t.Context(), "/"); sent || !errors.Is(err, ErrElsewhere) {
+				t.Errorf("%+v: sent %v, %v", behind, sent, err)
+			}
+			if err := <-first; err != nil {
+				t.Error(err)
+			}
+			if _, _, err := p.get(t.Context(), "/"); behind.bytes > 0 && err != nil {
+				t.Errorf("after the long answer: %v", err)
+			}
+		})
+	}
+}
