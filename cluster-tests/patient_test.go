@@ -21,6 +21,32 @@ type patients struct {
 	over atomic.Bool
 	wg   sync.WaitGroup
 	all  []*patient
+
+	mu     sync.Mutex
+	stalls []span // guarded by mu; when this process did not run
+}
+
+// noteStalls records when this process stands still, which is no time that a node has taken.
+func (p *patients) noteStalls() {
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for s := (span{ended: time.Now()}); !p.over.Load(); {
+		<-tick.C
+		if s = (span{s.ended, time.Now()}); s.took() > 250*time.Millisecond {
+			p.mu.Lock()
+			p.stalls = append(p.stalls, s)
+			p.mu.Unlock()
+		}
+	}
+}
+
+// without is the time of s outside of other spans, which do not overlap each other.
+func (s span) without(others []span) time.Duration {
+	left := s.took()
+	for _, o := range others {
+		left -= max(min(o.ended.Sub(s.began), s.took())-max(o.began.Sub(s.began), 0), 0)
+	}
+	return left
 }
 
 // errand is what a patient asks for.
@@ -62,6 +88,7 @@ func (s span) took() time.Duration { return s.ended.Sub(s.began) }
 func (c *cluster) patients(nodes ...*node) *patients {
 	c.t.Helper()
 	p := &patients{t: c.t}
+	p.wg.Go(p.noteStalls)
 	for _, n := range nodes {
 		if w := put(n, "patient/"+n.name, "first", ""); !w.ok {
 			c.t.Fatalf("%+v", w)
@@ -177,14 +204,14 @@ func (p *patients) stop() {
 }
 
 // longest is the longest request of an errand that was under way at some moment of
-// from..to; 0 for none.
-func (p *patient) longest(from, to time.Time) time.Duration {
+// from..to; 0 for none. Stalls do not count.
+func (p *patient) longest(from, to time.Time, stalls ...span) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var most time.Duration
 	for i := len(p.answered) - 1; i >= 0 && !p.answered[i].ended.Before(from); i-- {
 		if s := p.answered[i]; s.began.Before(to) {
-			most = max(most, s.took())
+			most = max(most, s.without(stalls))
 		}
 	}
 	return most

@@ -21,12 +21,17 @@ const longestHeld = time.Second
 // judgeHeld demands that no request that was not to wait took longer than that.
 func (p *patients) judgeHeld(from, to time.Time) {
 	p.t.Helper()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range p.stalls {
+		p.t.Logf("the test itself stood still for %v from %s", s.took(), s.began.Format(time.StampMilli))
+	}
 	var most time.Duration
 	for _, o := range p.all {
 		if o.errand >= waitsForWrites {
 			continue
 		}
-		took := o.longest(from, to)
+		took := o.longest(from, to, p.stalls...)
 		if most = max(most, took); took > longestHeld {
 			p.t.Errorf("one of the %s at %s took %v", o.errand, o.node, took)
 		}
