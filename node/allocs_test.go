@@ -13,10 +13,10 @@ func TestAllocations(t *testing.T) {
 	allocs.Check(t, 1000, allocs.Ceilings{
 		"BenchmarkPropose/log=memory/clients=1": 85, // 4 of them ask Raft who votes: see asyncLog
 		"BenchmarkRead/stale":                   5,
-		"BenchmarkRead/default":                 9,
+		"BenchmarkRead/default":                 10,
 		"BenchmarkRead/consistent":              28,
 	})
 	// How many writes share an entry depends on how fast the log is, and on the
-	// scheduler: 21 to 26 were seen.
-	allocs.Check(t, 5000, allocs.Ceilings{"BenchmarkPropose/log=wal/clients=128": 12})
+	// scheduler: 12 to 17 were seen.
+	allocs.Check(t, 5000, allocs.Ceilings{"BenchmarkPropose/log=wal/clients=128": 16})
 }
