@@ -246,6 +246,10 @@ type request struct {
 	also int           // a status from 300 on that is an answer all the same
 }
 
+// onceField is the idempotency key as it is sent. HTTP drops the space around a value and frames do not, while a
+// repeat may go either way.
+func (r *request) onceField() string { return strings.TrimSpace(r.once) }
+
 // answer says what a successful reply has beside its body.
 type answer struct {
 	meta Meta
@@ -421,7 +425,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		req.Header.Set("Content-Type", r.kind)
 	}
 	if r.once != "" {
-		req.Header.Set("Idempotency-Key", r.once)
+		req.Header.Set("Idempotency-Key", r.onceField())
 	}
 	if r.after != "" {
 		req.Header.Set("Last-Event-ID", r.after)

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -141,9 +140,6 @@ func Once() WriteOption {
 // characters, so that another process may repeat the write too: the same key with
 // another write is command.ErrKeyReused.
 func IdempotencyKey(key string) WriteOption {
-	if trimmed := strings.TrimSpace(key); trimmed != "" { // as HTTP does, which only some tries go by
-		key = trimmed
-	}
 	return func(o *writeOptions) { o.once = key }
 }
 

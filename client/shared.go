@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strings"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/internal/multiplex"
@@ -114,7 +113,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, room []byte
 		ask.Fields = ask.Fields.With("Content-Type", r.kind)
 	}
 	if r.once != "" {
-		ask.Fields = ask.Fields.With("Idempotency-Key", strings.TrimSpace(r.once))
+		ask.Fields = ask.Fields.With("Idempotency-Key", r.onceField())
 	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
 	if err == nil && a.Status >= 300 && a.Status != r.also {

@@ -141,7 +141,7 @@ func (c *Conn) closeIfLeft() {
 
 // read hands out the answers until the connection ends.
 func (c *Conn) read(in *bufio.Reader) {
-	for room := make([]byte, readBuffer); ; {
+	for room := make([]byte, maxFrame); ; {
 		switch id, kind, payload, err := readFrame(in, room); {
 		case err != nil:
 			c.end(err)
