@@ -86,7 +86,7 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	old, m := s.filed()
 	switch {
 	case old != file:
-		return errors.New("the state was replaced meanwhile")
+		return errReplaced
 	case own.Target > floor:
 		return s.clearFloor() // this file has dropped records that followed the past
 	}
@@ -261,7 +261,7 @@ func (s *State) clearFloor() error {
 	}
 	file := s.current.Load().file
 	if file.local().Floor > s.compactTarget() {
-		return errors.New("the state was replaced meanwhile")
+		return errReplaced
 	}
 	return s.onceThereIsSpace(func() error {
 		return file.update(func(tx *writeTx, l *local) error {

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -315,7 +314,7 @@ func (c *copySource) read(fn func(v *View) error) error {
 	}
 	defer v.Close()
 	if v.snapshot.file.origin != c.origin {
-		return errors.New("the state was replaced meanwhile")
+		return errReplaced
 	}
 	c.page = c.page[:0]
 	return fn(v)

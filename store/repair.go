@@ -221,6 +221,9 @@ func (s *State) receiveRange(in *copyReader, h *copyHeader) (*meta, error) {
 	if m.Revision != h.Revision || m.Lineage != h.Lineage {
 		return nil, command.ErrNotReady.With("the file has moved on from revision %d to %d; ask again", h.Revision, m.Revision)
 	}
+	if snap.immutable != nil && snap.file != s.unwritable.Load() {
+		return nil, command.ErrNotReady.With("a flush waits for space; ask again")
+	}
 	// The list may have grown since the request: what did not come is not mended.
 	ask.Ranges = slices.DeleteFunc(ask.Ranges, func(r repairRange) bool { return !t.brings(&r) })
 	if len(ask.Ranges) == 0 {

@@ -182,7 +182,7 @@ func (s *State) finishRewrite(old *stateFile, b *builder, from position) error {
 	}
 	switch snap := s.current.Load(); {
 	case snap.file != old:
-		return errors.New("the state was replaced meanwhile")
+		return errReplaced
 	case snap.immutable != nil || snap.ahead:
 		return errors.New("the state file is unfinished")
 	}

@@ -1,0 +1,255 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// wakeFlusher makes the flusher look what is due.
+func (s *State) wakeFlusher() {
+	select {
+	case s.flushSignal <- struct{}{}:
+	default:
+	}
+}
+
+// waitForBuffer waits while more than twice the buffer's bound is in memory, or once that
+// beside a delta and one large batch: such a batch is in memory already, and to wait for
+// its flush would keep others from writing for as long.
+func (s *State) waitForBuffer() error {
+	for {
+		progress := s.progress.Wait()
+		snap := s.current.Load()
+		held, atOnce := snap.active.bytes, snap.active.delta+snap.active.large
+		if snap.immutable != nil {
+			held += snap.immutable.bytes
+			atOnce = snap.active.delta + snap.immutable.delta + max(snap.active.large, snap.immutable.large)
+		}
+		if held <= max(2*s.cfg.BufferBytes, atOnce+s.cfg.BufferBytes) || s.Err() != nil || snap.file == s.unwritable.Load() {
+			return nil
+		}
+		s.wakeFlusher()
+		select {
+		case <-progress:
+		case <-s.stop:
+			return nil
+		}
+	}
+}
+
+// Flush makes everything published so far durable in the state file. It returns
+// when that is so, or with the store's error, the context's, or
+// command.ErrStopping.
+func (s *State) Flush(ctx context.Context) error {
+	seq := s.current.Load().seq
+	for {
+		progress := s.progress.Wait()
+		if s.durable.Load().seq >= seq {
+			return nil
+		}
+		if err := s.Err(); err != nil {
+			return err
+		}
+		for w := s.wanted.Load(); w < seq && !s.wanted.CompareAndSwap(w, seq); w = s.wanted.Load() {
+		}
+		s.wakeFlusher()
+		select {
+		case <-progress:
+		case <-s.stop:
+			return command.ErrStopping
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// runFlusher writes memtables into the file when they are due, and drops superfluous
+// records in between, until stop. After a failure it does nothing more.
+func (s *State) runFlusher() {
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	compactor := compactor{s: s}
+	for !s.isClosed() {
+		timer.Stop()
+		wait := time.Duration(-1)
+		if due, ok := s.flushDue(); ok && due <= 0 {
+			_ = s.flushOnce() // kept as the store's error
+			continue
+		} else if ok {
+			wait = due
+		}
+		if due, ok := compactor.due(); ok && due <= 0 {
+			compactor.step()
+			continue
+		} else if ok && (wait < 0 || due < wait) {
+			wait = due
+		}
+		if wait >= 0 {
+			timer.Reset(wait)
+		}
+		select {
+		case <-s.flushSignal:
+		case <-timer.C:
+		case <-s.stop:
+			return
+		}
+	}
+}
+
+// flushDue is the time until the next flush; ok is false when nothing waits.
+func (s *State) flushDue() (due time.Duration, ok bool) {
+	snap, durable := s.current.Load(), s.durable.Load().seq
+	switch {
+	case s.Err() != nil || snap.seq == durable || snap.file == s.unwritable.Load():
+		return 0, false
+	case s.wanted.Load() > durable || snap.active.bytes >= s.cfg.BufferBytes || snap.active.since.IsZero():
+		return 0, true
+	default:
+		return s.cfg.BufferAge - time.Since(snap.active.since), true
+	}
+}
+
+// flushOnce writes what has been published into the file.
+// On return it is durable, or replaced (errReplaced), or the store has failed.
+func (s *State) flushOnce() error {
+	s.flushing.Lock()
+	defer s.flushing.Unlock()
+	if err := s.Err(); err != nil {
+		return err
+	}
+	if snap := s.current.Load(); snap.immutable != nil {
+		if snap.file == s.unwritable.Load() {
+			return command.ErrDamaged.With("the flush before met it")
+		}
+		// The flush before gave up for want of space when the store was stopped.
+		// What the file lacks is in the Raft log.
+		return errUnflushed
+	}
+	// Freeze. A view that took the snapshot before has also taken its file
+	// transaction, since mu was held for both: no view can see a file that is
+	// newer than its memtables.
+	s.mu.Lock()
+	snap := s.current.Load()
+	if snap.seq == s.durable.Load().seq {
+		s.mu.Unlock()
+		return nil
+	}
+	freezing := *snap
+	freezing.immutable, freezing.active = snap.active, newMemtable()
+	s.current.Store(&freezing)
+	s.progress.Notify()
+	s.mu.Unlock()
+
+	start := time.Now()
+	if err := s.writeOnceThereIsSpace(snap); err != nil {
+		return err
+	}
+	s.measure()
+	s.flushed.count.Add(1)
+	s.flushed.records.Add(uint64(len(snap.active.history)))
+	s.flushed.nanos.Add(uint64(time.Since(start)))
+
+	// Drop. Views taken from here on find in the file what the memtable held.
+	s.mu.Lock()
+	dropped := *s.current.Load()
+	dropped.immutable = nil
+	s.current.Store(&dropped)
+	s.durable.Store(&durableState{seq: snap.seq, meta: snap.meta})
+	s.progress.Notify()
+	s.mu.Unlock()
+	s.dropKeptDelta(snap.seq)
+	return nil
+}
+
+var errReplaced = errors.New("the state was replaced meanwhile")
+
+var errUnflushed = errors.New("the last changes are not in the state file, for want of space; the next start applies them from the log")
+
+// spaceRetry is how often a flush that found no space is tried again.
+const spaceRetry = time.Second
+
+// writeOnceThereIsSpace writes an immutable memtable into the file. While the disk is
+// full, changes gather in memory, up to twice the buffer's bound; then applying
+// waits.
+//
+// Needs flushing, and releases it between attempts: a second state file may be what fills the
+// disk, and its maker needs the lock to swap it in or give it up.
+func (s *State) writeOnceThereIsSpace(snap *snapshot) error {
+	pause := func() error {
+		s.flushing.Unlock()
+		err := s.pauseForSpace()
+		s.flushing.Lock()
+		if s.current.Load().file != snap.file {
+			return errReplaced
+		}
+		return cmp.Or(err, s.Err())
+	}
+	done := 0
+	err := s.retryForSpace(pause, func() error {
+		return snap.file.flush(snap.active, &snap.meta, snap.members, snap.active.members, &done)
+	})
+	switch {
+	case err == nil || errors.Is(err, errReplaced):
+		return err
+	case errors.Is(err, command.ErrStopping):
+		return errUnflushed
+	case errors.Is(err, command.ErrDamaged):
+		// Nothing more goes into this file. Changes gather in memory until another
+		// one takes its place.
+		s.unwritable.Store(snap.file)
+		return snap.file.damage.note(damagedFile(err))
+	default:
+		return s.failWith(fmt.Errorf("flush state: %w", err))
+	}
+}
+
+// onceThereIsSpace writes to the state file. A full disk is not a broken one: the
+// transaction that found it so has been rolled back, and write is called again
+// until there is space, or with command.ErrStopping until the state is closed.
+func (s *State) onceThereIsSpace(write func() error) error {
+	return s.retryForSpace(s.pauseForSpace, write)
+}
+
+// retryForSpace is onceThereIsSpace with a pause of the caller's, whose error ends it.
+func (s *State) retryForSpace(pause, write func() error) error {
+	for told := false; ; {
+		err := s.cfg.Disk.CheckSpace()
+		if err == nil {
+			err = write()
+		}
+		switch {
+		case err == nil:
+			if told {
+				s.log.Info("there is space again: the state is written")
+			}
+			return nil
+		case !disk.Full(err) && !disk.Scarce(err):
+			return err
+		case !told:
+			why := "the disk is full: the state waits for space"
+			if disk.Scarce(err) {
+				why = "the process lacks descriptors or memory: the state waits"
+			}
+			s.log.Error(why, "error", err)
+			told = true
+		}
+		if err := pause(); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *State) pauseForSpace() error {
+	select {
+	case <-time.After(spaceRetry):
+		return nil
+	case <-s.stop:
+		return command.ErrStopping
+	}
+}

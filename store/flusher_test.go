@@ -1,0 +1,75 @@
+package store
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// withFlushWaiting returns a state whose flush of the key "own" waits for space until free is called.
+func withFlushWaiting(t *testing.T) (s *State, free func()) {
+	t.Helper()
+	dir := t.TempDir()
+	var space atomic.Uint64
+	volume := disk.New(dir, hclog.NewNullLogger(), nil)
+	volume.Space = func(string) (uint64, error) { return space.Load(), nil }
+	free = func() { space.Store(1 << 40) }
+	s = openTestState(t, StateConfig{Dir: dir, Disk: volume})
+	putKey(t, s, "own", "1")
+	go func() { _ = s.Flush(t.Context()) }()
+	eventually(t, "the beginning of the flush", func() bool { return s.current.Load().immutable != nil })
+	return s, free
+}
+
+// withoutWaiting returns the error of do, which has to end by itself.
+func withoutWaiting(t *testing.T, what string, do func() error) error {
+	t.Helper()
+	done := make(chan error, 1)
+	go func() { done <- do() }()
+	eventually(t, "the end of "+what, func() bool { return len(done) > 0 })
+	return <-done
+}
+
+// The second file may be what fills the disk.
+func TestARewriteGivesWayToAFlushThatWaitsForSpace(t *testing.T) {
+	t.Parallel()
+	s, free := withFlushWaiting(t)
+	if withoutWaiting(t, "the rewrite", s.rewrite) == nil {
+		t.Error("a file was rewritten in the middle of a flush")
+	}
+	if _, err := os.Stat(filepath.Join(s.cfg.Dir, rewriteName)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the second file is left: %v", err)
+	}
+	free()
+	mustFlush(t, s)
+	got, err := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)}).Get("own")
+	wantValue(t, got, err, "1")
+}
+
+// The swap frees the space of the old file, and the flush into that file is void.
+func TestACopyIsSwappedInPastAFlushThatWaitsForSpace(t *testing.T) {
+	t.Parallel()
+	s, free := withFlushWaiting(t)
+	from := someState(t)
+	receiveCopy(t, s, writeCopy(t, from))
+	if err := withoutWaiting(t, "the swap", func() error { return s.SwapCopy(true) }); err != nil {
+		t.Fatal(err)
+	}
+	free()
+	putKey(t, from, "later", "2")
+	putKey(t, s, "later", "2")
+	mustFlush(t, s)
+	again := openTestState(t, StateConfig{Dir: copyOfFiles(t, s)})
+	if again.Head() != from.Head() {
+		t.Errorf("the file is at %+v, not at %+v", again.Head(), from.Head())
+	}
+	got, err := again.Get("own")
+	wantValue(t, got, err, "-")
+}
