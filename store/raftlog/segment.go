@@ -159,6 +159,11 @@ func (s *segmentWriter) begin() *segmentWrite {
 	return w
 }
 
+// evictUnit is in what pieces a segment leaves the page cache once it is durable. Raft reads recent
+// entries from memory and older ones rarely, so their pages would only displace those of the state;
+// and the system fills a page that was just freed much faster than one it has to provide.
+const evictUnit = 2 << 20
+
 // commit ends a write, behind which the segment has entries at those offsets.
 func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) error {
 	var index uint64
@@ -176,6 +181,9 @@ func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) err
 	}
 	if err := s.file.Sync(); err != nil {
 		return err
+	}
+	if from, to := s.end&^(evictUnit-1), w.done&^(evictUnit-1); from < to {
+		evict(s.file, from, to)
 	}
 	s.end, s.index = w.done, index
 	s.entries.Store(&offsets)

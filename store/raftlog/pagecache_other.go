@@ -1,0 +1,8 @@
+//go:build !linux
+
+package raftlog
+
+import "github.com/hashicorp/raft-wal/types"
+
+// evict leaves the page cache to the system.
+func evict(types.WritableFile, int64, int64) {}
