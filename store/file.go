@@ -59,7 +59,9 @@ type stateFile struct {
 	sums *pageSums
 	// tables is where the tables begin, as of the last transaction that was read.
 	tables atomic.Pointer[tableRoots]
-	// spoilt says why nothing in the file is to be believed any more.
+	// cache holds records of the newest transaction that was read.
+	cache atomic.Pointer[readCache]
+	// corrupt says why nothing in the file is to be believed any more.
 	corrupt atomic.Pointer[error]
 	// disk is told of each transaction; nil where nobody watches.
 	disk *disk.Disk

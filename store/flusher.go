@@ -108,11 +108,18 @@ func (s *State) flushDue() (due time.Duration, ok bool) {
 	switch {
 	case s.Err() != nil || snap.seq == durable || snap.file == s.unwritable.Load():
 		return 0, false
-	case s.wanted.Load() > durable || snap.active.bytes >= s.cfg.BufferBytes || snap.active.since.IsZero():
+	case s.wanted.Load() > durable || s.ripe(snap.active) || snap.active.since.IsZero():
 		return 0, true
 	default:
 		return s.cfg.BufferAge - time.Since(snap.active.since), true
 	}
+}
+
+// ripe reports whether a memtable is large enough to be flushed. Small changes gain by waiting, since
+// more of them then share a page of keys. Large ones fill pages of their own, and only take memory.
+func (s *State) ripe(m *memtable) bool {
+	const largeChange = 16 << 10
+	return m.bytes >= s.cfg.BufferBytes || m.bytes >= flushBytes && m.bytes >= largeChange*int64(len(m.history))
 }
 
 // flushOnce writes what has been published into the file.

@@ -2,9 +2,11 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -72,4 +74,19 @@ func TestACopyIsSwappedInPastAFlushThatWaitsForSpace(t *testing.T) {
 	}
 	got, err := again.Get("own")
 	wantValue(t, got, err, "-")
+}
+
+func TestLargeValuesAreFlushedBeforeTheBufferIsFull(t *testing.T) {
+	fill := func(size int) *State {
+		s := openTestState(t, StateConfig{})
+		for i := range flushBytes / size {
+			putKey(t, s, fmt.Sprint(i), strings.Repeat("v", size))
+		}
+		return s
+	}
+	small, large := fill(4<<10), fill(64<<10)
+	eventually(t, "a flush of large values", func() bool { return large.Stats().Flushes > 0 })
+	if due, _ := small.flushDue(); due <= 0 || small.Stats().Flushes > 0 {
+		t.Error("small values do not wait")
+	}
 }

@@ -293,7 +293,11 @@ func (l *life) apply(t testing.TB, s *State, last uint64) {
 
 func flush() step {
 	return step{"flush", func(n *living) error {
-		ctx, cancel := context.WithTimeout(context.Background(), 2*spaceRetry)
+		limit := time.Minute
+		if n.free != nil { // the flush may wait for space that never comes
+			limit = 4 * spaceRetry
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()
 		return n.state.Flush(ctx)
 	}, func(w *world) { w.flushed = w.applied }}

@@ -543,14 +543,14 @@ func (s *State) publish(b *Batch) error {
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	s.watches.wake(b.top.history[b.own:])
-	if first || n.active.bytes >= s.cfg.BufferBytes {
+	if first || s.ripe(n.active) {
 		s.wakeFlusher()
 	}
 	return nil
 }
 
 // runMarkerSync syncs the marker, and the checksums of the state file, every BufferAge, until
-// stop.
+// stop. It trims the read cache as often.
 func (s *State) runMarkerSync() {
 	tick := time.NewTicker(s.cfg.BufferAge)
 	defer tick.Stop()
@@ -562,6 +562,7 @@ func (s *State) runMarkerSync() {
 			}
 			file, _ := s.filed()
 			file.sums.file.sync(&s.flushing)
+			file.trimCache()
 		case <-s.stop:
 			return
 		}

@@ -69,14 +69,26 @@ func (v *View) Stamp() (command.Stamp, time.Time) {
 // Get returns the record of key, or command.ErrKeyNotFound, or
 // command.ErrDamaged.
 func (v *View) Get(key string) (command.Record, error) {
-	l, ok, err := v.find(key, false)
+	buffered := v.buffered(key)
+	var cache *readCache
+	if buffered == nil && v.limit == 0 && v.file != nil { // the file alone has the answer
+		cache = v.file.cache()
+	}
+	if rec, ok := cache.get(key); ok {
+		return rec, nil
+	}
+	l, ok, err := v.locate(key, buffered, false)
 	if err != nil {
 		return command.Record{}, err
 	}
 	if !ok || l.deleted {
 		return command.Record{}, command.ErrKeyNotFound
 	}
-	return v.record(key, l, nil)
+	rec, err := v.record(key, l, nil)
+	if err == nil {
+		cache.add(rec)
+	}
+	return rec, err
 }
 
 // Scan calls fn for each record whose key starts with prefix and is greater
@@ -219,10 +231,22 @@ func (o *overlay) forgotten(l located) bool { return l.deleted && l.at.rev < o.o
 // find returns the key's last change. With buried, a deleted key's delete is
 // found unless it is forgotten; without, it may be missing.
 func (o *overlay) find(key string, buried bool) (l located, ok bool, err error) {
-	if c, found := o.top.get(key); found {
-		l, ok = inMemory(c), true
-	} else if c, found := o.under.get(key); found {
-		l, ok = inMemory(c), true
+	return o.locate(key, o.buffered(key), buried)
+}
+
+// buffered is the key's last change in the memtables, nil when they have none.
+func (o *overlay) buffered(key string) *change {
+	c, ok := o.top.get(key)
+	if !ok {
+		c, _ = o.under.get(key)
+	}
+	return c
+}
+
+// locate is find for a caller that has asked the memtables.
+func (o *overlay) locate(key string, buffered *change, buried bool) (l located, ok bool, err error) {
+	if buffered != nil {
+		l, ok = inMemory(buffered), true
 	} else {
 		t, err := o.tx()
 		if err != nil {

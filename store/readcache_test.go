@@ -1,0 +1,93 @@
+package store
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// warmCache reads a key of the file until the cache has it.
+func warmCache(t *testing.T, s *State, key, want string) {
+	t.Helper()
+	for range cacheAfter + 2 {
+		got, err := s.Get(key)
+		wantValue(t, got, err, want)
+	}
+	if _, ok := s.current.Load().file.cache.Load().get(key); !ok {
+		t.Fatalf("%s is not cached", key)
+	}
+}
+
+func TestACachedRecordIsServedOnlyToViewsThatHaveIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*testing.T, *State)
+		want   string
+	}{
+		"a put":    {func(t *testing.T, s *State) { putKey(t, s, "k1", "new") }, "new"},
+		"a delete": {func(t *testing.T, s *State) { deleteKey(t, s, "k1") }, "-"},
+		"a delta": {func(t *testing.T, s *State) {
+			ahead := throughACopy(t, s)
+			putKey(t, ahead, "k1", "new")
+			sendCopy(t, ahead, s)
+		}, "new"},
+		"a full copy": {func(t *testing.T, s *State) {
+			other := someState(t)
+			putKey(t, other, "k1", "new")
+			receiveCopy(t, s, writeCopy(t, other))
+			if err := s.SwapCopy(true); err != nil {
+				t.Fatal(err)
+			}
+		}, "new"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := someState(t)
+			putKey(t, s, "k1", "old")
+			mustFlush(t, s)
+			warmCache(t, s, "k1", "old")
+			before := mustView(t, s)
+			defer before.Close()
+			check := func() {
+				for i := 0; i < 2*cacheAfter && !t.Failed(); i++ {
+					got, err := s.Get("k1")
+					wantValue(t, got, err, c.want)
+					now := mustView(t, s)
+					got, err = now.Get("k1")
+					now.Close()
+					wantValue(t, got, err, c.want)
+					got, err = before.Get("k1")
+					wantValue(t, got, err, "old")
+				}
+			}
+			c.change(t, s)
+			check()
+			mustFlush(t, s)
+			check()
+		})
+	}
+}
+
+func TestTheReadCacheIsBoundedAndGivenBack(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	value := strings.Repeat("v", cacheLargest-16)
+	const keys = cacheAfter + cacheBytes/cacheLargest + 100
+	for i := range keys {
+		putKey(t, s, fmt.Sprint(i), value)
+	}
+	mustFlush(t, s)
+	for i := range keys {
+		got, err := s.Get(fmt.Sprint(i))
+		wantValue(t, got, err, value)
+	}
+	file := s.current.Load().file
+	if held := len(file.cache.Load().records) * len(value); held > cacheBytes || held < cacheBytes/2 {
+		t.Errorf("the cache holds %d bytes, with a bound of %d", held, cacheBytes)
+	}
+	file.trimCache()
+	warmCache(t, s, "0", value) // which the full cache lacked
+	if file.trimCache(); file.cache.Load() == nil {
+		t.Error("a cache in use was dropped")
+	}
+	if file.trimCache(); file.cache.Load() != nil {
+		t.Error("an unused cache was kept")
+	}
+}
