@@ -18,5 +18,5 @@ func TestAllocations(t *testing.T) {
 	})
 	// How many writes share an entry depends on how fast the log is, and on the
 	// scheduler: 12 to 17 were seen.
-	allocs.Check(t, 5000, allocs.Ceilings{"BenchmarkPropose/log=wal/clients=128": 16})
+	allocs.CheckVarying(t, 5000, allocs.Ceilings{"BenchmarkPropose/log=wal/clients=128": 18})
 }
