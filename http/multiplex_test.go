@@ -91,7 +91,7 @@ func TestSharedConnectionsAnswerAsOthersDo(t *testing.T) {
 			if name == "Date" || name == headerRequestID || name == "Content-Length" {
 				continue
 			}
-			if got := got.Fields.Get(name); got != res.Header.Get(name) {
+			if got := got.Response().Header.Get(name); got != res.Header.Get(name) {
 				t.Errorf("%s %s: %s is %q; alone %q", ask.method, ask.target, name, got, res.Header.Get(name))
 			}
 		}

@@ -71,13 +71,3 @@ func (f *Fields) text() (text string, ok bool) {
 	text, *f = string((*f)[n:][:size]), (*f)[n:][size:]
 	return text, true
 }
-
-// Get is the first value of a name, which must be spelt as it was sent.
-func (f Fields) Get(name string) string {
-	for n, value := range f.All() {
-		if n == name {
-			return value
-		}
-	}
-	return ""
-}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -50,7 +51,7 @@ func connect(t *testing.T, answer func(w *Response, r *http.Request) bool) *pair
 
 func (p *pair) get(ctx context.Context, target string) (string, bool, error) {
 	a, sent, err := p.Do(ctx, &Request{Method: "GET", Target: target})
-	return fmt.Sprint(a.Status, " ", a.Fields.Get("X-Index"), " ", string(a.Body)), sent, err
+	return fmt.Sprint(a.Status, " ", a.Response().Header.Get("X-Index"), " ", string(a.Body)), sent, err
 }
 
 func TestManyRequestsShareAConnectionAndWaitForNoOther(t *testing.T) {
@@ -78,7 +79,7 @@ func TestManyRequestsShareAConnectionAndWaitForNoOther(t *testing.T) {
 			all.Go(func() {
 				a, sent, err := p.Do(t.Context(), &Request{Method: "PUT", Target: fmt.Sprintf("/a%%20b/%d?n=%d", i, i), Fields: Fields("").With("Idempotency-Key", fmt.Sprint("f", i)), Body: fmt.Append(nil, "body ", i)})
 				want := fmt.Sprintf("PUT /a b/%d f%d body %d", i, i, i)
-				if err != nil || !sent || a.Status != 201 || a.Fields.Get("X-Index") != fmt.Sprint(i) || string(a.Body) != want {
+				if err != nil || !sent || a.Status != 201 || a.Response().Header.Get("X-Index") != fmt.Sprint(i) || string(a.Body) != want {
 					t.Errorf("%d: %+v %q, %v", i, a, a.Body, err)
 				}
 			})
@@ -213,7 +214,7 @@ func FuzzRequest(f *testing.F) {
 			t.Errorf("%q is a request for nothing", payload)
 		}
 		for name, value := range Fields(payload).All() {
-			if got := Fields("").With(name, value).Get(name); got != value {
+			if got := maps.Collect(Fields("").With(name, value).All())[name]; got != value {
 				t.Errorf("%q: %q comes back as %q", name, value, got)
 			}
 		}
