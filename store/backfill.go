@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ func (s *State) Backfill(ctx context.Context, open func(ctx context.Context, req
 	if err != nil {
 		err = fmt.Errorf("backfill: %w", err)
 	}
-	if err == nil || s.isClosed() || s.Backfilled() {
+	if err == nil || s.isClosed() || s.Backfilled() || s.cfg.Disk.CheckSpace() != nil {
 		s.dropPast()
 	}
 	return err
@@ -64,6 +65,7 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	case floor == 0:
 		return nil
 	case floor <= s.OldestRevision():
+		s.dropPast()
 		if err := s.Flush(ctx); err != nil {
 			return err
 		}
@@ -233,18 +235,22 @@ func (s *State) roomFor(bytes int64) error {
 }
 
 // awaitCompaction waits until the file's compaction point is at a revision: the other
-// state had dropped records for it.
+// state had dropped records for it. It does not wait on a full disk, which the past may have filled.
 func (s *State) awaitCompaction(ctx context.Context, to uint64) error {
 	for {
-		progress := s.progress.Wait()
-		if s.OldestRevision() >= to {
-			return s.Flush(ctx)
-		}
-		if err := s.usable(); err != nil {
+		if err := cmp.Or(s.usable(), s.cfg.Disk.CheckSpace()); err != nil {
 			return err
+		}
+		progress := s.progress.Wait()
+		if s.durable.Load().meta.Oldest >= to {
+			return nil
+		}
+		if snap := s.current.Load(); snap.meta.Oldest >= to {
+			s.wantDurable(snap.seq)
 		}
 		select {
 		case <-progress:
+		case <-time.After(spaceRetry):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -263,17 +269,18 @@ func (s *State) clearFloor() error {
 	if file.local().Floor > s.compactTarget() {
 		return errReplaced
 	}
-	return s.onceThereIsSpace(func() error {
-		return file.update(func(tx *writeTx, l *local) error {
-			l.Floor = 0
-			if err := putLocal(tx.Tx, *l); err != nil {
-				return err
-			}
-			m, err := readMeta(tx.Bucket(bucketMeta))
-			if err != nil {
-				return err
-			}
-			return putMeta(tx.Tx, m, nil, false)
-		})
+	if err := s.cfg.Disk.CheckSpace(); err != nil {
+		return err // Backfill is called again
+	}
+	return file.update(func(tx *writeTx, l *local) error {
+		l.Floor = 0
+		if err := putLocal(tx.Tx, *l); err != nil {
+			return err
+		}
+		m, err := readMeta(tx.Bucket(bucketMeta))
+		if err != nil {
+			return err
+		}
+		return putMeta(tx.Tx, m, nil, false)
 	})
 }

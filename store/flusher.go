@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // wakeFlusher makes the flusher look what is due.
@@ -56,9 +55,7 @@ func (s *State) Flush(ctx context.Context) error {
 		if err := s.Err(); err != nil {
 			return err
 		}
-		for w := s.wanted.Load(); w < seq && !s.wanted.CompareAndSwap(w, seq); w = s.wanted.Load() {
-		}
-		s.wakeFlusher()
+		s.wantDurable(seq)
 		select {
 		case <-progress:
 		case <-s.stop:
@@ -67,6 +64,13 @@ func (s *State) Flush(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// wantDurable has the flusher write everything up to a snapshot now.
+func (s *State) wantDurable(seq uint64) {
+	for w := s.wanted.Load(); w < seq && !s.wanted.CompareAndSwap(w, seq); w = s.wanted.Load() {
+	}
+	s.wakeFlusher()
 }
 
 // runFlusher writes memtables into the file when they are due, and drops superfluous
@@ -108,18 +112,21 @@ func (s *State) flushDue() (due time.Duration, ok bool) {
 	switch {
 	case s.Err() != nil || snap.seq == durable || snap.file == s.unwritable.Load():
 		return 0, false
-	case s.wanted.Load() > durable || s.ripe(snap.active) || snap.active.since.IsZero():
+	case s.wanted.Load() > durable || s.ripe(snap) || snap.active.since.IsZero():
 		return 0, true
 	default:
 		return s.cfg.BufferAge - time.Since(snap.active.since), true
 	}
 }
 
-// ripe reports whether a memtable is large enough to be flushed. Small changes gain by waiting, since
-// more of them then share a page of keys. Large ones fill pages of their own, and only take memory.
-func (s *State) ripe(m *memtable) bool {
+// ripe reports whether the active memtable is large enough to be flushed. Small changes gain by waiting,
+// since more of them then share a page of keys. Large ones fill pages of their own, and only take
+// memory. Over a damaged file they wait too: each flush voids the repair that was asked for.
+func (s *State) ripe(snap *snapshot) bool {
 	const largeChange = 16 << 10
-	return m.bytes >= s.cfg.BufferBytes || m.bytes >= flushBytes && m.bytes >= largeChange*int64(len(m.history))
+	m := snap.active
+	large := m.bytes >= flushBytes && m.bytes >= largeChange*int64(len(m.history))
+	return m.bytes >= s.cfg.BufferBytes || large && len(snap.file.damage.ranges()) == 0
 }
 
 // flushOnce writes what has been published into the file.
@@ -178,15 +185,11 @@ var errReplaced = errors.New("the state was replaced meanwhile")
 
 var errUnflushed = errors.New("the last changes are not in the state file, for want of space; the next start applies them from the log")
 
-// spaceRetry is how often a flush that found no space is tried again.
-const spaceRetry = time.Second
-
 // writeOnceThereIsSpace writes an immutable memtable into the file. While the disk is
 // full, changes gather in memory, up to twice the buffer's bound; then applying
 // waits.
 //
-// Needs flushing, and releases it between attempts: a second state file may be what fills the
-// disk, and its maker needs the lock to swap it in or give it up.
+// Needs flushing, and releases it between attempts.
 func (s *State) writeOnceThereIsSpace(snap *snapshot) error {
 	pause := func() error {
 		s.flushing.Unlock()
@@ -213,50 +216,5 @@ func (s *State) writeOnceThereIsSpace(snap *snapshot) error {
 		return snap.file.damage.note(damagedFile(err))
 	default:
 		return s.failWith(fmt.Errorf("flush state: %w", err))
-	}
-}
-
-// onceThereIsSpace writes to the state file. A full disk is not a broken one: the
-// transaction that found it so has been rolled back, and write is called again
-// until there is space, or with command.ErrStopping until the state is closed.
-func (s *State) onceThereIsSpace(write func() error) error {
-	return s.retryForSpace(s.pauseForSpace, write)
-}
-
-// retryForSpace is onceThereIsSpace with a pause of the caller's, whose error ends it.
-func (s *State) retryForSpace(pause, write func() error) error {
-	for told := false; ; {
-		err := s.cfg.Disk.CheckSpace()
-		if err == nil {
-			err = write()
-		}
-		switch {
-		case err == nil:
-			if told {
-				s.log.Info("there is space again: the state is written")
-			}
-			return nil
-		case !disk.Full(err) && !disk.Scarce(err):
-			return err
-		case !told:
-			why := "the disk is full: the state waits for space"
-			if disk.Scarce(err) {
-				why = "the process lacks descriptors or memory: the state waits"
-			}
-			s.log.Error(why, "error", err)
-			told = true
-		}
-		if err := pause(); err != nil {
-			return err
-		}
-	}
-}
-
-func (s *State) pauseForSpace() error {
-	select {
-	case <-time.After(spaceRetry):
-		return nil
-	case <-s.stop:
-		return command.ErrStopping
 	}
 }

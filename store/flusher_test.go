@@ -90,3 +90,12 @@ func TestLargeValuesAreFlushedBeforeTheBufferIsFull(t *testing.T) {
 		t.Error("small values do not wait")
 	}
 }
+
+func TestNoEarlyFlushVoidsARepair(t *testing.T) {
+	s, stream := awaitingRepair(t, StateConfig{})
+	putKey(t, s, "large", strings.Repeat("v", flushBytes))
+	if due, _ := s.flushDue(); due <= 0 {
+		t.Error("the large value does not wait")
+	}
+	receiveCopy(t, s, stream)
+}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // A state of which only some ranges are damaged asks for those alone: what
@@ -205,7 +206,7 @@ func (t *repairTaker) pointers(page []byte) error {
 
 // receiveRange takes in a repair and puts it in place.
 func (s *State) receiveRange(in *copyReader, h *copyHeader) (*meta, error) {
-	ask := s.repairRequest()
+	file, ask := s.current.Load().file, s.repairRequest()
 	if ask == nil {
 		return nil, command.ErrNotReady.With("there is nothing to repair")
 	}
@@ -215,21 +216,31 @@ func (s *State) receiveRange(in *copyReader, h *copyHeader) (*meta, error) {
 		return nil, err
 	}
 	t.oldest, t.dropped = min(state.Meta.Oldest, ask.Oldest), ask.Oldest
+	var m *meta
+	err = s.onceThereIsSpace(func() (err error) {
+		m, err = s.putRanges(file, h, ask, t)
+		return err
+	})
+	return m, err
+}
+
+// putRanges mends a file with what came for it, unless it has changed since the request.
+func (s *State) putRanges(file *stateFile, h *copyHeader, ask *repairAsk, t *repairTaker) (*meta, error) {
 	s.flushing.Lock()
 	defer s.flushing.Unlock()
 	snap, m := s.current.Load(), &s.durable.Load().meta
-	if m.Revision != h.Revision || m.Lineage != h.Lineage {
+	if snap.file != file || m.Revision != h.Revision || m.Lineage != h.Lineage {
 		return nil, command.ErrNotReady.With("the file has moved on from revision %d to %d; ask again", h.Revision, m.Revision)
 	}
-	if snap.immutable != nil && snap.file != s.unwritable.Load() {
-		return nil, command.ErrNotReady.With("a flush waits for space; ask again")
+	if snap.immutable != nil && snap.file != s.unwritable.Load() && s.Err() == nil {
+		return nil, disk.ErrNoSpace // for which a flush waits, half done
 	}
 	// The list may have grown since the request: what did not come is not mended.
 	ask.Ranges = slices.DeleteFunc(ask.Ranges, func(r repairRange) bool { return !t.brings(&r) })
 	if len(ask.Ranges) == 0 {
 		return nil, command.ErrNotRepaired
 	}
-	if err := s.onceThereIsSpace(func() error { return snap.file.repair(ask, t) }); err != nil {
+	if err := snap.file.repair(ask, t); err != nil {
 		return nil, err
 	}
 	for _, r := range ask.Ranges {

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // A restore makes a new state file of an archive, beside the one in use, and puts
@@ -80,7 +81,7 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 			ahead.out.discard()
 		}
 	}()
-	err = s.onceThereIsSpace(func() error {
+	attempt := func() error {
 		if err := s.Err(); err != nil {
 			return fmt.Errorf("%v", err) // which space would not heal
 		}
@@ -100,7 +101,13 @@ func (b *Batch) restore(c *command.Restore) (revision uint64, err error) {
 			_ = os.Remove(r.path)
 		}
 		return err
-	})
+	}
+	if ahead != nil { // its file has taken the space already, and the swap frees that of the old one
+		if err = attempt(); !disk.Full(err) && !disk.Scarce(err) {
+			return revision, err
+		}
+	}
+	err = s.onceThereIsSpace(attempt)
 	return revision, err
 }
 

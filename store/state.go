@@ -543,7 +543,7 @@ func (s *State) publish(b *Batch) error {
 	s.applied.advance(n.meta.Applied)
 	s.revised.advance(n.meta.Revision)
 	s.watches.wake(b.top.history[b.own:])
-	if first || s.ripe(n.active) {
+	if first || s.ripe(n) {
 		s.wakeFlusher()
 	}
 	return nil

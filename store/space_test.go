@@ -1,0 +1,119 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// tightDisk is full while tight is set and a certain file exists.
+type tightDisk struct {
+	cfg            StateConfig
+	tight, refused atomic.Bool
+}
+
+func filledBy(t *testing.T, name string) *tightDisk {
+	dir := t.TempDir()
+	d := &tightDisk{cfg: StateConfig{Dir: dir, Disk: disk.New(dir, hclog.NewNullLogger(), nil)}}
+	d.cfg.Disk.Space = func(string) (uint64, error) {
+		if _, err := os.Stat(filepath.Join(dir, name)); err == nil && d.tight.Load() {
+			d.refused.Store(true)
+			return 0, nil
+		}
+		return disk.DefaultReserve, nil // so little that the Disk asks each time
+	}
+	return d
+}
+
+func TestARestoreDoesNotWaitForTheSpaceOfItsOwnFile(t *testing.T) {
+	t.Parallel()
+	d := filledBy(t, filepath.Join(archivesName, "ahead-1"))
+	s := openTestState(t, d.cfg)
+	_, archive := archivedCluster(t)
+	c := stageArchive(t, s, archive)
+	if err := s.BuildRestore(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
+	d.tight.Store(true)
+	if err := withoutWaiting(t, "the restore", func() error { _, err := restoreNow(t, s, c); return err }); err != nil {
+		t.Fatal(err)
+	}
+	if len(liveRecords(t, s)) != 51 {
+		t.Error("the archive is not restored")
+	}
+}
+
+func TestABackfillGivesUpTheFileThatFillsTheDisk(t *testing.T) {
+	t.Parallel()
+	for _, compacted := range []bool{false, true} {
+		d, from := filledBy(t, rewriteName), eventful(t, StateConfig{})
+		s := newLearner(t, from, d.cfg)
+		putKey(t, s, "x", "1")
+		want := disk.ErrNoSpace
+		if compacted { // then the past is not needed any more
+			if s.Backfill(t.Context(), cutAfter(answering(from), 300<<10, new(int64))) == nil {
+				t.Fatal("the stream was not cut")
+			}
+			inOneEntry(t, s, func(b *Batch) { b.Compact(b.Revision()) })
+			want = nil
+		}
+		d.tight.Store(true)
+		if err := withoutWaiting(t, "the backfill", func() error { return s.Backfill(t.Context(), answering(from)) }); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+		if err := d.cfg.Disk.CheckSpace(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestACopyThatBrokeOffGivesWayToAFlush(t *testing.T) {
+	t.Parallel()
+	d := filledBy(t, incomingName)
+	s, stream := openTestState(t, d.cfg), writeCopy(t, someState(t))
+	if _, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream[:len(stream)/2])); err == nil {
+		t.Fatal("half of a copy was taken")
+	}
+	d.tight.Store(true)
+	putKey(t, s, "x", "1")
+	if err := withoutWaiting(t, "the flush", func() error { return s.Flush(t.Context()) }); err != nil || !d.refused.Load() {
+		t.Errorf("flush: %v; the disk was full: %v", err, d.refused.Load())
+	}
+}
+
+// awaitingRepair returns a state with a damaged range, and a peer's answer to its request.
+func awaitingRepair(t *testing.T, cfg StateConfig) (*State, []byte) {
+	from, s := someState(t), openTestState(t, cfg)
+	fillFile(t, from)
+	sendCopy(t, from, s)
+	_ = s.current.Load().file.damage.note(damagedAt(bucketKeys, []byte("key/123"), command.ErrDamaged))
+	return s, answer(t, from, s.CopyRequest(false))
+}
+
+func TestARepairThatWaitsForSpaceHoldsUpNoRewrite(t *testing.T) {
+	t.Parallel()
+	d := filledBy(t, stateName)
+	s, stream := awaitingRepair(t, d.cfg)
+	d.tight.Store(true)
+	repaired := make(chan error, 1)
+	go func() {
+		_, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream))
+		repaired <- err
+	}()
+	eventually(t, "the wait for space", d.refused.Load)
+	if err := withoutWaiting(t, "the rewrite", s.rewrite); err != nil {
+		t.Error(err)
+	}
+	d.tight.Store(false)
+	if err := <-repaired; !errors.Is(err, command.ErrNotReady) {
+		t.Errorf("the repair of a file that was replaced: %v", err)
+	}
+}
