@@ -222,6 +222,8 @@ type State interface {
 	// LeapRequest asks for what it lacks only if that is much, and a delta; nil when
 	// a copy is not what it lacks.
 	LeapRequest() []byte
+	// RoomForCopy is command.ErrDiskFull while no copy is to be asked for, since the last did not fit.
+	RoomForCopy() error
 	// WriteCopy answers a request: with what changed since the asker's revision
 	// where history still has it, with the damaged ranges it named, else with
 	// everything. A writer that has a method CopyKind(kind string) is told of which

@@ -128,6 +128,9 @@ func (n *Node) takeCopy(ctx context.Context, full bool, open opener) (command.Ca
 	var before []byte // request of the try before
 	tries, damaged, begun := 0, 0, false
 	for {
+		if err := n.parts.State.RoomForCopy(); err != nil {
+			return command.CatchUp{}, err
+		}
 		req := n.parts.State.CopyRequest(full)
 		if !bytes.Equal(req, before) {
 			tries, damaged, before = 0, 0, req

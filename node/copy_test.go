@@ -19,9 +19,12 @@ import (
 type brokenState struct {
 	State
 	reached byte
+	noRoom  error
 	asked   []string
 	receive func(s *brokenState, try int, full bool) error
 }
+
+func (s *brokenState) RoomForCopy() error { return s.noRoom }
 
 func (s *brokenState) CopyRequest(full bool) []byte {
 	if full {
@@ -130,4 +133,16 @@ func TestWhatIsDamagedTwiceAtOnePlaceIsTakenWhole(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestACopyThatDoesNotFitIsNotAskedForAgainAtOnce(t *testing.T) {
+	s := &brokenState{receive: func(s *brokenState, _ int, _ bool) error {
+		s.noRoom = command.ErrDiskFull
+		return s.noRoom
+	}}
+	takeFrom(t, s, echo, func(_ command.CatchUp, err error) {
+		if !errors.Is(err, command.ErrDiskFull) || len(s.asked) != 1 {
+			t.Errorf("after %d tries: %v", len(s.asked), err)
+		}
+	})
 }

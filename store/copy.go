@@ -63,6 +63,8 @@ type copyRequest struct {
 	Most  int64 `json:"most,omitempty"`
 	// Present says that a full copy may leave out the past.
 	Present bool `json:"present,omitempty"`
+	// NoLease says that the last copy did not fit: the sender keeps nothing if this one breaks off.
+	NoLease bool `json:"no_lease,omitempty"`
 	// Resume is how far a full copy had come when it broke off.
 	Resume *copyResume `json:"resume,omitempty"`
 	// Repair asks for what is damaged, and if that cannot be had, for everything.
@@ -123,7 +125,8 @@ type CopyStats struct {
 
 // copies is the state's dealings with copies of other nodes.
 type copies struct {
-	receiving sync.Mutex // held by ReceiveCopy
+	receiving sync.Mutex                // held by ReceiveCopy
+	unfit     atomic.Pointer[unfitCopy] // nil unless the last copy that ended found no room
 
 	mu      sync.Mutex
 	staged  *meta              // complete in incoming/, not swapped in yet
@@ -152,6 +155,7 @@ func (s *State) CopyRequest(full bool) []byte {
 	req := copyRequest{
 		Format: stateFormat, Full: full, Cluster: m.Cluster.ID,
 		Revision: m.Revision, Lineage: m.Lineage, Applied: m.Applied,
+		NoLease: s.copies.unfit.Load() != nil,
 		Present: s.cfg.PresentFirst && !full && (m.Revision == 0 || snap.file.floor(m.Oldest) > m.Oldest),
 	}
 	if found := s.current.Load().file.damage.ranges(); len(found) > 0 && !full {

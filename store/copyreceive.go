@@ -25,13 +25,19 @@ import (
 // A stream that ends early is io.ErrUnexpectedEOF; one that does not match its
 // checksums is command.ErrDamaged; a delta that does not follow from this state is
 // command.ErrDiverged, and changes nothing; a repair without what is damaged is
-// command.ErrNotRepaired, and mends nothing.
+// command.ErrNotRepaired, and mends nothing; a copy that does not fit is command.ErrDiskFull.
 func (s *State) ReceiveCopy(ctx context.Context, r io.Reader) (CopyStats, error) {
 	if !s.copies.receiving.TryLock() {
 		return CopyStats{}, errors.New("receive copy: another copy is being received")
 	}
 	defer s.copies.receiving.Unlock()
+	began := time.Now()
 	stats, err := s.receiveCopy(ctx, r)
+	if err == nil {
+		s.copies.unfit.Store(nil)
+	} else if disk.Full(err) {
+		err = s.noteUnfit(err, time.Since(began))
+	}
 	if s.isClosed() {
 		s.dropIncoming() // Close may have found it in use
 	}

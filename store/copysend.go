@@ -75,7 +75,7 @@ func (s *State) writeCopy(out *copyWriter, req *copyRequest) (err error) {
 	compaction, release := s.holdCompaction()
 	send := &copySender{s: s, out: out, compaction: compaction}
 	defer func() {
-		if err != nil && send.records() > 0 {
+		if err != nil && send.records() > 0 && !req.NoLease {
 			time.AfterFunc(copyLease, release)
 		} else {
 			release()

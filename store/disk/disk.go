@@ -261,6 +261,15 @@ func (d *Disk) Reserve() uint64 {
 	return d.limits.Load().Reserve
 }
 
+// Free asks the system how many bytes are free; 0 when it does not say.
+func (d *Disk) Free() uint64 {
+	if d == nil {
+		return 0
+	}
+	free, _ := d.measure()
+	return free
+}
+
 // SpaceLeft says how much space there is above the floor, and whether the disk is full.
 func (d *Disk) SpaceLeft() (left uint64, full bool) {
 	if d == nil || !d.full.Load() {

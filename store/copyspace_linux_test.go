@@ -1,0 +1,69 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/faultfs"
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// hangsUp takes so many bytes.
+type hangsUp struct{ left int }
+
+func (w *hangsUp) Write(b []byte) (int, error) {
+	if w.left -= len(b); w.left < 0 {
+		return 0, io.ErrClosedPipe
+	}
+	return len(b), nil
+}
+
+func TestACopyThatDoesNotFitHoldsNoHistoryAtItsSender(t *testing.T) {
+	volume := faultfs.Mount(t)
+	from, s := eventful(t, StateConfig{}), openTestState(t, StateConfig{Dir: volume.Path()})
+	stream := writeCopy(t, from)
+	leased := func() bool {
+		if from.WriteCopy(t.Context(), s.CopyRequest(true), &hangsUp{len(stream) / 2}) == nil {
+			t.Fatal("the copy did not break off")
+		}
+		return from.copies.held.Load() > 0
+	}
+	volume.Fail(faultfs.Fault{At: volume.Ops() + 1, Forever: true, Err: syscall.ENOSPC})
+	if _, err := s.ReceiveCopy(t.Context(), bytes.NewReader(stream)); !errors.Is(err, command.ErrDiskFull) {
+		t.Errorf("a copy onto a full disk: %v", err)
+	}
+	if leased() {
+		t.Error("history is held for a node that has no room")
+	}
+	volume.Heal()
+	receiveCopy(t, s, stream)
+	if !leased() {
+		t.Error("no history is held for a node that has room again")
+	}
+}
+
+func TestNoCopyIsAskedForUntilThereIsSpaceOrTimeHasPassed(t *testing.T) {
+	dir := t.TempDir()
+	var free atomic.Uint64
+	volume := disk.New(dir, hclog.NewNullLogger(), nil)
+	volume.Space = func(string) (uint64, error) { return free.Load() << 20, nil }
+	s := openTestState(t, StateConfig{Dir: dir, Disk: volume})
+	free.Store(800)
+	_ = s.noteUnfit(syscall.ENOSPC, time.Minute)
+	for mib, want := range map[uint64]error{700: command.ErrDiskFull, 810: command.ErrDiskFull, 1000: nil} {
+		free.Store(mib)
+		if err := s.RoomForCopy(); !errors.Is(err, want) {
+			t.Errorf("with %d MiB: %v, want %v", mib, err, want)
+		}
+	}
+	_ = s.noteUnfit(syscall.EDQUOT, 0)
+	eventually(t, "the end of the pause", func() bool { return s.RoomForCopy() == nil })
+}
