@@ -18,7 +18,7 @@ import (
 // raftReadBuffer takes in a usual burst of replication with one read.
 const raftReadBuffer = 64 << 10
 
-var errMayNotLead = errors.New("this node may not lead: it is no voter")
+var errMayNotLead = errors.New("this node may not lead: it is no voter, is leaving, or its disk or its copy is unfit")
 
 // errPaused is the answer to a leader while Node.Paused.
 const errPaused = remoteError("replication to this node is paused")
