@@ -330,7 +330,8 @@ func (n *Node) lacks(id string) int {
 func (n *Node) betterDiskVoter(d command.Disk) string {
 	for _, id := range n.transferCandidates() {
 		r, ok := n.reports.get(id)
-		if !ok || !n.level(id) {
+		// Writes are held while the target catches up. Only a full disk is worth that.
+		if !ok || !n.level(id) || r.trails && d.State != command.DiskFull {
 			continue
 		}
 		latency := time.Duration(r.DiskLatencyMS) * time.Millisecond

@@ -233,6 +233,24 @@ func TestALeaderHandsOverToAVoterWithABetterDisk(t *testing.T) {
 	}
 }
 
+// Writes are held while the target of a hand-over catches up, and few entries may be many bytes.
+func TestOnlyAFullDiskIsWorthHandingOverToAVoterThatTrails(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, _ := onFakeDisks(t)
+		leader := c.leader()
+		c.reported(leader, command.DiskOK)
+		for _, when := range []struct {
+			state     command.DiskState
+			lacking   uint64
+			handsOver bool
+		}{{command.DiskSlow, 0, true}, {command.DiskSlow, 1, false}, {command.DiskFull, 1, true}} {
+			if to := leader.n.Load().BetterDiskVoter(command.Disk{State: when.state, Latency: time.Second}, when.lacking); (to != "") != when.handsOver {
+				t.Errorf("%+v: it hands over to %q", when, to)
+			}
+		}
+	})
+}
+
 // A disk that is full again soon is no reason to refuse a write either, while another voter
 // has space.
 func TestNoWriteIsRefusedForAFullDiskWhileAnotherVoterHasSpace(t *testing.T) {

@@ -2,9 +2,12 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // Raft lets tests do to Raft what no caller of a node can.
@@ -58,3 +61,14 @@ func Probations(at ...time.Time) (all []time.Duration) {
 
 // WriteWait bounds how long AwaitWrite waits.
 const WriteWait = writeWait
+
+// BetterDiskVoter is whom a leader with a disk would hand over to, if all other voters had twice
+// reported a good disk and the lack of so many entries.
+func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
+	others, _ := n.voters()
+	last := n.raft.LastIndex()
+	for _, id := range slices.Concat(others, others) {
+		n.reports.record(id, Report{LastIndex: last - lacking, Disk: command.DiskOK}, equal, n.cfg.Clock.Steady(), last)
+	}
+	return n.betterDiskVoter(d)
+}

@@ -47,6 +47,9 @@ type reported struct {
 	// perSecond is how many entries the member came closer to the leader's
 	// applied index per second between its last two reports.
 	perSecond float64
+	// trails says that the member still lacked what the leader had applied at its report before. Few
+	// entries may be many bytes.
+	trails bool
 }
 
 // record keeps a report, and what comparing it has shown. A comparison that could
@@ -58,7 +61,7 @@ func (r *reports) record(id string, rep Report, v verdict, at time.Duration, lea
 		r.byID = map[string]reported{}
 	}
 	old, known := r.byID[id]
-	now := reported{Report: rep, at: at, leader: leader, equal: old.equal, differs: old.differs}
+	now := reported{Report: rep, at: at, leader: leader, equal: old.equal, differs: old.differs, trails: rep.LastIndex < old.leader}
 	switch v {
 	case equal:
 		now.equal, now.differs = rep.Revision, 0
