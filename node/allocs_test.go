@@ -12,9 +12,9 @@ func TestAllocations(t *testing.T) {
 	// write. What the log allocates has ceilings in store.
 	allocs.Check(t, 1000, allocs.Ceilings{
 		"BenchmarkPropose/log=memory/clients=1": 75, // 4 of them ask Raft who votes: see asyncLog
-		"BenchmarkRead/stale":                   5,
-		"BenchmarkRead/default":                 10,
-		"BenchmarkRead/consistent":              25,
+		"BenchmarkRead/stale":                   1,
+		"BenchmarkRead/default":                 5,
+		"BenchmarkRead/consistent":              18,
 	})
 	// How many writes share an entry depends on how fast the log is, and on the
 	// scheduler: 12 to 17 were seen.

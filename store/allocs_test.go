@@ -13,8 +13,8 @@ func TestAllocations(t *testing.T) {
 		"BenchmarkApply64Puts/over_0_keys":    147,
 		"BenchmarkPublishBesideWatches/10000": 9,
 		"BenchmarkGet/memory":                 0,
-		"BenchmarkGet/file":                   7,
-		"BenchmarkView":                       5,
+		"BenchmarkGet/file":                   2,
+		"BenchmarkView":                       1,
 		"BenchmarkScan1000/keys_only_false":   1008,
 		"BenchmarkScan1000/keys_only_true":    1008,
 	})

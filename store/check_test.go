@@ -504,7 +504,7 @@ func TestWhatACrashLeavesIsNoted(t *testing.T) {
 					newest, _ := snap.active.keys.Get(c.rec.Key)
 					return newest == c
 				})
-			}), f.db.Close()); err != nil {
+			}), closeUnsummed(f)); err != nil {
 				t.Fatal(err)
 			}
 			write(t, filepath.Join(path, markerName), markerSlot{seq: 1, index: 120}.encode())

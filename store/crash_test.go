@@ -103,7 +103,7 @@ func TestAStateFileCutShortIsRefused(t *testing.T) {
 	}
 	used := int64(0) // the file is longer than its pages in use
 	v := mustView(t, s)
-	used = v.file.tx.Size()
+	used = v.file.shared.tx.Size()
 	v.Close()
 	for _, size := range []int64{1, 100, 4096, 8192, used / 2, used - 1} {
 		dir := copyOfFiles(t, s)
@@ -184,7 +184,7 @@ func TestNoFlippedBitGivesAWrongAnswerOrEndsTheProcess(t *testing.T) {
 	mustFlush(t, s)
 	truth := map[string]string{}
 	v := mustView(t, s)
-	used := int(v.file.tx.Size())
+	used := int(v.file.shared.tx.Size())
 	if err := v.Scan("", "", func(r command.Record) bool { truth[r.Key] = string(r.Value); return true }); err != nil {
 		t.Fatal(err)
 	}
@@ -234,7 +234,7 @@ func TestNoFlippedBitGivesAWrongAnswerOrEndsTheProcess(t *testing.T) {
 		if err != nil {
 			refused++
 		}
-		if err := f.db.Close(); err != nil {
+		if err := closeUnsummed(f); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -59,6 +59,8 @@ type stateFile struct {
 	sums *pageSums
 	// tables is where the tables begin, as of the last transaction that was read.
 	tables atomic.Pointer[tableRoots]
+	// sharing has the read transaction that views use together.
+	sharing txSharing
 	// cache holds records of the newest transaction that was read.
 	cache atomic.Pointer[readCache]
 	// corrupt says why nothing in the file is to be believed any more.
@@ -311,6 +313,7 @@ func (f *stateFile) retire() error {
 
 // close closes a file that nobody uses, and keeps its checksums.
 func (f *stateFile) close() error {
+	f.sharing.suspend()
 	f.sums.close()
 	return f.db.Close()
 }
@@ -400,6 +403,8 @@ func (f *stateFile) current(tx int64) error {
 func (f *stateFile) update(fn func(tx *writeTx, local *local) error) error {
 	step, end := f.disk.BeginSteps("write the state", disk.Patient)
 	defer end()
+	f.sharing.suspend()
+	defer f.sharing.resume()
 	var tx *bbolt.Tx
 	var was, l local
 	err := guarded(func() (err error) {
@@ -567,55 +572,16 @@ func putMeta(tx *bbolt.Tx, m meta, members []member, setMembers bool) error {
 	return b.Put(recordState, sealJSON(m))
 }
 
-// fileTx is a read transaction of the state file, used by one goroutine at a
-// time.
-type fileTx struct {
-	file   *stateFile
-	tx     *bbolt.Tx
-	pages  pageView    // from the first read on
-	tables *tableRoots // likewise
-}
-
 // tableRoots are the pages at which the tables begin in one transaction.
 type tableRoots struct {
 	tx                         uint64
 	history, keys, tombs, meta uint64
 }
 
-// begin opens a read transaction. It must be closed, and within ten seconds.
-func (f *stateFile) begin() (*fileTx, error) {
-	f.users.Add(1)
-	t := &fileTx{file: f}
-	err := guarded(func() (err error) {
-		if spoilt := f.corrupt.Load(); spoilt != nil {
-			return *spoilt
-		}
-		committed := f.committed.Load()
-		if t.tx, err = f.db.Begin(false); err != nil {
-			return err
-		}
-		if committed > int64(t.tx.ID()) {
-			err = errors.Join(f.current(int64(t.tx.ID())), t.tx.Rollback())
-		}
-		return err
-	})
-	if err != nil {
-		f.users.Done()
-		err = f.damage.note(damagedFile(err))
-		return nil, fmt.Errorf("open view of the state file: %w", err)
-	}
-	return t, nil
-}
-
-func (t *fileTx) close() {
-	_ = t.tx.Rollback() // cannot fail: the transaction is open and read-only
-	t.file.users.Done()
-}
-
 // root returns the page at which a table begins.
 func (t *fileTx) root(table []byte) (root uint64, err error) {
 	if t.tables == nil {
-		t.pages = t.file.view(t.tx)
+		t.pages = t.shared.pages
 		if t.tables = t.file.tables.Load(); t.tables == nil || t.tables.tx != t.pages.tx {
 			if t.tables, err = t.pages.findTables(); err != nil {
 				t.tables = nil

@@ -34,7 +34,7 @@ type readCache struct {
 
 // cache returns the cache of the transaction, nil when a later one has been read from.
 func (t *fileTx) cache() *readCache {
-	for id := t.tx.ID(); ; {
+	for id := int(t.shared.pages.tx); ; {
 		switch c := t.file.cache.Load(); {
 		case c == nil || c.tx < id:
 			t.file.cache.CompareAndSwap(c, &readCache{tx: id})

@@ -260,11 +260,10 @@ func (s *State) fileView() (*View, error) {
 		return nil, command.ErrStopping
 	}
 	snap := &snapshot{active: newMemtable(), meta: s.durable.Load().meta, file: s.current.Load().file}
-	tx, err := snap.file.begin()
+	v, err := newView(snap)
 	if err != nil {
 		return nil, err
 	}
-	v := &View{overlay: overlay{top: snap.active, oldest: snap.meta.Oldest, floor: snap.file.floor(snap.meta.Oldest), file: tx}, snapshot: snap}
 	if s.current.Load().ahead { // by a delta, which may be rolled back
 		v.limit = snap.meta.Revision
 	}

@@ -61,7 +61,7 @@ func TestAFileAheadOfItsMetaIsTakenBackWhenOpened(t *testing.T) {
 				}
 				from = to
 			}
-			if err := f.db.Close(); err != nil {
+			if err := closeUnsummed(f); err != nil {
 				t.Fatal(err)
 			}
 

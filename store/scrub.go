@@ -67,7 +67,7 @@ func (s *State) runScrub() {
 func (s *State) scrubPace() func(bytes int) error {
 	size := int64(1)
 	_ = s.scrubView(func(t *fileTx, _ *meta) error {
-		size = max(size, t.tx.Size())
+		size = max(size, int64(len(t.shared.pages.data)))
 		return nil
 	})
 	period := s.cfg.ScrubPeriod - s.cfg.ScrubPeriod/scrubSlack

@@ -345,11 +345,10 @@ func (s *State) view() (*View, error) {
 		return nil, command.ErrStopping
 	}
 	snap := s.current.Load()
-	tx, err := snap.file.begin()
+	v, err := newView(snap)
 	if err != nil {
 		return nil, err
 	}
-	v := &View{overlay: overlay{top: snap.active, under: snap.immutable, oldest: snap.meta.Oldest, floor: snap.file.floor(snap.meta.Oldest), file: tx}, snapshot: snap}
 	if snap.ahead {
 		v.limit = snap.meta.Revision
 	}
@@ -550,7 +549,7 @@ func (s *State) publish(b *Batch) error {
 }
 
 // runMarkerSync syncs the marker, and the checksums of the state file, every BufferAge, until
-// stop. It trims the read cache as often.
+// stop. It trims the read cache, and renews the shared read transaction, as often.
 func (s *State) runMarkerSync() {
 	tick := time.NewTicker(s.cfg.BufferAge)
 	defer tick.Stop()
@@ -563,6 +562,7 @@ func (s *State) runMarkerSync() {
 			file, _ := s.filed()
 			file.sums.file.sync(&s.flushing)
 			file.trimCache()
+			file.sharing.renew()
 		case <-s.stop:
 			return
 		}

@@ -59,14 +59,14 @@ func inspect(t testing.TB, dir string) {
 		t.Error(err)
 		return
 	}
-	defer f.db.Close()
+	defer closeUnsummed(f)
 	tx, err := f.begin()
 	if err != nil {
 		t.Error(err)
 		return
 	}
 	defer tx.close()
-	for err := range tx.tx.Check() {
+	for err := range tx.shared.tx.Check() {
 		t.Errorf("pages: %v", err)
 	}
 	l := f.local()
@@ -92,7 +92,7 @@ func inspect(t testing.TB, dir string) {
 	}
 	n := uint64(0)
 	compacted := l.Target == m.Oldest && l.NextRev > l.Target
-	err = tx.tx.Bucket(bucketHistory).ForEach(func(k, v []byte) error {
+	err = tx.shared.tx.Bucket(bucketHistory).ForEach(func(k, v []byte) error {
 		if isMark(k, v) {
 			return nil
 		}
@@ -137,7 +137,7 @@ func inspect(t testing.TB, dir string) {
 	closeRevision()
 	keys := uint64(0)
 	for _, bucket := range [][]byte{bucketKeys, bucketTombs} {
-		err = errors.Join(err, tx.tx.Bucket(bucket).ForEach(func(k, v []byte) error {
+		err = errors.Join(err, tx.shared.tx.Bucket(bucket).ForEach(func(k, v []byte) error {
 			if isMark(k, v) {
 				return nil
 			}

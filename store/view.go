@@ -20,6 +20,17 @@ import (
 type View struct {
 	overlay
 	snapshot *snapshot
+	ownTx    fileTx // what overlay.file points to
+}
+
+// newView lays a snapshot over its file. Needs State.mu.
+func newView(snap *snapshot) (*View, error) {
+	v := &View{snapshot: snap}
+	if err := v.ownTx.begin(snap.file); err != nil {
+		return nil, err
+	}
+	v.overlay = overlay{top: snap.active, under: snap.immutable, oldest: snap.meta.Oldest, floor: snap.file.floor(snap.meta.Oldest), file: &v.ownTx}
+	return v, nil
 }
 
 var _ command.View = (*View)(nil)

@@ -1,0 +1,140 @@
+package store
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/bbolt"
+)
+
+// fileTx is one reader's use of a read transaction of the state file. One goroutine at a time uses it.
+type fileTx struct {
+	file   *stateFile
+	shared *readTx
+	pages  pageView    // from the first read on
+	tables *tableRoots // likewise
+}
+
+// readTx is a read transaction of bbolt. Readers take its pages apart by themselves, so any
+// number of them can share it. The last one ends it.
+type readTx struct {
+	tx    *bbolt.Tx
+	pages pageView
+	users atomic.Int64
+}
+
+func (r *readTx) release() {
+	if r.users.Add(-1) == 0 {
+		_ = r.tx.Rollback() // cannot fail: the transaction is open and read-only
+	}
+}
+
+// txSharing keeps a read transaction open for the readers to come: to begin one costs more than
+// to find a key. It keeps none while the file is written, since an open transaction keeps bbolt from
+// reusing pages and from growing its map.
+type txSharing struct {
+	mu        sync.Mutex
+	kept      *readTx // guarded by mu; counts as one of its users
+	suspended int     // guarded by mu
+	epoch     uint64  // guarded by mu; a transaction that began in an earlier one is not kept
+}
+
+// join returns the kept transaction. Without one the caller begins its own, and offers it with the epoch.
+func (s *txSharing) join() (r *readTx, epoch uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.kept != nil {
+		s.kept.users.Add(1)
+	}
+	return s.kept, s.epoch
+}
+
+// offer keeps a transaction, unless the file may have changed since join.
+func (s *txSharing) offer(r *readTx, epoch uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.kept == nil && s.suspended == 0 && s.epoch == epoch {
+		r.users.Add(1)
+		s.kept = r
+	}
+}
+
+// suspend gives up the kept transaction, and keeps no other until resume.
+func (s *txSharing) suspend() {
+	s.mu.Lock()
+	kept := s.kept
+	s.kept = nil
+	s.suspended++
+	s.mu.Unlock()
+	if kept != nil {
+		kept.release()
+	}
+}
+
+func (s *txSharing) resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.suspended--
+	s.epoch++
+}
+
+// renew has the next reader begin a transaction, and so check the header of the file.
+func (s *txSharing) renew() {
+	s.suspend()
+	s.resume()
+}
+
+// begin opens a read transaction. It must be closed, and within ten seconds.
+func (f *stateFile) begin() (*fileTx, error) {
+	t := &fileTx{}
+	if err := t.begin(f); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// begin is stateFile.begin in the caller's memory.
+func (t *fileTx) begin(f *stateFile) (err error) {
+	f.users.Add(1)
+	t.file = f
+	if t.shared, err = f.joinOrBegin(); err != nil {
+		f.users.Done()
+		return fmt.Errorf("open view of the state file: %w", f.damage.note(damagedFile(err)))
+	}
+	return nil
+}
+
+func (f *stateFile) joinOrBegin() (*readTx, error) {
+	if spoilt := f.corrupt.Load(); spoilt != nil {
+		return nil, *spoilt
+	}
+	r, epoch := f.sharing.join()
+	if r != nil {
+		return r, nil
+	}
+	r = &readTx{}
+	r.users.Store(1)
+	err := guarded(func() (err error) {
+		committed := f.committed.Load()
+		if r.tx, err = f.db.Begin(false); err != nil {
+			return err
+		}
+		if id := int64(r.tx.ID()); committed > id {
+			r.release()
+			return f.current(id)
+		}
+		r.pages = f.view(r.tx)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	f.sharing.offer(r, epoch)
+	return r, nil
+}
+
+func (t *fileTx) close() {
+	t.shared.release()
+	t.file.users.Done()
+}
