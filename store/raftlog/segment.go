@@ -22,9 +22,10 @@ import (
 //
 // It reads while it appends; raft-wal serialises all else.
 type segmentWriter struct {
-	info types.SegmentInfo
-	file types.WritableFile
-	end  int64 // behind the last commit, 0 before the first one
+	info  types.SegmentInfo
+	file  types.WritableFile
+	end   int64 // behind the last commit, 0 before the first one
+	named bool  // the name of the file is durable
 	// index is where the index begins, 0 while the segment takes entries.
 	index uint64
 	write segmentWrite // that is made, or was last
@@ -179,7 +180,7 @@ func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) err
 	if w.err != nil {
 		return w.err
 	}
-	if err := s.file.Sync(); err != nil {
+	if err := s.sync(); err != nil {
 		return err
 	}
 	if from, to := s.end&^(evictUnit-1), w.done&^(evictUnit-1); from < to {
@@ -188,6 +189,16 @@ func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) err
 	s.end, s.index = w.done, index
 	s.entries.Store(&offsets)
 	return nil
+}
+
+// sync makes what was written durable. raft-wal's first Sync covers the name of the file too.
+func (s *segmentWriter) sync() error {
+	if s.named {
+		return syncData(s.file)
+	}
+	err := s.file.Sync()
+	s.named = err == nil
+	return err
 }
 
 // segmentWrite is a write on its way into the file.

@@ -6,3 +6,5 @@ import "github.com/hashicorp/raft-wal/types"
 
 // evict leaves the page cache to the system.
 func evict(types.WritableFile, int64, int64) {}
+
+func syncData(file types.WritableFile) error { return file.Sync() }
