@@ -73,16 +73,15 @@ type Write struct {
 // proposal is one write in the group.
 type proposal struct {
 	Write
-	done   chan struct{}
-	result command.Result // written before done is closed
-	err    error
+	arrived time.Time
+	done    chan struct{}
+	result  command.Result // written before done is closed
+	err     error
 }
 
 // batch is an entry on its way through Raft.
 type batch struct {
 	writes []*proposal
-	began  time.Time
-	shared bool // with another entry, for some of the time
 }
 
 // maxGroup bounds how many commands share an entry, so that results stay a
@@ -94,7 +93,7 @@ const maxGroup = 1024
 // command.ErrOutcomeUnknown, it may have been committed. A write that returns a
 // result is on a majority's disks and applied on this node.
 func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
-	p := &proposal{Write: w, done: make(chan struct{})}
+	p := &proposal{Write: w, arrived: time.Now(), done: make(chan struct{})}
 	g.mu.Lock()
 	if err := g.refuses(w); err != nil {
 		g.mu.Unlock()
@@ -163,13 +162,10 @@ func (g *Group) next() *batch {
 		size += more
 		n++
 	}
-	b := &batch{writes: g.pending[:n:n], began: time.Now(), shared: len(g.inFlight) > 0}
+	b := &batch{writes: g.pending[:n:n]}
 	g.pending, g.bytes = g.pending[n:], g.bytes-size
 	if len(g.pending) == 0 {
 		g.pending = nil
-	}
-	for _, other := range g.inFlight {
-		other.shared = true
 	}
 	g.inFlight = append(g.inFlight, b)
 	return b
@@ -203,7 +199,11 @@ func (g *Group) run(term uint64, b *batch) {
 // completed tells the pacer of an entry that has arrived, and bounds the wait that may follow.
 // Called with mu held.
 func (g *Group) completed(b *batch) {
-	g.pacer.observe(time.Since(b.began), b.shared)
+	now, latency := time.Now(), time.Duration(0)
+	for _, p := range b.writes {
+		latency += now.Sub(p.arrived)
+	}
+	g.pacer.observe(len(b.writes), latency, len(b.writes)+len(g.pending) > 1 || len(g.inFlight) > 1)
 	if !g.pacer.awaits(len(g.pending), len(b.writes)) {
 		return
 	}

@@ -1,24 +1,43 @@
 package groupcommit
 
-import (
-	"cmp"
-	"time"
-)
+import "time"
 
 // pacer says when the next entry of a group leaves. Small entries cost every node what a
-// large one does, a sync and a dozen wake-ups; a large one has had its writes wait.
+// large one does, a sync and a dozen wake-ups; a large one has had its writes wait. There are
+// two policies:
 //
-// While others are on their way the next entry leaves when no fewer writes wait than are
-// in those, as Nagle's algorithm (RFC 896) does with packets. That is right as long as
-// entries spend their time on the way, on a disk or in a network. When it is processors
-// that they wait for, they only hold each other up: a shared way takes much longer than
-// one that an entry has to itself. Then one goes at a time, and waits a moment for the
-// writers that the one before has answered, who are likely to be back at once with the next
-// write.
+//   - Overlapping: while others are on their way, the next entry leaves when no fewer writes wait
+//     than are in those, as Nagle's algorithm (RFC 896) does with packets. That suits writes that
+//     arrive independently of each other.
+//   - Serial: one entry goes at a time, and waits a moment for the writers that the one before has
+//     answered. That suits writers who are back at once with their next write, and busy processors.
+//
+// Which is better depends on disks, processors and clients. So the pacer tries the other policy now and
+// then, and keeps the one under which writes were answered sooner.
 type pacer struct {
-	alone, shared time.Duration // how long an entry takes that has the way to itself, and one that shares it; moving averages
-	awaited       int           // with how many writes the next entry leaves, if it has the way to itself
+	serial  bool
+	awaited int // with how many writes the next entry leaves, if it has the way to itself
+
+	period   period
+	periods  int           // since the last trial
+	patience int           // how many periods pass before the next trial
+	toBeat   time.Duration // during a trial, the latency of the period before; else 0
 }
+
+// period sums up a run of entries under one policy.
+type period struct {
+	entries, writes int
+	latency         time.Duration // of all writes together
+	contended       bool          // some write has met another
+}
+
+const (
+	// A period has periodEntries. The first settleEntries do not count: the policy before has shaped them.
+	periodEntries = 20
+	settleEntries = 4
+	// mostPatience bounds the share of entries that trials of the worse policy take.
+	mostPatience = 32
+)
 
 // longestWait bounds the wait for writers to come back: where processors are short their
 // answers, and their next writes, take a while.
@@ -30,47 +49,43 @@ func (t *pacer) ready(waiting, inFlight int) bool {
 	if inFlight == 0 {
 		return waiting >= t.awaited
 	}
-	return waiting >= inFlight && !t.crowded()
+	return waiting >= inFlight && !t.serial
 }
 
-// crowded reports whether entries hold each other up.
-func (t *pacer) crowded() bool { return t.shared > t.alone*4/3 }
-
-// Of an average a new entry is one part in recent. While entries go the one way, what is
-// known of the other fades, one part in fading at a time, until that is tried again: one
-// entry is enough to see that nothing has changed.
-const (
-	recent = 8
-	fading = 256
-)
-
-// observe notes how long an entry took.
-func (t *pacer) observe(d time.Duration, shared bool) {
-	if shared {
-		smooth(&t.shared, d, recent)
-		t.alone = cmp.Or(t.alone, t.shared)
-		smooth(&t.alone, t.shared/2, fading)
-	} else {
-		smooth(&t.alone, d, recent)
-		smooth(&t.shared, t.alone, fading)
-	}
-}
-
-// smooth moves an average towards d by one part in so many. What is far off counts as
-// twice the average: a disk has its hiccups.
-func smooth(average *time.Duration, d time.Duration, parts time.Duration) {
-	if *average == 0 {
-		*average = d
+// observe notes an entry whose writes took latency together, each from its arrival in the group.
+func (t *pacer) observe(writes int, latency time.Duration, contended bool) {
+	p := &t.period
+	if p.entries++; p.entries <= settleEntries {
 		return
 	}
-	*average += (min(d, 2**average) - *average) / parts
+	p.writes, p.latency, p.contended = p.writes+writes, p.latency+latency, p.contended || contended
+	if p.entries == periodEntries {
+		t.choose(p.latency/time.Duration(p.writes), p.contended)
+		t.period = period{}
+	}
+}
+
+// choose sets the policy of the next period. A change is tried back at once, since a hiccup of the
+// disk may have decided it; each trial that fails doubles the time until the next.
+func (t *pacer) choose(latency time.Duration, contended bool) {
+	t.periods++
+	switch trial := t.toBeat > 0; {
+	case !contended:
+		*t = pacer{}
+	case trial && latency < t.toBeat:
+		t.toBeat, t.periods, t.patience = 0, 0, 1
+	case trial:
+		t.serial, t.toBeat, t.periods, t.patience = !t.serial, 0, 0, min(2*t.patience+2, mostPatience)
+	case t.periods >= t.patience && latency > 0:
+		t.serial, t.toBeat = !t.serial, latency
+	}
 }
 
 // awaits has the next entry wait for the writers who were just answered, and reports
 // whether it may have to. One in sixteen may stay away.
 func (t *pacer) awaits(waiting, answered int) bool {
 	t.awaited = 0
-	if t.crowded() {
+	if t.serial {
 		t.awaited = (waiting + answered) * 15 / 16
 	}
 	return t.awaited > waiting

@@ -1,6 +1,7 @@
 package groupcommit
 
 import (
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -53,18 +54,38 @@ func writers(t *testing.T, c *contended, clients int, moment time.Duration) (siz
 	return size
 }
 
-func TestWritersShareOneEntryWhereEntriesHoldEachOtherUp(t *testing.T) {
-	c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}, share: 1}
-	if n := writers(t, c, 16, 100*time.Microsecond); n < 12 {
-		t.Errorf("16 writers who are back at once: entries of %.1f writes", n)
+func TestWritersWhoAreBackAtOnceShareOneEntry(t *testing.T) {
+	for _, share := range []float64{1, 0.1, 0} {
+		c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}, share: share}
+		if n := writers(t, c, 16, 100*time.Microsecond); n < 12 {
+			t.Errorf("16 writers, where an entry delays another by %v of its time: entries of %.1f writes", share, n)
+		}
 	}
 }
 
-func TestEntriesOverlapWhereTheyOnlyWaitForDiskAndNetwork(t *testing.T) {
-	c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}}
-	if n := writers(t, c, 16, 100*time.Microsecond); n > 10 {
-		t.Errorf("16 writers: entries of %.1f writes, one after the other", n)
-	}
+// Under the serial policy a write would take half as long again, and wait for writers who never come.
+func TestEntriesOverlapWhereWritesArriveIndependently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &fakeApply{takes: 2 * time.Millisecond}
+		g := newTestGroup(a, 3)
+		const writes = 20_000
+		var took atomic.Int64
+		var wg sync.WaitGroup
+		for chance, i := rand.New(rand.NewPCG(1, 2)), 0; i < writes; i++ {
+			time.Sleep(time.Duration(chance.ExpFloat64() * float64(a.takes/4)))
+			wg.Go(func() {
+				began := time.Now()
+				if _, err := g.Submit(t.Context(), putOf("k", 1)); err != nil {
+					t.Error(err)
+				}
+				took.Add(int64(time.Since(began)))
+			})
+		}
+		wg.Wait()
+		if mean := time.Duration(took.Load() / writes); mean > a.takes*14/10 {
+			t.Errorf("a write takes %v, of which its entry %v", mean, a.takes)
+		}
+	})
 }
 
 // Who does not come back holds up the others for a moment only.
@@ -72,7 +93,7 @@ func TestAWriteWaitsForWritersWhoStayAwayForAMomentOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: 100 * time.Millisecond}
 		g := newTestGroup(a, 3)
-		g.pacer = pacer{alone: a.takes, shared: 4 * a.takes}
+		g.pacer = pacer{serial: true}
 		for range 16 {
 			go g.Submit(t.Context(), putOf("k", 1))
 		}
@@ -120,29 +141,32 @@ func TestDrainDoesNotLeaveBehindWhatWaitsForOthers(t *testing.T) {
 	})
 }
 
-// One slow disk access is no reason to change the tempo.
-func TestTempoChangesWithTheRuleNotTheException(t *testing.T) {
-	var tm pacer
-	took := func(alone, shared time.Duration, times int) {
-		for range times {
-			tm.observe(alone, false)
-			tm.observe(shared, true)
+func TestThePacerKeepsTheBetterPolicy(t *testing.T) {
+	var p pacer
+	// run gives the share of entries that went under the serial policy.
+	run := func(entries int, overlapping, serial time.Duration, contended bool) (share float64) {
+		for range entries {
+			latency := overlapping
+			if p.serial {
+				latency, share = serial, share+1/float64(entries)
+			}
+			p.observe(2, 2*latency, contended)
 		}
+		return share
 	}
-	took(time.Millisecond, 1100*time.Microsecond, 100)
-	tm.observe(time.Second, true)
-	if tm.crowded() {
-		t.Error("one slow entry changes it")
+	if share := run(1000, 2, 1, false); share > 0 {
+		t.Errorf("lone writes: %.2f of the entries are serial", share)
 	}
-	took(time.Millisecond, 2*time.Millisecond, 20)
-	if !tm.crowded() {
-		t.Error("entries that take twice as long beside each other do not change it")
+	if share := run(10_000, 11, 10, true); share < 0.95 {
+		t.Errorf("serial is better: %.2f of the entries are", share)
 	}
-	entries := 0
-	for ; tm.crowded(); entries++ {
-		tm.observe(time.Millisecond, false)
+	if share := run(10_000, 10, 11, true); share > 0.12 {
+		t.Errorf("then overlapping is: %.2f of the entries are serial", share)
 	}
-	if entries < 100 || entries > 1000 {
-		t.Errorf("sharing is tried again after %d entries", entries)
+	for p.toBeat == 0 { // until a trial begins, behind a period that seems slow
+		run(1, time.Second, 11, true)
+	}
+	if share := run(1000, 10, 11, true); share > 0.15 {
+		t.Errorf("after a hiccup of the disk: %.2f of the entries are serial", share)
 	}
 }
