@@ -90,8 +90,9 @@ type Node struct {
 	claimed       claimed
 	left          chan struct{} // holds one: told once it is so
 
-	lastWanted atomic.Uint64 // the index that a request last began to wait for
-	unseen     unseen        // see AwaitWrite
+	lastWanted atomic.Uint64             // the index that a request last began to wait for
+	unseen     unseen                    // see AwaitWrite
+	entryWait  atomic.Pointer[entryWait] // the last that AwaitWrite has begun
 	restoring  restoring
 	duties     duties
 	journals   journalAcks
