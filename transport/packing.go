@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/klauspost/compress/zstd"
 )
 
@@ -20,6 +21,8 @@ import (
 const (
 	// packLeast is the least body that is packed: less is mostly headers.
 	packLeast = 1 << 10
+	// usualEntryHead is about what an entry takes in a body beside its bytes.
+	usualEntryHead = 16
 	// firstSkip and mostSkip are how many bytes travel plain after a request that
 	// did not shrink: the first after one, doubled for each further one.
 	firstSkip = 64 << 10
@@ -68,14 +71,24 @@ func (p *shrinkage) shrank(yes bool) {
 	p.misses++
 }
 
-// pack compresses a finished request of kind raftAppend if that pays; else it gives
+// worthPacking reports whether to try pack on a request with these entries.
+func (rc *raftConn) worthPacking(entries []*raft.Log) bool {
+	p := rc.peer
+	if !rc.packs || rc.far == nil || p.shortest.below(nearby) || p.pace.fast() {
+		return false
+	}
+	size := 0
+	for _, e := range entries {
+		size += len(e.Data) + len(e.Extensions) + usualEntryHead
+	}
+	return p.shrinkage.worth(size)
+}
+
+// pack compresses a finished request of kind raftAppend. If that does not pay, it gives
 // it back as it is.
 func (rc *raftConn) pack(frame []byte) []byte {
 	p := rc.peer
 	plain := frame[raftHeader:]
-	if !rc.packs || rc.far == nil || p.shortest.below(nearby) || p.pace.fast() || !p.shrinkage.worth(len(plain)) {
-		return frame
-	}
 	if rc.zstd == nil {
 		// As for copies: no goroutines, and options that cannot fail.
 		rc.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),

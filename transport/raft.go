@@ -343,11 +343,13 @@ func allowance(timeout time.Duration, n int64) time.Duration {
 }
 
 // encode gives the frame of a request, valid until the next, and its size with what is to be
-// inserted into it: within a site, where nothing is packed, large entries leave from where they are.
+// inserted into it: unless it is to be packed, large entries leave from where they are.
 func (rc *raftConn) encode(kind raftKind, args any) (b []byte, size int, err error) {
 	b = append(rc.out[:0], make([]byte, raftHeader)...)
 	rc.inserts = rc.inserts[:0]
-	if req, ok := args.(*raft.AppendEntriesRequest); ok && rc.far == nil {
+	req, appends := args.(*raft.AppendEntriesRequest)
+	packs := appends && rc.worthPacking(req.Entries)
+	if appends && !packs {
 		b = appendEntries(b, req, &rc.inserts)
 	} else {
 		b = appendMessage(b, args)
@@ -359,7 +361,7 @@ func (rc *raftConn) encode(kind raftKind, args any) (b []byte, size int, err err
 	for _, in := range rc.inserts {
 		more += len(in.data)
 	}
-	if err = finishFrame(b, kind, more); err == nil && kind == raftAppend && more == 0 {
+	if err = finishFrame(b, kind, more); err == nil && packs {
 		b = rc.pack(b)
 	}
 	return b, len(b) + more, err
