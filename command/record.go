@@ -253,6 +253,9 @@ type ReadOptions struct {
 	// MayCome says that MinRevision was not seen anywhere yet: the leader is not asked
 	// for it.
 	MayCome bool
+	// Confirmed says, for ReadConsistent, that the node has answered another such read which began
+	// after this one had arrived. The leader is not asked again.
+	Confirmed bool
 }
 
 // ReadInfo says what an answer is worth.

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -186,6 +188,14 @@ func (c *counted) Close() error {
 // NetConn is the connection beneath.
 func (c *counted) NetConn() net.Conn { return c.Conn }
 
+// SyscallConn gives the socket, unless there is more between, such as TLS.
+func (c *counted) SyscallConn() (syscall.RawConn, error) {
+	if socket, ok := c.Conn.(syscall.Conn); ok {
+		return socket.SyscallConn()
+	}
+	return nil, errors.ErrUnsupported
+}
+
 // CloseWrite ends what is written, and leaves the rest open.
 func (c *counted) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
@@ -275,7 +285,7 @@ func (x *exchange) checkAccess() *problem {
 	if access.Rate > 0 {
 		if address, local := access.clientAddress(x.r); !local {
 			if wait := x.s.clients.take(address, access.Rate, x.start); wait > 0 {
-				x.w.Header()["Retry-After"] = []string{fmt.Sprint(wait)}
+				x.setHeader("Retry-After", fmt.Sprint(wait))
 				return &problem{status: nethttp.StatusTooManyRequests, code: codeTooMany, text: fmt.Sprintf("%s asks too often", address), hint: fmt.Sprintf("--rate-per-address allows %g requests per second", access.Rate)}
 			}
 		}

@@ -53,6 +53,9 @@ func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byt
 	if declared == 0 {
 		return nil, nil
 	}
+	if arrived, ok := x.r.Body.(interface{ Take() []byte }); ok { // in a frame
+		return arrived.Take(), nil
+	}
 	first, most := min(declared, firstBuffer), declared
 	if declared < 0 {
 		first, most = 512, limit+1 // one more tells too large from just fitting

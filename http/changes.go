@@ -98,7 +98,7 @@ func (c *changes) pass() bool {
 
 // nextHeader says where to go on.
 func (c *changes) nextHeader() {
-	c.x.w.Header()["X-Holdfast-Next"] = []string{strconv.FormatUint(c.next, 10)}
+	c.x.setHeader("X-Holdfast-Next", strconv.FormatUint(c.next, 10))
 }
 
 // getHistory is GET /v1/history/KEY: the kept changes of a key, newest first.

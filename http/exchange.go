@@ -38,6 +38,9 @@ type exchange struct {
 	q     query
 	base  string // of the route: the path before what the request names
 
+	setter       headerSetter // is w, if that is one
+	headerValues []string     // unused memory for setHeader
+
 	id   string     // see requestID
 	span trace.Span // nil unless the request is traced
 
@@ -96,6 +99,7 @@ func (s *Server) answerer(rt route) answerer {
 	return func(w replier, r *nethttp.Request) (whole bool) {
 		x := exchanges.Get().(*exchange)
 		x.s, x.w, x.r, x.base, x.start = s, w, r, base, time.Now()
+		x.setter, _ = w.(headerSetter)
 		s.metrics.inFlight.Add(1)
 		defer func() {
 			s.metrics.inFlight.Add(-1)
@@ -168,7 +172,7 @@ func (x *exchange) serve(rt route) {
 }
 
 // closeConnAfter has the connection closed behind this reply, and the client told.
-func (x *exchange) closeConnAfter() { x.w.Header()["Connection"] = []string{"close"} }
+func (x *exchange) closeConnAfter() { x.setHeader("Connection", "close") }
 
 // recoverPanic answers a request whose handler panicked, and reports whether it
 // could. A reply that was begun can only be cut off, so that nobody takes it
@@ -195,7 +199,7 @@ func (x *exchange) release() {
 	if cap(x.out) > keptBuffer {
 		x.out = make([]byte, 0, usualBuffer)
 	}
-	x.s, x.node, x.guard, x.w, x.r = nil, nil, nil, nil, nil
+	x.s, x.node, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.object, x.id, x.span = false, nil, "", nil
 	x.ownGuard = guard{}
 	x.read.clear()
@@ -227,20 +231,14 @@ var (
 	kindJSON   = []string{"application/json"}
 	kindText   = []string{"text/plain; charset=utf-8"}
 	kindNDJSON = []string{"application/x-ndjson"}
-	headTrue   = []string{"true"}
-	headFalse  = []string{"false"}
-	headNoSniff,
-	headSandbox,
-	headUnknown = []string{"nosniff"}, []string{"sandbox"}, []string{"unknown"}
 )
 
 // reply sends what out and more hold.
 func (x *exchange) reply(status int, kind []string) {
-	h := x.w.Header()
-	h["Content-Type"] = kind
+	x.setHeader("Content-Type", kind[0])
 	size := x.gathered + int64(len(x.out))
 	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
-		h["Content-Length"] = []string{strconv.FormatInt(size, 10)}
+		x.setHeader("Content-Length", strconv.FormatInt(size, 10))
 	}
 	x.begin(status)
 	for _, b := range x.more {
@@ -353,7 +351,7 @@ func (x *exchange) fail(err error) {
 	if p.hintInText {
 		x.out = append(x.out, " ("+p.hint+")"...)
 	}
-	x.w.Header()["X-Content-Type-Options"] = headNoSniff
+	x.setHeader("X-Content-Type-Options", "nosniff")
 	x.reply(p.status, kindText)
 }
 
@@ -366,137 +364,4 @@ func (x *exchange) failRead(info *command.ReadInfo, err error) {
 		x.oldestHeader(info)
 	}
 	x.fail(err)
-}
-
-// oldestHeader says since which revision history is kept.
-func (x *exchange) oldestHeader(info *command.ReadInfo) {
-	if info.Oldest > 0 {
-		x.w.Header()["X-Holdfast-Oldest"] = []string{strconv.FormatUint(info.Oldest, 10)}
-	}
-}
-
-// clusterHeader names the cluster whose history is read: places in that of another one
-// mean nothing in it.
-func (x *exchange) clusterHeader(v command.View) {
-	if id := v.Cluster().ID; id != "" {
-		x.w.Header()["X-Holdfast-Cluster"] = []string{id}
-	}
-}
-
-// readHeaders says what the answer of a read is worth. All numbers share one
-// string and all one-element lists one array, since this is the hot path.
-// Index 0 sends no index: the read failed. tag is the index as an entity tag.
-func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag []string) {
-	h := x.w.Header()
-	lists := new([7]string)
-	var scratch [80]byte
-	b := append(scratch[:0], '"')
-	b = appendUint(b, index)
-	b = append(b, '"')
-	endIndex := len(b)
-	b = appendUint(b, milliseconds(info.LastContact))
-	endContact := len(b)
-	b = appendUint(b, info.Revision)
-	endApplied := len(b)
-	if info.StalenessKnown {
-		b = appendUint(b, milliseconds(info.Staleness+time.Millisecond-1)) // an upper bound: round up
-	}
-	all := string(b)
-
-	if index > 0 {
-		lists[0] = all[1 : endIndex-1]
-		h["X-Consul-Index"] = lists[0:1:1]
-	}
-	if info.KnownLeader {
-		h["X-Consul-Knownleader"] = headTrue
-	} else {
-		h["X-Consul-Knownleader"] = headFalse
-	}
-	lists[1] = all[endIndex:endContact]
-	h["X-Consul-Lastcontact"] = lists[1:2:2]
-	lists[2] = info.Node
-	h["X-Holdfast-Node"] = lists[2:3:3]
-	lists[3] = info.Site
-	h["X-Holdfast-Site"] = lists[3:4:4]
-	lists[4] = all[endContact:endApplied]
-	h["X-Holdfast-Applied"] = lists[4:5:5]
-	lists[6] = all[:endIndex]
-	tag = lists[6:7:7]
-	if info.StalenessKnown {
-		lists[5] = all[endApplied:]
-		h["X-Holdfast-Staleness"] = lists[5:6:6]
-		return tag
-	}
-	h["X-Holdfast-Staleness"] = headUnknown
-	if !info.FreshAsOf.IsZero() {
-		h["X-Holdfast-Fresh-As-Of"] = []string{info.FreshAsOf.UTC().Format(time.RFC3339Nano)}
-	}
-	return tag
-}
-
-func milliseconds(d time.Duration) uint64 { return uint64(max(d, 0) / time.Millisecond) }
-
-// statusHeaders are the read headers of an answer made of the node's own
-// knowledge rather than of a view.
-func (x *exchange) statusHeaders(st *command.NodeStatus) {
-	h := x.w.Header()
-	known := headFalse
-	if st.Leader != "" || st.LeaderID != "" {
-		known = headTrue
-	}
-	h["X-Consul-Knownleader"] = known
-	h["X-Consul-Lastcontact"] = []string{strconv.FormatUint(milliseconds(st.LastContact), 10)}
-	h["X-Holdfast-Node"] = []string{st.Name}
-	h["X-Holdfast-Site"] = []string{st.Site}
-	h["X-Holdfast-Applied"] = []string{strconv.FormatUint(st.Revision, 10)}
-}
-
-// readOptions reads how a read wants to be answered.
-func (x *exchange) readOptions() (o command.ReadOptions, err error) {
-	if o.Wait, err = x.q.waiting(); err != nil {
-		return o, err
-	}
-	stale, consistent := x.q.has(paramStale), x.q.has(paramConsistent)
-	if x.q.has(paramMaxStale) {
-		v := x.q.get(paramMaxStale)
-		// No answer keeps a bound of zero, and to drop the bound would be worse.
-		if o.MaxStale, err = time.ParseDuration(v); err != nil || o.MaxStale <= 0 {
-			return o, badRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a duration above zero, like 5s")
-		}
-		stale = true
-	}
-	switch {
-	case stale && consistent:
-		return o, badRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").advise("?consistent is for the newest data, ?stale for the nearest; leave one out")
-	case stale:
-		o.Mode = command.ReadStale
-	case consistent:
-		o.Mode = command.ReadConsistent
-	}
-	wanted := x.q.get(paramMinIndex)
-	if wanted == "" {
-		wanted = headerValue(x.r.Header, "X-Holdfast-Min-Index")
-	}
-	if wanted != "" {
-		if o.MinRevision, err = strconv.ParseUint(wanted, 10, 64); err != nil {
-			return o, badRequest("Invalid min_index: " + strconv.Quote(wanted) + " is not a number from 0 to 2^64-1")
-		}
-	}
-	return o, nil
-}
-
-// pastRevision reads rev, the revision at which a read is to be evaluated, and
-// settles o for it; 0 when it was not given.
-func (x *exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
-	revision, err := x.q.countedNumber(paramRev)
-	if err != nil || revision == 0 {
-		return 0, err
-	}
-	// The state at a revision is the same on every node that has applied it, and
-	// does not age. So there is no leader to ask and no staleness to bound,
-	// whatever mode was asked for: this node answers once it has the revision. One
-	// that never held a complete state refuses, as it does any stale read.
-	o.Mode, o.MaxStale = command.ReadStale, 0
-	o.MinRevision = max(o.MinRevision, revision)
-	return revision, nil
 }

@@ -99,9 +99,15 @@ func (s *Server) getKey(x *exchange) {
 	}
 	x.read.key = key
 	var info command.ReadInfo
-	if x.read.past > 0 { // which does not change: there is nothing to wait for
+	switch barrier := barrierOf(x.w); {
+	case barrier != nil:
+		x.start, opts.Confirmed = barrier.began, true
+		if info, err = barrier.info, barrier.err; err == nil {
+			info, err = x.node.Read(x.r.Context(), opts, evaluate)
+		}
+	case x.read.past > 0: // which does not change: there is nothing to wait for
 		info, err = x.node.Read(x.r.Context(), opts, evaluate)
-	} else {
+	default:
 		info, err = x.block(target, opts, evaluate, &x.read.index)
 	}
 	if err != nil {
@@ -110,10 +116,10 @@ func (s *Server) getKey(x *exchange) {
 	}
 	tag := x.readHeaders(&info, max(x.read.index, 1))
 	if x.read.found && !listing {
-		x.w.Header()["Etag"] = tag
+		x.setHeader("Etag", tag)
 	}
 	if x.read.more {
-		x.w.Header()["X-Holdfast-More"] = headTrue
+		x.setHeader("X-Holdfast-More", "true")
 	}
 	if x.read.goesOn {
 		x.stream(func() error { return x.pageAt(x.read.revision, x.page) })
@@ -122,12 +128,11 @@ func (s *Server) getKey(x *exchange) {
 	switch {
 	case !x.read.found:
 		x.replyEmpty(nethttp.StatusNotFound)
-	case !listing && x.has(tag[0]):
+	case !listing && x.has(tag):
 		x.replyEmpty(nethttp.StatusNotModified)
 	case !listing && x.q.has(paramRaw):
-		h := x.w.Header()
-		h["X-Content-Type-Options"] = headNoSniff
-		h["Content-Security-Policy"] = headSandbox
+		x.setHeader("X-Content-Type-Options", "nosniff")
+		x.setHeader("Content-Security-Policy", "sandbox")
 		x.reply(nethttp.StatusOK, kindText)
 	default:
 		x.replyJSON(nethttp.StatusOK)

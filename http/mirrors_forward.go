@@ -70,7 +70,7 @@ func (x *exchange) forward(c command.Command, refusal error) error {
 		return err
 	}
 	if !x.awaitEcho(&w) {
-		x.w.Header()["X-Holdfast-Await"] = []string{"behind"}
+		x.setHeader("X-Holdfast-Await", "behind")
 	}
 	return nil
 }

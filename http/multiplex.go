@@ -40,7 +40,8 @@ func (s *Server) getMultiplex(x *exchange) {
 		return
 	}
 	line := &multiplex.Server{
-		Base: base, Answer: s.answerFrame, WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout, Stopping: s.stopping.Done(),
+		Base: base, Answer: s.answerFrame, Batcher: s.batcher(),
+		WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout, Stopping: s.stopping.Done(),
 	}
 	s.multiplexed.Go(func() { line.Serve(conn, in.Reader) })
 }

@@ -46,7 +46,7 @@ var pageParts = sync.OnceValue(func() map[string]pagePart {
 // getRoot leads people with a browser to the page. Programs get the 404 they
 // expect.
 func (s *Server) getRoot(x *exchange) {
-	x.w.Header()["Vary"] = []string{"Accept"}
+	x.setHeader("Vary", "Accept")
 	if strings.Contains(headerValue(x.r.Header, "Accept"), "text/html") {
 		s.redirectUI(x)
 		return
@@ -55,7 +55,7 @@ func (s *Server) getRoot(x *exchange) {
 }
 
 func (s *Server) redirectUI(x *exchange) {
-	x.w.Header()["Location"] = []string{"/ui/"}
+	x.setHeader("Location", "/ui/")
 	x.replyEmpty(nethttp.StatusFound)
 }
 
@@ -76,7 +76,7 @@ func (s *Server) getUI(x *exchange) {
 	}
 	h := x.w.Header()
 	h["Content-Security-Policy"] = []string{pagePolicy}
-	h["X-Content-Type-Options"] = headNoSniff
+	h["X-Content-Type-Options"] = []string{"nosniff"}
 	h["Referrer-Policy"] = []string{"no-referrer"}
 	h["Cache-Control"] = []string{"no-cache"}
 	h["Vary"] = []string{"Accept-Encoding"}

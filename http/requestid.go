@@ -29,7 +29,7 @@ func (x *exchange) requestID() string {
 		}
 	}
 	if !x.w.Written() {
-		x.w.Header()[headerRequestID] = []string{x.id}
+		x.setHeader(headerRequestID, x.id)
 	}
 	return x.id
 }

@@ -65,7 +65,7 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 		return res, err
 	}
 	if !sites.none && !x.node.AwaitWrite(x.r.Context(), res) {
-		x.w.Header()["X-Holdfast-Await"] = []string{"behind"}
+		x.setHeader("X-Holdfast-Await", "behind")
 	}
 	if res.Err != nil {
 		return res, res.Err
@@ -75,12 +75,7 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 		x.awaitJournals(journals, res.Revision)
 	}
 	if sites.wanted && !x.s.awaitSites(x.r.Context(), sites, res.Revision) {
-		x.w.Header()["X-Holdfast-Await"] = []string{"timeout"}
+		x.setHeader("X-Holdfast-Await", "timeout")
 	}
 	return res, nil
-}
-
-// indexHeader sends an index without the other headers of a read.
-func (x *exchange) indexHeader(index uint64) {
-	x.w.Header()["X-Consul-Index"] = []string{strconv.FormatUint(max(index, 1), 10)}
 }

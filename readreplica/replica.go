@@ -293,6 +293,10 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 	if mode == command.ReadDefault && r.node.Learner() && !r.cfg.AskLeader {
 		mode = command.ReadStale
 	}
+	if mode == command.ReadConsistent && o.Confirmed {
+		asOf, known = r.cert.get()
+		return asOf, known, nil
+	}
 	if mode != command.ReadStale {
 		if asOf, err = r.awaitReadIndex(ctx, mode == command.ReadDefault); err == nil {
 			return asOf, true, nil

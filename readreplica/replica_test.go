@@ -269,6 +269,16 @@ func TestReadsOfALearnerAskNobodyUnlessTold(t *testing.T) {
 	}
 }
 
+func TestAConfirmedReadAsksNobodyAndIsFresh(t *testing.T) {
+	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
+		before := n.asks.Load()
+		info, err := r.Read(t.Context(), command.ReadOptions{Mode: command.ReadConsistent, Confirmed: true}, nothing)
+		if asked := n.asks.Load() - before; err != nil || asked != 0 || !info.StalenessKnown || info.Staleness != 0 {
+			t.Errorf("the leader was asked %d times: %+v, %v", asked, info, err)
+		}
+	})
+}
+
 func TestALearnerThatAsksTheLeaderAnswersDefaultReadsAsAVoterDoes(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		r.cfg.AskLeader = true

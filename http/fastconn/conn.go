@@ -9,14 +9,9 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 )
-
-// HangupCheck is how long a request is under way before the server looks whether its client
-// has hung up, which ends the request's context. To look costs more than most requests.
-const HangupCheck = 100 * time.Millisecond
 
 // conn is one connection. All of it but busy belongs to the goroutine that serves it, and
 // while that waits for a handler, to the one that checks for a hangup.
@@ -45,13 +40,8 @@ type conn struct {
 	// about as much as to parse a head, so it is put off until it matters.
 	readBy, bodyBy, writeBy time.Time
 
-	// hangupTimer has checkHangup called. It is made for the first request.
-	hangupTimer *time.Timer
-	checkBegun  bool          // hangupTimer was set for this request
-	checked     chan struct{} // gets one when checkHangup has ended
-	hungUp      bool          // the client is gone
-	checkMu     sync.Mutex
-	answered    bool // guarded by checkMu: the check comes too late, or is to end
+	hangup hangupCheck
+	turns  turns
 }
 
 // serve answers requests until one is unsupported, or the connection ends.
@@ -173,11 +163,18 @@ func (c *conn) answer() (goOn bool) {
 	} else {
 		c.beginHangupCheck()
 	}
-	goOn = c.s.cfg.Handlers[r.Method](w, r) && w.finish()
+	whole := c.s.cfg.Handlers[r.Method](w, r)
+	goOn = whole && w.finish()
 	c.endHangupCheck()
 	clear(r.Header)
-	w.release()
-	return goOn && !c.hungUp
+	switch goOn = goOn && !c.hangup.found; {
+	case !whole:
+		w.release()
+		return false
+	case goOn && len(w.out) > 0 && c.takesTurns():
+		return c.sendAndAwait(w)
+	}
+	return w.close() && goOn
 }
 
 // Read implements io.Reader for the body of the request under way.
@@ -204,52 +201,3 @@ func (c *conn) Read(p []byte) (n int, err error) {
 
 // Close implements io.Closer.
 func (c *conn) Close() error { return nil }
-
-// beginHangupCheck has checkHangup called if the request, which has come whole, takes long.
-func (c *conn) beginHangupCheck() {
-	c.checkBegun = true
-	if c.hangupTimer == nil {
-		c.checked = make(chan struct{}, 1)
-		c.hangupTimer = time.AfterFunc(HangupCheck, c.checkHangup)
-		return
-	}
-	c.hangupTimer.Reset(HangupCheck)
-}
-
-// checkHangup reads what the client sends next: the end of the connection if it has hung up,
-// which cancels the request.
-func (c *conn) checkHangup() {
-	defer func() { c.checked <- struct{}{} }()
-	c.checkMu.Lock()
-	answered := c.answered
-	if !answered {
-		c.setReadBy(time.Time{})
-	}
-	c.checkMu.Unlock()
-	if answered || c.to == len(c.in) {
-		return
-	}
-	n, err := c.conn.Read(c.in[c.to:])
-	c.to += n
-	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.hungUp = true
-		c.cancel()
-	}
-}
-
-// endHangupCheck returns when no check runs any more, nor will for this request.
-func (c *conn) endHangupCheck() {
-	if !c.checkBegun {
-		return
-	}
-	c.checkBegun = false
-	if c.hangupTimer.Stop() {
-		return
-	}
-	c.checkMu.Lock()
-	c.answered = true
-	c.setReadBy(time.Unix(1, 0)) // ends the read of checkHangup
-	c.checkMu.Unlock()
-	<-c.checked
-	c.answered = false
-}

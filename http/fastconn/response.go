@@ -3,10 +3,15 @@ package fastconn
 import (
 	"io"
 	nethttp "net/http"
+	"net/textproto"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/header"
 )
 
 const (
@@ -21,42 +26,32 @@ const (
 // length must be written by one call of Write. Responses are pooled with their buffers.
 type Response struct {
 	c       *conn
-	header  nethttp.Header
+	header  header.List
 	status  int
 	written bool // the head cannot be changed any more
 	begun   bool // the head is in out, or was sent
-	close   bool // the connection is to be closed behind it
+	last    bool // the connection is to be closed behind it
 	length  int64
 	sent    int64 // bytes of the body in out, or behind it
-	out     buffer
+	out     []byte
 	err     error // of the connection
 }
 
 var responses = sync.Pool{New: func() any {
-	return &Response{header: nethttp.Header{}, out: make(buffer, 0, usualBuffer)}
+	return &Response{out: make([]byte, 0, usualBuffer)}
 }}
 
 func (w *Response) release() {
-	clear(w.header)
+	w.header.Reset()
 	*w = Response{header: w.header, out: w.out[:0]}
 	responses.Put(w)
 }
 
-// buffer gathers what is to be sent.
-type buffer []byte
-
-func (b *buffer) Write(p []byte) (int, error) {
-	*b = append(*b, p...)
-	return len(p), nil
-}
-
-func (b *buffer) WriteString(s string) (int, error) {
-	*b = append(*b, s...)
-	return len(s), nil
-}
-
 // Header implements nethttp.ResponseWriter.
-func (w *Response) Header() nethttp.Header { return w.header }
+func (w *Response) Header() nethttp.Header { return w.header.Map() }
+
+// SetHeader sets a field, whose name is in canonical form, at less cost than Header does.
+func (w *Response) SetHeader(name, value string) { w.header.Set(name, value) }
 
 // Status is the one set last, 200 when none was.
 func (w *Response) Status() int {
@@ -98,7 +93,8 @@ func (w *Response) Write(b []byte) (int, error) {
 		panic("http: a reply is longer than it was declared")
 	}
 	if len(w.out)+len(b) <= maxGathered {
-		return w.out.Write(b)
+		w.out = append(w.out, b...)
+		return len(b), nil
 	}
 	w.flush()
 	w.send(b)
@@ -113,45 +109,69 @@ func (w *Response) begin(length int64) {
 		return
 	}
 	w.begun, w.written = true, true
-	declared := first(w.header["Content-Length"])
+	fields := w.header.Fields()
+	declared := first(fields, "Content-Length")
 	if w.length = length; declared != "" {
 		w.length, _ = strconv.ParseInt(declared, 10, 64)
 	}
-	w.close = first(w.header["Connection"]) == "close"
-	broken := !w.close && w.c.discard() != nil
+	w.last = first(fields, "Connection") == "close"
+	broken := !w.last && w.c.discard() != nil
 	b := append(w.out, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(w.Status()), 10)
 	b = append(b, ' ')
 	b = append(b, nethttp.StatusText(w.Status())...)
 	b = append(b, "\r\n"...)
-	w.out = b
-	_ = w.header.Write(&w.out)
-	b = append(w.out, "Date: "...)
+	b = append(appendFields(b, fields), "Date: "...)
 	b = append(b, httpDate(time.Now())...)
 	if declared == "" && w.hasBody() {
 		b = append(b, "\r\nContent-Length: "...)
 		b = strconv.AppendInt(b, length, 10)
 	}
 	if broken { // what comes next is no request
-		w.close = true
+		w.last = true
 		b = append(b, "\r\nConnection: close"...)
 	}
 	w.out = append(b, "\r\n\r\n"...)
 }
 
-func first(values []string) string {
-	if len(values) == 0 {
-		return ""
+// first is the first value of a field, empty when it has none.
+func first(fields []header.Field, name string) string {
+	for _, f := range fields {
+		if f.Name == name {
+			return f.Value
+		}
 	}
-	return values[0]
+	return ""
 }
 
-// finish sends what was not sent yet, and reports whether the connection can be used
-// for another request.
+// appendFields appends fields as net/http does: sorted by name, and each value on one line.
+func appendFields(b []byte, fields []header.Field) []byte {
+	slices.SortStableFunc(fields, func(a, b header.Field) int { return strings.Compare(a.Name, b.Name) })
+	for _, f := range fields {
+		b = append(append(b, f.Name...), ": "...)
+		value := len(b)
+		b = append(b, textproto.TrimString(f.Value)...)
+		for i := value; i < len(b); i++ {
+			if b[i] == '\r' || b[i] == '\n' {
+				b[i] = ' '
+			}
+		}
+		b = append(b, "\r\n"...)
+	}
+	return b
+}
+
+// finish completes the response, and reports whether the connection can be used for another request.
 func (w *Response) finish() bool {
 	w.begin(0)
+	return w.err == nil && !w.last && w.sent == w.length
+}
+
+// close sends what was not sent yet, releases the response, and reports whether all has left.
+func (w *Response) close() bool {
+	defer w.release()
 	w.flush()
-	return w.err == nil && !w.close && w.sent == w.length
+	return w.err == nil
 }
 
 func (w *Response) flush() {

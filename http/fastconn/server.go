@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/internal/lockstep"
 )
 
 // Handler answers a request, and reports whether the response is whole: the connection of
@@ -77,6 +79,7 @@ func New(cfg Config) *Server {
 // Serve serves a connection on a goroutine of its own.
 func (s *Server) Serve(netConn net.Conn) {
 	c := &conn{s: s, conn: netConn, first: true}
+	c.turns.socket = lockstep.Of(netConn, c.sent)
 	var ctx context.Context
 	ctx, c.cancel = context.WithCancel(s.cfg.BaseContext)
 	if s.cfg.ConnContext != nil {

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/lockstep"
 )
 
 // address is where a server is.
@@ -50,9 +52,10 @@ type Conn struct {
 	// Index is the X-Consul-Index of the last answer that had one.
 	Index uint64
 
-	in   *bufio.Reader
-	head head
-	body []byte // of the last answer, until the next request
+	turns turns
+	in    *bufio.Reader // of turns
+	head  head
+	body  []byte // of the last answer, until the next request
 }
 
 // head is what of an answer's head matters.
@@ -84,7 +87,34 @@ func dial(a address, deadline time.Time) (*Conn, error) {
 	return newConn(c), nil
 }
 
-func newConn(c net.Conn) *Conn { return &Conn{Conn: c, in: bufio.NewReaderSize(c, 4<<10)} }
+func newConn(nc net.Conn) *Conn {
+	c := &Conn{Conn: nc, turns: turns{conn: nc, socket: lockstep.Of(nc, nil)}}
+	c.in = bufio.NewReaderSize(&c.turns, 4<<10)
+	return c
+}
+
+// turns reads answers, and sends a request with the first read of its answer.
+type turns struct {
+	conn    net.Conn
+	socket  *lockstep.Socket // may be nil
+	request []byte
+}
+
+func (t *turns) Read(b []byte) (int, error) {
+	if request := t.request; request != nil {
+		t.request = nil
+		written, n, _ := t.socket.Exchange(request, b)
+		if n > 0 {
+			return n, nil
+		}
+		if written < len(request) {
+			if _, err := t.conn.Write(request[written:]); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return t.conn.Read(b)
+}
 
 // Do sends a request, the bytes of it as they go over the wire, and reads the answer to it, both
 // within the deadline; the zero time is none. A status that tells of a failure is no error.
@@ -100,7 +130,10 @@ func (c *Conn) ask(request []byte, deadline time.Time) error {
 	if err := c.SetDeadline(deadline); err != nil {
 		return err
 	}
-	if _, err := c.Write(request); err != nil {
+	// A server may refuse a new connection before it is asked anything.
+	if c.turns.socket != nil && c.head.status != 0 && c.in.Buffered() == 0 {
+		c.turns.request = request
+	} else if _, err := c.Write(request); err != nil {
 		return err
 	}
 	for {

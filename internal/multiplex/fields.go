@@ -25,17 +25,16 @@ func appendField(b []byte, name, value string) []byte {
 	return appendText(appendText(append(b, 0), name), value)
 }
 
-func appendHeader(b []byte, h http.Header) []byte {
+// FieldsOf lists the fields of a header.
+func FieldsOf(h http.Header) Fields {
+	var b []byte
 	for name, values := range h {
 		for _, v := range values {
 			b = appendField(b, name, v)
 		}
 	}
-	return b
+	return Fields(b)
 }
-
-// FieldsOf lists the fields of a header.
-func FieldsOf(h http.Header) Fields { return Fields(appendHeader(nil, h)) }
 
 // With adds a field.
 func (f Fields) With(name, value string) Fields { return Fields(appendField([]byte(f), name, value)) }

@@ -119,6 +119,12 @@ func (l *line) fail(err error) {
 	l.drained.Broadcast()
 }
 
+// frameBuffered reports whether readFrame would not wait.
+func frameBuffered(r *bufio.Reader) bool {
+	b, _ := r.Peek(r.Buffered())
+	return len(b) >= frameHead && uint64(len(b)-4) >= uint64(binary.BigEndian.Uint32(b))
+}
+
 // readFrame reads a frame. The payload is in room if it fits there.
 func readFrame(r *bufio.Reader, room []byte) (id uint32, kind byte, payload []byte, err error) {
 	head, err := r.Peek(frameHead)

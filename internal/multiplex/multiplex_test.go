@@ -27,6 +27,11 @@ type pair struct {
 // connect is called in virtual time.
 func connect(t *testing.T, answer func(w *Response, r *http.Request) bool) *pair {
 	t.Helper()
+	return connectWith(t, nil, answer)
+}
+
+func connectWith(t *testing.T, batcher Batcher, answer func(w *Response, r *http.Request) bool) *pair {
+	t.Helper()
 	near, far := net.Pipe()
 	p := &pair{stopping: make(chan struct{}), served: make(chan struct{})}
 	go func() {
@@ -38,7 +43,7 @@ func connect(t *testing.T, answer func(w *Response, r *http.Request) bool) *pair
 			return
 		}
 		fmt.Fprintf(far, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: %s\r\n\r\n", Protocol)
-		s := &Server{Base: base, Answer: answer, WriteTimeout: time.Second, IdleTimeout: time.Minute, Stopping: p.stopping}
+		s := &Server{Base: base, Answer: answer, Batcher: batcher, WriteTimeout: time.Second, IdleTimeout: time.Minute, Stopping: p.stopping}
 		s.Serve(far, in)
 	}()
 	var err error

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/header"
 )
 
 // Response gathers an answer.
@@ -13,23 +15,30 @@ type Response struct {
 	id         uint32
 	repeatable bool // the request is a read
 	declined   bool
+	prepared   any
 
-	header  http.Header
+	header  header.List
 	status  int
 	written bool
 	body    []byte
 }
 
-var responses = sync.Pool{New: func() any { return &Response{header: http.Header{}} }}
+var responses = sync.Pool{New: func() any { return new(Response) }}
 
 func (w *Response) release() {
-	clear(w.header)
+	w.header.Reset()
 	*w = Response{header: w.header, body: w.body[:0]}
 	responses.Put(w)
 }
 
+// Prepared is what the Batcher has prepared for the request; nil when it was in no batch.
+func (w *Response) Prepared() any { return w.prepared }
+
 // Header implements http.ResponseWriter.
-func (w *Response) Header() http.Header { return w.header }
+func (w *Response) Header() http.Header { return w.header.Map() }
+
+// SetHeader sets a field, whose name is in canonical form, at less cost than Header does.
+func (w *Response) SetHeader(name, value string) { w.header.Set(name, value) }
 
 // Status is the one set last, 200 when none was.
 func (w *Response) Status() int {
@@ -84,6 +93,10 @@ func (w *Response) Write(b []byte) (int, error) {
 // append appends the payload of the answer.
 func (w *Response) append(b []byte) []byte {
 	var room [256]byte
-	b = appendText(binary.AppendUvarint(b, uint64(w.Status())), appendHeader(room[:0], w.header))
+	fields := room[:0]
+	for _, f := range w.header.Fields() {
+		fields = appendField(fields, f.Name, f.Value)
+	}
+	b = appendText(binary.AppendUvarint(b, uint64(w.Status())), fields)
 	return append(b, w.body...)
 }

@@ -21,6 +21,8 @@ type Server struct {
 	Base *http.Request
 	// Answer answers a request, and reports whether the answer is whole.
 	Answer func(w *Response, r *http.Request) (whole bool)
+	// Batcher may be nil.
+	Batcher Batcher
 	// WriteTimeout is how long the client may take none of an answer, IdleTimeout how long it may
 	// ask for nothing.
 	WriteTimeout, IdleTimeout time.Duration
@@ -30,22 +32,24 @@ type Server struct {
 	line      *line
 	dismissed atomic.Bool // the client was told to leave
 	running   sync.WaitGroup
+	batch     []task // that is gathering; it belongs to read
 
-	mu      sync.Mutex
-	queue   []task    // guarded by mu; from taken on, the requests that no worker has begun
-	taken   int       // guarded by mu
-	workers []*worker // guarded by mu; all
-	idle    []*worker // guarded by mu
-	busy    int       // guarded by mu; how many workers answer a request
-	called  bool      // guarded by mu; a worker is on its way to the queue
-	ended   bool      // guarded by mu; no more requests come
+	mu       sync.Mutex
+	queue    []task    // guarded by mu; from taken on, the requests that no worker has begun
+	taken    int       // guarded by mu
+	workers  []*worker // guarded by mu; all
+	idle     []*worker // guarded by mu
+	underWay int       // guarded by mu; how many requests were taken in and not answered
+	called   bool      // guarded by mu; a worker is on its way to the queue
+	ended    bool      // guarded by mu; no more requests come
 }
 
 // mostUnderWay is how many requests of a connection may be under way. Further ones are declined.
 const mostUnderWay = 1024
 
-// leavePatience is how long a client that was told to leave may take to do so.
-const leavePatience = 5 * time.Second
+// leavePatience is for how long requests are still taken from a client that was told to leave. One
+// that is frozen or cut off delays the end of the server by as much.
+const leavePatience = time.Second
 
 // Serve answers until the client leaves, and returns when all is answered.
 func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
@@ -93,6 +97,9 @@ func (s *Server) extendDeadline() {
 func (s *Server) read(ctx context.Context, in *bufio.Reader) error {
 	s.extendDeadline()
 	for extended := time.Now(); ; {
+		if !frameBuffered(in) {
+			s.closeBatch(ctx)
+		}
 		if _, err := in.Peek(1); errors.Is(err, os.ErrDeadlineExceeded) {
 			if s.dismissed.Load() {
 				return nil

@@ -16,12 +16,14 @@ import (
 // on its way. So a request that waits holds up no other, while a few workers answer a run of quick
 // ones without a switch of goroutines for each.
 
-// task is a request as it came.
+// task is a request as it came, or a batch of them.
 type task struct {
 	id        uint32
 	payload   []byte
 	alone     bool // no other came with it or was under way
 	cancelled bool
+	prepared  any // by the Batcher
+	batch     []task
 }
 
 // worker answers one request after the other. Each finds what the one before has left: a context,
@@ -31,6 +33,7 @@ type worker struct {
 	calls  chan struct{} // holds one
 	parent context.Context
 	busy   bool               // guarded by Server.mu
+	batch  bool               // guarded by Server.mu; it is busy with a batch, not with a request
 	id     uint32             // guarded by Server.mu; of the request that it is busy with
 	end    context.CancelFunc // of the context of r; called with Server.mu held
 	r      *http.Request
@@ -38,21 +41,31 @@ type worker struct {
 	body   body
 }
 
-// dispatch queues a request, and reports false if too many are under way.
+// dispatch takes a request in, and reports false if too many are under way.
 func (s *Server) dispatch(ctx context.Context, t task) bool {
+	batched := s.batches(t.payload)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	waiting := len(s.queue) - s.taken
-	if s.busy+waiting >= mostUnderWay {
+	if s.underWay >= mostUnderWay {
 		return false
 	}
-	if s.taken > waiting {
+	t.alone = t.alone && s.underWay == 0
+	s.underWay++
+	if batched {
+		s.batch = append(s.batch, t)
+	} else {
+		s.enqueue(ctx, t)
+	}
+	return true
+}
+
+// enqueue is called with mu held.
+func (s *Server) enqueue(ctx context.Context, t task) {
+	if s.taken > len(s.queue)-s.taken {
 		s.queue, s.taken = slices.Delete(s.queue, 0, s.taken), 0
 	}
-	t.alone = t.alone && s.busy+waiting == 0
 	s.queue = append(s.queue, t)
 	s.callWorker(ctx)
-	return true
 }
 
 // callWorker sees to it that a worker is on its way if a request waits. Called with mu held.
@@ -72,7 +85,8 @@ func (s *Server) callWorker(ctx context.Context) {
 	w.calls <- struct{}{}
 }
 
-// cancel ends the context of a request that is under way.
+// cancel ends the context of a request that is under way. One that waits in a batch is not found, and
+// is answered to nobody.
 func (s *Server) cancel(id uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +116,11 @@ func (s *Server) endWorkers() {
 func (w *worker) work() {
 	for range w.calls {
 		for t, ok := w.next(); ok; t, ok = w.next() {
-			w.answer(t)
+			if t.batch != nil {
+				w.prepare(t.batch)
+			} else {
+				w.answer(t)
+			}
 		}
 	}
 }
@@ -112,10 +130,10 @@ func (w *worker) next() (t task, ok bool) {
 	s := w.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.busy {
-		s.busy--
-	} else {
+	if !w.busy {
 		s.called = false
+	} else if !w.batch {
+		s.underWay--
 	}
 	if w.busy = s.taken < len(s.queue); !w.busy {
 		if s.ended {
@@ -127,7 +145,7 @@ func (w *worker) next() (t task, ok bool) {
 	}
 	t, s.queue[s.taken] = s.queue[s.taken], task{}
 	s.taken++
-	s.busy++
+	w.batch = t.batch != nil
 	if w.r == nil || w.r.Context().Err() != nil {
 		w.begin()
 	}
@@ -209,6 +227,7 @@ func (w *worker) answer(t task) {
 		out.Decline()
 	} else {
 		out.line, out.id, out.repeatable = w.s.line, t.id, w.r.Method == http.MethodGet
+		out.prepared = t.prepared
 		whole = w.s.Answer(out, w.r)
 	}
 	w.body = body{}
@@ -230,6 +249,12 @@ func (b *body) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	return n, nil
+}
+
+// Take gives the caller what is unread, without a copy.
+func (b *body) Take() (left []byte) {
+	left, b.left = b.left, nil
+	return left
 }
 
 func (b *body) Close() error { return nil }

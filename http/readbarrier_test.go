@@ -1,0 +1,58 @@
+package http
+
+import (
+	"context"
+	nethttp "net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/multiplex"
+)
+
+// readTogether asks for a target from many goroutines until done, and has check see each answer.
+func readTogether(t *testing.T, c *multiplex.Conn, target string, done func() bool, check func(multiplex.Answer)) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	for !done() && !t.Failed() {
+		var all sync.WaitGroup
+		for range 32 {
+			all.Go(func() {
+				if a, _, err := c.Do(ctx, &multiplex.Request{Method: "GET", Target: target}); err != nil {
+					t.Error(err)
+				} else {
+					check(a)
+				}
+			})
+		}
+		all.Wait()
+	}
+}
+
+func TestConsistentReadsThatArriveTogetherAskTheLeaderOnce(t *testing.T) {
+	for status, refusal := range map[int]error{nethttp.StatusOK: nil, nethttp.StatusInternalServerError: command.ErrNoLeader} {
+		n := newFakeNode()
+		n.apply(&command.Put{Key: "k", Value: []byte("v")})
+		var asked, answered atomic.Int64
+		n.read = func(_ context.Context, o command.ReadOptions) error {
+			if o.Mode != command.ReadConsistent {
+				t.Errorf("read with %+v", o)
+			}
+			if o.Confirmed {
+				return nil // whether that is so or not
+			}
+			asked.Add(1)
+			return refusal
+		}
+		c := shared(t, listening(t, newTestServer(t, n, func(c *Config) { c.Linger = 0 })), nethttp.Header{})
+		readTogether(t, c, "/v1/kv/k?consistent=", func() bool { return answered.Load()-asked.Load() > 100 }, func(a multiplex.Answer) {
+			if answered.Add(1); a.Status != status || strings.Contains(string(a.Body), `"dg=="`) != (refusal == nil) {
+				t.Errorf("%d %s, want %d", a.Status, a.Body, status)
+			}
+		})
+	}
+}

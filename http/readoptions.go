@@ -1,0 +1,58 @@
+package http
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// readOptions reads how a read wants to be answered.
+func (x *exchange) readOptions() (o command.ReadOptions, err error) {
+	if o.Wait, err = x.q.waiting(); err != nil {
+		return o, err
+	}
+	stale, consistent := x.q.has(paramStale), x.q.has(paramConsistent)
+	if x.q.has(paramMaxStale) {
+		v := x.q.get(paramMaxStale)
+		// No answer keeps a bound of zero, and to drop the bound would be worse.
+		if o.MaxStale, err = time.ParseDuration(v); err != nil || o.MaxStale <= 0 {
+			return o, badRequest("Invalid max_stale: " + strconv.Quote(v) + " is not a duration above zero, like 5s")
+		}
+		stale = true
+	}
+	switch {
+	case stale && consistent:
+		return o, badRequest("Cannot specify ?stale with ?consistent, conflicting semantics.").advise("?consistent is for the newest data, ?stale for the nearest; leave one out")
+	case stale:
+		o.Mode = command.ReadStale
+	case consistent:
+		o.Mode = command.ReadConsistent
+	}
+	wanted := x.q.get(paramMinIndex)
+	if wanted == "" {
+		wanted = headerValue(x.r.Header, "X-Holdfast-Min-Index")
+	}
+	if wanted != "" {
+		if o.MinRevision, err = strconv.ParseUint(wanted, 10, 64); err != nil {
+			return o, badRequest("Invalid min_index: " + strconv.Quote(wanted) + " is not a number from 0 to 2^64-1")
+		}
+	}
+	return o, nil
+}
+
+// pastRevision reads rev, the revision at which a read is to be evaluated, and
+// settles o for it; 0 when it was not given.
+func (x *exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
+	revision, err := x.q.countedNumber(paramRev)
+	if err != nil || revision == 0 {
+		return 0, err
+	}
+	// The state at a revision is the same on every node that has applied it, and
+	// does not age. So there is no leader to ask and no staleness to bound,
+	// whatever mode was asked for: this node answers once it has the revision. One
+	// that never held a complete state refuses, as it does any stale read.
+	o.Mode, o.MaxStale = command.ReadStale, 0
+	o.MinRevision = max(o.MinRevision, revision)
+	return revision, nil
+}

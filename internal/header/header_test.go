@@ -1,0 +1,32 @@
+package header
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestListAndMapAreOneHeader(t *testing.T) {
+	var l List
+	want := func(fields ...Field) {
+		t.Helper()
+		if got := l.Fields(); !slices.Equal(got, fields) {
+			t.Errorf("%v, want %v", got, fields)
+		}
+	}
+	for range 2 { // a list that was reset is as a new one
+		l.Set("A", "0")
+		l.Set("B", "2")
+		l.Set("A", "1")
+		want(Field{"A", "1"}, Field{"B", "2"})
+		m := l.Map()
+		m.Del("A")
+		m.Add("B", "3")
+		want(Field{"B", "2"}, Field{"B", "3"})
+		if l.Set("B", "4"); m.Get("B") != "4" || l.Map().Get("A") != "" {
+			t.Errorf("the map is %v", m)
+		}
+		m.Set("C", "left over")
+		l.Reset()
+		want()
+	}
+}

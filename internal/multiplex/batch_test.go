@@ -1,0 +1,97 @@
+package multiplex
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// slowSteps batches targets under /batched. Its steps take a second, and give their number.
+type slowSteps struct{ begun atomic.Int32 }
+
+func (*slowSteps) Batches(target []byte) bool { return strings.HasPrefix(string(target), "/batched") }
+
+func (s *slowSteps) Prepare(ctx context.Context) any {
+	n := s.begun.Add(1)
+	select {
+	case <-time.After(time.Second):
+	case <-ctx.Done():
+	}
+	return n
+}
+
+// frames encodes requests, such as "GET /a".
+func frames(requests ...string) []byte {
+	var l line
+	for i, request := range requests {
+		method, target, _ := strings.Cut(request, " ")
+		l.queue(uint32(i), kindRequest, (&Request{Method: method, Target: target}).append)
+	}
+	return l.queued
+}
+
+func TestRequestsShareOnlyAStepThatBeganAfterTheyCame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		began, answered := time.Now(), make(chan string, 16)
+		s := &Server{Base: &http.Request{}, Batcher: &slowSteps{}, WriteTimeout: time.Minute, IdleTimeout: time.Minute}
+		s.Answer = func(w *Response, r *http.Request) bool {
+			answered <- fmt.Sprint(r.URL.Path, " ", w.Prepared(), " ", time.Since(began))
+			return true
+		}
+		go func() { s.Serve(far, bufio.NewReader(far)); close(answered) }()
+		go func() { _, _ = io.Copy(io.Discard, near) }()
+		late := frames("GET /batched/c", "GET /batched/d", "GET /batched/cut")
+		for _, b := range [][]byte{
+			frames("GET /batched/a", "GET /other", "PUT /batched/write", "GET /batched/b"),
+			frames("GET /batched/lone"),
+			late[:len(late)-1], // the rest never comes, and nobody waits for it
+		} {
+			if _, err := near.Write(b); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(time.Second)
+		_ = near.Close()
+		var got []string
+		for a := range answered {
+			got = append(got, a)
+		}
+		slices.Sort(got)
+		want := []string{
+			"/batched/a 1 1s", "/batched/b 1 1s", "/batched/c 2 1.2s", "/batched/d 2 1.2s",
+			"/batched/lone <nil> 100ms", "/batched/write <nil> 0s", "/other <nil> 0s",
+		}
+		if !slices.Equal(got, want) || s.underWay != 0 {
+			t.Errorf("answered %q, want %q; %d are under way", got, want, s.underWay)
+		}
+	})
+}
+
+func TestRequestsInABatchCountAsUnderWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := connectWith(t, &slowSteps{}, func(*Response, *http.Request) bool { time.Sleep(time.Second); return true })
+		const tooMany = 10
+		outcomes := make(chan error)
+		for range mostUnderWay + tooMany {
+			go func() { _, _, err := p.get(t.Context(), "/batched"); outcomes <- err }()
+		}
+		counts := map[error]int{}
+		for range mostUnderWay + tooMany {
+			counts[<-outcomes]++
+		}
+		if counts[nil] != mostUnderWay || counts[ErrElsewhere] != tooMany {
+			t.Errorf("outcomes: %v", counts)
+		}
+	})
+}
