@@ -33,7 +33,7 @@ WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 SEEDS ?= 1000
 SEED  ?= 0
 
-.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-leader bench-peers bench-growth peers image-context compose-test clean
+.PHONY: help build dev test unit-test sim-test sim cluster-test jepsen race race-quick lint bench bench-store bench-switchover bench-feed bench-watch bench-backup bench-security bench-leader bench-peers bench-profile bench-growth peers image-context compose-test clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "%-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -138,6 +138,9 @@ GROWTH_FLAGS ?=
 MEASURED      = -measure-out $(CURDIR)/bin $(if $(DOCS),-measure-docs $(abspath $(DOCS)))
 bench-peers: peers ## throughput, latency and processor time beside etcd, rqlite and Consul; DOCS=docs writes them into PERFORMANCE.md
 	go test -run '^TestMeasurePeers$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(MEASURED) $(PEERS_FLAGS)
+
+bench-profile: ## where the processors' time goes under those loads; needs perf and root; DOCS=docs writes it into PERFORMANCE.md
+	go test -run '^TestMeasureProfile$$' -count 1 -timeout 20m -v ./cluster-tests -measure $(MEASURED)
 
 bench-growth: ## how cost grows with keys, values, connections, learners and watchers, in 15 minutes; DOCS=docs writes it into PERFORMANCE.md
 	go test -run '^TestMeasureGrowth$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(MEASURED) $(GROWTH_FLAGS)

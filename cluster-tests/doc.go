@@ -38,6 +38,7 @@
 //	measure_watch_test.go what waiting clients cost (make bench-watch)
 //	measure_leader_test.go how long no write is acknowledged when the leader goes (make bench-leader)
 //	measure_peers_test.go the same loads on Holdfast and its peers (make bench-peers)
+//	measure_profile_test.go where the time of those loads goes (make bench-profile)
 //	measure_peers_report_test.go what that came to, as tables and pictures
 //	measure_growth_test.go how cost grows with keys, values, connections, learners and watchers (make bench-growth)
 //	measure_growth_report_test.go what that came to, as tables and pictures

@@ -155,10 +155,15 @@ type peersTurn struct {
 	result *comparison
 }
 
-func (p *peersTurn) run(ways []way) {
+// warmUp writes all keys, and goes on writing for peersWarmUp.
+func (p *peersTurn) warmUp() {
 	fill := p.config(bench.Put, p.system.leader(), 64)
 	fill.Fill, fill.WarmUp, fill.Count = true, peersWarmUp, 1
 	p.bench(fill)
+}
+
+func (p *peersTurn) run(ways []way) {
+	p.warmUp()
 	for _, l := range peersLoadsAll {
 		if l.value > 0 && slices.Contains(ways, byHTTP) {
 			p.interruptions() // before there are large values to replay
@@ -213,13 +218,28 @@ func (p *peersTurn) bench(cfg bench.Config) *bench.Result {
 	return res
 }
 
-// load measures one load.
-func (p *peersTurn) load(l peersLoad, w way) {
-	node := p.nodeAt(l.at)
+// configOf is config for a load.
+func (p *peersTurn) configOf(l peersLoad, node int) bench.Config {
 	cfg := p.config(l.op, node, l.underWay)
 	if l.value > 0 {
 		cfg.ValueSize, cfg.Keys = l.value, 1000
 	}
+	return cfg
+}
+
+// benchCommand is the program that puts a load on an address.
+func (s *ownSystem) benchCommand(cfg bench.Config, op bench.Op, address string, w way) *exec.Cmd {
+	cmd := exec.Command(s.bin, "bench", fmt.Sprint("--client=", w != byHTTP), "--json", "--http-addr", address, "--cpu-of", strings.Join(cfg.CPUOf, ","),
+		"--connections", fmt.Sprint(cfg.Connections), "--mix", op.String(), "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
+		"--seed", fmt.Sprint(cfg.Seed), "--warm-up", cfg.WarmUp.String(), "--duration", cfg.Duration.String(), "--fill=false")
+	cmd.Env = append(os.Environ(), "CONSUL_HTTP_SSL_VERIFY=false")
+	return cmd
+}
+
+// load measures one load.
+func (p *peersTurn) load(l peersLoad, w way) {
+	node := p.nodeAt(l.at)
+	cfg := p.configOf(l, node)
 	if w == byHTTP {
 		p.note(l.row(w), p.name, p.bench(cfg))
 		return
@@ -230,11 +250,7 @@ func (p *peersTurn) load(l peersLoad, w way) {
 		if w == byTLS {
 			address = s.https[node]
 		}
-		cmd := exec.Command(s.bin, "bench", "--client", "--json", "--http-addr", address, "--cpu-of", strings.Join(cfg.CPUOf, ","),
-			"--connections", fmt.Sprint(cfg.Connections), "--mix", l.op.String(), "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
-			"--seed", fmt.Sprint(cfg.Seed), "--warm-up", cfg.WarmUp.String(), "--duration", cfg.Duration.String(), "--fill=false")
-		cmd.Env = append(os.Environ(), "CONSUL_HTTP_SSL_VERIFY=false")
-		p.note(l.row(w), p.name, p.benchIn(cmd, cfg))
+		p.note(l.row(w), p.name, p.benchIn(s.benchCommand(cfg, l.op, address, w), cfg))
 	case etcd:
 		path, err := exec.LookPath(filepath.Join("..", "bin", "peers", "etcdclient"))
 		if err != nil {

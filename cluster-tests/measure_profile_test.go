@@ -1,0 +1,170 @@
+package clustertests
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/bench"
+)
+
+// Who has spent a sample of the processors' time. These are the columns of the table.
+const (
+	inKernel = iota
+	inIdle
+	inLoad
+	inRuntime
+	inChecksums
+	inLibraries
+	inOwnCode
+	spenders
+)
+
+const profileTime = 6 * time.Second
+
+// TestMeasureProfile shows where the processors' time goes under the loads of TestMeasurePeers, and what
+// the disk takes by itself: make bench-profile. It needs perf, and the right to watch the whole machine.
+func TestMeasureProfile(t *testing.T) {
+	measured(t, "make bench-profile")
+	if out, err := exec.Command("perf", "record", "-a", "-e", "cpu-clock", "-o", filepath.Join(t.TempDir(), "try"), "true").CombinedOutput(); err != nil {
+		t.Skipf("perf cannot watch this machine; install linux-perf and run as root: %v %s", err, out)
+	}
+	var table strings.Builder
+	table.WriteString("| load | per second | kernel | idle | the load | Go's scheduler and collector | checksums | bbolt, Raft | own code | without own code |\n|---|" + strings.Repeat("--:|", 9) + "\n")
+	var largeRate float64
+	for _, large := range []bool{false, true} {
+		specs := threeSites[:len(voters)+1]
+		if large {
+			specs = threeSites
+		}
+		t.Run(fmt.Sprint(len(specs), " nodes"), func(t *testing.T) {
+			s := &ownSystem{cluster: startCluster(t, specs)}
+			p := &peersTurn{t: t, name: ownName, system: s}
+			p.warmUp()
+			for _, l := range peersLoadsAll {
+				for _, w := range l.ways {
+					if w == byTLS || (l.value > 0) != large || w == byHTTP && l.underWay < 256 || w == byClient && l.op != bench.Put {
+						continue
+					}
+					rate, shares := profileLoad(p, s, l, w)
+					fmt.Fprintf(&table, "| %s | %s |", l.row(w), shown(rate, true))
+					for _, share := range shares {
+						fmt.Fprintf(&table, " %.0f |", 100*share)
+					}
+					fmt.Fprintf(&table, " %.2f × |\n", 1/(1-shares[inOwnCode]))
+					largeRate = rate * float64(l.value)
+				}
+			}
+		})
+	}
+	files := 2 * len(threeSites)
+	fmt.Fprintf(&table, "\nValues of 64 KiB go into five nodes at %.0f MB/s. Each is written to %d files, for which the disk alone allows %.0f MB/s.\n",
+		largeRate/1e6, files, syncedWriteRate(t, files)/1e6)
+	publication{name: "profile", text: table.String()}.publish(t)
+}
+
+// profileLoad gives the operations per second of a load, and the share of the processors' time of each spender.
+func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, shares [spenders]float64) {
+	cfg := p.configOf(l, p.nodeAt(l.at))
+	cfg.WarmUp, cfg.Duration, cfg.Seed = 0, profileTime, uint64(time.Now().UnixNano()) // or it would write what is there
+	data := filepath.Join(p.t.TempDir(), "perf.data")
+	load := s.benchCommand(cfg, l.op, cfg.Addresses[0], w)
+	res := p.benchIn(exec.Command("perf", append([]string{"record", "-q", "-a", "-g", "-F", "499", "-e", "cpu-clock", "-o", data, "--"}, load.Args...)...), cfg)
+	script, err := exec.Command("perf", "script", "-i", data, "-F", "pid,ip,sym").Output()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	nodes := map[int]bool{}
+	for _, n := range s.nodes {
+		nodes[n.proc.Pid] = true
+	}
+	samples := strings.Split(strings.TrimSpace(string(script)), "\n\n")
+	for _, sample := range samples {
+		shares[spenderOf(sample, nodes)] += 1 / float64(len(samples))
+	}
+	return res.Operations[0].PerSecond, shares
+}
+
+var (
+	checksumFrame = regexp.MustCompile(`^(hash/crc32|crypto/.*sha256)`)
+	libraryFrame  = regexp.MustCompile(`^(go\.etcd\.io/bbolt|github\.com/hashicorp/raft)`)
+)
+
+// spenderOf judges a sample of perf script: a process id, and a line for each frame from the innermost. What Go's
+// runtime and library do for a caller, such as to allocate or copy, counts as the caller's.
+func spenderOf(sample string, nodes map[int]bool) int {
+	process, frames, _ := strings.Cut(strings.TrimSpace(sample), "\n")
+	pid, _ := strconv.Atoi(strings.TrimSpace(process))
+	switch {
+	case pid == 0:
+		return inIdle
+	case strings.HasPrefix(strings.TrimSpace(frames), "ffff"):
+		return inKernel
+	case !nodes[pid]:
+		return inLoad
+	}
+	for frame := range strings.Lines(frames) {
+		switch _, symbol, _ := strings.Cut(strings.TrimSpace(frame), " "); {
+		case strings.HasSuffix(symbol, "Syscall6"): // where the kernel returns
+			return inKernel
+		case checksumFrame.MatchString(symbol):
+			return inChecksums
+		case libraryFrame.MatchString(symbol):
+			return inLibraries
+		case strings.HasPrefix(symbol, "github.com/holdfast-db/"):
+			return inOwnCode
+		}
+	}
+	return inRuntime
+}
+
+// syncedWriteRate is how many bytes a second each of so many files takes, all at once, synced after each MiB.
+func syncedWriteRate(t *testing.T, files int) float64 {
+	piece, dir := make([]byte, 1<<20), t.TempDir()
+	_, _ = rand.Read(piece)
+	var written atomic.Int64
+	var all sync.WaitGroup
+	began := time.Now()
+	for range files {
+		all.Go(func() {
+			f, err := os.CreateTemp(dir, "")
+			for err == nil && time.Since(began) < profileTime/2 {
+				if _, err = f.Write(piece); err == nil {
+					err = f.Sync()
+				}
+				written.Add(int64(len(piece)))
+			}
+			if _ = f.Close(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+	return float64(written.Load()) / float64(files) / time.Since(began).Seconds()
+}
+
+func TestASampleIsChargedToItsInnermostSpender(t *testing.T) {
+	const own, bolt = "\n\t4a github.com/holdfast-db/holdfast/store.f", "\n\t4b go.etcd.io/bbolt.g"
+	for sample, want := range map[string]int{
+		"  0\n\tffffffff81 default_idle":         inIdle,
+		"  7\n\tffffffff81 ksys_write" + own:     inKernel,
+		"  8" + own:                              inLoad,
+		"  7\n\t40 runtime.schedule":             inRuntime,
+		"  7\n\t41 hash/crc32.update" + own:      inChecksums,
+		"  7\n\t42 runtime.memmove" + bolt + own: inLibraries,
+		"  7\n\t42 runtime.memmove" + own + bolt: inOwnCode,
+	} {
+		if got := spenderOf(sample, map[int]bool{7: true}); got != want {
+			t.Errorf("%q: %d, want %d", sample, got, want)
+		}
+	}
+}
