@@ -38,6 +38,9 @@ func takeTurns(t *testing.T, address string) *turnTaker {
 	return c
 }
 
+// patient keeps other deadlines from ending a wait that should not have begun.
+func patient(c *Config) { c.ReadHeaderTimeout, c.BodyTimeout = time.Hour, time.Hour }
+
 func getRaw(key string) string { return "GET /v1/kv/" + key + "?raw HTTP/1.1\r\nHost: h\r\n\r\n" }
 
 func (c *turnTaker) send(request string) {
@@ -70,7 +73,7 @@ func TestAClientThatTookTurnsMayDoOtherwise(t *testing.T) {
 	n := newFakeNode()
 	large := bytes.Repeat([]byte("0123456789"), 1500)
 	n.apply(&command.Put{Key: "large", Value: large})
-	address := listening(t, newTestServer(t, n, func(c *Config) { c.Linger = 0 }))
+	address := listening(t, newTestServer(t, n, patient))
 	for name, goOn := range map[string]func(*turnTaker){
 		"it sends ahead": func(c *turnTaker) {
 			for range 100 {
@@ -102,6 +105,27 @@ func TestAClientThatTookTurnsMayDoOtherwise(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { goOn(takeTurns(t, address)) })
 	}
+}
+
+// The poller has told of the second request before anybody waits for it.
+func TestARequestThatCameDuringTheOneBeforeIsAnswered(t *testing.T) {
+	n := newFakeNode()
+	begun, goOn := make(chan struct{}, 2), make(chan struct{})
+	n.read = func(context.Context, command.ReadOptions) error {
+		begun <- struct{}{}
+		<-goOn
+		return nil
+	}
+	address := listening(t, newTestServer(t, n, patient))
+	c, other := takeTurns(t, address), takeTurns(t, address)
+	c.send(getRaw("k"))
+	<-begun
+	c.send(getRaw("k"))
+	other.send("DELETE /v1/kv/none HTTP/1.1\r\nHost: h\r\n\r\n")
+	other.want("true")
+	close(goOn)
+	c.want("99")
+	c.want("99")
 }
 
 func TestAServerThatEndsClosesConnectionsThatTakeTurns(t *testing.T) {
