@@ -200,8 +200,12 @@ func (c *Conn) end(err error) {
 // mostDirect is the size of a request that an empty socket takes without waiting.
 const mostDirect = 2 << 10
 
-// longestSilence is after how long without an answer a connection may be dead, and gets no new requests.
-const longestSilence = time.Second
+// After longestSilence without an answer a connection may be dead, and gets no new requests. So it is after
+// leastSilence if a caller has given up meanwhile, whose next requests would else fail too.
+const (
+	longestSilence = time.Second
+	leastSilence   = 50 * time.Millisecond
+)
 
 // Do sends a request and waits for its answer, no longer than ctx lasts. sent reports, with an
 // error, whether the request may have had an effect.
@@ -269,7 +273,7 @@ func (c *Conn) giveUp(id, answered uint32) bool {
 		return false
 	}
 	delete(c.calls, id)
-	if c.answered == answered {
+	if c.answered == answered && time.Since(c.heard) >= leastSilence {
 		c.leaving.Store(true)
 	}
 	c.closeIfLeft()

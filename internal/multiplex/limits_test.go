@@ -150,3 +150,14 @@ func TestNoRequestQueuesBehindSilenceOrALongAnswer(t *testing.T) {
 		})
 	}
 }
+
+func TestAnImpatientRequestTakesTheConnectionFromNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := connect(t, func(*Response, *http.Request) bool { time.Sleep(5 * time.Millisecond); return true })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, _, err := p.get(ctx, "/"); !errors.Is(err, context.DeadlineExceeded) || !p.Usable() {
+			t.Errorf("%v, usable %v", err, p.Usable())
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -21,10 +22,14 @@ const (
 	// failed connection.
 	plainFor   = time.Minute
 	retryAfter = time.Second
+	// With more than fewRequests under way, further ones wait for a connection that is being made, up to
+	// dialPatience. Else each of a burst would make one of its own.
+	fewRequests  = 8
+	dialPatience = 100 * time.Millisecond
 )
 
 // Pool has a client's connections to one server. It makes them in the background: no request waits
-// for one, or fails with one that cannot be made.
+// long for one, or fails with one that cannot be made.
 type Pool struct {
 	// Dial connects to the server, which calls itself Host.
 	Dial func(context.Context) (net.Conn, error)
@@ -44,7 +49,7 @@ type Pool struct {
 // slot is the place of a connection.
 type slot struct {
 	conn       atomic.Pointer[Conn]
-	connecting atomic.Bool
+	connecting atomic.Pointer[chan struct{}] // nil unless one is being made; closed when nobody is to wait for it
 }
 
 // Do is Conn.Do over one of the connections. Where the request cannot share one, it is
@@ -62,6 +67,11 @@ func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, e
 		if !r.alone || nth > worthUpgrade {
 			p.connect(s, conn)
 		}
+		if underWay > fewRequests {
+			conn = s.await(ctx)
+		}
+	}
+	if conn == nil || !conn.Usable() {
 		return plain()
 	}
 	a, sent, err = conn.Do(ctx, r)
@@ -72,13 +82,31 @@ func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, e
 	return a, sent, err
 }
 
+// await returns what the slot has once no connection is about to be made.
+func (s *slot) await(ctx context.Context) *Conn {
+	if over := s.connecting.Load(); over != nil {
+		select {
+		case <-*over:
+		case <-ctx.Done():
+		}
+	}
+	return s.conn.Load()
+}
+
 // connect begins to replace the connection of a slot.
 func (p *Pool) connect(s *slot, old *Conn) {
-	if t := p.notBefore.Load(); p.closed.Load() || t != nil && time.Now().Before(*t) || !s.connecting.CompareAndSwap(false, true) {
+	if t := p.notBefore.Load(); p.closed.Load() || t != nil && time.Now().Before(*t) {
+		return
+	}
+	over := make(chan struct{})
+	if !s.connecting.CompareAndSwap(nil, &over) {
 		return
 	}
 	go func() { // for at most DialTimeout
-		defer s.connecting.Store(false)
+		defer s.connecting.Store(nil)
+		endWait := sync.OnceFunc(func() { close(over) })
+		defer endWait()
+		defer time.AfterFunc(dialPatience, endWait).Stop()
 		switch conn, err := p.open(); {
 		case errors.Is(err, ErrNotGranted):
 			p.notBefore.Store(new(time.Now().Add(plainFor)))

@@ -1,0 +1,65 @@
+package multiplex
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// dialAfter connects, after so long, to a server that answers everything.
+func dialAfter(d time.Duration) func(context.Context) (net.Conn, error) {
+	return func(context.Context) (net.Conn, error) {
+		time.Sleep(d)
+		near, far := net.Pipe()
+		go func() {
+			in := bufio.NewReader(far)
+			if base, err := http.ReadRequest(in); err == nil {
+				fmt.Fprintf(far, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: %s\r\n\r\n", Protocol)
+				s := &Server{Base: base, Answer: func(*Response, *http.Request) bool { return true }, WriteTimeout: time.Second, IdleTimeout: time.Minute}
+				s.Serve(far, in)
+			}
+		}()
+		return near, nil
+	}
+}
+
+// Each request that goes by HTTP alone costs a connection, and with TLS a handshake.
+func TestABurstWaitsForAMomentForTheConnectionThatItCanShare(t *testing.T) {
+	const burst = 300
+	for _, c := range []struct {
+		dial, waits time.Duration
+		plain       int64
+	}{{10 * time.Millisecond, 10 * time.Millisecond, fewRequests}, {time.Second, dialPatience, burst}} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &Pool{Dial: dialAfter(c.dial), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
+			const takes = 5 * time.Second
+			var plain atomic.Int64
+			var all sync.WaitGroup
+			began := time.Now()
+			for range burst {
+				all.Go(func() {
+					_, _, err := p.Do(t.Context(), &Request{Method: "GET", Target: "/v1/kv/k"}, func() (Answer, bool, error) {
+						plain.Add(1)
+						time.Sleep(takes)
+						return Answer{}, true, nil
+					})
+					if waited := time.Since(began) % takes; err != nil || waited > c.waits {
+						t.Errorf("%+v: waited for %v, %v", c, waited, err)
+					}
+				})
+			}
+			all.Wait()
+			p.Close()
+			if plain.Load() != c.plain {
+				t.Errorf("%+v: %d went by HTTP alone", c, plain.Load())
+			}
+		})
+	}
+}
