@@ -188,6 +188,7 @@ func (c *conn) Read(p []byte) (n int, err error) {
 		c.from += n
 	} else {
 		c.setReadBy(c.bodyBy)
+		c.turns.unsure = true
 		if n, err = c.conn.Read(p); err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		}

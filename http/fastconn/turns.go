@@ -9,9 +9,9 @@ import (
 )
 
 // Most clients send their next request when they have the response, which saves a system call (package
-// lockstep). One that sends ahead after all is delayed by up to turnPatience, once on its connection.
+// lockstep). One that sends ahead after all is delayed by up to turnPatience, and not waited for again.
 const (
-	turnsAfter   = 32 // requests in a row, behind which the client had sent nothing
+	turnsAfter   = 32 // requests since the beginning, or since a pause
 	turnPatience = 50 * time.Millisecond
 )
 
@@ -19,18 +19,19 @@ const (
 type turns struct {
 	socket *lockstep.Socket // nil: there is none, or the client sends ahead
 	streak int
+	unsure bool // a read has taken the body to the byte, so that more may have arrived
 	unsent *Response
 }
 
 // takesTurns reports, behind a request, whether the client is expected to wait for the response.
 func (c *conn) takesTurns() bool {
 	t := &c.turns
-	if c.from < c.to || t.socket == nil {
-		t.streak = 0
-		return false
+	if c.from < c.to {
+		t.socket = nil
 	}
-	t.streak = min(t.streak+1, turnsAfter)
-	return t.streak == turnsAfter
+	unsure := t.unsure
+	t.streak, t.unsure = min(t.streak+1, turnsAfter), false
+	return t.socket != nil && t.streak == turnsAfter && !unsure
 }
 
 // sendAndAwait sends a response, releases it, and reads what the client sends next if that comes soon.
