@@ -323,7 +323,7 @@ func (g *Group) refuseAll() {
 		p.err = command.ErrNotLeader
 		close(p.done)
 	}
-	g.pending, g.bytes = nil, 0
+	g.pending, g.bytes, g.pacer.awaited = nil, 0, 0
 }
 
 // Lock keeps writes out. What it returns is closed once nothing is pending or in flight, and

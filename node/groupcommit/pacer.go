@@ -28,7 +28,7 @@ type pacer struct {
 type period struct {
 	entries, writes int
 	latency         time.Duration // of all writes together
-	contended       bool          // some write has met another
+	contended       int           // entries whose writes have met others
 }
 
 const (
@@ -58,9 +58,12 @@ func (t *pacer) observe(writes int, latency time.Duration, contended bool) {
 	if p.entries++; p.entries <= settleEntries {
 		return
 	}
-	p.writes, p.latency, p.contended = p.writes+writes, p.latency+latency, p.contended || contended
+	p.writes, p.latency = p.writes+writes, p.latency+latency
+	if contended {
+		p.contended++
+	}
 	if p.entries == periodEntries {
-		t.choose(p.latency/time.Duration(p.writes), p.contended)
+		t.choose(p.latency/time.Duration(p.writes), 2*p.contended > periodEntries-settleEntries)
 		t.period = period{}
 	}
 }
@@ -70,12 +73,12 @@ func (t *pacer) observe(writes int, latency time.Duration, contended bool) {
 func (t *pacer) choose(latency time.Duration, contended bool) {
 	t.periods++
 	switch trial := t.toBeat > 0; {
-	case !contended:
-		*t = pacer{}
-	case trial && latency < t.toBeat:
+	case trial && contended && latency < t.toBeat:
 		t.toBeat, t.periods, t.patience = 0, 0, 1
 	case trial:
 		t.serial, t.toBeat, t.periods, t.patience = !t.serial, 0, 0, min(2*t.patience+2, mostPatience)
+	case !contended: // the policy hardly matters, and overlapping never has a write wait for nothing
+		t.serial = false
 	case t.periods >= t.patience && latency > 0:
 		t.serial, t.toBeat = !t.serial, latency
 	}

@@ -1,6 +1,7 @@
 package groupcommit
 
 import (
+	"context"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -168,5 +169,36 @@ func TestThePacerKeepsTheBetterPolicy(t *testing.T) {
 	}
 	if share := run(1000, 10, 11, true); share > 0.15 {
 		t.Errorf("after a hiccup of the disk: %.2f of the entries are serial", share)
+	}
+}
+
+// The pacer sets no timer when enough writes wait. A term may end before they leave.
+func TestNoWriteWaitsForWritersThatWereRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGroup(&fakeApply{}, 3)
+		g.pacer.awaited = 3
+		g.End()
+		g.Lead(testTerm)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := g.Submit(ctx, putOf("k", 1)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestALightLoadHasFewTrials(t *testing.T) {
+	var p pacer
+	const entries = 100_000
+	serial := 0
+	for chance, i := rand.New(rand.NewPCG(1, 2)), 0; i < entries; i++ {
+		latency := 10 * time.Millisecond
+		if p.serial {
+			latency, serial = 11*time.Millisecond, serial+1
+		}
+		p.observe(1, latency, chance.IntN(10) == 0)
+	}
+	if serial > entries/100 {
+		t.Errorf("%d of %d entries are serial", serial, entries)
 	}
 }
