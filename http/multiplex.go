@@ -39,8 +39,9 @@ func (s *Server) getMultiplex(x *exchange) {
 		_ = conn.Close()
 		return
 	}
+	reads := &consistentReads{s: s}
 	line := &multiplex.Server{
-		Base: base, Answer: s.answerFrame, Batcher: s.batcher(),
+		Base: base, Answer: reads.answer, Batcher: reads,
 		WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout, Stopping: s.stopping.Done(),
 	}
 	s.multiplexed.Go(func() { line.Serve(conn, in.Reader) })

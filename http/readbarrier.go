@@ -3,6 +3,9 @@ package http
 import (
 	"bytes"
 	"context"
+	nethttp "net/http"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -17,27 +20,40 @@ type readBarrier struct {
 	err   error
 }
 
-// consistentReads is the multiplex.Batcher that makes barriers.
-type consistentReads struct{ node Node }
-
-// batcher is nil while requests are traced: each trace is to show its own wait for the leader.
-func (s *Server) batcher() multiplex.Batcher {
-	if s.cfg.Tracer != nil {
-		return nil
-	}
-	return consistentReads{s.node}
+// consistentReads answers the requests of one shared connection, and is their multiplex.Batcher.
+type consistentReads struct {
+	s *Server
+	// welcome says that the client's last consistent read was not refused. A barrier comes before all
+	// checks of a request: without this, refusals would wait for the leader.
+	welcome atomic.Bool
 }
 
-// Batches implements multiplex.Batcher, for targets as the Go client writes them.
-func (consistentReads) Batches(target []byte) bool {
+// consistentQuery is how the Go client asks for a consistent read.
+const consistentQuery = "consistent="
+
+// answer is Server.answerFrame, and notes what came of a consistent read.
+func (c *consistentReads) answer(w *multiplex.Response, r *nethttp.Request) (whole bool) {
+	whole = c.s.answerFrame(w, r)
+	if r.URL.RawQuery == consistentQuery && strings.HasPrefix(r.URL.Path, keyPath) {
+		status := w.Status()
+		refused := status >= nethttp.StatusBadRequest && status < nethttp.StatusInternalServerError && status != nethttp.StatusNotFound
+		if c.welcome.Load() == refused {
+			c.welcome.Store(!refused)
+		}
+	}
+	return whole
+}
+
+// Batches implements multiplex.Batcher. With tracing each read shows its own wait for the leader.
+func (c *consistentReads) Batches(target []byte) bool {
 	path, query, _ := bytes.Cut(target, []byte("?"))
-	return string(query) == "consistent=" && bytes.HasPrefix(path, []byte(keyPath))
+	return string(query) == consistentQuery && bytes.HasPrefix(path, []byte(keyPath)) && c.welcome.Load() && c.s.cfg.Tracer == nil
 }
 
 // Prepare implements multiplex.Batcher.
-func (c consistentReads) Prepare(ctx context.Context) any {
+func (c *consistentReads) Prepare(ctx context.Context) any {
 	b := &readBarrier{began: time.Now()}
-	b.info, b.err = c.node.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	b.info, b.err = c.s.node.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	return b
 }
 

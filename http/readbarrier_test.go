@@ -56,3 +56,18 @@ func TestConsistentReadsThatArriveTogetherAskTheLeaderOnce(t *testing.T) {
 		})
 	}
 }
+
+func TestReadsThatAreRefusedDoNotAskTheLeader(t *testing.T) {
+	n := newFakeNode()
+	n.read = func(context.Context, command.ReadOptions) error {
+		t.Error("the leader is asked")
+		return nil
+	}
+	c := shared(t, listening(t, newTestServer(t, n)), nethttp.Header{})
+	var answered atomic.Int64
+	readTogether(t, c, "/v1/kv/a/../b?consistent=", func() bool { return answered.Load() > 1000 }, func(a multiplex.Answer) {
+		if answered.Add(1); a.Status != nethttp.StatusBadRequest {
+			t.Errorf("%d %s", a.Status, a.Body)
+		}
+	})
+}

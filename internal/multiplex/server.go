@@ -47,9 +47,9 @@ type Server struct {
 // mostUnderWay is how many requests of a connection may be under way. Further ones are declined.
 const mostUnderWay = 1024
 
-// leavePatience is for how long requests are still taken from a client that was told to leave. One
-// that is frozen or cut off delays the end of the server by as much.
-const leavePatience = time.Second
+// leavePatience is how long a client that was told to leave may take to do so. Over a slow line its last
+// requests take seconds; one that is frozen delays the end of the server by as much.
+const leavePatience = 5 * time.Second
 
 // Serve answers until the client leaves, and returns when all is answered.
 func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
