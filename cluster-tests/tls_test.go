@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/bench"
 	"github.com/holdfast-db/holdfast/internal/pki"
 )
 
@@ -304,6 +305,12 @@ func TestANodeWithoutAPlainPort(t *testing.T) {
 	keyFile := file("client.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 	if out, err := holdfast("kv", "get", "a", "--http-addr", "https://"+https, "--ca-file", ca, "--client-cert", crt, "--client-key", keyFile); err != nil || out != "1" {
 		t.Errorf("with a certificate: %v: %s", err, out)
+	}
+	// A connection stays encrypted however many requests it has.
+	res, err := bench.RunIn(exec.Command(c.bin, "bench", "--json", "--connections", "1", "--keys", "1", "--mix", "stale", "--count", "200", "--warm-up", "0s",
+		"--http-addr", "https://"+https, "--ca-file", ca, "--client-cert", crt, "--client-key", keyFile), bench.Config{})
+	if err != nil || res.Operations[0].Count != 200 || len(failures("", res.Operations[0])) > 0 {
+		t.Errorf("many requests on a connection: %+v, %v", res, err)
 	}
 	if out, err := holdfast("kv", "get", "a", "--http-addr", "https://"+https, "--ca-file", ca); err == nil {
 		t.Errorf("without a certificate: %s", out)

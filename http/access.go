@@ -1,7 +1,6 @@
 package http
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -12,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -188,13 +186,8 @@ func (c *counted) Close() error {
 // NetConn is the connection beneath.
 func (c *counted) NetConn() net.Conn { return c.Conn }
 
-// SyscallConn gives the socket, unless there is more between, such as TLS.
-func (c *counted) SyscallConn() (syscall.RawConn, error) {
-	if socket, ok := c.Conn.(syscall.Conn); ok {
-		return socket.SyscallConn()
-	}
-	return nil, errors.ErrUnsupported
-}
+// Transparent implements lockstep.Transparent.
+func (c *counted) Transparent() net.Conn { return c.Conn }
 
 // CloseWrite ends what is written, and leaves the rest open.
 func (c *counted) CloseWrite() error {

@@ -21,11 +21,22 @@ type Socket struct {
 	written, read int
 }
 
-// Of returns the socket of a connection, nil when it has none of its own, as with TLS. sent, which may be
+// Transparent is a connection that passes all bytes unchanged to the one that it returns. To show a
+// socket is not enough: a connection may encrypt what it writes there.
+type Transparent interface{ Transparent() net.Conn }
+
+// Of returns the socket of a connection, nil unless bytes reach it as they are. sent, which may be
 // nil, is called when all of a message is written, and says whether to wait for the answer.
 func Of(conn net.Conn, sent func() (wait bool)) *Socket {
-	sc, ok := conn.(syscall.Conn)
-	if !ok {
+	var sc syscall.Conn
+	switch conn := conn.(type) {
+	case *net.TCPConn:
+		sc = conn
+	case *net.UnixConn:
+		sc = conn
+	case Transparent:
+		return Of(conn.Transparent(), sent)
+	default:
 		return nil
 	}
 	raw, err := sc.SyscallConn()

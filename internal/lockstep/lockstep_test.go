@@ -54,3 +54,20 @@ func TestExchangeLeavesTheRestToItsCaller(t *testing.T) {
 		t.Errorf("too late: wrote %d, %v", written, err)
 	}
 }
+
+// encrypted is a connection that lets its socket be looked at, as a node's with TLS does.
+type encrypted struct{ *net.TCPConn }
+
+type counting struct{ net.Conn }
+
+func (c counting) Transparent() net.Conn { return c.Conn }
+
+func TestNoLayerThatChangesBytesIsPassedBy(t *testing.T) {
+	near, _ := pair(t)
+	secret := encrypted{near.(*net.TCPConn)}
+	for conn, want := range map[net.Conn]bool{near: true, counting{near}: true, secret: false, counting{secret}: false} {
+		if got := Of(conn, nil) != nil; got != want {
+			t.Errorf("%#v has a socket: %v", conn, got)
+		}
+	}
+}
