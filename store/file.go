@@ -340,6 +340,9 @@ var flushPages = 4096
 func (f *stateFile) flush(l *memtable, m *meta, members []member, setMembers bool, done *int) error {
 	pointed := l.keys.Values()
 	for first := *done == 0; ; first = false {
+		if err := f.disk.CheckSpace(); err != nil { // the transactions before may have taken it
+			return err
+		}
 		history := l.history[min(*done, len(l.history)):]
 		n, size := 0, 0
 		for n < len(history) && size < flushBytes {

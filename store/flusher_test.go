@@ -99,3 +99,25 @@ func TestNoEarlyFlushVoidsARepair(t *testing.T) {
 	}
 	receiveCopy(t, s, stream)
 }
+
+// Without the floor the node could not even record its next start.
+func TestAFlushOfManyTransactionsStopsAtTheFloor(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	volume := disk.New(dir, hclog.NewNullLogger(), nil)
+	f, m, _, err := openStateFile(filepath.Join(dir, stateName), 1<<30)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.close() }()
+	f.disk = volume
+	changes := newMemtable()
+	for rev := range uint64(3) {
+		changes.add(&change{at: position{rev: rev + 1}, table: tableCluster, enc: make([]byte, flushBytes)})
+	}
+	done := 0
+	volume.Space = func(string) (uint64, error) { return disk.DefaultLimits.Floor() - uint64(done), nil }
+	if err := f.flush(changes, &m, nil, false, &done); !disk.Full(err) || done != 1 {
+		t.Errorf("%d changes were written: %v", done, err)
+	}
+}

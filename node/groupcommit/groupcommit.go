@@ -19,8 +19,8 @@ type Config struct {
 	Apply func(entry []byte) raft.ApplyFuture
 	// Stamp is the cluster time and the wall time that an entry carries.
 	Stamp func() (command.Stamp, time.Time)
-	// Admit says why a write must not be proposed now. It is asked with the group locked.
-	// Nil admits all.
+	// Admit says why a write must not be proposed now. It is asked with the group locked, and again
+	// for a write that has waited behind a full entry, which may have taken its space. Nil admits all.
 	Admit func(w Write) error
 	// MaxInFlight bounds the entries on their way.
 	MaxInFlight int
@@ -51,6 +51,7 @@ type Group struct {
 	failed   time.Time     // guarded by mu; when an entry last came to an end without being committed
 	pending  []*proposal   // guarded by mu; in order of arrival
 	bytes    int           // guarded by mu; of what is pending
+	backlog  bool          // guarded by mu; the last entry has left writes pending
 	inFlight []*batch      // guarded by mu; the entries in flight, one for each driver
 	pacer    pacer         // guarded by mu
 	overdue  *time.Timer   // guarded by mu; ends the wait for writers that the pacer expects
@@ -153,20 +154,30 @@ func (g *Group) next() *batch {
 	if !g.ready() {
 		return nil
 	}
-	n, size := 0, 0
-	for n < len(g.pending) && n < maxGroup {
-		more := len(g.pending[n].Encoded)
-		if n > 0 && size+more > command.MaxEntry {
+	writes, taken, size := g.pending[:0], 0, 0
+	for _, p := range g.pending {
+		if len(writes) == maxGroup || len(writes) > 0 && size+len(p.Encoded) > command.MaxEntry {
 			break
 		}
-		size += more
-		n++
+		taken++
+		g.bytes -= len(p.Encoded)
+		if g.backlog && g.cfg.Admit != nil {
+			if p.err = g.cfg.Admit(p.Write); p.err != nil {
+				close(p.done)
+				continue
+			}
+		}
+		writes, size = append(writes, p), size+len(p.Encoded)
 	}
-	b := &batch{writes: g.pending[:n:n]}
-	g.pending, g.bytes = g.pending[n:], g.bytes-size
-	if len(g.pending) == 0 {
+	g.pending = g.pending[taken:]
+	if g.backlog = len(g.pending) > 0; !g.backlog {
 		g.pending = nil
 	}
+	if len(writes) == 0 {
+		g.pacer.awaited = 0
+		return nil
+	}
+	b := &batch{writes: writes}
 	g.inFlight = append(g.inFlight, b)
 	return b
 }

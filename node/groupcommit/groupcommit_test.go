@@ -375,3 +375,38 @@ func BenchmarkGroup(b *testing.B) {
 		}
 	})
 }
+
+// What was let in before them may have taken the space for which they were admitted.
+func TestWritesBehindAFullEntryAreAdmittedAgainWhenTheyLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &fakeApply{takes: time.Second}
+		g := newTestGroup(a, 1)
+		const fit = 4
+		g.cfg.Admit = func(w Write) error {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			if w.Adds && len(a.entries) >= fit {
+				return command.ErrDiskFull
+			}
+			return nil
+		}
+		outcomes := make(chan error)
+		submit := func(w Write) {
+			go func() { _, err := g.Submit(t.Context(), w); outcomes <- err }()
+			synctest.Wait()
+		}
+		for range 20 {
+			w := putOf("k", command.MaxEntry*2/3)
+			w.Adds = true
+			submit(w)
+		}
+		submit(putOf("adds nothing", 1))
+		counts := map[error]int{}
+		for range 21 {
+			counts[<-outcomes]++
+		}
+		if counts[nil] != fit+1 || counts[command.ErrDiskFull] != 20-fit {
+			t.Errorf("outcomes: %v", counts)
+		}
+	})
+}
