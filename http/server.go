@@ -3,7 +3,6 @@ package http
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"log"
 	"net"
@@ -249,7 +248,8 @@ type Server struct {
 	toNetHTTP handoff
 	// handoffEnded is closed when net/http takes no more of them.
 	handoffEnded chan struct{}
-	serving      atomic.Bool // Serve was called
+	listener     atomic.Pointer[net.Listener] // that of Serve, nil before
+	closing      atomic.Bool                  // Shutdown has begun
 	// requests ends, with the contexts of all requests, when Shutdown's time
 	// is up.
 	requests context.Context
@@ -305,12 +305,12 @@ func (s *Server) Serve(l net.Listener) error {
 	if s.tokens != nil {
 		go s.followUses()
 	}
-	s.serving.Store(true)
+	s.listener.Store(&l)
 	go func() {
 		defer close(s.handoffEnded)
 		_ = s.server.Serve(s.toNetHTTP) // ends with Shutdown
 	}()
-	if err := s.server.Serve(fastListener{l, s}); !errors.Is(err, nethttp.ErrServerClosed) {
+	if err := s.server.Serve(fastListener{l, s}); !s.closing.Load() {
 		return err
 	}
 	return nil
@@ -362,6 +362,12 @@ type fastListener struct {
 	s *Server
 }
 
+// Close implements net.Listener. Shutdown may have closed it already.
+func (l fastListener) Close() error {
+	_ = l.Listener.Close()
+	return nil
+}
+
 func (l fastListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
@@ -384,18 +390,23 @@ func (l fastListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Shutdown tells clients to go elsewhere with their next request, stops accepting requests
+// Shutdown refuses new connections, tells clients to go elsewhere with their next request, stops accepting requests
 // after Config.Linger and waits for those under way. Blocking queries are answered as
 // things are, uploads end with what was acknowledged so far. When ctx ends first, the
 // remaining requests are abandoned, their connections closed, and ctx's error returned.
 func (s *Server) Shutdown(ctx context.Context) error {
+	// First of all: those who are sent away would come back, and be cut off behind their next request.
+	s.closing.Store(true)
+	if l := s.listener.Load(); l != nil {
+		_ = (*l).Close() // net/http closes it again
+	}
 	s.stop()
 	s.linger(ctx) // what has sent no request by now is dropped
 	err := s.fast.Shutdown(ctx)
 	multiplexed := make(chan struct{})
 	go func() { s.multiplexed.Wait(); close(multiplexed) }()
 	s.toNetHTTP.end()
-	if s.serving.Load() {
+	if s.listener.Load() != nil {
 		<-s.handoffEnded
 	}
 	if serr := s.server.Shutdown(ctx); err == nil {

@@ -32,7 +32,11 @@ func newPipes() *pipes {
 
 func (p *pipes) dial() net.Conn {
 	ours, theirs := net.Pipe()
-	p.made <- &halfClosing{Conn: theirs}
+	select {
+	case p.made <- &halfClosing{Conn: theirs}:
+	case <-p.closed.Done():
+		_ = theirs.Close()
+	}
 	return ours
 }
 

@@ -138,3 +138,22 @@ func TestAServerThatEndsClosesConnectionsThatTakeTurns(t *testing.T) {
 	}
 	c.wantEnd()
 }
+
+// A connection that was accepted in the last moment would be closed behind its request, whose
+// outcome the client could not know.
+func TestAServerThatEndsRefusesConnectionsBeforeItSendsClientsAway(t *testing.T) {
+	s := newTestServer(t, newFakeNode(), func(c *Config) { c.Linger = time.Hour })
+	address := listening(t, s)
+	takeTurns(t, address)
+	ctx, cancel := context.WithCancel(t.Context())
+	down := make(chan error, 1)
+	go func() { down <- s.Shutdown(ctx) }()
+	<-s.stopping.Done()
+	if conn, err := net.Dial("tcp", address); err == nil {
+		_ = conn.Close()
+		t.Error("a new connection is taken")
+	}
+	cancel()
+	<-down
+	s.cfg.Linger = 0
+}
