@@ -3,6 +3,7 @@ package http
 import (
 	"context"
 	nethttp "net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -70,4 +71,41 @@ func TestReadsThatAreRefusedDoNotAskTheLeader(t *testing.T) {
 			t.Errorf("%d %s", a.Status, a.Body)
 		}
 	})
+	for _, last := range []int{0, nethttp.StatusForbidden, nethttp.StatusTooManyRequests} {
+		if newTestServer(t, n).joinBarrier(httptest.NewRequest("GET", "/v1/kv/k?consistent", nil), last) != nil {
+			t.Errorf("a barrier on a connection whose last status was %d", last)
+		}
+	}
+}
+
+func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
+	n := newFakeNode()
+	asked, goOn := make(chan struct{}, 2), make(chan struct{})
+	var confirmed atomic.Int64
+	n.read = func(_ context.Context, o command.ReadOptions) error {
+		if o.Confirmed {
+			confirmed.Add(1)
+		} else {
+			asked <- struct{}{}
+			<-goOn
+		}
+		return nil
+	}
+	address := listening(t, newTestServer(t, n))
+	clients := []*turnTaker{takeTurns(t, address), takeTurns(t, address)}
+	for i, c := range clients {
+		c.send("GET /v1/kv/none?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
+		select {
+		case <-asked:
+		case <-time.After(10 * time.Second):
+			t.Errorf("the leader is not asked for read %d", i)
+		}
+	}
+	close(goOn)
+	for _, c := range clients {
+		c.want("")
+	}
+	if confirmed.Load() != 2 {
+		t.Errorf("%d of two reads had a barrier", confirmed.Load())
+	}
 }

@@ -229,6 +229,7 @@ type Server struct {
 	ofKeys      map[string]answerer
 	multiplexed sync.WaitGroup
 
+	barriers  openBarrier
 	feeds     *feedHub
 	pageSlots chan struct{}       // holds those who make a page of a long answer
 	answers   *semaphore.Weighted // room for large answers that are kept in memory until they are sent
@@ -321,6 +322,7 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Config {
 	cfg := fastconn.Config{
 		Handlers: handlers,
+		Prepare:  s.joinBarrier,
 		Prefix:   keyPath,
 		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, "Idempotency-Key", "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", headerReason, headerRequestID, "X-Holdfast-Min-Index"},
 

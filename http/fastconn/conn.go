@@ -26,6 +26,8 @@ type conn struct {
 	busy atomic.Bool
 	// first: there was no request yet.
 	first bool
+	// lastStatus is that of the last response.
+	lastStatus int
 
 	head head
 	// r is each request in its turn. It has what handlers of keys look at: method, URL,
@@ -148,8 +150,7 @@ func (c *conn) setReadBy(t time.Time) {
 // answer answers the request whose head was parsed, and reports whether there may be
 // another.
 func (c *conn) answer() (goOn bool) {
-	r, w := c.r, responses.Get().(*Response)
-	w.c = c
+	r := c.r
 	r.Method, r.ContentLength, r.Body = c.head.method, c.head.length, nethttp.NoBody
 	r.URL.Path, r.URL.RawQuery, _ = strings.Cut(string(c.head.target), "?")
 	for _, f := range c.head.kept {
@@ -163,7 +164,14 @@ func (c *conn) answer() (goOn bool) {
 	} else {
 		c.beginHangupCheck()
 	}
+	var prepared any
+	if prepare := c.s.cfg.Prepare; prepare != nil {
+		prepared = prepare(r, c.lastStatus)
+	}
+	w := responses.Get().(*Response)
+	w.c, w.prepared = c, prepared
 	whole := c.s.cfg.Handlers[r.Method](w, r)
+	c.lastStatus = w.Status()
 	goOn = whole && w.finish()
 	c.endHangupCheck()
 	clear(r.Header)

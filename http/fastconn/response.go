@@ -25,16 +25,17 @@ const (
 // Response is a response as net/http would make it. The body of one whose header declares no
 // length must be written by one call of Write. Responses are pooled with their buffers.
 type Response struct {
-	c       *conn
-	header  header.List
-	status  int
-	written bool // the head cannot be changed any more
-	begun   bool // the head is in out, or was sent
-	last    bool // the connection is to be closed behind it
-	length  int64
-	sent    int64 // bytes of the body in out, or behind it
-	out     []byte
-	err     error // of the connection
+	c        *conn
+	prepared any
+	header   header.List
+	status   int
+	written  bool // the head cannot be changed any more
+	begun    bool // the head is in out, or was sent
+	last     bool // the connection is to be closed behind it
+	length   int64
+	sent     int64 // bytes of the body in out, or behind it
+	out      []byte
+	err      error // of the connection
 }
 
 var responses = sync.Pool{New: func() any {
@@ -46,6 +47,9 @@ func (w *Response) release() {
 	*w = Response{header: w.header, out: w.out[:0]}
 	responses.Put(w)
 }
+
+// Prepared is what Config.Prepare has returned for the request.
+func (w *Response) Prepared() any { return w.prepared }
 
 // Header implements nethttp.ResponseWriter.
 func (w *Response) Header() nethttp.Header { return w.header.Map() }

@@ -26,6 +26,9 @@ type Config struct {
 	// Handlers answer the requests, by method. All of GET, PUT and DELETE must be there;
 	// other methods are unsupported.
 	Handlers map[string]Handler
+	// Prepare, when set, is called before the handler, with the status of the connection's last response, 0 before the
+	// first. A request that waits here holds no buffers and little stack. Response.Prepared has the result.
+	Prepare func(r *nethttp.Request, lastStatus int) any
 	// Prefix begins the path of each supported request.
 	Prefix string
 	// UnsupportedParams are the query parameters that make a request wait for long, or its
