@@ -64,6 +64,9 @@ func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
 		return nil
 	}
 	o := &s.barriers
+	if o.underWay.Load() == 0 && s.metrics.inFlight.Load() == 0 {
+		return nil // nobody to share it with
+	}
 	o.mu.Lock()
 	if b := o.next; b != nil {
 		o.mu.Unlock()

@@ -71,8 +71,10 @@ func TestReadsThatAreRefusedDoNotAskTheLeader(t *testing.T) {
 			t.Errorf("%d %s", a.Status, a.Body)
 		}
 	})
+	s := newTestServer(t, n)
+	s.metrics.inFlight.Add(1)
 	for _, last := range []int{0, nethttp.StatusForbidden, nethttp.StatusTooManyRequests} {
-		if newTestServer(t, n).joinBarrier(httptest.NewRequest("GET", "/v1/kv/k?consistent", nil), last) != nil {
+		if s.joinBarrier(httptest.NewRequest("GET", "/v1/kv/k?consistent", nil), last) != nil {
 			t.Errorf("a barrier on a connection whose last status was %d", last)
 		}
 	}
@@ -80,7 +82,7 @@ func TestReadsThatAreRefusedDoNotAskTheLeader(t *testing.T) {
 
 func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
 	n := newFakeNode()
-	asked, goOn := make(chan struct{}, 2), make(chan struct{})
+	asked, goOn := make(chan struct{}, 3), make(chan struct{})
 	var confirmed atomic.Int64
 	n.read = func(_ context.Context, o command.ReadOptions) error {
 		if o.Confirmed {
@@ -92,7 +94,7 @@ func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
 		return nil
 	}
 	address := listening(t, newTestServer(t, n))
-	clients := []*turnTaker{takeTurns(t, address), takeTurns(t, address)}
+	clients := []*turnTaker{takeTurns(t, address), takeTurns(t, address), takeTurns(t, address)}
 	for i, c := range clients {
 		c.send("GET /v1/kv/none?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
 		select {
@@ -105,7 +107,7 @@ func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
 	for _, c := range clients {
 		c.want("")
 	}
-	if confirmed.Load() != 2 {
-		t.Errorf("%d of two reads had a barrier", confirmed.Load())
+	if confirmed.Load() < 2 { // the first is alone
+		t.Errorf("%d of three reads had a barrier", confirmed.Load())
 	}
 }
