@@ -39,7 +39,7 @@ func TestMeasureProfile(t *testing.T) {
 		t.Skipf("perf cannot watch this machine; install linux-perf and run as root: %v %s", err, out)
 	}
 	var table strings.Builder
-	table.WriteString("| load | per second | kernel | idle | the load | Go's scheduler and collector | checksums | bbolt, Raft | own code | without own code |\n|---|" + strings.Repeat("--:|", 9) + "\n")
+	table.WriteString("| load | per second | kernel | idle | load, other programs | Go's scheduler and collector | checksums | bbolt, Raft | the nodes' other code |\n|---|" + strings.Repeat("--:|", 1+spenders) + "\n")
 	var largeRate float64
 	for _, large := range []bool{false, true} {
 		specs := threeSites[:len(voters)+1]
@@ -60,14 +60,14 @@ func TestMeasureProfile(t *testing.T) {
 					for _, share := range shares {
 						fmt.Fprintf(&table, " %.0f |", 100*share)
 					}
-					fmt.Fprintf(&table, " %.2f × |\n", 1/(1-shares[inOwnCode]))
+					table.WriteString("\n")
 					largeRate = rate * float64(l.value)
 				}
 			}
 		})
 	}
 	files := 2 * len(threeSites)
-	fmt.Fprintf(&table, "\nValues of 64 KiB go into five nodes at %.0f MB/s. Each is written to %d files, for which the disk alone allows %.0f MB/s.\n",
+	fmt.Fprintf(&table, "\nValues of 64 KiB go into five nodes at %.0f MB/s. Each is written to %d files, and so many plain files, synced after each MiB, take %.0f MB/s each.\n",
 		largeRate/1e6, files, syncedWriteRate(t, files)/1e6)
 	publication{name: "profile", text: table.String()}.publish(t)
 }
@@ -95,8 +95,10 @@ func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, 
 }
 
 var (
-	checksumFrame = regexp.MustCompile(`^(hash/crc32|crypto/.*sha256)`)
-	libraryFrame  = regexp.MustCompile(`^(go\.etcd\.io/bbolt|github\.com/hashicorp/raft)`)
+	checksumFrame  = regexp.MustCompile(`^(hash/crc32|crypto/.*sha256)`)
+	interruptFrame = regexp.MustCompile(`softirq|interrupt|sysvec`)
+	runtimeFrame   = regexp.MustCompile(`^(runtime|internal/runtime/|gogo|gcWriteBarrier)`)
+	libraryFrame   = regexp.MustCompile(`^(go\.etcd\.io/bbolt|github\.com/hashicorp/raft)`)
 )
 
 // spenderOf judges a sample of perf script: a process id, and a line for each frame from the innermost. What Go's
@@ -105,13 +107,14 @@ func spenderOf(sample string, nodes map[int]bool) int {
 	process, frames, _ := strings.Cut(strings.TrimSpace(sample), "\n")
 	pid, _ := strconv.Atoi(strings.TrimSpace(process))
 	switch {
-	case pid == 0:
+	case pid == 0 && !interruptFrame.MatchString(frames):
 		return inIdle
 	case strings.HasPrefix(strings.TrimSpace(frames), "ffff"):
 		return inKernel
 	case !nodes[pid]:
 		return inLoad
 	}
+	spender := inRuntime
 	for frame := range strings.Lines(frames) {
 		switch _, symbol, _ := strings.Cut(strings.TrimSpace(frame), " "); {
 		case strings.HasSuffix(symbol, "Syscall6"): // where the kernel returns
@@ -122,9 +125,11 @@ func spenderOf(sample string, nodes map[int]bool) int {
 			return inLibraries
 		case strings.HasPrefix(symbol, "github.com/holdfast-db/"):
 			return inOwnCode
+		case !runtimeFrame.MatchString(symbol):
+			spender = inOwnCode // unless a frame further out says otherwise
 		}
 	}
-	return inRuntime
+	return spender
 }
 
 // syncedWriteRate is how many bytes a second each of so many files takes, all at once, synced after each MiB.
@@ -155,8 +160,10 @@ func syncedWriteRate(t *testing.T, files int) float64 {
 func TestASampleIsChargedToItsInnermostSpender(t *testing.T) {
 	const own, bolt = "\n\t4a github.com/holdfast-db/holdfast/store.f", "\n\t4b go.etcd.io/bbolt.g"
 	for sample, want := range map[string]int{
-		"  0\n\tffffffff81 default_idle":         inIdle,
-		"  7\n\tffffffff81 ksys_write" + own:     inKernel,
+		"  0\n\tffffffff81 default_idle":                inIdle,
+		"  7\n\tffffffff81 ksys_write" + own:            inKernel,
+		"  0\n\tffffffff81 handle_softirqs":             inKernel,
+		"  7\n\t43 net/http.serve\n\t44 runtime.goexit": inOwnCode,
 		"  8" + own:                              inLoad,
 		"  7\n\t40 runtime.schedule":             inRuntime,
 		"  7\n\t41 hash/crc32.update" + own:      inChecksums,
