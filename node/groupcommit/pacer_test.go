@@ -3,6 +3,7 @@ package groupcommit
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,33 +17,46 @@ import (
 // takes longer by share of its time for each other one.
 type contended struct {
 	fakeApply
-	share    float64
-	underWay atomic.Int32
+	share float64
+	ends  []time.Time // guarded by mu; of the entries under way
 }
 
 func (c *contended) propose(entry []byte) raft.ApplyFuture {
-	others := c.underWay.Add(1) - 1
-	takes := time.Duration(float64(c.takes) * (1 + c.share*float64(others)))
-	time.AfterFunc(takes, func() { c.underWay.Add(-1) })
+	now := time.Now()
+	c.mu.Lock()
+	c.ends = slices.DeleteFunc(c.ends, func(end time.Time) bool { return !end.After(now) })
+	takes := time.Duration(float64(c.takes) * (1 + c.share*float64(len(c.ends))))
+	c.ends = append(c.ends, now.Add(takes))
+	c.mu.Unlock()
 	return c.answer(entry, takes)
 }
 
-// writers has so many clients write for a while, each again a moment after its answer, and
-// gives the mean size of the entries in the second half.
-func writers(t *testing.T, c *contended, clients int, moment time.Duration) (size float64) {
+// writers has so many clients write for a while, each again about a moment after its answer. It gives the
+// mean size of the entries, and the mean latency of the writes, in the second half.
+//
+// No two clients are back at the same instant, where the scheduler would decide who makes the next
+// entry: the seed alone decides the result.
+func writers(t *testing.T, c *contended, clients int, moment time.Duration, seed uint64) (size float64, latency time.Duration) {
 	t.Helper()
+	const writes = 600
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGroup(&c.fakeApply, 3)
 		g.cfg.Apply = c.propose
+		var took atomic.Int64
 		var wg sync.WaitGroup
 		for i := range clients {
 			wg.Go(func() {
-				time.Sleep(time.Duration(i) * c.takes / time.Duration(clients)) // not all at once
-				for range 600 {
+				chance := rand.New(rand.NewPCG(seed, uint64(i)))
+				for n := range writes {
+					back := time.Now().Add(moment/2 + time.Duration(chance.Int64N(int64(moment))))
+					time.Sleep(time.Until(back.Truncate(time.Duration(clients))) + time.Duration(i))
+					began := time.Now()
 					if _, err := g.Submit(t.Context(), putOf("k", 1)); err != nil {
 						t.Error(err)
 					}
-					time.Sleep(moment)
+					if n >= writes/2 {
+						took.Add(int64(time.Since(began)))
+					}
 				}
 			})
 		}
@@ -51,15 +65,21 @@ func writers(t *testing.T, c *contended, clients int, moment time.Duration) (siz
 		for _, e := range late {
 			size += float64(len(e.Commands)) / float64(len(late))
 		}
+		latency = time.Duration(took.Load()) / time.Duration(clients*writes/2)
 	})
-	return size
+	return size, latency
 }
 
 func TestWritersWhoAreBackAtOnceShareOneEntry(t *testing.T) {
 	for _, share := range []float64{1, 0.1, 0} {
-		c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}, share: share}
-		if n := writers(t, c, 16, 100*time.Microsecond); n < 12 {
-			t.Errorf("16 writers, where an entry delays another by %v of its time: entries of %.1f writes", share, n)
+		for seed := range uint64(3) {
+			c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}, share: share}
+			size, latency := writers(t, c, 16, 100*time.Microsecond, seed)
+			// Where entries do not delay each other, small ones may serve as well: only the latency counts.
+			if share > 0 && size < 12 || latency > c.takes*12/10 {
+				t.Errorf("seed %d, an entry of %v delays another by %v of that: 16 writers make entries of %.1f writes, and wait %v",
+					seed, c.takes, share, size, latency)
+			}
 		}
 	}
 }
