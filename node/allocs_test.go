@@ -11,12 +11,10 @@ func TestAllocations(t *testing.T) {
 	// The log is in memory: beside a slow disk more is done in the background for each
 	// write. What the log allocates has ceilings in store.
 	allocs.Check(t, 1000, allocs.Ceilings{
-		"BenchmarkPropose/log=memory/clients=1": 75, // 4 of them ask Raft who votes: see asyncLog
-		"BenchmarkRead/stale":                   1,
-		"BenchmarkRead/default":                 5,
-		"BenchmarkRead/consistent":              18,
+		"BenchmarkPropose/log=memory/clients=1":   65, // 4 of them ask Raft who votes: see asyncLog
+		"BenchmarkPropose/log=memory/clients=128": 14,
+		"BenchmarkRead/stale":                     1,
+		"BenchmarkRead/default":                   5,
+		"BenchmarkRead/consistent":                18,
 	})
-	// How many writes share an entry depends on how fast the log is, and on the
-	// scheduler: 12 to 17 were seen.
-	allocs.CheckVarying(t, 5000, allocs.Ceilings{"BenchmarkPropose/log=wal/clients=128": 18})
 }

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,8 +12,17 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A lone client's write has an entry of its own. How many share one when there are
-// more depends on how fast the log is.
+// yieldingLog is a log in memory that lets other goroutines run while it appends, as a disk does. On one P
+// the writers fill the next entry meanwhile, however fast or busy the host is.
+type yieldingLog struct{ *raft.InmemStore }
+
+func (l yieldingLog) StoreLogs(entries []*raft.Log) error {
+	for range 8 { // the scheduler takes a goroutine that has yielded back early now and then
+		runtime.Gosched()
+	}
+	return l.InmemStore.StoreLogs(entries)
+}
+
 // loneLeader is a leader without followers, real but for its clients, and its log
 // if that is kept in memory.
 func loneLeader(b *testing.B, logInMemory bool) *member {
@@ -20,19 +30,19 @@ func loneLeader(b *testing.B, logInMemory bool) *member {
 	m := c.prepare("n1", "home", command.RoleVoter, nil)
 	m.cfg.BootstrapExpect = 1
 	if logInMemory {
-		m.wrapLog = func(raft.LogStore) raft.LogStore { return raft.NewInmemStore() }
+		m.wrapLog = func(raft.LogStore) raft.LogStore { return yieldingLog{raft.NewInmemStore()} }
 	}
 	m.start()
 	m.waitJoined()
 	return c.leader()
 }
 
-// BenchmarkPropose is writes at a leader without followers.
+// BenchmarkPropose is writes at a leader without followers. A lone client's write has an entry of its own.
 func BenchmarkPropose(b *testing.B) {
 	for _, row := range []struct {
 		log     string
 		clients int
-	}{{"wal", 1}, {"wal", 128}, {"memory", 1}} {
+	}{{"wal", 1}, {"wal", 128}, {"memory", 1}, {"memory", 128}} {
 		b.Run(fmt.Sprintf("log=%s/clients=%d", row.log, row.clients), func(b *testing.B) {
 			n := loneLeader(b, row.log == "memory").n.Load()
 			keys := make([]string, 1000)

@@ -28,22 +28,6 @@ const runs = 5
 // allocation for each.
 func Check(t *testing.T, operations int, ceilings Ceilings) {
 	t.Helper()
-	check(t, operations, ceilings, judge)
-}
-
-// CheckVarying is Check for counts that depend on the speed of the host: none is too far below its ceiling.
-func CheckVarying(t *testing.T, operations int, ceilings Ceilings) {
-	t.Helper()
-	check(t, operations, ceilings, func(ceiling int, seen []int) string {
-		if slices.Min(seen) <= ceiling {
-			return ""
-		}
-		return judge(ceiling, seen)
-	})
-}
-
-func check(t *testing.T, operations int, ceilings Ceilings, judge func(ceiling int, seen []int) string) {
-	t.Helper()
 	switch {
 	case raceDetector:
 		t.Skip("allocations are not counted: the race detector makes some of its own")
