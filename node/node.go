@@ -90,12 +90,11 @@ type Node struct {
 	claimed       claimed
 	left          chan struct{} // holds one: told once it is so
 
-	lastWanted atomic.Uint64             // the index that a request last began to wait for
-	unseen     unseen                    // see AwaitWrite
-	entryWait  atomic.Pointer[entryWait] // the last that AwaitWrite has begun
-	restoring  restoring
-	duties     duties
-	journals   journalAcks
+	indexWait atomic.Pointer[indexWait] // the last that reach has begun, until it ends
+	unseen    unseen                    // see AwaitWrite
+	restoring restoring
+	duties    duties
+	journals  journalAcks
 
 	heavy   chan struct{} // holds one: the large write that is let into the log
 	joining chan struct{} // holds one: who may change the members

@@ -21,12 +21,6 @@ const writeWait = time.Second
 // it no other answer waits: one that takes hours to catch up costs its writers one wait.
 type unseen struct{ entry atomic.Uint64 }
 
-// entryWait is the wait of the first write of an entry, which the others of that entry join.
-type entryWait struct {
-	entry uint64
-	ended chan struct{}
-}
-
 // AwaitWrite returns once this node's state shows what a write of Propose came to, and
 // reports false if it does not soon: the write is decided all the same.
 func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
@@ -34,22 +28,10 @@ func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
 	if shows() {
 		return true
 	}
-	end := time.Now().Add(writeWait)
-	if first := n.entryWait.Load(); first != nil && first.entry == res.Entry {
-		select {
-		case <-first.ended:
-		case <-ctx.Done():
-		}
-		if shows() {
-			return true
-		}
-	} else if own := (&entryWait{res.Entry, make(chan struct{})}); res.Entry > 0 && n.entryWait.CompareAndSwap(first, own) {
-		defer close(own.ended)
-	}
 	if applied, _ := n.parts.State.Applied(); applied < n.unseen.entry.Load() || n.Paused() || n.Failure() != nil {
 		return false
 	}
-	short, cancel := context.WithDeadline(ctx, end)
+	short, cancel := n.deadlines.WithTimeoutCause(ctx, writeWait, nil)
 	defer cancel()
 	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: n.leaderID()}, error(nil)
 	if p.Index == 0 { // the leader did not say: what it has committed by now is enough
