@@ -584,9 +584,8 @@ type tableRoots struct {
 // root returns the page at which a table begins.
 func (t *fileTx) root(table []byte) (root uint64, err error) {
 	if t.tables == nil {
-		t.pages = t.shared.pages
-		if t.tables = t.file.tables.Load(); t.tables == nil || t.tables.tx != t.pages.tx {
-			if t.tables, err = t.pages.findTables(); err != nil {
+		if t.tables = t.file.tables.Load(); t.tables == nil || t.tables.tx != t.shared.pages.tx {
+			if t.tables, err = t.shared.pages.findTables(); err != nil {
 				t.tables = nil
 				return 0, err
 			}
@@ -629,7 +628,7 @@ func (t *fileTx) cursor(table []byte) (c *fileCursor, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fileCursor{c: pageCursor{view: &t.pages, table: table, root: root}}, nil
+	return &fileCursor{c: pageCursor{view: &t.shared.pages, table: table, root: root}}, nil
 }
 
 // get returns the value of a key in a table, nil when there is none.
@@ -638,9 +637,9 @@ func (t *fileTx) get(table, key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := t.pages.get(root, key)
+	b, err := t.shared.pages.get(root, key)
 	if err != nil { // the cursor knows where
-		c := pageCursor{view: &t.pages, table: table, root: root}
+		c := pageCursor{view: &t.shared.pages, table: table, root: root}
 		if _, _, placed := c.seek(key); placed != nil {
 			err = placed
 		}
@@ -699,7 +698,7 @@ func (t *fileTx) proven(p position, key string, c *change) (err error) {
 		return err
 	}
 	at := p.bytes()
-	enc, err := t.pages.unproven(root, at[:])
+	enc, err := t.shared.pages.unproven(root, at[:])
 	if err != nil {
 		return err
 	}

@@ -12,8 +12,7 @@ import (
 type fileTx struct {
 	file   *stateFile
 	shared *readTx
-	pages  pageView    // from the first read on
-	tables *tableRoots // likewise
+	tables *tableRoots // from the first read on
 }
 
 // readTx is a read transaction of bbolt. Readers take its pages apart by themselves, so any

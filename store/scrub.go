@@ -216,20 +216,20 @@ func (s *State) scrubRest(func(int) error) error {
 }
 
 func (t *fileTx) checkRest() error {
-	if _, err := t.root(bucketMeta); err != nil {
+	if _, err := t.root(bucketMeta); err != nil { // finds each table
 		return err
 	}
 	for _, name := range [][]byte{bucketMeta, bucketUndo} {
-		root, _, err := t.pages.table(name)
+		root, _, err := t.shared.pages.table(name)
 		if err == nil && root != 0 {
-			err = t.pages.checkTable(root, 0)
+			err = t.shared.pages.checkTable(root, 0)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if m, ok := t.pages.header(); ok { // else a later one has taken its place
-		_, err := t.pages.page(m.Freelist)
+	if m, ok := t.shared.pages.header(); ok { // else a later one has taken its place
+		_, err := t.shared.pages.page(m.Freelist)
 		return err
 	}
 	return nil

@@ -131,7 +131,7 @@ func (t *fileTx) tally(table []byte, prefix string) (sum tally, err error) {
 	if prefix == "" {
 		from = nil
 	}
-	return t.pages.tally(root, string(table) == string(bucketTombs), from, to, 0)
+	return t.shared.pages.tally(root, string(table) == string(bucketTombs), from, to, 0)
 }
 
 // prefixEnd is the first key behind all that begin with a prefix; nil when there is none.
