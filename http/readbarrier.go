@@ -24,21 +24,25 @@ type readBarrier struct {
 	began time.Time
 	info  command.ReadInfo
 	err   error
+	void  bool          // the client of whoever passed it has hung up; each other read asks by itself
 	done  chan struct{} // closed behind pass; nil on a shared connection
 }
 
 func (b *readBarrier) pass(ctx context.Context, n Node) *readBarrier {
 	b.began = time.Now()
 	b.info, b.err = n.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	b.void = b.err != nil && ctx.Err() != nil
 	return b
 }
 
 // barrierOf is the barrier that the request of a reply has waited for; nil when there was none.
-func barrierOf(w replier) (b *readBarrier) {
+func barrierOf(w replier) *readBarrier {
 	if w, ok := w.(interface{ Prepared() any }); ok {
-		b, _ = w.Prepared().(*readBarrier)
+		if b, ok := w.Prepared().(*readBarrier); ok && !b.void {
+			return b
+		}
 	}
-	return b
+	return nil
 }
 
 // onlyConsistent reports whether a query asks for a consistent read, and for nothing that a barrier does not cover.
@@ -63,15 +67,21 @@ func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
 	if r.Method != nethttp.MethodGet || !onlyConsistent(r.URL.RawQuery) || lastStatus == 0 || refused(lastStatus) || s.cfg.Tracer != nil {
 		return nil
 	}
-	o := &s.barriers
-	if o.underWay.Load() == 0 && s.metrics.inFlight.Load() == 0 {
+	if s.metrics.inFlight.Load() == 0 {
 		return nil // nobody to share it with
 	}
+	s.metrics.inFlight.Add(1)
+	defer s.metrics.inFlight.Add(-1)
+	o := &s.barriers
 	o.mu.Lock()
 	if b := o.next; b != nil {
 		o.mu.Unlock()
-		<-b.done
-		return b
+		select {
+		case <-b.done:
+			return b
+		case <-r.Context().Done():
+			return nil
+		}
 	}
 	b := &readBarrier{done: make(chan struct{}), err: command.ErrStopping} // if pass panics
 	o.next = b
@@ -84,7 +94,7 @@ func (s *Server) joinBarrier(r *nethttp.Request, lastStatus int) any {
 	o.mu.Lock()
 	o.next = nil
 	o.mu.Unlock()
-	return b.pass(s.requests, s.node)
+	return b.pass(r.Context(), s.node)
 }
 
 // consistentReads answers the requests of one shared connection, and is their multiplex.Batcher.
@@ -107,10 +117,13 @@ func (c *consistentReads) answer(w *multiplex.Response, r *nethttp.Request) (who
 // Batches implements multiplex.Batcher.
 func (c *consistentReads) Batches(target []byte) bool {
 	path, query, _ := bytes.Cut(target, []byte("?"))
-	return onlyConsistent(query) && bytes.HasPrefix(path, []byte(keyPath)) && c.welcome.Load() && c.s.cfg.Tracer == nil
+	return onlyConsistent(query) && bytes.HasPrefix(path, []byte(keyPath)) &&
+		c.welcome.Load() && c.s.cfg.Tracer == nil && c.s.metrics.inFlight.Load() < mostInFlight
 }
 
 // Prepare implements multiplex.Batcher.
-func (c *consistentReads) Prepare(ctx context.Context) any {
+func (c *consistentReads) Prepare(ctx context.Context, requests int) any {
+	c.s.metrics.inFlight.Add(int64(requests))
+	defer c.s.metrics.inFlight.Add(-int64(requests))
 	return new(readBarrier).pass(ctx, c.s.node)
 }

@@ -111,3 +111,89 @@ func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
 		t.Errorf("%d of three reads had a barrier", confirmed.Load())
 	}
 }
+
+// withoutLeader has the reads of a node wait until their context ends, or until elect is called. waiting counts them.
+func withoutLeader(t *testing.T, n *fakeNode) (waiting *atomic.Int64, elect func()) {
+	waiting = new(atomic.Int64)
+	elected, elect := context.WithCancel(t.Context())
+	n.read = func(ctx context.Context, _ command.ReadOptions) error {
+		waiting.Add(1)
+		defer waiting.Add(-1)
+		select {
+		case <-elected.Done():
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return waiting, elect
+}
+
+func TestReadsAtABarrierAreInFlightUntilTheirClientHangsUp(t *testing.T) {
+	n := newFakeNode()
+	waiting, _ := withoutLeader(t, n)
+	s := newTestServer(t, n)
+	address := listening(t, s)
+	clients := []*turnTaker{takeTurns(t, address), takeTurns(t, address), takeTurns(t, address)}
+	for i, c := range clients {
+		c.send("GET /v1/kv/k?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
+		until(t, "the read waits", func() bool { return waiting.Load() == int64(i+1) })
+	}
+	if got := s.metrics.inFlight.Load(); got != 3 {
+		t.Errorf("%d of three reads are in flight", got)
+	}
+	for _, c := range clients {
+		_ = c.Close()
+	}
+	until(t, "the reads end", func() bool { return waiting.Load() == 0 && s.metrics.inFlight.Load() == 0 })
+}
+
+func TestAReadDoesNotFailBecauseAnotherClientHungUp(t *testing.T) {
+	n := newFakeNode()
+	_, elect := withoutLeader(t, n)
+	s := newTestServer(t, n)
+	gone, hangUp := context.WithCancel(t.Context())
+	hangUp()
+	b := new(readBarrier).pass(gone, n)
+	elect()
+	if got := barrierOf(prepared{b: b}); got != nil {
+		t.Errorf("the others are answered with: %v", got.err)
+	}
+
+	// Who joins a barrier leaves it when its own client is gone.
+	s.metrics.inFlight.Add(1)
+	s.barriers.next = &readBarrier{done: make(chan struct{})}
+	if got := s.joinBarrier(httptest.NewRequestWithContext(gone, "GET", "/v1/kv/k?consistent", nil), nethttp.StatusOK); got != nil {
+		t.Errorf("a barrier that was not passed: %+v", got)
+	}
+}
+
+// prepared is a reply whose request has waited for a barrier.
+type prepared struct {
+	replier
+	b *readBarrier
+}
+
+func (p prepared) Prepared() any { return p.b }
+
+func TestABatchOfReadsIsInFlight(t *testing.T) {
+	n := newFakeNode()
+	waiting, elect := withoutLeader(t, n)
+	s := newTestServer(t, n)
+	reads := &consistentReads{s: s}
+	reads.welcome.Store(true)
+	var passing sync.WaitGroup
+	passing.Go(func() { reads.Prepare(t.Context(), mostInFlight) })
+	until(t, "the batch waits", func() bool { return waiting.Load() == 1 })
+	if got := s.metrics.inFlight.Load(); got != mostInFlight {
+		t.Errorf("%d reads are in flight", got)
+	}
+	if reads.Batches([]byte("/v1/kv/k?consistent")) {
+		t.Error("a read beyond the limit waits for a barrier, and is declined only then")
+	}
+	elect()
+	passing.Wait()
+	if got := s.metrics.inFlight.Load(); got != 0 {
+		t.Errorf("%d reads stay in flight", got)
+	}
+}

@@ -14,7 +14,7 @@ type Batcher interface {
 	Batches(target []byte) bool
 	// Prepare takes the step, after all requests of a batch have arrived. Each finds the result in
 	// Response.Prepared.
-	Prepare(ctx context.Context) any
+	Prepare(ctx context.Context, requests int) any
 }
 
 // batches reports whether a request is for the Batcher.
@@ -43,7 +43,7 @@ func (s *Server) closeBatch(ctx context.Context) {
 // prepare takes the shared step of a batch, and queues its requests.
 func (w *worker) prepare(batch []task) {
 	s := w.s
-	prepared := s.Batcher.Prepare(w.parent)
+	prepared := s.Batcher.Prepare(w.parent, len(batch))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range batch {

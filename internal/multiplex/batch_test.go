@@ -20,7 +20,7 @@ type slowSteps struct{ begun atomic.Int32 }
 
 func (*slowSteps) Batches(target []byte) bool { return strings.HasPrefix(string(target), "/batched") }
 
-func (s *slowSteps) Prepare(ctx context.Context) any {
+func (s *slowSteps) Prepare(ctx context.Context, _ int) any {
 	n := s.begun.Add(1)
 	select {
 	case <-time.After(time.Second):
