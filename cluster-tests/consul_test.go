@@ -374,7 +374,7 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	}
 	put("after", "4")
 	c.waitLevel(30 * time.Second)
-	archive[len(archive)/2] ^= 1
+	copy(archive[len(archive)/2:], "damaged") // one bit of a gzip file may change nothing
 	if err := api.Snapshot().Restore(nil, bytes.NewReader(archive)); err == nil {
 		t.Error("a damaged archive is restored")
 	}

@@ -124,7 +124,7 @@ func TestAnArchiveThatIsRefusedChangesNothingAnywhere(t *testing.T) {
 		before := leader.mustPut("a", "2")
 		for what, bad := range map[string][]byte{
 			"cut short":      archive[:len(archive)-9],
-			"a flipped bit":  func() []byte { b := bytes.Clone(archive); b[len(b)/2] ^= 1; return b }(),
+			"overwritten":    func() []byte { b := bytes.Clone(archive); copy(b[len(b)/2:], "damaged"); return b }(), // one bit may change nothing
 			"something else": []byte("hello"),
 		} {
 			if _, err := leader.restore(bad); !errors.Is(err, command.ErrArchive) {

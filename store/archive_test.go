@@ -231,7 +231,6 @@ func TestAnArchiveThatIsNotExactlyOneIsRefused(t *testing.T) {
 		"cut in half":                good[:len(good)/2],
 		"something behind it":        append(bytes.Clone(good), 0),
 		"two of them":                append(bytes.Clone(good), good...),
-		"a flipped bit":              func() []byte { b := bytes.Clone(good); b[len(b)/2] ^= 4; return b }(),
 		"files in another order":     repack(t, files[1], files[0], files[2]),
 		"a file missing":             repack(t, files[0], files[1]),
 		"a file too many":            repack(t, files[0], files[1], files[2], [2]string{"more", ""}),
@@ -260,6 +259,25 @@ func TestAnArchiveThatIsNotExactlyOneIsRefused(t *testing.T) {
 	if _, _, err := CheckArchive(bytes.NewReader(withState(t, good, state)), t.TempDir()); err != nil {
 		t.Errorf("packed anew: %v", err)
 	}
+}
+
+// Some bits of a gzip file mean nothing, and a reference back may be moved to the same bytes elsewhere.
+func TestAnArchiveWithAFlippedBitIsRefusedOrHoldsTheSame(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	putKey(t, s, "a", "1")
+	good, tmp := archiveOf(t, s), t.TempDir()
+	want, harmless := unpack(t, good), 0
+	for bit := range 8 * len(good) {
+		bad := bytes.Clone(good)
+		bad[bit/8] ^= 1 << (bit % 8)
+		switch _, _, err := CheckArchive(bytes.NewReader(bad), tmp); {
+		case err == nil && slices.Equal(unpack(t, bad), want):
+			harmless++
+		case !errors.Is(err, command.ErrArchive):
+			t.Errorf("bit %d of byte %d: %v", bit%8, bit/8, err)
+		}
+	}
+	t.Logf("%d of %d bits change nothing", harmless, 8*len(good))
 }
 
 func TestKeysAreSortedInBoundedMemory(t *testing.T) {

@@ -28,7 +28,7 @@ func TestDamageIsFoundNeverRestoredAndRepaired(t *testing.T) {
 			for how, damage := range map[string]func(f map[string]string){
 				"gone":    func(f map[string]string) { delete(f, name) },
 				"cut":     func(f map[string]string) { f[name] = f[name][:len(f[name])-1] },
-				"flipped": func(f map[string]string) { b := []byte(f[name]); b[len(b)/2] ^= 1; f[name] = string(b) },
+				"spoilt":  func(f map[string]string) { b := []byte(f[name]); copy(b[len(b)/2:], "damaged"); f[name] = string(b) },
 				"swapped": func(f map[string]string) { o := span.Segments[3].Name; f[name], f[o] = f[o], f[name] },
 				"renamed": func(f map[string]string) { f[strings.Replace(name, "-2000", "-2001", 1)] = f[name]; delete(f, name) },
 				"mixed":   func(f map[string]string) { f[foreign] = other.files.Files()[foreign] },
