@@ -64,7 +64,7 @@ func (n *Node) followTo(ctx context.Context, p ReadIndex) error {
 	began := time.Now()
 	for poll := 200 * time.Microsecond; ; poll = min(2*poll, 5*time.Millisecond) {
 		if last := n.raft.LastIndex(); last >= p.Index && last != delivered && n.raft.CommitIndex() < p.Index &&
-			n.raft.CurrentTerm() == p.LeaderTerm && n.leaderID() == p.Leader {
+			n.raft.CurrentTerm() == p.LeaderTerm && p.Leader != "" && n.leaderID() == p.Leader {
 			n.parts.Transport.InjectCommit(p.Leader, p.LeaderTerm, p.Index, p.LeaderTerm)
 			delivered = last
 		}

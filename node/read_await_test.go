@@ -3,11 +3,15 @@ package node_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node"
 )
 
 func TestWhoSharesAWaitForAnIndexEndsWithItsOwnContextOnly(t *testing.T) {
@@ -54,6 +58,44 @@ func TestWhoSharesAWaitForAnIndexEndsWithItsOwnContextOnly(t *testing.T) {
 		gate.open()
 		if err := <-third; err != nil {
 			t.Errorf("the one who is left: %v", err)
+		}
+	})
+}
+
+// notedCommits is a transport that notes in whose name commits are delivered.
+type notedCommits struct {
+	node.Transport
+	ofNobody *atomic.Bool
+}
+
+func (n notedCommits) InjectCommit(leader string, term, index, indexTerm uint64) {
+	if leader == "" {
+		n.ofNobody.Store(true)
+	}
+	n.Transport.InjectCommit(leader, term, index, indexTerm)
+}
+
+// Raft would take it for a leader's sign of life, and give up its campaign.
+func TestACandidateIsDeliveredNoCommit(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		var ofNobody atomic.Bool
+		f := c.followers()[0]
+		f.stop()
+		f.wrapTransport = func(tr node.Transport) node.Transport { return notedCommits{tr, &ofNobody} }
+		f.start()
+		c.write("k", "x")
+		c.level()
+		n := f.n.Load()
+		var res command.Result
+		eventually(t, "an entry is in the log here, and not known to be committed", func() bool {
+			res, _ = n.Propose(t.Context(), &command.Put{Key: "k", Value: []byte("y")})
+			return n.Raft().LastIndex() >= res.Entry && n.Raft().CommitIndex() < res.Entry
+		})
+		f.cutFrom(c.others(f)...)
+		eventually(t, "it campaigns", func() bool { return n.Raft().State() == raft.Candidate })
+		if n.AwaitWrite(t.Context(), res); ofNobody.Load() {
+			t.Error("a commit was delivered in the name of no leader")
 		}
 	})
 }
