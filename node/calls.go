@@ -55,6 +55,11 @@ const (
 	methodJobs            uint8 = 90 // whatever Config.Jobs takes and gives
 )
 
+// isQuery reports whether a call of atLeader changes nothing, and so may be made again when its answer is lost.
+func isQuery(method uint8) bool {
+	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodDuties
+}
+
 // Call serves a request of another node; it implements the transport's handler.
 func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 	select {

@@ -421,3 +421,41 @@ func TestAMemberIsRemovedWhenTheOthersAnswerAMomentLater(t *testing.T) {
 		})
 	}
 }
+
+// losesAnswer is a transport that loses the answer to the next call under a context that asks for it.
+type losesAnswer struct{ node.Transport }
+
+type loseKey struct{}
+
+func (l losesAnswer) Call(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
+	answer, err := l.Transport.Call(ctx, id, method, req)
+	if lose, ok := ctx.Value(loseKey{}).(*atomic.Bool); ok && lose.Swap(false) {
+		return nil, command.ErrOutcomeUnknown.With("the connection broke")
+	}
+	return answer, err
+}
+
+// A query changes nothing, so it has no outcome to be unknown.
+func TestAQueryWhoseAnswerIsLostIsAskedAgain(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		e := c.prepare("e1", "east", command.RoleLearner, nil)
+		e.wrapTransport = func(tr node.Transport) node.Transport { return losesAnswer{tr} }
+		e.start()
+		e.waitJoined()
+		c.level()
+		n := e.n.Load()
+		for name, ask := range map[string]func(context.Context) error{
+			"health":   func(ctx context.Context) error { _, err := n.Health(ctx); return err },
+			"replicas": func(ctx context.Context) error { _, err := n.Replicas(ctx); return err },
+			"journals": func(ctx context.Context) error { _, err := n.Journals(ctx); return err },
+			"duties":   func(ctx context.Context) error { _, err := n.Duties(ctx); return err },
+		} {
+			var lose atomic.Bool
+			lose.Store(true)
+			if err := ask(context.WithValue(t.Context(), loseKey{}, &lose)); err != nil || lose.Load() {
+				t.Errorf("%s: %v; an answer was lost: %v", name, err, !lose.Load())
+			}
+		}
+	})
+}

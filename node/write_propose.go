@@ -277,6 +277,9 @@ func (n *Node) withLeader(ctx context.Context, do func(ctx context.Context, lead
 func (n *Node) atLeader(ctx context.Context, method uint8, req []byte, do func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	err = n.withLeader(ctx, func(ctx context.Context, leader string) error {
 		answer, err = n.callOn(ctx, leader, method, req, do)
+		if isQuery(method) && errors.Is(err, command.ErrOutcomeUnknown) {
+			return askAgain(err)
+		}
 		return err
 	})
 	return answer, err
