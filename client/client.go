@@ -219,6 +219,9 @@ type Meta struct {
 	// AwaitTimeout: a write that was to await a site or journals was done, and they did not
 	// have it in time.
 	AwaitTimeout bool
+	// Behind: a write was done, and the answering node's own copy did not show it in time. A read
+	// there that names no mode waits for it; one with Stale may not show it yet.
+	Behind bool
 	// Journaled names those of the awaited journals that have the write on disk, with commas between.
 	Journaled string
 }

@@ -386,3 +386,16 @@ func TestANodeOfAnotherPastIsPassedBy(t *testing.T) {
 		}
 	}
 }
+
+func TestAWriteTellsWhatItHasAwaitedInVain(t *testing.T) {
+	for _, await := range []string{"", "behind", "timeout"} {
+		c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Consul-Index", "7")
+			w.Header().Set("X-Holdfast-Await", await)
+			answerWith("true")(w, r)
+		}))
+		if _, m, err := c.Put(t.Context(), "k", nil); err != nil || m.Behind != (await == "behind") || m.AwaitTimeout != (await == "timeout") {
+			t.Errorf("X-Holdfast-Await %q: %+v, %v", await, m, err)
+		}
+	}
+}

@@ -41,7 +41,7 @@ func parseFields(s server, fields multiplex.Fields) (a answer) {
 				m.Staleness, m.StalenessKnown = time.Duration(ms*float64(time.Millisecond)), err == nil
 			}
 		case "X-Holdfast-Await":
-			m.AwaitTimeout = value == "timeout"
+			m.AwaitTimeout, m.Behind = value == "timeout", value == "behind"
 		case "X-Holdfast-Journaled":
 			m.Journaled = value
 		case "X-Holdfast-Fresh-As-Of":
