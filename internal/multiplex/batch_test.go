@@ -95,3 +95,37 @@ func TestRequestsInABatchCountAsUnderWay(t *testing.T) {
 		}
 	})
 }
+
+func TestARequestThatIsCancelledInABatchBeginsCancelled(t *testing.T) {
+	for _, later := range []time.Duration{0, 100 * time.Millisecond} { // while the batch gathers, and during its step
+		synctest.Test(t, func(t *testing.T) {
+			near, far := net.Pipe()
+			answered := make(chan string, 2)
+			s := &Server{Base: &http.Request{}, Batcher: &slowSteps{}, WriteTimeout: time.Minute, IdleTimeout: time.Minute}
+			s.Answer = func(_ *Response, r *http.Request) bool {
+				answered <- fmt.Sprint(r.URL.Path, " ", r.Context().Err())
+				return true
+			}
+			go s.Serve(far, bufio.NewReader(far))
+			go func() { _, _ = io.Copy(io.Discard, near) }()
+			defer func() { _ = near.Close() }()
+			var cancel line
+			cancel.queue(1, kindCancel, nil)
+			writes := [][]byte{frames("GET /batched/a", "GET /batched/b"), cancel.queued}
+			if later == 0 {
+				writes = [][]byte{slices.Concat(writes...)}
+			}
+			for _, b := range writes {
+				if _, err := near.Write(b); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(later)
+			}
+			got := []string{<-answered, <-answered}
+			slices.Sort(got)
+			if want := []string{"/batched/a <nil>", "/batched/b context canceled"}; !slices.Equal(got, want) {
+				t.Errorf("cancelled after %v: %q, want %q", later, got, want)
+			}
+		})
+	}
+}

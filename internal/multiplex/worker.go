@@ -33,7 +33,7 @@ type worker struct {
 	calls  chan struct{} // holds one
 	parent context.Context
 	busy   bool               // guarded by Server.mu
-	batch  bool               // guarded by Server.mu; it is busy with a batch, not with a request
+	batch  []task             // guarded by Server.mu; that it is busy with, in place of a request
 	id     uint32             // guarded by Server.mu; of the request that it is busy with
 	end    context.CancelFunc // of the context of r; called with Server.mu held
 	r      *http.Request
@@ -85,19 +85,28 @@ func (s *Server) callWorker(ctx context.Context) {
 	w.calls <- struct{}{}
 }
 
-// cancel ends the context of a request that is under way. One that waits in a batch is not found, and
-// is answered to nobody.
+// cancel ends the context of a request that is under way; one that still waits begins with an ended context.
+// It is called by read.
 func (s *Server) cancel(id uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := s.taken; i < len(s.queue); i++ {
-		if s.queue[i].id == id {
-			s.queue[i].cancelled = true
+	markCancelled(s.batch, id)
+	markCancelled(s.queue[s.taken:], id)
+	for _, w := range s.workers {
+		if w.batch != nil {
+			markCancelled(w.batch, id)
+		} else if w.busy && w.id == id {
+			w.end()
 		}
 	}
-	for _, w := range s.workers {
-		if w.busy && w.id == id {
-			w.end()
+}
+
+func markCancelled(tasks []task, id uint32) {
+	for i := range tasks {
+		if t := &tasks[i]; t.batch != nil {
+			markCancelled(t.batch, id)
+		} else if t.id == id {
+			t.cancelled = true
 		}
 	}
 }
@@ -132,9 +141,10 @@ func (w *worker) next() (t task, ok bool) {
 	defer s.mu.Unlock()
 	if !w.busy {
 		s.called = false
-	} else if !w.batch {
+	} else if w.batch == nil {
 		s.underWay--
 	}
+	w.batch = nil
 	if w.busy = s.taken < len(s.queue); !w.busy {
 		if s.ended {
 			close(w.calls)
@@ -145,7 +155,7 @@ func (w *worker) next() (t task, ok bool) {
 	}
 	t, s.queue[s.taken] = s.queue[s.taken], task{}
 	s.taken++
-	w.batch = t.batch != nil
+	w.batch = t.batch
 	if w.r == nil || w.r.Context().Err() != nil {
 		w.begin()
 	}
