@@ -1,6 +1,7 @@
 package http
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	nethttp "net/http"
@@ -334,6 +335,9 @@ func (x *exchange) extendWriteDeadline() {
 // fail answers with the status and text of err.
 func (x *exchange) fail(err error) {
 	x.requestID()
+	if x.r.Method == nethttp.MethodGet && x.s.requests.Err() != nil && errors.Is(err, context.Canceled) {
+		err = command.ErrStopping // a write that is cancelled may have happened, and says so
+	}
 	p, known := explain(err)
 	if !known {
 		x.log().Error("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)

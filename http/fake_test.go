@@ -218,10 +218,12 @@ func (n *fakeNode) Read(ctx context.Context, o command.ReadOptions, fn func(comm
 		return info, late
 	}
 	if read := n.read; read != nil {
-		n.mu.Unlock() // it may take its time
-		err := read(ctx, o)
-		n.mu.Lock()
-		if err != nil {
+		unlocked := func() error {
+			n.mu.Unlock() // it may take its time
+			defer n.mu.Lock()
+			return read(ctx, o)
+		}
+		if err := unlocked(); err != nil {
 			return info, err
 		}
 	}

@@ -98,21 +98,21 @@ func (s *Server) getKey(x *exchange) {
 		return
 	}
 	x.read.key = key
+	if barrier := barrierOf(x.w); barrier != nil {
+		x.start, opts.Confirmed = barrier.began, barrier.passed
+	}
 	var info command.ReadInfo
-	switch barrier := barrierOf(x.w); {
-	case barrier != nil:
-		x.start, opts.Confirmed = barrier.began, true
-		if info, err = barrier.info, barrier.err; err == nil {
-			info, err = x.node.Read(x.r.Context(), opts, evaluate)
-		}
-	case x.read.past > 0: // which does not change: there is nothing to wait for
+	if x.read.past > 0 { // which does not change: there is nothing to wait for
 		info, err = x.node.Read(x.r.Context(), opts, evaluate)
-	default:
+	} else {
 		info, err = x.block(target, opts, evaluate, &x.read.index)
 	}
 	if err != nil {
 		x.failRead(&info, err)
 		return
+	}
+	if opts.Mode == command.ReadConsistent {
+		s.barriers.noteRead(x.start)
 	}
 	tag := x.readHeaders(&info, max(x.read.index, 1))
 	if x.read.found && !listing {

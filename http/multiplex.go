@@ -44,7 +44,10 @@ func (s *Server) getMultiplex(x *exchange) {
 		Base: base, Answer: reads.answer, Batcher: reads,
 		WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout, Stopping: s.stopping.Done(),
 	}
-	s.multiplexed.Go(func() { line.Serve(conn, in.Reader) })
+	s.multiplexed.Go(func() {
+		defer context.AfterFunc(s.connections, func() { _ = conn.Close() })()
+		line.Serve(conn, in.Reader)
+	})
 }
 
 // proxied reports whether a request came through a proxy, which is to see each request.

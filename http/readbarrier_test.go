@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -35,27 +36,38 @@ func readTogether(t *testing.T, c *multiplex.Conn, target string, done func() bo
 }
 
 func TestConsistentReadsThatArriveTogetherAskTheLeaderOnce(t *testing.T) {
-	for status, refusal := range map[int]error{nethttp.StatusOK: nil, nethttp.StatusInternalServerError: command.ErrNoLeader} {
-		n := newFakeNode()
-		n.apply(&command.Put{Key: "k", Value: []byte("v")})
-		var asked, answered atomic.Int64
-		n.read = func(_ context.Context, o command.ReadOptions) error {
-			if o.Mode != command.ReadConsistent {
-				t.Errorf("read with %+v", o)
-			}
-			if o.Confirmed {
-				return nil // whether that is so or not
-			}
-			asked.Add(1)
-			return refusal
+	n := newFakeNode()
+	n.apply(&command.Put{Key: "k", Value: []byte("v")})
+	var asked, answered atomic.Int64
+	var leaderless atomic.Bool
+	n.read = func(_ context.Context, o command.ReadOptions) error {
+		if o.Mode != command.ReadConsistent {
+			t.Errorf("read with %+v", o)
 		}
-		c := shared(t, listening(t, newTestServer(t, n, func(c *Config) { c.Linger = 0 })), nethttp.Header{})
-		readTogether(t, c, "/v1/kv/k?consistent=", func() bool { return answered.Load()-asked.Load() > 100 }, func(a multiplex.Answer) {
-			if answered.Add(1); a.Status != status || strings.Contains(string(a.Body), `"dg=="`) != (refusal == nil) {
-				t.Errorf("%d %s, want %d", a.Status, a.Body, status)
-			}
-		})
+		if o.Confirmed {
+			return nil // whether that is so or not
+		}
+		if asked.Add(1); leaderless.Load() {
+			return command.ErrNoLeader
+		}
+		return nil
 	}
+	s := busy(t, n)
+	c := shared(t, listening(t, s), nethttp.Header{})
+	readTogether(t, c, "/v1/kv/k?consistent=", func() bool { return answered.Load()-asked.Load() > 100 }, func(a multiplex.Answer) {
+		if answered.Add(1); a.Status != nethttp.StatusOK || !strings.Contains(string(a.Body), `"dg=="`) {
+			t.Errorf("%d %s", a.Status, a.Body)
+		}
+	})
+
+	// A barrier that fails confirms no read.
+	leaderless.Store(true)
+	s.barriers.slow.Store(false)
+	readTogether(t, c, "/v1/kv/k?consistent=", s.barriers.slow.Load, func(a multiplex.Answer) {
+		if a.Status != nethttp.StatusInternalServerError {
+			t.Errorf("without a leader: %d %s", a.Status, a.Body)
+		}
+	})
 }
 
 func TestReadsThatAreRefusedDoNotAskTheLeader(t *testing.T) {
@@ -93,10 +105,12 @@ func TestAReadJoinsNoBarrierThatBeganBeforeItCame(t *testing.T) {
 		}
 		return nil
 	}
-	address := listening(t, newTestServer(t, n))
+	s := newTestServer(t, n)
+	s.barriers.patience = time.Hour
+	address := listening(t, s)
 	clients := []*turnTaker{takeTurns(t, address), takeTurns(t, address), takeTurns(t, address)}
 	for i, c := range clients {
-		c.send("GET /v1/kv/none?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
+		c.send(getConsistent)
 		select {
 		case <-asked:
 		case <-time.After(10 * time.Second):
@@ -129,71 +143,140 @@ func withoutLeader(t *testing.T, n *fakeNode) (waiting *atomic.Int64, elect func
 	return waiting, elect
 }
 
-func TestReadsAtABarrierAreInFlightUntilTheirClientHangsUp(t *testing.T) {
-	n := newFakeNode()
-	waiting, _ := withoutLeader(t, n)
-	s := newTestServer(t, n)
-	address := listening(t, s)
-	clients := []*turnTaker{takeTurns(t, address), takeTurns(t, address), takeTurns(t, address)}
-	for i, c := range clients {
-		c.send("GET /v1/kv/k?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
-		until(t, "the read waits", func() bool { return waiting.Load() == int64(i+1) })
-	}
-	if got := s.metrics.inFlight.Load(); got != 3 {
-		t.Errorf("%d of three reads are in flight", got)
-	}
-	for _, c := range clients {
-		_ = c.Close()
-	}
-	until(t, "the reads end", func() bool { return waiting.Load() == 0 && s.metrics.inFlight.Load() == 0 })
-}
+const getConsistent = "GET /v1/kv/none?consistent HTTP/1.1\r\nHost: h\r\n\r\n"
 
-func TestAReadDoesNotFailBecauseAnotherClientHungUp(t *testing.T) {
-	n := newFakeNode()
-	_, elect := withoutLeader(t, n)
-	s := newTestServer(t, n)
-	gone, hangUp := context.WithCancel(t.Context())
-	hangUp()
-	b := new(readBarrier).pass(gone, n)
-	elect()
-	if got := barrierOf(prepared{b: b}); got != nil {
-		t.Errorf("the others are answered with: %v", got.err)
-	}
-
-	// Who joins a barrier leaves it when its own client is gone.
+// busy is a server whose reads find others to share a barrier with.
+func busy(t *testing.T, n *fakeNode) *Server {
+	s := newTestServer(t, n, func(c *Config) { c.Linger = 0 })
 	s.metrics.inFlight.Add(1)
-	s.barriers.next = &readBarrier{done: make(chan struct{})}
-	if got := s.joinBarrier(httptest.NewRequestWithContext(gone, "GET", "/v1/kv/k?consistent", nil), nethttp.StatusOK); got != nil {
-		t.Errorf("a barrier that was not passed: %+v", got)
-	}
+	return s
 }
 
-// prepared is a reply whose request has waited for a barrier.
-type prepared struct {
-	replier
-	b *readBarrier
-}
-
-func (p prepared) Prepared() any { return p.b }
-
-func TestABatchOfReadsIsInFlight(t *testing.T) {
+func TestReadsAtABarrierAreInFlight(t *testing.T) {
 	n := newFakeNode()
 	waiting, elect := withoutLeader(t, n)
-	s := newTestServer(t, n)
-	reads := &consistentReads{s: s}
-	reads.welcome.Store(true)
-	var passing sync.WaitGroup
-	passing.Go(func() { reads.Prepare(t.Context(), mostInFlight) })
-	until(t, "the batch waits", func() bool { return waiting.Load() == 1 })
-	if got := s.metrics.inFlight.Load(); got != mostInFlight {
-		t.Errorf("%d reads are in flight", got)
-	}
-	if reads.Batches([]byte("/v1/kv/k?consistent")) {
-		t.Error("a read beyond the limit waits for a barrier, and is declined only then")
-	}
+	s := busy(t, n)
+	s.barriers.patience = time.Hour
+	c := takeTurns(t, listening(t, s))
+	c.send(getConsistent)
+	var batch sync.WaitGroup
+	batch.Go(func() { (&consistentReads{s: s}).Prepare(t.Context(), 10) })
+	until(t, "the reads are counted", func() bool { return waiting.Load() == 2 && s.metrics.inFlight.Load() == 1+1+10 })
 	elect()
-	passing.Wait()
-	if got := s.metrics.inFlight.Load(); got != 0 {
-		t.Errorf("%d reads stay in flight", got)
+	c.want("")
+	batch.Wait()
+	until(t, "no read is counted", func() bool { return s.metrics.inFlight.Load() == 1 })
+}
+
+func TestWithoutALeaderReadsAreRefusedAndCancelledAsEver(t *testing.T) {
+	n := newFakeNode()
+	waiting, _ := withoutLeader(t, n)
+	s := busy(t, n)
+	address := listening(t, s)
+
+	c := takeTurns(t, address)
+	c.send("GET /v1/kv/?consistent HTTP/1.1\r\nHost: h\r\n\r\n")
+	c.want(errMissingKey.text)
+
+	s.barriers.slow.Store(false)
+	c = takeTurns(t, address)
+	c.send(getConsistent)
+	until(t, "the read waits", func() bool { return waiting.Load() == 1 })
+	_ = c.Close()
+	until(t, "the read ends with its client", func() bool { return waiting.Load() == 0 && s.metrics.inFlight.Load() == 1 })
+}
+
+func TestReadsOfABatchCanBeCancelledWhileOthersWait(t *testing.T) {
+	n := newFakeNode()
+	var leaderless atomic.Bool
+	waiting, elect := withoutLeader(t, n)
+	wait := n.read
+	n.read = func(ctx context.Context, o command.ReadOptions) error {
+		if leaderless.Load() {
+			return wait(ctx, o)
+		}
+		return nil
 	}
+	s := busy(t, n)
+	c := shared(t, listening(t, s), nethttp.Header{})
+	get := func(ctx context.Context) error {
+		_, _, err := c.Do(ctx, &multiplex.Request{Method: "GET", Target: "/v1/kv/k?consistent"})
+		return err
+	}
+	if err := get(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	leaderless.Store(true)
+	impatient, giveUp := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	for range 100 {
+		all.Go(func() { _ = get(impatient) })
+	}
+	all.Go(func() {
+		if err := get(t.Context()); err != nil {
+			t.Errorf("the read that stays: %v", err)
+		}
+	})
+	until(t, "each read waits by itself", func() bool { return waiting.Load() == 101 && s.metrics.inFlight.Load() == 1+101 })
+	giveUp()
+	until(t, "one read is left", func() bool { return s.metrics.inFlight.Load() == 1+1 })
+	elect()
+	all.Wait()
+}
+
+// Where the leader is far, a read must not wait for a barrier in vain before it asks.
+func TestBarriersPauseWhileTheLeaderIsSlowToAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		var roundTrip time.Duration
+		n.read = func(ctx context.Context, o command.ReadOptions) error {
+			if o.Confirmed {
+				return nil
+			}
+			select {
+			case <-time.After(roundTrip):
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		s := busy(t, n)
+		const far, near = 300 * time.Millisecond, time.Millisecond
+		for i, step := range []struct {
+			roundTrip, takes time.Duration
+			barrier          bool
+		}{{near, near, true}, {far, barrierPatience + far, true}, {far, far, false}, {far, far, false}, {near, near, false}, {near, near, true}} {
+			roundTrip = step.roundTrip
+			began, r := time.Now(), httptest.NewRequest("GET", "/v1/kv/none?consistent", nil)
+			w := &behindBarrier{ResponseRecorder: httptest.NewRecorder(), barrier: s.joinBarrier(r, nethttp.StatusOK)}
+			s.ofKeys[r.Method](w, r)
+			if took := time.Since(began); took != step.takes || (w.barrier != nil) != step.barrier || w.Code != nethttp.StatusNotFound {
+				t.Errorf("read %d: status %d after %v, barrier %+v; want %+v", i, w.Code, took, w.barrier, step)
+			}
+		}
+	})
+}
+
+// behindBarrier records the reply to a request that may have waited for a barrier.
+type behindBarrier struct {
+	*httptest.ResponseRecorder
+	barrier any
+}
+
+func (w *behindBarrier) Prepared() any   { return w.barrier }
+func (w *behindBarrier) Status() int     { return w.Code }
+func (w *behindBarrier) Written() bool   { return w.Body.Len() > 0 }
+func (w *behindBarrier) WriteHeaderNow() {}
+
+func TestAPanicAtABarrierFailsRequestsAndNotTheProcess(t *testing.T) {
+	n := newFakeNode()
+	n.read = func(context.Context, command.ReadOptions) error { panic("a bug") }
+	s := busy(t, n)
+	if b := (&consistentReads{s: s}).Prepare(t.Context(), 2).(*readBarrier); b.passed {
+		t.Error("the barrier counts as passed")
+	}
+	s.barriers.slow.Store(false)
+	c := takeTurns(t, listening(t, s))
+	c.send(getConsistent)
+	c.want("Internal error")
 }

@@ -229,7 +229,7 @@ type Server struct {
 	ofKeys      map[string]answerer
 	multiplexed sync.WaitGroup
 
-	barriers  openBarrier
+	barriers  barriers
 	feeds     *feedHub
 	pageSlots chan struct{}       // holds those who make a page of a long answer
 	answers   *semaphore.Weighted // room for large answers that are kept in memory until they are sent
@@ -255,6 +255,10 @@ type Server struct {
 	// is up.
 	requests context.Context
 	abandon  context.CancelFunc
+	// connections ends lastAnswers later, in which the requests say that they were abandoned.
+	connections context.Context
+	disconnect  context.CancelFunc
+	lastAnswers time.Duration
 }
 
 // New makes the API of n. It panics when two Metrics have one name, which is
@@ -264,6 +268,8 @@ func New(cfg Config, n Node) *Server {
 	s := &Server{cfg: cfg, node: n, log: cfg.Log, limiter: newConnLimiter(), clients: clients{of: map[netip.Addr]*client{}}}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.requests, s.abandon = context.WithCancel(context.Background())
+	s.connections, s.disconnect = context.WithCancel(context.Background())
+	s.barriers.patience, s.lastAnswers = barrierPatience, lastAnswers
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
 	s.feeds, s.pageSlots, s.answers = newFeedHub(s), newPageSlots(), semaphore.NewWeighted(answersRoom)
 	if cfg.ACL != nil {
@@ -394,8 +400,8 @@ func (l fastListener) Accept() (net.Conn, error) {
 
 // Shutdown refuses new connections, tells clients to go elsewhere with their next request, stops accepting requests
 // after Config.Linger and waits for those under way. Blocking queries are answered as
-// things are, uploads end with what was acknowledged so far. When ctx ends first, the
-// remaining requests are abandoned, their connections closed, and ctx's error returned.
+// things are, uploads end with what was acknowledged so far. When ctx ends first, the remaining
+// requests are cancelled, their connections closed a moment later, and ctx's error returned.
 func (s *Server) Shutdown(ctx context.Context) error {
 	// First of all: those who are sent away would come back, and be cut off behind their next request.
 	s.closing.Store(true)
@@ -403,30 +409,36 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		_ = (*l).Close() // net/http closes it again
 	}
 	s.stop()
-	s.linger(ctx) // what has sent no request by now is dropped
-	err := s.fast.Shutdown(ctx)
+	defer s.disconnect()
+	defer s.abandon()
+	inTime := context.AfterFunc(ctx, func() {
+		s.abandon()
+		time.AfterFunc(s.lastAnswers, s.disconnect)
+	})
+	s.linger(ctx)                      // what has sent no request by now is dropped
+	_ = s.fast.Shutdown(s.connections) // fails only after ctx has ended
 	multiplexed := make(chan struct{})
 	go func() { s.multiplexed.Wait(); close(multiplexed) }()
 	s.toNetHTTP.end()
 	if s.listener.Load() != nil {
 		<-s.handoffEnded
 	}
-	if serr := s.server.Shutdown(ctx); err == nil {
-		err = serr
-	}
+	err := s.server.Shutdown(s.connections)
 	select {
 	case <-multiplexed:
-	case <-ctx.Done():
-		if err == nil {
-			err = ctx.Err()
-		}
+	case <-s.connections.Done():
 	}
-	s.abandon()
+	if !inTime() {
+		err = ctx.Err()
+	}
 	if err != nil {
 		_ = s.server.Close() // the first error tells more
 	}
 	return err
 }
+
+// lastAnswers is how long requests have to answer that Shutdown has cancelled.
+const lastAnswers = 250 * time.Millisecond
 
 func (s *Server) linger(ctx context.Context) {
 	over := time.NewTimer(s.cfg.Linger)

@@ -8,10 +8,12 @@ import (
 	"net"
 	nethttp "net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/multiplex"
 )
 
 // listen serves s on a real port until the test ends.
@@ -170,6 +172,41 @@ func TestShutdownFinishesWhatIsUnderWay(t *testing.T) {
 	if err := <-down; err != nil {
 		t.Error(err)
 	}
+}
+
+func TestRequestsThatOutlastAShutdownAreToldSo(t *testing.T) {
+	n := newFakeNode()
+	waiting, _ := withoutLeader(t, n)
+	s := newTestServer(t, n)
+	address := listening(t, s)
+	var all sync.WaitGroup
+	for _, target := range []string{"/v1/kv/k", "/v1/kv/k?index=1", "/v1/session/list"} {
+		all.Go(func() {
+			res, err := nethttp.Get("http://" + address + target)
+			if err != nil {
+				t.Errorf("%s: %v", target, err)
+				return
+			}
+			defer func() { _ = res.Body.Close() }()
+			if body, err := io.ReadAll(res.Body); string(body) != command.ErrStopping.Message {
+				t.Errorf("%s: %d %q, %v", target, res.StatusCode, body, err)
+			}
+		})
+	}
+	c := shared(t, address, nethttp.Header{})
+	all.Go(func() {
+		if a, _, err := c.Do(t.Context(), &multiplex.Request{Method: "GET", Target: "/v1/kv/k"}); string(a.Body) != command.ErrStopping.Message {
+			t.Errorf("on a shared connection: %d %q, %v", a.Status, a.Body, err)
+		}
+	})
+	until(t, "the reads wait", func() bool { return waiting.Load() == 4 })
+	over, end := context.WithCancel(t.Context())
+	end()
+	s.lastAnswers = 10 * time.Second // however busy the host is
+	if err := s.Shutdown(over); !errors.Is(err, context.Canceled) {
+		t.Errorf("shutdown: %v", err)
+	}
+	all.Wait()
 }
 
 func TestShutdownAbandonsWhatTakesTooLong(t *testing.T) {

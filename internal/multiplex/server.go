@@ -51,12 +51,12 @@ const mostUnderWay = 1024
 // requests take seconds; one that is frozen delays the end of the server by as much.
 const leavePatience = 5 * time.Second
 
-// Serve answers until the client leaves, and returns when all is answered.
+// Serve answers until the client leaves or the connection is closed, and returns when all is answered.
 func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
 	s.line = newLine(conn, s.WriteTimeout)
 	ctx, cancel := context.WithCancel(s.Base.Context())
 	defer cancel()
-	context.AfterFunc(ctx, func() { s.line.fail(net.ErrClosed) })
+	defer s.line.fail(net.ErrClosed)
 	left := make(chan struct{})
 	s.running.Go(func() {
 		select {
@@ -67,6 +67,7 @@ func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
 	})
 	early, _ := in.Peek(in.Buffered())
 	if err := s.read(ctx, bufio.NewReaderSize(io.MultiReader(bytes.NewReader(early), conn), readBuffer)); err != nil {
+		s.line.fail(net.ErrClosed)
 		cancel() // nobody hears the answers
 	}
 	close(left)
