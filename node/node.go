@@ -371,7 +371,7 @@ func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (
 	if err != nil {
 		return ReadIndex{}, err
 	}
-	p, rest, err := n.remoteIndex(methodProbe, req)
+	p, rest, err := n.remoteIndex(ctx, methodProbe, req)
 	if err == nil && len(rest) > 0 {
 		n.judged(report, verdict(rest[0]))
 	}

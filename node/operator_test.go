@@ -459,3 +459,37 @@ func TestAQueryWhoseAnswerIsLostIsAskedAgain(t *testing.T) {
 		}
 	})
 }
+
+// silentLeader is a transport whose calls get no answer while it is set.
+type silentLeader struct {
+	node.Transport
+	silent *atomic.Bool
+}
+
+func (s silentLeader) Call(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
+	if s.silent.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return s.Transport.Call(ctx, id, method, req)
+}
+
+// A node that stops waits for its probe.
+func TestAProbeEndsWithItsContext(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		var silent atomic.Bool
+		e := c.prepare("e1", "east", command.RoleLearner, nil)
+		e.wrapTransport = func(tr node.Transport) node.Transport { return silentLeader{tr, &silent} }
+		e.start()
+		e.waitJoined()
+		c.level()
+		silent.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		if _, err := e.n.Load().Probe(ctx, 0, true); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Millisecond {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
+}

@@ -254,16 +254,17 @@ func (n *Node) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	return p, nil
 }
 
+// remoteReadIndex asks for all callers who share it, and so is detached from each.
 func (n *Node) remoteReadIndex(method uint8) (ReadIndex, error) {
 	n.counts.indexRequests.Add(1)
-	p, _, err := n.remoteIndex(method, nil)
+	p, _, err := n.remoteIndex(n.ctx, method, nil)
 	return p, err
 }
 
 // remoteIndex is one request to the leader; rest is what the answer says beyond
-// the point. Runs detached from any caller.
-func (n *Node) remoteIndex(method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RoundTimeout)
+// the point.
+func (n *Node) remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
+	ctx, cancel := context.WithTimeout(parent, n.cfg.RoundTimeout)
 	defer cancel()
 	leader := n.leaderID()
 	if leader == "" || leader == n.id {
@@ -284,7 +285,7 @@ func (n *Node) remoteIndex(method uint8, req []byte) (p ReadIndex, rest []byte, 
 			return ReadIndex{}, nil, n.checkAhead(had, p)
 		}
 		// With lease, one may answer that another has just replaced.
-		p, _, err = n.remoteIndex(methodReadIndex, nil)
+		p, _, err = n.remoteIndex(parent, methodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader
