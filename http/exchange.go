@@ -302,6 +302,9 @@ func (x *exchange) begin(status int) {
 	if time.Since(x.start) > x.s.cfg.WriteTimeout/4 {
 		x.extendWriteDeadline()
 	}
+	if x.s.closing.Load() { // also since the request came
+		x.closeConnAfter()
+	}
 	x.w.WriteHeader(status)
 }
 
@@ -335,8 +338,8 @@ func (x *exchange) extendWriteDeadline() {
 // fail answers with the status and text of err.
 func (x *exchange) fail(err error) {
 	x.requestID()
-	if x.r.Method == nethttp.MethodGet && x.s.requests.Err() != nil && errors.Is(err, context.Canceled) {
-		err = command.ErrStopping // a write that is cancelled may have happened, and says so
+	if x.r.Method == nethttp.MethodGet {
+		err = x.s.explainAbandoned(err)
 	}
 	p, known := explain(err)
 	if !known {
@@ -367,5 +370,14 @@ func (x *exchange) failRead(info *command.ReadInfo, err error) {
 	if errors.Is(err, command.ErrCompacted) {
 		x.oldestHeader(info)
 	}
-	x.fail(err)
+	x.fail(x.s.explainAbandoned(err))
+}
+
+// explainAbandoned gives command.ErrStopping for a read that Shutdown has cancelled. It is not for
+// writes, which may have happened.
+func (s *Server) explainAbandoned(err error) error {
+	if s.requests.Err() != nil && errors.Is(err, context.Canceled) {
+		return command.ErrStopping
+	}
+	return err
 }

@@ -191,6 +191,9 @@ func TestRequestsThatOutlastAShutdownAreToldSo(t *testing.T) {
 			if body, err := io.ReadAll(res.Body); string(body) != command.ErrStopping.Message {
 				t.Errorf("%s: %d %q, %v", target, res.StatusCode, body, err)
 			}
+			if !res.Close { // else the client's next request on it has an unknown outcome
+				t.Errorf("%s: the answer does not say that the connection ends", target)
+			}
 		})
 	}
 	c := shared(t, address, nethttp.Header{})
@@ -199,7 +202,13 @@ func TestRequestsThatOutlastAShutdownAreToldSo(t *testing.T) {
 			t.Errorf("on a shared connection: %d %q, %v", a.Status, a.Body, err)
 		}
 	})
-	until(t, "the reads wait", func() bool { return waiting.Load() == 4 })
+	all.Go(func() {
+		txn := &multiplex.Request{Method: "PUT", Target: "/v1/txn", Body: []byte(`[{"KV":{"Verb":"get","Key":"k"}}]`)}
+		if a, _, err := c.Do(t.Context(), txn); string(a.Body) != command.ErrStopping.Message {
+			t.Errorf("a transaction that only reads: %d %q, %v", a.Status, a.Body, err)
+		}
+	})
+	until(t, "the reads wait", func() bool { return waiting.Load() == 5 })
 	over, end := context.WithCancel(t.Context())
 	end()
 	s.lastAnswers = 10 * time.Second // however busy the host is
