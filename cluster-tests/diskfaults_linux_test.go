@@ -328,7 +328,8 @@ var diskFaults = []diskFault{
 	}},
 	{"a harmed record under a running node", "no wrong value is served, and it is mended from a peer", true, func(s *onSickDisks) {
 		const keys = 40
-		value := func(i int) string { return fmt.Sprintf("%d is kept here: %s", i, strings.Repeat(fmt.Sprint(i), 60)) }
+		// No value is part of another, which would be harmed with it.
+		value := func(i int) string { return fmt.Sprintf("%02d is kept here: %s", i, strings.Repeat(fmt.Sprint(i), 60)) }
 		key := func(i int) string { return fmt.Sprintf("kept/%02d", i) }
 		for i := range keys {
 			s.wait(10*time.Second, "a value is kept", func() bool { return put(s.voters()[0], key(i), value(i), "").ok })
