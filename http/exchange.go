@@ -140,7 +140,7 @@ func handler(answer answerer) gin.HandlerFunc {
 
 func (x *exchange) serve(rt route) {
 	x.node = x.s.node
-	if x.s.stopping.Err() != nil {
+	if x.s.stopping.Err() != nil { // for the streams and metrics, whose replies do not pass begin
 		x.closeConnAfter()
 	}
 	if x.r.ContentLength != 0 {
@@ -302,7 +302,7 @@ func (x *exchange) begin(status int) {
 	if time.Since(x.start) > x.s.cfg.WriteTimeout/4 {
 		x.extendWriteDeadline()
 	}
-	if x.s.closing.Load() { // also since the request came
+	if x.s.stopping.Err() != nil { // also since the request came
 		x.closeConnAfter()
 	}
 	x.w.WriteHeader(status)

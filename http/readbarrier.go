@@ -58,7 +58,7 @@ func (s *Server) pass(ctx context.Context, b *readBarrier) {
 	ctx, cancel := context.WithTimeout(ctx, s.barriers.patience)
 	defer cancel()
 	defer func() {
-		if recover() != nil || !b.passed {
+		if _ = recover(); !b.passed {
 			s.barriers.slow.Store(true)
 		}
 	}()

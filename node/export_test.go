@@ -21,6 +21,10 @@ const (
 	MethodPromise      = methodPromise
 	MethodAssessLeader = methodAssessLeader
 	MethodReserveTerm  = methodReserveTerm
+	MethodHealth       = methodHealth
+	MethodReplicas     = methodReplicas
+	MethodJournals     = methodJournals
+	MethodDuties       = methodDuties
 )
 
 // GiveVote and TakeVote do what autopilot would, had it decided so.

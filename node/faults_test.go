@@ -78,6 +78,18 @@ func (m *member) gated() *gate {
 	return g
 }
 
+// heldUpLearner adds a learner that is level, and applies nothing more until its gate is opened.
+func (c *cluster) heldUpLearner() (*member, *gate) {
+	e := c.prepare("e1", "east", command.RoleLearner, nil)
+	g := e.gated()
+	e.start()
+	e.waitJoined()
+	c.write("k", "x")
+	c.level()
+	g.close()
+	return e, g
+}
+
 // gatedCluster is three voters whose state machines can be held up.
 func gatedCluster(t *testing.T, probe time.Duration) (*cluster, map[string]*gate) {
 	c := &cluster{t: t, members: map[string]*member{}}

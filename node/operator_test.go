@@ -422,25 +422,18 @@ func TestAMemberIsRemovedWhenTheOthersAnswerAMomentLater(t *testing.T) {
 	}
 }
 
-// losesAnswer is a transport that loses the answer to the next call under a context that asks for it.
-type losesAnswer struct{ node.Transport }
-
-type loseKey struct{}
-
-func (l losesAnswer) Call(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
-	answer, err := l.Transport.Call(ctx, id, method, req)
-	if lose, ok := ctx.Value(loseKey{}).(*atomic.Bool); ok && lose.Swap(false) {
-		return nil, command.ErrOutcomeUnknown.With("the connection broke")
-	}
-	return answer, err
-}
-
 // A query changes nothing, so it has no outcome to be unknown.
 func TestAQueryWhoseAnswerIsLostIsAskedAgain(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.prepare("e1", "east", command.RoleLearner, nil)
-		e.wrapTransport = func(tr node.Transport) node.Transport { return losesAnswer{tr} }
+		var lose atomic.Bool
+		e.wrapTransport = func(tr node.Transport) node.Transport {
+			for _, method := range []uint8{node.MethodHealth, node.MethodReplicas, node.MethodJournals, node.MethodDuties} {
+				tr = mute{tr, method, func() (request, answer bool) { return false, lose.Swap(false) }}
+			}
+			return tr
+		}
 		e.start()
 		e.waitJoined()
 		c.level()
@@ -451,9 +444,8 @@ func TestAQueryWhoseAnswerIsLostIsAskedAgain(t *testing.T) {
 			"journals": func(ctx context.Context) error { _, err := n.Journals(ctx); return err },
 			"duties":   func(ctx context.Context) error { _, err := n.Duties(ctx); return err },
 		} {
-			var lose atomic.Bool
 			lose.Store(true)
-			if err := ask(context.WithValue(t.Context(), loseKey{}, &lose)); err != nil || lose.Load() {
+			if err := ask(t.Context()); err != nil || lose.Load() {
 				t.Errorf("%s: %v; an answer was lost: %v", name, err, !lose.Load())
 			}
 		}

@@ -17,13 +17,7 @@ import (
 func TestWhoSharesAWaitForAnIndexEndsWithItsOwnContextOnly(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
-		e := c.prepare("e1", "east", command.RoleLearner, nil)
-		gate := e.gated()
-		e.start()
-		e.waitJoined()
-		c.write("k", "x")
-		c.level()
-		gate.close()
+		e, gate := c.heldUpLearner()
 		c.write("k", "y")
 		n := e.n.Load()
 		p, err := n.ReadIndex(t.Context(), false)

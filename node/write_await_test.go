@@ -70,13 +70,7 @@ func TestWhoWritesAtANodeReadsItThere(t *testing.T) {
 func TestACopyThatIsHeldUpHoldsNoAnswerForLong(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
-		e := c.prepare("e1", "east", command.RoleLearner, nil)
-		gate := e.gated()
-		e.start()
-		e.waitJoined()
-		c.write("k", "x")
-		c.level()
-		gate.close()
+		e, gate := c.heldUpLearner()
 		for i, most := range []time.Duration{3 * node.WriteWait, node.WriteWait} { // the second does not wait
 			began := time.Now()
 			if res, shown := e.writeAndAwait(&command.Put{Key: "k", Value: []byte{byte(i)}}); !res.OK || shown {
