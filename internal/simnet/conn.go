@@ -111,6 +111,11 @@ type pipe struct {
 	from, to *Host
 	back     *pipe // the other direction, which carries what is acknowledged here
 
+	// Guarded by net.mu:
+	dialled bool   // the writer is the side that dialled
+	preface string // the start of the dialler's first write
+	old     bool   // the connection was established when Grey.OldConnsDead began
+
 	// One token each when the reader, or the writer, has to look again.
 	readable, writable chan struct{}
 	readTimer          *time.Timer // the reader's, and
@@ -118,8 +123,12 @@ type pipe struct {
 
 	mu              *sync.Mutex // of both directions; guards what follows
 	queue           []segment
-	bytes           int // in queue
-	unacknowledged  int // read, but the writer does not know
+	held            [][]byte  // written, but kept back by a grey fault; they follow queue
+	heldSince       time.Time // when held last became non-empty or made progress
+	maxPacket       int       // see Grey.MaxPacket
+	throttled       bool      // a throttle moves segments from held to queue
+	bytes           int       // in queue and held
+	unacknowledged  int       // read, but the writer does not know
 	readBy, writeBy time.Time
 	last            time.Time // when what was sent last arrives
 	blocked         bool
@@ -261,6 +270,7 @@ func (p *pipe) tryRead(b []byte) (n int, next time.Time, err error) {
 			return n, next, nil
 		}
 		next = p.queue[0].at
+	case len(p.held) > 0:
 	case p.ended && passed(p.endAt, now):
 		if p.end != nil {
 			return 0, next, p.end
@@ -276,15 +286,17 @@ func (p *pipe) write(b []byte, writer *Process) (done int, err error) {
 	for {
 		writer.Runs()
 		p.net.mu.Lock()
+		p.net.notePreface(p, b)
 		delay := p.net.delay(p.from, p.to, len(b)-done)
 		at, spoiled := p.net.spoils(p.from, p.to, len(b)-done)
-		p.net.mu.Unlock()
 		arrives := b[done:]
 		if spoiled {
 			arrives = bytes.Clone(arrives)
 			arrives[at] ^= 1 << (at % 8)
 		}
 		n, next, err := p.tryWrite(arrives, delay)
+		p.net.schedule(p)
+		p.net.mu.Unlock()
 		done += n
 		if err != nil || done == len(b) {
 			return done, err
@@ -310,11 +322,11 @@ func (p *pipe) tryWrite(b []byte, delay time.Duration) (n int, next time.Time, e
 		return len(b), next, nil // into the void
 	}
 	if n = min(window-p.bytes-p.unacknowledged, len(b)); n > 0 {
-		p.last = later(p.last, now.Add(delay))
-		p.queue = append(p.queue, segment{append([]byte(nil), b[:n]...), p.last})
 		p.bytes += n
-		if len(p.queue) == 1 {
-			signal(p.readable)
+		if data := bytes.Clone(b[:n]); len(p.held) > 0 || p.throttled || p.tooLarge(data) {
+			p.holdLocked(data)
+		} else {
+			p.sendLocked(data, now.Add(delay))
 		}
 		if p.deserted && p.hostIsUp() {
 			p.breakLocked(now.Add(2*delay), syscall.ECONNRESET)
@@ -322,6 +334,15 @@ func (p *pipe) tryWrite(b []byte, delay time.Duration) (n int, next time.Time, e
 		return n, earlier(p.writeBy, p.brokenAt), nil
 	}
 	return 0, earlier(p.writeBy, p.brokenAt), nil
+}
+
+// sendLocked puts data on the wire. It arrives at the given time, or after the data sent before it.
+func (p *pipe) sendLocked(data []byte, at time.Time) {
+	p.last = later(p.last, at)
+	p.queue = append(p.queue, segment{data, p.last})
+	if len(p.queue) == 1 {
+		signal(p.readable)
+	}
 }
 
 // breakLocked: from a moment on the writer knows that nobody reads.
@@ -347,7 +368,7 @@ func (p *pipe) finish(why error, delay time.Duration) {
 func (p *pipe) abandon(back time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.closed, p.queue, p.bytes = true, nil, 0
+	p.closed, p.queue, p.held, p.bytes = true, nil, nil, 0
 	if !p.back.blocked {
 		p.breakLocked(time.Now().Add(back), syscall.EPIPE)
 	}
@@ -371,14 +392,13 @@ func (p *pipe) rebooted(delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.deserted && p.bytes > 0 {
-		p.breakLocked(p.retransmission().Add(delay), syscall.ECONNRESET)
+		p.breakLocked(retransmission(p.since).Add(delay), syscall.ECONNRESET)
 	}
 }
 
-// retransmission is when bytes are sent again that were first sent about when the line
-// was lost.
-func (p *pipe) retransmission() time.Time {
-	now, at := time.Now(), p.since
+// retransmission returns the next time at which TCP resends bytes that were first lost at since.
+func retransmission(since time.Time) time.Time {
+	now, at := time.Now(), since
 	for rto := firstRTO; ; rto = min(2*rto, maxRTO) {
 		if at = at.Add(rto); at.After(now) {
 			return at
@@ -399,7 +419,7 @@ func (p *pipe) setBlocked(blocked bool) {
 		p.expireLocked()
 		return
 	}
-	again := p.retransmission()
+	again := retransmission(p.since)
 	for i := range p.queue {
 		p.queue[i].at = later(p.queue[i].at, again)
 	}

@@ -63,6 +63,9 @@ type Network struct {
 	bad     map[string]Line       // guarded by mu: what is added on the way to and from a site
 	blocked map[Direction]bool    // guarded by mu
 	ends    map[*pipe]int         // guarded by mu: of all connections, how many ends are open
+
+	grey      map[Direction]Grey      // guarded by mu
+	throttles map[Direction]*throttle // guarded by mu: one for each direction with a Grey.Rate
 }
 
 func New(seed uint64, lines func(a, b *Host) Line) *Network {
@@ -212,7 +215,7 @@ func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 			return fail(&net.DNSError{Err: "no such host", Name: name, IsNotFound: true})
 		}
 		there, back := n.delay(p.h, to, 64), n.delay(to, p.h, 64)
-		open := n.openLocked(p.h, to) && n.openLocked(to, p.h) && to.up.Load()
+		open := n.openLocked(p.h, to) && n.openLocked(to, p.h) && to.up.Load() && n.greyOf(p.h, to).admitsNew()
 		n.mu.Unlock()
 		if open {
 			if err := Rest(ctx, there); err != nil {
@@ -268,8 +271,9 @@ func (p *Process) connect(to *Host, addr string) (*conn, error) {
 	}
 	p.h.ends[a], to.ends[b] = struct{}{}, struct{}{}
 	n.ends[ab], n.ends[ba] = 2, 2
-	ab.setBlocked(!n.openLocked(p.h, to))
-	ba.setBlocked(!n.openLocked(to, p.h))
+	ab.dialled = true
+	n.applyFaults(ab)
+	n.applyFaults(ba)
 	return a, nil
 }
 
@@ -336,7 +340,7 @@ func (n *Network) Block(directions []Direction) {
 		n.blocked[d] = true
 	}
 	for p := range n.ends {
-		p.setBlocked(!n.openLocked(p.from, p.to))
+		n.applyFaults(p)
 	}
 }
 

@@ -1,0 +1,188 @@
+package simnet
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	maxPayload   = 1448 // of one packet on Ethernet
+	packetHeader = 52   // IP and TCP with timestamps
+	maxPreface   = 16
+)
+
+// Grey describes a partial failure of one Direction. The zero value is a healthy link.
+type Grey struct {
+	// MaxPacket, if positive, is the size of the largest write that gets through. A larger write
+	// stalls its connection in this direction; other connections are not affected.
+	MaxPacket int
+	// NewConnsBlocked makes dials from From to To hang. Established connections keep working.
+	NewConnsBlocked bool
+	// OldConnsDead silently drops what From sends to To on the connections that were established
+	// when the fault began, whichever side dialled them. New connections work.
+	OldConnsDead bool
+	// PortBlocked silences all connections, new and established, that From dials to To.
+	// Connections that To dials keep working.
+	PortBlocked bool
+	// Preface, if not empty, silences the connections, new and established, that From dials to To
+	// and whose first write starts with these bytes, at most 16. It cannot see through TLS.
+	Preface string
+	// Rate, if positive, limits the direction to this many bytes per second, packet headers
+	// included. The connections take turns, one packet each.
+	Rate int
+}
+
+func (g Grey) admitsNew() bool { return !g.NewConnsBlocked && !g.PortBlocked }
+
+// SetGrey replaces all grey faults; nil heals them. Stalled connections resume at their next
+// retransmission. Grey faults and Block are independent of each other.
+func (n *Network) SetGrey(faults map[Direction]Grey) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for p := range n.ends {
+		d := p.direction()
+		p.old = faults[d].OldConnsDead && (p.old || !n.grey[d].OldConnsDead)
+	}
+	n.grey = maps.Clone(faults)
+	n.throttles = map[Direction]*throttle{}
+	for d, g := range faults {
+		if g.Rate > 0 {
+			n.throttles[d] = &throttle{direction: d, rate: g.Rate}
+		}
+	}
+	for p := range n.ends {
+		n.applyFaults(p)
+	}
+}
+
+func (p *pipe) direction() Direction { return Direction{p.from.name, p.to.name} }
+
+// greyOf returns the grey fault between two hosts. n.mu is held.
+func (n *Network) greyOf(from, to *Host) Grey { return n.grey[Direction{from.name, to.name}] }
+
+// applyFaults brings a pipe in line with the network's current faults. n.mu is held.
+func (n *Network) applyFaults(p *pipe) {
+	dialler := p
+	if !p.dialled {
+		dialler = p.back
+	}
+	g := n.greyOf(dialler.from, dialler.to)
+	filtered := g.PortBlocked || g.Preface != "" && strings.HasPrefix(dialler.preface, g.Preface)
+	p.setBlocked(filtered || p.old || !n.openLocked(p.from, p.to))
+	p.setLimits(n.greyOf(p.from, p.to))
+	n.schedule(p)
+}
+
+// notePreface records how a connection starts, if b is the dialler's first write. n.mu is held.
+func (n *Network) notePreface(p *pipe, b []byte) {
+	if p.dialled && p.preface == "" {
+		p.preface = string(b[:min(len(b), maxPreface)])
+		n.applyFaults(p)
+		n.applyFaults(p.back)
+	}
+}
+
+// setLimits sets the pipe's packet size limit and throttling, and sends the held data that they
+// no longer keep back. p.net.mu is held.
+func (p *pipe) setLimits(g Grey) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.maxPacket, p.throttled = g.MaxPacket, g.Rate > 0
+	for !p.throttled && len(p.held) > 0 && !p.tooLarge(p.held[0]) {
+		p.sendLocked(p.held[0], retransmission(p.heldSince).Add(p.net.delay(p.from, p.to, len(p.held[0]))))
+		p.held = p.held[1:]
+	}
+}
+
+func (p *pipe) tooLarge(data []byte) bool { return p.maxPacket > 0 && len(data) > p.maxPacket }
+
+// holdLocked keeps data back. A connection that makes no progress for userTimeout breaks.
+func (p *pipe) holdLocked(data []byte) {
+	p.held = append(p.held, data)
+	if len(p.held) > 1 {
+		return
+	}
+	p.heldSince = time.Now()
+	if !p.tooLarge(data) {
+		return
+	}
+	since := p.heldSince
+	time.AfterFunc(userTimeout, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if len(p.held) > 0 && p.heldSince.Equal(since) {
+			p.breakLocked(time.Now(), syscall.ETIMEDOUT)
+		}
+	})
+}
+
+// throttle shares a slow direction among its connections. It is guarded by Network.mu.
+type throttle struct {
+	direction Direction
+	rate      int
+	turns     []*pipe // pipes that may have data to send; the first one is sending
+}
+
+// schedule gives a pipe a turn at the throttle of its direction, if there is one. n.mu is held.
+func (n *Network) schedule(p *pipe) {
+	t := n.throttles[p.direction()]
+	if t == nil || slices.Contains(t.turns, p) {
+		return
+	}
+	if t.turns = append(t.turns, p); len(t.turns) == 1 {
+		n.transmit(t)
+	}
+}
+
+// transmit starts to send the next packet through a throttle. n.mu is held.
+func (n *Network) transmit(t *throttle) {
+	for ; len(t.turns) > 0; t.turns = t.turns[1:] {
+		p := t.turns[0]
+		size := p.nextPacket()
+		if size == 0 {
+			continue
+		}
+		time.AfterFunc(time.Duration(size+packetHeader)*time.Second/time.Duration(t.rate), func() {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			if n.throttles[t.direction] != t {
+				return // the fault was replaced
+			}
+			p.sendPacket(size, n.delay(p.from, p.to, size))
+			t.turns = append(t.turns[1:], p)
+			n.transmit(t)
+		})
+		return
+	}
+}
+
+// nextPacket returns the size of the next packet of held data, or 0 if none can be sent.
+func (p *pipe) nextPacket() (size int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, data := range p.held {
+		if size >= maxPayload || p.tooLarge(data) {
+			break
+		}
+		size += len(data)
+	}
+	return min(size, maxPayload)
+}
+
+// sendPacket sends the first size bytes of the held data.
+func (p *pipe) sendPacket(size int, delay time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.heldSince = time.Now()
+	for size > 0 && len(p.held) > 0 {
+		n := min(size, len(p.held[0]))
+		p.sendLocked(p.held[0][:n], p.heldSince.Add(delay))
+		size -= n
+		if p.held[0] = p.held[0][n:]; len(p.held[0]) == 0 {
+			p.held = p.held[1:]
+		}
+	}
+}
