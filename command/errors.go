@@ -114,9 +114,10 @@ var (
 	// held until it is sent.
 	ErrNotAnswered = sentinel("not_answered", "transaction was carried out, but what it gives is too large to be answered",
 		"read again what it gave")
-	// ErrBusy: a write that deletes or reads large trees had to wait too long for others
-	// like it. Nothing was proposed.
-	ErrBusy = sentinel("busy", "too many large writes at once", "try again, one after the other")
+	// ErrBusy: a queue of writes is full, or the write waited in one until its time was up.
+	// Nothing was proposed.
+	ErrBusy = sentinel("busy", "too many writes are waiting",
+		"retry later, with fewer writes at once; if this continues, check the cluster with holdfast status")
 
 	// ErrDataFull: the data has reached the size limit of the leader. Nothing
 	// was proposed.

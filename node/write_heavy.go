@@ -21,6 +21,8 @@ const (
 	largeAnswer = 1 << 20
 )
 
+var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
+
 // treeCommand is the command in c if it deletes or reads keys that it does not name one by
 // one, or many values; else nil.
 func treeCommand(c command.Command) command.Command {
@@ -54,17 +56,23 @@ func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result,
 	case deletes < largeTree && answer < largeAnswer:
 		return n.group.Submit(ctx, w)
 	}
+	turn := ctx
+	if !w.Expires.IsZero() {
+		var cancel context.CancelFunc
+		turn, cancel = context.WithDeadline(ctx, w.Expires)
+		defer cancel()
+	}
 	select {
 	case n.heavy <- struct{}{}:
 		began := time.Now()
 		defer func() { // others write meanwhile for as long as this one has kept them
 			time.AfterFunc(time.Since(began), func() { <-n.heavy })
 		}()
-	case <-ctx.Done():
-		return command.Result{}, command.ErrBusy
+	case <-turn.Done():
+		return command.Result{}, errNoTurn
 	}
-	if deletes >= hugeTree && n.parts.State.Flush(ctx) != nil {
-		return command.Result{}, command.ErrBusy
+	if deletes >= hugeTree && n.parts.State.Flush(turn) != nil {
+		return command.Result{}, errNoTurn
 	}
 	return n.group.Submit(ctx, w)
 }

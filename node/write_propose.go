@@ -84,10 +84,13 @@ func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupc
 	answer, err := n.forward(short, leader, command.AppendLarge(req, w.Encoded))
 	var res command.Result
 	if err == nil {
-		if res, err = command.DecodeResult(answer); err == nil {
-			return res, nil
+		if res, err = command.DecodeResult(answer); err != nil {
+			return res, command.ErrOutcomeUnknown.With("%v", err)
 		}
-		return res, command.ErrOutcomeUnknown.With("%v", err)
+		if errors.Is(res.Err, command.ErrBusy) { // see answerPropose
+			return command.Result{}, res.Err
+		}
+		return res, nil
 	}
 	switch {
 	case errors.Is(err, command.ErrOutcomeUnknown):
@@ -130,9 +133,14 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 		}
 	}
 	w.ID, w.Grows, w.Adds, w.Once, w.Trees = p.ID, grows(c), adds(c), onceKey(c), treeCommand(c)
+	if end, ok := ctx.Deadline(); ok {
+		// The sender stops waiting at the deadline. A write that is still queued is dropped
+		// earlier, so that the sender learns in time that nothing was written.
+		w.Expires = end.Add(-time.Until(end) / 4)
+	}
 	res, err := n.commit(ctx, w)
 	n.parts.Transport.Hurry(from.ID)
-	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) {
+	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) && ofClients(c) {
 		// Refused for what it is, not for who leads. As a result that is final also for a
 		// node that does not know these errors.
 		res, err = command.Result{Err: err}, nil

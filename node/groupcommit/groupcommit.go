@@ -56,8 +56,8 @@ type Group struct {
 	pacer    pacer         // guarded by mu
 	overdue  *time.Timer   // guarded by mu; ends the wait for writers that the pacer expects
 	idle     chan struct{} // guarded by mu; closed when nothing is in flight
-	// revoked are the writes that must not be let in in this term; guarded by mu.
-	revoked map[command.ID]struct{}
+	sweeping bool          // guarded by mu; a call of sweep is scheduled
+	revoked  revokedSet    // guarded by mu; the writes that must not be let in in this term
 }
 
 // Write is a command on its way into the log.
@@ -69,6 +69,8 @@ type Write struct {
 	Adds    bool            // it may take space on the disk
 	Once    string          // its idempotency key, "" for none
 	Trees   command.Command // what of it reads or deletes whole trees
+	// Expires is when the write is dropped if it is still queued. Zero leaves that to the context.
+	Expires time.Time
 }
 
 // proposal is one write in the group.
@@ -89,23 +91,35 @@ type batch struct {
 // small allocation and one slow command does not hold up thousands.
 const maxGroup = 1024
 
-// Submit puts a write into the next entry and waits for its result.
-// Errors: command.ErrNotLeader, or that of admit, it has not happened and will not;
-// command.ErrOutcomeUnknown, it may have been committed. A write that returns a
+// Submit puts a write into the next entry and waits for its result. A write that returns a
 // result is on a majority's disks and applied on this node.
+//
+// After command.ErrOutcomeUnknown the write may have been committed. After any other error it has
+// not happened and never will: command.ErrNotLeader, an error of Config.Admit, or command.ErrBusy,
+// which means that the queue is full or that ctx ended while the write was still queued.
 func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
+	if ctx.Err() != nil {
+		return command.Result{}, errDropped
+	}
 	p := &proposal{Write: w, arrived: time.Now(), done: make(chan struct{})}
 	g.mu.Lock()
-	if err := g.refuses(w); err != nil {
+	err := g.refuses(w)
+	if err == nil {
+		err = g.enqueue(p)
+	}
+	if err != nil {
 		g.mu.Unlock()
 		return command.Result{}, err
 	}
-	g.pending = append(g.pending, p)
-	g.bytes += len(w.Encoded)
 	g.launch()
 	g.mu.Unlock()
 	if !deadline.Wait(ctx, p.done) {
-		return command.Result{}, command.ErrOutcomeUnknown.With("no answer in time")
+		g.withdraw(p)
+		select {
+		case <-p.done:
+		default:
+			return command.Result{}, command.ErrOutcomeUnknown.With("no answer in time")
+		}
 	}
 	return p.result, p.err
 }
@@ -115,7 +129,7 @@ func (g *Group) refuses(w Write) error {
 	if g.term == 0 || g.held || w.Term != 0 && w.Term != g.term {
 		return command.ErrNotLeader
 	}
-	if _, revoked := g.revoked[w.ID]; revoked {
+	if g.revoked.has(w.ID) {
 		return command.ErrNotLeader
 	}
 	if g.cfg.Admit == nil {
@@ -169,6 +183,7 @@ func (g *Group) next() *batch {
 		}
 		writes, size = append(writes, p), size+len(p.Encoded)
 	}
+	clear(g.pending[len(writes):taken])
 	g.pending = g.pending[taken:]
 	if g.backlog = len(g.pending) > 0; !g.backlog {
 		g.pending = nil
@@ -198,6 +213,7 @@ func (g *Group) run(term uint64, b *batch) {
 			g.failed = time.Now()
 		}
 		g.inFlight = slices.DeleteFunc(g.inFlight, func(other *batch) bool { return other == b })
+		clear(b.writes) // the queue shares this array, and would keep their values in memory
 		term, b = g.term, g.next()
 		if len(g.inFlight) == 0 && g.idle != nil {
 			close(g.idle)
@@ -295,7 +311,7 @@ func (g *Group) Lead(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.refuseAll()
-	g.term, g.held, g.doubt, g.revoked = term, false, false, nil
+	g.term, g.held, g.doubt, g.revoked = term, false, false, revokedSet{}
 }
 
 // NoteRefusal notes that Raft did not take an entry that went around the group.
@@ -366,7 +382,7 @@ func (g *Group) Unlock() {
 // there is none.
 //
 // Errors: command.ErrNotLeader, this node does not lead in that term, or an entry
-// of it is in doubt here too.
+// of it is in doubt here too; command.ErrBusy, no more writes can be kept out in this term.
 func (g *Group) Fence(ctx context.Context, term uint64, id command.ID) error {
 	g.mu.Lock()
 	if g.term != term || term == 0 || g.doubt {
@@ -374,11 +390,9 @@ func (g *Group) Fence(ctx context.Context, term uint64, id command.ID) error {
 		return command.ErrNotLeader
 	}
 	p := g.find(id)
-	if p == nil {
-		if g.revoked == nil {
-			g.revoked = map[command.ID]struct{}{}
-		}
-		g.revoked[id] = struct{}{}
+	if p == nil && !g.revoked.add(id) {
+		g.mu.Unlock()
+		return command.ErrBusy.With("too many writes were fenced in this term")
 	}
 	g.mu.Unlock()
 	if p == nil {

@@ -1,0 +1,72 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+)
+
+// proposeLink delivers proposals to a leader, and loses a response that comes after the deadline.
+type proposeLink struct {
+	Transport
+	leader *Node
+}
+
+func (proposeLink) Hurry(string) {}
+
+func (l proposeLink) Call(ctx context.Context, _ string, _ uint8, req []byte) ([]byte, error) {
+	answer, err := l.leader.answerPropose(ctx, command.Hello{}, req)
+	if ctx.Err() != nil {
+		return nil, command.ErrOutcomeUnknown
+	}
+	return answer, err
+}
+
+// neverApplied is a state that holds no entry.
+type neverApplied struct{ *trees }
+
+func (neverApplied) Applied() (index, term uint64) { return 0, 0 }
+
+func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
+	for name, c := range map[string]command.Command{
+		"put":          &command.Put{Key: "k"},
+		"large delete": &command.DeleteTree{Prefix: "t/"},
+		"setting":      &command.SettingPut{Name: "s"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			quorum, entries := make(chan struct{}), 0
+			parts := Parts{State: neverApplied{&trees{view: folder{keys: largeTree}}}, Transport: proposeLink{}}
+			leader := &Node{heavy: make(chan struct{}, 1), parts: parts}
+			leader.heavy <- struct{}{}
+			leader.group = groupcommit.New(groupcommit.Config{
+				Apply:       func([]byte) raft.ApplyFuture { <-quorum; entries++; return oneResult{} },
+				Stamp:       func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) },
+				MaxInFlight: 1,
+			})
+			leader.group.Lead(1)
+			go leader.group.Submit(t.Context(), groupcommit.Write{Encoded: command.Append(nil, &command.Put{Key: "first"})})
+			synctest.Wait()
+
+			parts.Transport = proposeLink{leader: leader}
+			follower := &Node{id: "follower", pendingWrites: newPendingWrites(), parts: parts}
+			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
+			defer cancel()
+			pending := follower.pendingWrites.begin()
+			w := groupcommit.Write{Term: 1, ID: pending.id, Encoded: command.AppendProposal(nil, &command.Proposal{ID: pending.id, Command: c})}
+			if _, err := follower.sendToLeader(ctx, pending, w, "leader"); !errors.Is(err, command.ErrBusy) {
+				t.Errorf("%s: got %v, want ErrBusy", name, err)
+			}
+			close(quorum)
+			if synctest.Wait(); entries != 1 {
+				t.Errorf("%s: the dropped write was committed", name)
+			}
+		})
+	}
+}
