@@ -158,6 +158,7 @@ type cluster struct {
 	spoiled   bool
 	nodes     []*node
 	exhausted map[string]func() error // gives a node its file descriptors back
+	forgets   func(node string)       // if set, is told of a node that may restart with an older state
 
 	mu  sync.Mutex
 	cut map[*node][]string // what the fault switches are set to

@@ -37,7 +37,7 @@ var netnsRuntime = platform{
 			return &hosts{s.processes(t, inLab(l)), l}
 		}
 		d, onThem := onDisks(volumes, s.nodes)
-		return &diskHosts{hosts: &hosts{s.processes(t, inLab(l), onThem), l}, disks: d, forgets: func(string) {}}
+		return &diskHosts{hosts: &hosts{s.processes(t, inLab(l), onThem), l}, disks: d}
 	},
 }
 
@@ -45,7 +45,6 @@ var netnsRuntime = platform{
 type diskHosts struct {
 	*hosts
 	*disks
-	forgets func(node string)
 }
 
 // Sicken implements fault.Disks.
@@ -76,8 +75,6 @@ func (h *diskHosts) LosePower(ctx context.Context, seed uint64, names ...string)
 	}
 	return err
 }
-
-func (h *diskHosts) watch(forgets func(node string)) { h.forgets = forgets }
 
 // hosts is a cluster whose nodes are hosts of a lab: cuts are made by firewalls, and
 // sites are joined by lines.

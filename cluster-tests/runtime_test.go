@@ -20,7 +20,7 @@ type rig interface {
 	// recover waits until all nodes are ready and stand at one revision with one
 	// lineage. Nothing is broken any more when it is called.
 	recover(within time.Duration)
-	// watch has losses of power told: nodes have forgotten what they had not synced.
+	// watch sets a function to call when a node loses power or its disk is rolled back.
 	watch(forgets func(node string))
 	// directory holds its logs and data, and stays if the test fails.
 	directory() string
@@ -104,7 +104,7 @@ func (s setup) processes(t testing.TB, more ...option) *cluster {
 
 func (c *cluster) clients() []*workload.Node { return clientsOf(c.nodes) }
 
-func (c *cluster) watch(func(string)) {} // it loses none
+func (c *cluster) watch(forgets func(string)) { c.forgets = forgets }
 
 func (c *cluster) directory() string { return c.dir }
 

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
@@ -19,6 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // A cluster of processes is a fault.Target, with all abilities that need no network of
@@ -30,6 +33,7 @@ var _ interface {
 	fault.Memberships
 	fault.LogStores
 	fault.Snapshots
+	fault.Backups
 } = (*cluster)(nil)
 
 // glance is how long a fault waits for a node that may be frozen to say what it is.
@@ -306,6 +310,32 @@ func (c *cluster) Admit(ctx context.Context, name string) error {
 	}
 	n.gone = false
 	return c.launch(n)
+}
+
+// backupOf returns the directory that holds the backup of a node's disk.
+func (c *cluster) backupOf(name string) string { return filepath.Join(c.dir, name+".backup") }
+
+// Backup implements fault.Backups.
+func (c *cluster) Backup(_ context.Context, name string) error {
+	if err := os.RemoveAll(c.backupOf(name)); err != nil {
+		return err
+	}
+	return fault.Save(c.named(name)[0].data, c.backupOf(name))
+}
+
+// PutBack implements fault.Backups.
+func (c *cluster) PutBack(_ context.Context, name string) error {
+	if c.forgets != nil {
+		c.forgets(name) // the node serves its old state until a peer tells it
+	}
+	data := c.named(name)[0].data
+	if err := fault.RollBack(data, c.backupOf(name)); err != nil {
+		return err
+	}
+	// A power loss may come before the next start has synced the directories.
+	return errors.Join(disk.SyncPath(filepath.Dir(data)), filepath.WalkDir(data, func(path string, _ fs.DirEntry, _ error) error {
+		return disk.SyncPath(path)
+	}))
 }
 
 // Move implements fault.Memberships: the port changes, on the same host.
