@@ -2,6 +2,7 @@ package clustertests
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/cluster-tests/progress"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -57,7 +59,7 @@ func TestJepsen(t *testing.T) {
 	began := time.Now()
 	for again := true; again; again = *hoursFlag > 0 && time.Since(began).Hours() < *hoursFlag {
 		for _, rt := range runtimesAsked(t) {
-			for _, r := range rt.rounds(seed, faults, loads) {
+			for _, r := range rt.rounds(seed, rt.possible(faults, tally), loads) {
 				r.tally = tally
 				t.Run(fmt.Sprintf("%s/%d", rt.name, r.seed), func(disks *testing.T) {
 					disks.Run("cluster", func(t *testing.T) { r.run(t, disks) }) // disks outlive it
@@ -98,6 +100,21 @@ func runtimesAsked(t *testing.T) []platform {
 // handful is about how long the faults of one round act.
 const handful = 20 * time.Second
 
+// greyHandful replaces handful when the whole matrix of grey faults runs, to start fewer clusters.
+const greyHandful = time.Minute
+
+// possible returns the faults without the grey ones if the runtime cannot inject those, so that no
+// cluster is started for them in vain, and reports them as skipped.
+func (p platform) possible(faults []fault.Fault, y *tally) []fault.Fault {
+	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
+		skipped := fault.IsGrey(f) && !p.grey
+		if skipped {
+			y.lacks(p.name, f, errors.New("this runtime has no grey links"))
+		}
+		return skipped
+	})
+}
+
 // rounds are those of one pass over a runtime. A workload that can only run alone has a
 // round of its own where each fault is to act, and else every eighth or so.
 func (p platform) rounds(seed uint64, faults []fault.Fault, loads [][]string) []round {
@@ -113,7 +130,7 @@ func (p platform) rounds(seed uint64, faults []fault.Fault, loads [][]string) []
 		}
 		all = append(all, r)
 	}
-	if *jepsenRounds == 0 {
+	if *jepsenRounds == 0 && len(dealt) > 0 {
 		for i, alone := range loads[1:] {
 			all = append(all, round{runtime: p, seed: seed + uint64(len(all)), faults: dealt[i%len(dealt)], workloads: alone})
 		}
@@ -128,9 +145,14 @@ func hands(seed uint64, faults []fault.Fault) [][]fault.Fault {
 		return slices.Repeat([][]fault.Fault{faults}, *jepsenRounds)
 	}
 	rng := rand.New(rand.NewPCG(seed, 2))
+	if *jepsenRounds > 0 {
+		faults = fault.ThinGrey(faults, rng)
+	}
 	var all [][]fault.Fault
 	for _, apart := range []func(fault.Fault) bool{
-		func(f fault.Fault) bool { return !f.Rewinds && !needsDisks(f) }, needsDisks, func(f fault.Fault) bool { return f.Rewinds },
+		func(f fault.Fault) bool { return !f.Rewinds && !needsDisks(f) && !fault.IsGrey(f) }, needsDisks, func(f fault.Fault) bool { return f.Rewinds },
+		// Grey faults get rounds of their own, so that each acts alone and progress is checked.
+		func(f fault.Fault) bool { return fault.IsGrey(f) && !fault.NeedsPlaintext(f) }, fault.NeedsPlaintext,
 	} {
 		var hand []fault.Fault
 		var takes time.Duration
@@ -143,7 +165,11 @@ func hands(seed uint64, faults []fault.Fault) [][]fault.Fault {
 			if !apart(f) {
 				continue
 			}
-			if len(hand) > 0 && takes+each > handful {
+			most := handful
+			if fault.IsGrey(f) && *jepsenRounds == 0 {
+				most = greyHandful
+			}
+			if len(hand) > 0 && takes+each > most {
 				all, hand, takes = append(all, hand), nil, 0
 			}
 			hand, takes = append(hand, f), takes+each
@@ -203,7 +229,7 @@ func (r round) draw() setup {
 	if rng.IntN(3) == 0 {
 		s.flags = append(s.flags, "--raft-multiplier", "2")
 	}
-	s.tls = rng.IntN(3) == 0
+	s.tls = rng.IntN(3) == 0 && !slices.ContainsFunc(r.faults, fault.NeedsPlaintext)
 	return s
 }
 
@@ -300,7 +326,9 @@ func (r round) run(t, disks *testing.T) {
 		t.Fatal(err)
 	}
 	workload.Rest(ctx, calm)
-	err = fault.Run(ctx, s, r.plan(faults), func(f fault.Record) {
+	// A busy machine can starve a leader, which costs an election that no fault caused.
+	monitor := progress.NewMonitor(s.clients(), r.seed, progress.Tolerance{LeaderChanges: 1})
+	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
 		h.Struck(f.Fault, on(f), f.From, f.To)
 		r.tally.struck(r.runtime.name, f)
 		t.Logf("%s for %v: %s", f.Fault, f.To.Sub(f.From).Round(time.Millisecond), on(f))
@@ -318,6 +346,14 @@ func (r round) run(t, disks *testing.T) {
 	defer cancel()
 	if found, err = run.Judge(ending); err != nil {
 		t.Error(err)
+	}
+	found = append(found, monitor.Anomalies...)
+	for _, skipped := range monitor.Skipped {
+		if slices.ContainsFunc(faults, func(f fault.Fault) bool { return !fault.IsGrey(f) }) {
+			fmt.Printf("SKIPPED: %v\n", skipped)
+		} else { // nothing but the network was broken, and it is healed
+			t.Error(skipped)
+		}
 	}
 	for _, a := range found {
 		t.Errorf("ANOMALY %v", a)

@@ -51,6 +51,7 @@ type host struct {
 	reached   string // address for clients
 	port      string // the device at the bridge's end of its cable
 	cut       string // rules of nft that block sets
+	grey      string // rules of nft that greyHosts.SetGrey sets
 }
 
 // newLab makes the network for nodes, or skips the test where it cannot be had.
@@ -195,11 +196,7 @@ func (l *lab) block(pairs []fault.Pair) error {
 		}
 		h.cut = rules[name]
 		wg.Go(func() {
-			cmd := exec.Command("ip", "netns", "exec", h.namespace, "nft", "-f", "-")
-			cmd.Stdin = strings.NewReader("flush chain inet lab cut\n" + rules[name]) // in one transaction
-			if out, err := cmd.CombinedOutput(); err != nil {
-				errs <- fmt.Errorf("firewall of %s: %w: %s", name, err, out)
-			}
+			errs <- h.nft("flush chain inet lab cut\n" + rules[name])
 		})
 	}
 	wg.Wait()
@@ -368,42 +365,43 @@ func spoil(frame []byte) {
 	}
 }
 
+// inNamespace calls open on a thread in a network namespace. Sockets and devices that it opens
+// belong to that namespace.
+func inNamespace[T any](namespace string, open func() (T, error)) (opened T, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
+		var ns *os.File
+		if ns, err = os.Open("/run/netns/" + namespace); err != nil {
+			return
+		}
+		defer ns.Close()
+		if err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err == nil {
+			opened, err = open()
+		}
+	}()
+	<-done
+	return opened, err
+}
+
 // tapIn makes a tap in a namespace. The device ends with the file.
 func tapIn(namespace, device string) (*os.File, error) {
-	type made struct {
-		file *os.File
-		err  error
-	}
-	result := make(chan made)
-	go func() { // the thread is not let go, so that it ends, wherever it was
-		runtime.LockOSThread()
-		file, err := func() (*os.File, error) {
-			ns, err := os.Open("/run/netns/" + namespace)
-			if err != nil {
-				return nil, err
-			}
-			defer ns.Close()
-			if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
-				return nil, err
-			}
-			fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-			if err != nil {
-				return nil, err
-			}
-			r, err := unix.NewIfreq(device)
-			if err == nil {
-				r.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
-				err = unix.IoctlIfreq(fd, unix.TUNSETIFF, r)
-			}
-			if err != nil {
-				return nil, errors.Join(err, unix.Close(fd))
-			}
-			return os.NewFile(uintptr(fd), device), nil
-		}()
-		result <- made{file, err}
-	}()
-	m := <-result
-	return m.file, m.err
+	return inNamespace(namespace, func() (*os.File, error) {
+		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return nil, err
+		}
+		r, err := unix.NewIfreq(device)
+		if err == nil {
+			r.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
+			err = unix.IoctlIfreq(fd, unix.TUNSETIFF, r)
+		}
+		if err != nil {
+			return nil, errors.Join(err, unix.Close(fd))
+		}
+		return os.NewFile(uintptr(fd), device), nil
+	})
 }
 
 // addresses are where a node of the lab listens for clients, and for other nodes.

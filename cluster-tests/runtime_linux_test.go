@@ -17,6 +17,7 @@ import (
 // netnsRuntime runs each node on a host of its own: see lab.
 var netnsRuntime = platform{
 	name: "netns",
+	grey: true,
 	lacks: func() string {
 		if os.Geteuid() != 0 {
 			return "networks of namespaces need root"
@@ -33,11 +34,12 @@ var netnsRuntime = platform{
 		for _, site := range l.sites[1:] {
 			l.join(l.sites[0], site, s.trips[site], 0)
 		}
+		grey := newGreyHosts(l, s.tls)
 		if !s.disks || unix.Access("/dev/fuse", unix.R_OK|unix.W_OK) != nil {
-			return &hosts{s.processes(t, inLab(l)), l}
+			return &hosts{s.processes(t, inLab(l)), grey, l}
 		}
 		d, onThem := onDisks(volumes, s.nodes)
-		return &diskHosts{hosts: &hosts{s.processes(t, inLab(l), onThem), l}, disks: d}
+		return &diskHosts{hosts: &hosts{s.processes(t, inLab(l), onThem), grey, l}, disks: d}
 	},
 }
 
@@ -80,6 +82,7 @@ func (h *diskHosts) LosePower(ctx context.Context, seed uint64, names ...string)
 // sites are joined by lines.
 type hosts struct {
 	*cluster
+	*greyHosts
 	lab *lab
 }
 

@@ -32,6 +32,8 @@ type platform struct {
 	// most bounds the rounds in which all faults are to act, where a round takes long;
 	// 0 for no bound.
 	most int
+	// grey reports whether it can inject grey faults.
+	grey bool
 	// lacks says why it cannot be had here; "" when it can.
 	lacks func() string
 	// fixed is the one cluster it runs; nil where any may be drawn.

@@ -10,6 +10,8 @@
 //	shapes.go     partitions as pure functions
 //	partitions.go the faults made of them
 //	lines.go      the lines between sites
+//	grey.go       links that fail in part
+//	monitor.go    how a progress checker learns what a fault does
 //	clocks.go     wall clocks that jump and run wrong, hosts that sleep
 //	processes.go  kills, pauses, restarts
 //	moments.go    kills and cuts in the middle of a copy, a compaction, a hand-over
@@ -90,7 +92,7 @@ type Ability struct {
 }
 
 // abilities are all optional interfaces.
-var abilities = []*Ability{lines, clocks, moments, memberships, logStores, snapshots, foundings, transfers, backups, disks, power, crowds, descriptors}
+var abilities = []*Ability{lines, greyLinks, clocks, moments, memberships, logStores, snapshots, foundings, transfers, backups, disks, power, crowds, descriptors}
 
 // can makes the ability of a target to be an I.
 func can[I any](name string, heal func(context.Context, I) error) *Ability {
@@ -117,6 +119,9 @@ type Fault struct {
 	Brings Moment
 	// Prompt says that Act returns at once, so that another fault can act beside it.
 	Prompt bool
+	// Steady says that the fault changes the network once and reports its Impact, so that a
+	// Monitor can check progress while it lasts.
+	Steady bool
 	// Rewinds says that it takes the cluster back to an earlier state by an
 	// operator's order: what was acknowledged in between is gone, rightly.
 	Rewinds bool
@@ -141,7 +146,7 @@ func (f Fault) Fits(t Target) error {
 
 // All are all faults.
 func All() []Fault {
-	return slices.Concat(partitionFaults, lineFaults, clockFaults, processFaults, momentFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, composedFaults)
+	return slices.Concat(partitionFaults, lineFaults, greyFaults, clockFaults, processFaults, momentFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, composedFaults)
 }
 
 // Groups are the kinds of faults, in the order of All.

@@ -12,7 +12,7 @@ import (
 // partition is a fault that holds one shape.
 func partition(name, what string, shape Shape, wants func([]Member) bool) Fault {
 	return Fault{
-		Name: name, What: what, Group: "partition", Wants: wants, Prompt: true,
+		Name: name, What: what, Group: "partition", Wants: wants, Prompt: true, Steady: true,
 		Least: 500 * time.Millisecond, Most: 6 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			_, err := s.cutShape(ctx, shape)
@@ -21,12 +21,19 @@ func partition(name, what string, shape Shape, wants func([]Member) bool) Fault 
 	}
 }
 
+// lasting lets a partition last long enough, at times, for a Monitor to check progress.
+func (f Fault) lasting() Fault {
+	f.Most = greyTime
+	return f
+}
+
 // cutShape blocks what the shape says now.
 func (s *Scene) cutShape(ctx context.Context, shape Shape) (heal func(context.Context) error, err error) {
 	pairs := shape(s.Target.Members(), s.leader(ctx), s.Rand)
 	if len(pairs) == 0 {
 		return nil, fmt.Errorf("%w: the shape cuts nobody off", ErrMissed)
 	}
+	s.impact = &Impact{Impaired: pairs}
 	return s.Cut(ctx, pairs)
 }
 
@@ -57,13 +64,13 @@ var partitionFaults = []Fault{
 	partition("halves", "the voters are cut into halves", Halves, manyVoters(2)),
 	partition("minority", "a minority of the voters is cut off", Minority, manyVoters(2)),
 	partition("leader-in-minority", "a minority with the leader is cut off", LeaderInMinority, manyVoters(2)),
-	partition("bridge", "two sides see each other only through one voter", Bridge, manyVoters(3)),
+	partition("bridge", "two sides see each other only through one voter", Bridge, manyVoters(3)).lasting(),
 	partition("majorities-ring", "each voter hears a majority, no two the same", MajoritiesRing, manyVoters(3)),
 	partition("leader-deaf", "nothing reaches the leader", LeaderDeaf, nil),
 	partition("leader-mute", "nothing comes from the leader", LeaderMute, nil),
 	partition("follower-deaf", "nothing reaches one follower", FollowerDeaf, manyVoters(2)),
 	partition("follower-mute", "nothing comes from one follower", FollowerMute, manyVoters(2)),
-	partition("leader-from-follower", "the leader and one follower do not see each other", LeaderFromFollower, manyVoters(2)),
+	partition("leader-from-follower", "the leader and one follower do not see each other", LeaderFromFollower, manyVoters(2)).lasting(),
 	partition("leader-with-learner", "the leader sees one learner only", LeaderWithLearner, have(learner)),
 	partition("leader-from-voters", "the leader and the other voters do not see each other; learners see all", LeaderFromVoters, manyVoters(2)),
 	partition("cut-site", "one site is cut off", CutSite, manySites),

@@ -23,11 +23,12 @@ type Scene struct {
 	Target Target
 	Rand   *rand.Rand
 
-	over  time.Time                     // when the fault's time is over
-	undo  []func(context.Context) error // last in, first out
-	taken []string                      // whose processes this fault acts on
-	cuts  [][]Pair                      // nil where healed; Block gets all of them
-	what  []string                      // what was done, in words
+	over   time.Time                     // when the fault's time is over
+	undo   []func(context.Context) error // last in, first out
+	taken  []string                      // whose processes this fault acts on
+	cuts   [][]Pair                      // nil where healed; Block gets all of them
+	what   []string                      // what was done, in words
+	impact *Impact                       // nil unless the fault is steady
 }
 
 // Rest lets a fault's time pass: d of it, or what is left. It is false when

@@ -15,6 +15,8 @@ type Step struct {
 	At    time.Duration // after the plan's begin, or later where a step before took longer
 	For   time.Duration // how long it acts
 	Seed  uint64        // of what is left open to chance: at whom, how bad
+	// Monitor, if not nil, observes the cluster during a grey fault or a long partition.
+	Monitor Monitor
 }
 
 func (s Step) String() string {
@@ -75,7 +77,9 @@ func Run(ctx context.Context, t Target, plan []Step, report func(Record)) error 
 		if !sleep(ctx, step.At-time.Since(began)) {
 			break
 		}
+		due := time.Now()
 		r := step.act(ctx, t)
+		began = began.Add(r.From.Sub(due)) // waiting for a healthy cluster delays the rest of the plan
 		if report != nil {
 			report(r)
 		}
@@ -90,11 +94,16 @@ func Run(ctx context.Context, t Target, plan []Step, report func(Record)) error 
 
 // act is one fault from its begin to its end.
 func (step Step) act(ctx context.Context, t Target) Record {
+	check := step.Monitor != nil && step.Fault.Steady && step.For >= leastChecked && step.Monitor.AwaitHealthy(ctx, step.Fault.Name)
 	began := time.Now()
 	s := &Scene{Target: t, Rand: rand.New(rand.NewPCG(step.Seed, 0x5ce7e)), over: began.Add(step.For)}
 	err := step.Fault.Fits(t)
 	if err == nil {
 		err = step.Fault.Act(ctx, s)
+	}
+	// A grey fault needs the monitor's large writes to take effect, even if nothing is checked.
+	if err == nil && step.Monitor != nil && s.impact != nil && (check || s.impact.Grey) {
+		step.Monitor.Observe(ctx, step.Fault.Name, *s.impact, s.over, check)
 	}
 	if err == nil {
 		sleep(ctx, time.Until(s.over))

@@ -3,6 +3,7 @@ package fault
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -13,9 +14,19 @@ func TestTheTableOfFaultsIsComplete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range All() {
-		if row := fmt.Sprintf("| `%s` | %s |", f.Name, f.What); !strings.Contains(string(page), row) {
+	wantRow := func(name, what string) {
+		if row := fmt.Sprintf("| `%s` | %s |", name, what); !strings.Contains(string(page), row) {
 			t.Errorf("README.md lacks\n%s", row)
 		}
+	}
+	for _, f := range slices.Concat(slices.DeleteFunc(All(), IsGrey), farLearners) {
+		wantRow(f.Name, f.What)
+	}
+	// The matrix of grey faults is listed by its axes.
+	for _, role := range greyRoles {
+		wantRow(role.name, role.what)
+	}
+	for _, failure := range greyFailures() {
+		wantRow(failure.name, failure.what)
 	}
 }

@@ -95,6 +95,8 @@ type Cluster struct {
 	archivist *workload.Archivist
 	// forgets, when set, is told of a member that may come back with less than it has told.
 	forgets func(name string)
+	// encrypted says that the members use TLS.
+	encrypted bool
 	// putBack: some disk was put back to what it was before.
 	putBack bool
 	// ghosts are runs that were killed and have not noticed yet.
@@ -110,6 +112,7 @@ type plan struct {
 	voters   int
 	spare    bool // there is one
 	logStore string
+	tls      bool
 	// shortLog: little of the log is kept, so that members catch up by copies, which take
 	// their time; shortHistory: history is soon dropped.
 	shortLog, shortHistory bool
@@ -147,7 +150,7 @@ func (p *plan) members() []*member {
 }
 
 func newCluster(p plan) (*Cluster, error) {
-	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, died: make(chan string, 64)}
+	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, encrypted: p.tls, died: make(chan string, 64)}
 	if c.net == nil {
 		c.net = simnet.New(p.seed, p.lines)
 	}
@@ -190,6 +193,9 @@ func newCluster(p plan) (*Cluster, error) {
 			m.cfg.Role = command.RoleVoter
 			m.cfg.BootstrapExpect = p.voters
 			m.cfg.Join = slices.DeleteFunc(slices.Clone(voters), func(a string) bool { return a == m.cfg.Raft })
+		}
+		if p.tls {
+			m.cfg.TLS = agent.TLS{Mode: agent.TLSAuto, Secret: "the secret of a simulated cluster"}
 		}
 		if p.edit != nil {
 			p.edit(&m.cfg)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/cluster-tests/progress"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
@@ -43,6 +44,7 @@ type outcome struct {
 	virtual  time.Duration
 	requests int
 	faults   []fault.Record
+	checked  []string // faults during which progress was checked
 	failures []string
 	history  *history.History // nil: it did not come to that
 	folder   string           // with history and logs, of a run that failed
@@ -62,6 +64,8 @@ type scenario struct {
 	// clients were promised ends there, and all that is left is that members come out
 	// equal. The workload that makes restores itself is judged all the same.
 	rewinds bool
+	// mustRecover requires all nodes to be ready and to serve soon after the last fault.
+	mustRecover bool
 }
 
 // options narrow what a seed may choose.
@@ -75,7 +79,7 @@ type options struct {
 // newScenario draws one from a seed; the same for the same seed and options.
 func newScenario(seed uint64, o options) *scenario {
 	r := rand.New(rand.NewPCG(seed, 0x73696d))
-	s := &scenario{seed: seed, plan: plan{seed: seed, voters: 3, level: hclog.Info}}
+	s := &scenario{seed: seed, plan: plan{seed: seed, voters: 3, tls: seed%3 == 0, level: hclog.Info}}
 	if s.ownDisks = o.ownDisks; s.ownDisks {
 		s.plan.disks = &disks{} // until they are mounted
 	}
@@ -88,6 +92,9 @@ func newScenario(seed uint64, o options) *scenario {
 	}
 	s.plan.spare, s.plan.shortLog, s.plan.shortHistory = r.IntN(4) == 0, r.IntN(2) == 0, r.IntN(2) == 0
 	s.plan.logStore = []string{raftlog.WAL, raftlog.WAL, raftlog.Bolt}[r.IntN(3)]
+	if !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return !fault.NeedsPlaintext(f) }) {
+		s.plan.tls = false
+	}
 	for _, change := range []func(p *plan){ // where none of the faults can act
 		func(p *plan) { p.spare = true },
 		func(p *plan) { p.shortHistory = true },
@@ -123,9 +130,6 @@ func newScenario(seed uint64, o options) *scenario {
 	s.plan.hardware = func(name string) hardware { return machines[name] }
 	copyRate := int64(64<<10 + r.IntN(1<<20))
 	s.plan.edit = func(c *agent.Config) {
-		if seed%3 == 0 {
-			c.TLS = agent.TLS{Mode: agent.TLSAuto, Secret: "the secret of a simulated cluster"}
-		}
 		if s.plan.shortLog {
 			c.LogRetention, c.CatchUpRate = 4<<10, copyRate
 		}
@@ -143,15 +147,17 @@ func newScenario(seed uint64, o options) *scenario {
 	if i := slices.IndexFunc(s.workloads, workload.Alone); i >= 0 {
 		s.workloads = s.workloads[i : i+1]
 	}
-	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool { return !s.plan.fits(f) })
-	s.steps = fault.Plan(seed, someRewind(oneHarm(fitting, r), r), o.length)
+	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool {
+		return !s.plan.fits(f) || fault.IsGrey(f) && f.Least > o.length // a plan ends at a fault that is too long
+	})
+	s.steps = fault.Plan(seed, someRewind(oneHarm(fault.ThinGrey(fitting, r), r), r), o.length)
 	s.rewinds = slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds })
 	return s
 }
 
 // fits says whether a fault can act on a cluster that is made by the plan.
 func (p *plan) fits(f fault.Fault) bool {
-	return f.Fits(&Cluster{members: p.members(), disks: p.disks}) == nil && p.comes(f.Brings)
+	return f.Fits(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.comes(f.Brings)
 }
 
 // oneHarm leaves a cluster with disks that fail and lose power, or with ones that change what
@@ -270,12 +276,20 @@ func (o *outcome) live(s *scenario, w *watched) error {
 	if err != nil {
 		return err
 	}
-	err = fault.Run(ctx, c, s.steps, func(r fault.Record) {
+	monitor := progress.NewMonitor(c.nodes(), s.seed, c.tolerance())
+	err = fault.Run(ctx, c, fault.Monitored(s.steps, monitor), func(r fault.Record) {
 		w.alive(fmt.Sprintf("after fault %s", r.Fault))
 		o.faults = append(o.faults, r)
 		h.Struck(r.Fault, r.What, r.From, r.To)
 	})
 	w.alive("healed")
+	o.checked = monitor.Checked
+	for _, a := range monitor.Anomalies {
+		o.failures = append(o.failures, a.String())
+	}
+	if s.mustRecover {
+		err = errors.Join(err, errors.Join(monitor.Skipped...), monitor.Recovered(ctx))
+	}
 	run.Stop()
 	o.requests = len(h.Ops(""))
 	if err != nil {
@@ -304,6 +318,17 @@ func (o *outcome) live(s *scenario, w *watched) error {
 	default:
 	}
 	return err
+}
+
+// tolerance allows for the slowest disk of the cluster: a failover waits for several syncs, each of
+// which may be a hiccup, and a hiccup at the leader may itself cause an election.
+func (c *Cluster) tolerance() (t progress.Tolerance) {
+	for _, m := range c.members {
+		if m.hw.hiccup > 0 {
+			t = progress.Tolerance{Delay: max(t.Delay, 2*m.hw.hiccup), LeaderChanges: 1}
+		}
+	}
+	return t
 }
 
 // write leaves the history in the folder, for a run that failed.

@@ -29,6 +29,7 @@ import (
 var (
 	_ fault.Target      = (*Cluster)(nil)
 	_ fault.Lines       = (*Cluster)(nil)
+	_ fault.GreyLinks   = (*Cluster)(nil)
 	_ fault.Moments     = (*Cluster)(nil)
 	_ fault.Transfers   = (*Cluster)(nil)
 	_ fault.Memberships = (*Cluster)(nil)
@@ -153,6 +154,26 @@ func (c *Cluster) SetLine(_ context.Context, site string, l fault.Line) error {
 		Latency: l.Delay, Jitter: l.Jitter + time.Duration(l.Reorder)*l.Delay/1000,
 		Loss: float64(l.Loss+l.Corrupt) / 1000, Spoil: float64(l.Spoil) / 1000, Rate: l.Rate,
 	})
+	return nil
+}
+
+// HasGreyLinks implements fault.GreyLinks.
+func (c *Cluster) HasGreyLinks() bool { return true }
+
+// Encrypted implements fault.GreyLinks.
+func (c *Cluster) Encrypted() bool { return c.encrypted }
+
+// SetGrey implements fault.GreyLinks.
+func (c *Cluster) SetGrey(_ context.Context, pairs []fault.Pair, g fault.Grey) error {
+	grey := simnet.Grey{MaxPacket: g.MaxPacket, NewConnsBlocked: g.NewConnsBlocked, OldConnsDead: g.OldConnsDead, PortBlocked: g.PortBlocked, Rate: g.Rate}
+	if g.Kind != 0 {
+		grey.Preface = g.Kind.Preface()
+	}
+	faults := map[simnet.Direction]simnet.Grey{}
+	for _, p := range pairs {
+		faults[simnet.Direction{From: p.From, To: p.To}] = grey
+	}
+	c.net.SetGrey(faults)
 	return nil
 }
 

@@ -1,0 +1,220 @@
+package fault
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// GreyGroup is the group of faults that impair a link without cutting it.
+const GreyGroup = "grey"
+
+// Grey is a partial failure of one direction between two members. Exactly one field is set.
+type Grey struct {
+	// MaxPacket is the largest TCP payload that gets through, in bytes.
+	MaxPacket int
+	// NewConnsBlocked drops the connection requests of From. Established connections work.
+	NewConnsBlocked bool
+	// OldConnsDead drops what From sends on connections established before the fault.
+	OldConnsDead bool
+	// PortBlocked silences all connections that From dials to the node port of To.
+	PortBlocked bool
+	// Kind silences the connections of one kind that From dials to To.
+	Kind ConnKind
+	// Rate limits the direction to this many bytes per second, for all connections together.
+	Rate int
+}
+
+// ConnKind is the purpose of a connection between nodes, numbered as package transport does.
+type ConnKind byte
+
+// ConnKinds are all kinds of connection.
+var ConnKinds = []ConnKind{1, 2, 3, 4}
+
+func (k ConnKind) String() string { return [...]string{"none", "raft", "call", "copy", "watch"}[k] }
+
+// Preface returns the bytes with which both sides start an unencrypted connection of this kind.
+func (k ConnKind) Preface() string { return "HFDT\x01" + string([]byte{byte(k)}) }
+
+// GreyLinks is a target whose links can fail in part.
+type GreyLinks interface {
+	// HasGreyLinks reports whether this instance of the target supports SetGrey.
+	HasGreyLinks() bool
+	// SetGrey applies g to each pair, replacing the previous grey fault. No pairs heals it.
+	SetGrey(ctx context.Context, pairs []Pair, g Grey) error
+	// Encrypted reports whether the members use TLS, which hides the kind of a connection.
+	Encrypted() bool
+}
+
+var greyLinks = &Ability{
+	Name: "grey links",
+	Has:  func(t Target) bool { g, ok := t.(GreyLinks); return ok && g.HasGreyLinks() },
+	Heal: func(ctx context.Context, t Target) error { return t.(GreyLinks).SetGrey(ctx, nil, Grey{}) },
+}
+
+var plaintext = &Ability{Name: "cluster without TLS", Has: func(t Target) bool {
+	g, ok := t.(GreyLinks)
+	return ok && !g.Encrypted()
+}}
+
+// NeedsPlaintext reports whether a fault can act only on a cluster without TLS.
+func NeedsPlaintext(f Fault) bool { return slices.Contains(f.Needs, plaintext) }
+
+// greyTime is how long a grey fault lasts: long enough to see that writes resume within 5 s and
+// then continue, and that readiness follows.
+const greyTime = 12 * time.Second
+
+// greyRole selects the member that a grey fault hits, and the peers whose links to it are affected.
+type greyRole struct {
+	name, what string
+	wants      func([]Member) bool
+	choose     func(s *Scene, leader string) (member string, peers []string)
+}
+
+var greyRoles = []greyRole{
+	{"leader", "the leader and all other members", manyVoters(3), func(s *Scene, leader string) (string, []string) {
+		return leader, namesOf(s.Target.Members())
+	}},
+	{"follower", "one follower and all other members", manyVoters(3), func(s *Scene, leader string) (string, []string) {
+		return follower(s.Target.Members(), leader, s.Rand), namesOf(s.Target.Members())
+	}},
+	{"learner", "one learner and all other members", have(learner), func(s *Scene, _ string) (string, []string) {
+		return s.anyLearner().Name, namesOf(s.Target.Members())
+	}},
+	{"link", "the leader and one follower", manyVoters(3), func(s *Scene, leader string) (string, []string) {
+		return leader, []string{follower(s.Target.Members(), leader, s.Rand)}
+	}},
+}
+
+func (s *Scene) anyLearner() Member {
+	learners := slices.DeleteFunc(slices.Clone(s.Target.Members()), func(m Member) bool { return !learner(m) })
+	return learners[s.Rand.IntN(len(learners))]
+}
+
+// greyFailure is one way in which a link fails.
+type greyFailure struct {
+	name, what string
+	plaintext  bool
+	draw       func(*rand.Rand) Grey
+}
+
+func always(g Grey) func(*rand.Rand) Grey { return func(*rand.Rand) Grey { return g } }
+
+func greyFailures() []greyFailure {
+	failures := []greyFailure{
+		{name: "mtu", what: "packets above a size are lost", draw: func(r *rand.Rand) Grey { return Grey{MaxPacket: 900 + r.IntN(500)} }},
+		{name: "new", what: "new connections are blocked; established ones work", draw: always(Grey{NewConnsBlocked: true})},
+		{name: "established", what: "established connections are silently dead; new ones work", draw: always(Grey{OldConnsDead: true})},
+		{name: "port", what: "connections to the node port are blocked; those dialled the other way work", draw: always(Grey{PortBlocked: true})},
+		{name: "trickle", what: "the link carries 300 to 3,000 bytes per second", draw: func(r *rand.Rand) Grey { return Grey{Rate: 300 + r.IntN(2700)} }},
+	}
+	for _, k := range ConnKinds {
+		failures = append(failures, greyFailure{k.String(), k.String() + " connections are blocked", true, always(Grey{Kind: k})})
+	}
+	return failures
+}
+
+// greyFaults is the matrix of roles, directions and failures, followed by the long round trips.
+var greyFaults = func() (faults []Fault) {
+	for _, role := range greyRoles {
+		for _, direction := range []string{"out", "in"} {
+			for _, failure := range greyFailures() {
+				faults = append(faults, greyCell(role, direction, failure))
+			}
+		}
+	}
+	return append(faults, farLearners...)
+}()
+
+func greyCell(role greyRole, direction string, failure greyFailure) Fault {
+	f := Fault{
+		Name:  fmt.Sprintf("grey-%s-%s-%s", role.name, direction, failure.name),
+		What:  fmt.Sprintf("%sbound between %s, %s", direction, role.what, failure.what),
+		Group: GreyGroup, Needs: []*Ability{greyLinks}, Wants: role.wants, Least: greyTime, Most: greyTime, Steady: true,
+	}
+	if failure.plaintext {
+		f.Needs = append(f.Needs, plaintext)
+	}
+	f.Act = func(ctx context.Context, s *Scene) error {
+		member, peers := role.choose(s, leading(s.Target.Members(), s.leader(ctx), s.Rand))
+		var pairs []Pair
+		for _, peer := range peers {
+			switch {
+			case peer == member:
+			case direction == "out":
+				pairs = append(pairs, Pair{member, peer})
+			default:
+				pairs = append(pairs, Pair{peer, member})
+			}
+		}
+		g := failure.draw(s.Rand)
+		s.Says("%s on %s%s", failure.name, describe(pairs), g.amount())
+		s.impact = &Impact{Grey: true, Member: member}
+		if !g.OldConnsDead { // there, every link works again once it is redialled
+			s.impact.Impaired = pairs
+		}
+		t := s.Target.(GreyLinks)
+		s.Undo(func(ctx context.Context) error { return t.SetGrey(ctx, nil, Grey{}) })
+		return t.SetGrey(ctx, pairs, g)
+	}
+	return f
+}
+
+// amount describes the size or rate that was drawn, if any.
+func (g Grey) amount() string {
+	switch {
+	case g.MaxPacket > 0:
+		return fmt.Sprintf(" (%d bytes)", g.MaxPacket)
+	case g.Rate > 0:
+		return fmt.Sprintf(" (%d bytes/s)", g.Rate)
+	}
+	return ""
+}
+
+var farLearners = []Fault{
+	farLearner(time.Second, false), farLearner(time.Second, true), farLearner(3*time.Second, false), farLearner(3*time.Second, true),
+}
+
+// farLearner adds a round trip to the link of a learner's site, and may restart the learner behind it.
+func farLearner(roundTrip time.Duration, restart bool) Fault {
+	lasts := greyTime + 16*roundTrip
+	f := Fault{
+		Name: fmt.Sprint("grey-far-", roundTrip), What: fmt.Sprint("the round trip to a learner grows by ", roundTrip),
+		Group: GreyGroup, Needs: []*Ability{lines}, Wants: have(learner), Least: lasts, Most: lasts, Steady: true,
+	}
+	if restart {
+		f.Name, f.What = f.Name+"-restart", f.What+", and the learner restarts"
+	}
+	f.Act = func(ctx context.Context, s *Scene) error {
+		m := s.anyLearner()
+		s.impact = &Impact{Grey: true, Member: m.Name, RoundTrip: roundTrip}
+		if err := s.setLine(ctx, m.Site, Line{Delay: roundTrip / 2}); err != nil || !restart {
+			return err
+		}
+		if err := s.Kill(ctx, m.Name); err != nil {
+			return err
+		}
+		return s.Target.Start(ctx, m.Name)
+	}
+	return f
+}
+
+// greyShare is how many grey faults ThinGrey keeps.
+const greyShare = 6
+
+// ThinGrey returns the faults with only a few grey ones, chosen at random, so that the large
+// matrix does not crowd out the rest. A list of nothing but grey faults is returned unchanged.
+func ThinGrey(faults []Fault, rng *rand.Rand) []Fault {
+	others := slices.DeleteFunc(slices.Clone(faults), IsGrey)
+	if len(others) == 0 || len(faults)-len(others) <= greyShare {
+		return faults
+	}
+	grey := slices.DeleteFunc(slices.Clone(faults), func(f Fault) bool { return !IsGrey(f) })
+	rng.Shuffle(len(grey), func(i, j int) { grey[i], grey[j] = grey[j], grey[i] })
+	return append(others, grey[:greyShare]...)
+}
+
+// IsGrey reports whether a fault belongs to GreyGroup.
+func IsGrey(f Fault) bool { return f.Group == GreyGroup }

@@ -1,0 +1,55 @@
+//go:build linux
+
+package sim
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+)
+
+// TestProgress_UnderEachFault runs each grey fault and each long partition alone on a cluster of
+// its own, with the progress checker and one workload that the seed draws.
+func TestProgress_UnderEachFault(t *testing.T) {
+	base := *first
+	if base == 0 {
+		base = uint64(time.Now().Unix())
+	}
+	for i, f := range slices.DeleteFunc(fault.All(), func(f fault.Fault) bool { return !f.Checkable() }) {
+		t.Run(f.Name, func(t *testing.T) {
+			t.Parallel()
+			out := simulate(t, progressScenario(base+uint64(i), f))
+			if len(out.failures) == 0 && !slices.Contains(out.checked, f.Name) {
+				t.Errorf("progress was not checked: %s", out)
+			}
+			if len(out.failures) > 0 {
+				t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run 'TestProgress/^%s$' -seed %d -workloads %q", out, out.folder, f.Name, base, *loads)
+			}
+		})
+	}
+}
+
+// progressScenario returns a scenario in which one fault acts once. Its disks have no hiccups and
+// no spare replaces a voter, so that the limits apply in full.
+func progressScenario(seed uint64, f fault.Fault) *scenario {
+	o := options{faults: []fault.Fault{f}}
+	if *loads != "" {
+		o.workloads = strings.Split(*loads, ",")
+	}
+	s := newScenario(seed, o)
+	drawn := s.plan.hardware
+	s.plan.hardware = func(name string) hardware {
+		hw := drawn(name)
+		hw.hiccup = 0
+		return hw
+	}
+	s.plan.spare, s.mustRecover = false, true
+	// A small cluster and a light load keep the whole matrix cheap.
+	s.plan.sites = map[string]int{"east": 1}
+	s.workloads, s.clients, s.think = s.workloads[:1], min(s.clients, 3), max(s.think, 250*time.Millisecond)
+	s.steps = []fault.Step{{Fault: f, For: f.Most, Seed: seed}}
+	return s
+}
