@@ -65,8 +65,7 @@ type Client struct {
 	reason  string
 	timeout time.Duration
 	http    *http.Client
-	// at is the index of the server that answered last: where the next
-	// request goes first.
+	// at is the index of the current server, which the next request asks first.
 	at   atomic.Int64
 	seen seen
 	// shared has the connections that requests share; nil when Config.HTTP
@@ -247,6 +246,8 @@ type request struct {
 	once string
 	wait time.Duration // that the server was asked to wait
 	also int           // a status from 300 on that is an answer all the same
+
+	scope scope
 }
 
 // onceField is the idempotency key as it is sent. HTTP drops the space around a value and frames do not, while a
@@ -267,11 +268,14 @@ func (c *Client) do(ctx context.Context, r request, v any) (answer, error) {
 		return c.round(ctx, r, v)
 	}
 	var unknown error // of a try that may have happened
-	for {
+	for failed := 0; ; {
 		a, err := c.round(ctx, r, v)
 		switch {
-		case errors.Is(err, command.ErrOutcomeUnknown):
-			if unknown = err; pause(ctx, leastRetry) != nil {
+		case mayHaveHappened(err):
+			if !errors.Is(err, command.ErrOutcomeUnknown) {
+				failed++ // such an error may be permanent, so each server gets one try
+			}
+			if unknown = err; failed >= len(*c.servers.Load()) || pause(ctx, leastRetry) != nil {
 				return a, err
 			}
 		case unknown == nil || decided(err):
@@ -334,56 +338,6 @@ func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
 		return true, nil
 	})
 	return got, err
-}
-
-// each tries the servers, the current one first, once around.
-func (c *Client) each(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx) // no server is to blame
-	}
-	var unreached []Try
-	servers := *c.servers.Load()
-	first := int(c.at.Load()) % len(servers)
-	var last error
-	for i := range servers {
-		n := (first + i) % len(servers)
-		s := servers[n]
-		sent, err := try(s)
-		if err == nil {
-			c.at.Store(int64(n))
-			return nil
-		}
-		if ctx.Err() != nil {
-			if r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				// The server may hang. A caller with less patience than Timeout would stay with it for ever.
-				c.at.CompareAndSwap(int64(n), int64((n+1)%len(servers)))
-			}
-			// The caller gave up; that is the cause, whatever came of it.
-			if r.write && sent {
-				return lostAnswer(s, context.Cause(ctx))
-			}
-			return context.Cause(ctx)
-		}
-		var named *Error
-		isNamed := errors.As(err, &named)
-		if isNamed && !named.stranger && !named.ofProxy() {
-			if !worthAsking(named, r.write) {
-				c.at.Store(int64(n))
-				return err
-			}
-			last = err
-			continue
-		}
-		if r.write && sent && !(isNamed && named.stranger) {
-			c.at.CompareAndSwap(int64(n), int64((n+1)%len(servers)))
-			return lostAnswer(s, err)
-		}
-		unreached = append(unreached, Try{Address: s.address, Err: err})
-	}
-	if last != nil {
-		return last
-	}
-	return &UnreachableError{Tries: unreached}
 }
 
 // sendOnce makes one try. sent reports, with an error, whether the server may have
@@ -458,15 +412,4 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		return nil, true, err
 	}
 	return res, true, nil
-}
-
-// worthAsking reports whether another server may answer what this one refused.
-// Nothing was done in any of these cases.
-func worthAsking(err *Error, write bool) bool {
-	for _, e := range []error{command.ErrNoLeader, command.ErrNotLeader, command.ErrStopping, command.ErrNotReady, command.ErrPaused, command.ErrFenced, command.ErrAhead} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return !write && (errors.Is(err, command.ErrTooStale) || errors.Is(err, command.ErrDamaged) || errors.Is(err, command.ErrDiverged) || errors.Is(err, command.ErrHistoryAway))
 }

@@ -32,7 +32,7 @@ type Self struct {
 // Self asks the server that answers about itself.
 func (c *Client) Self(ctx context.Context) (Self, Meta, error) {
 	var v Self
-	meta, err := c.get(ctx, "/v1/agent/self", &v)
+	meta, err := c.getLocal(ctx, "/v1/agent/self", &v)
 	return v, meta, err
 }
 
@@ -62,25 +62,25 @@ func (c *Client) Peers(ctx context.Context) ([]string, Meta, error) {
 // ReplicaStatus asks the server that answers for the state of its copy.
 func (c *Client) ReplicaStatus(ctx context.Context) (command.ReplicaStatus, Meta, error) {
 	var v command.ReplicaStatus
-	meta, err := c.get(ctx, "/v1/replica/status", &v)
+	meta, err := c.getLocal(ctx, "/v1/replica/status", &v)
 	return v, meta, err
 }
 
-// PauseReplica stops the syncing of the copy of the server that answers, which must be
-// a learner: command.ErrNotLearner. It goes on serving what it has, also after a
-// restart, until ResumeReplica. Either returns how the copy is then.
+// PauseReplica stops replication to the first server of Config.Addresses, which must be a learner
+// (command.ErrNotLearner). No other server is tried. The learner keeps serving the data it has, also
+// after a restart, until ResumeReplica. Both return the new status of the replica.
 func (c *Client) PauseReplica(ctx context.Context) (command.ReplicaStatus, Meta, error) {
 	return c.orderReplica(ctx, "pause")
 }
 
-// ResumeReplica starts the syncing of a paused copy again.
+// ResumeReplica resumes replication to the first server of Config.Addresses.
 func (c *Client) ResumeReplica(ctx context.Context) (command.ReplicaStatus, Meta, error) {
 	return c.orderReplica(ctx, "resume")
 }
 
 func (c *Client) orderReplica(ctx context.Context, order string) (command.ReplicaStatus, Meta, error) {
 	var v command.ReplicaStatus
-	meta, err := c.ask(ctx, request{method: http.MethodPut, path: "/v1/replica/" + order, write: true}, &v)
+	meta, err := c.ask(ctx, request{method: http.MethodPut, path: "/v1/replica/" + order, write: true, scope: firstGiven}, &v)
 	return v, meta, err
 }
 
@@ -94,8 +94,13 @@ func (c *Client) Replicas(ctx context.Context) ([]command.Replica, Meta, error) 
 // Ready reports whether the server that answers may serve. A nil error means
 // yes; an *Error with status 503 says why not.
 func (c *Client) Ready(ctx context.Context) error {
-	_, err := c.do(ctx, request{method: http.MethodGet, path: "/readyz"}, word("ready"))
+	_, err := c.getLocal(ctx, "/readyz", word("ready"))
 	return err
+}
+
+// getLocal is get for information about the server itself.
+func (c *Client) getLocal(ctx context.Context, path string, v any) (Meta, error) {
+	return c.ask(ctx, request{method: http.MethodGet, path: path, scope: firstReached}, v)
 }
 
 func (c *Client) get(ctx context.Context, path string, v any) (Meta, error) {

@@ -123,4 +123,5 @@ func (c *Client) use(servers []server) {
 	}
 	c.servers.Store(&servers)
 	c.at.Store(0)
+	c.shared.keepOnly(servers)
 }

@@ -5,7 +5,9 @@
 // answer: always for reads, and for writes as long as it is certain that nothing was
 // written. A write whose fate is not known comes back as command.ErrOutcomeUnknown,
 // unless it is safe to repeat: with Once or IdempotencyKey, or as part of Import,
-// whose repetition sets the same values again.
+// whose repetition sets the same values again. Later calls start at the next server in either
+// case. Self, ReplicaStatus, Metrics and Ready describe the first server that responds, and
+// return its errors.
 //
 // Reads that name no mode go no further back than what the client has written or been shown,
 // whichever server answers them.

@@ -48,6 +48,17 @@ func (e *Error) ofProxy() bool {
 	return e.Code == "" && e.Status >= http.StatusInternalServerError && e.Status != http.StatusNotImplemented
 }
 
+// throttled reports whether a proxy or an older node rejected the request for its rate or its
+// slowness, without an error code.
+func (e *Error) throttled() bool {
+	return e.Code == "" && (e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout)
+}
+
+// temporary reports whether the status allows that the same request succeeds later.
+func (e *Error) temporary() bool {
+	return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
+}
+
 // UnreachableError: no server could be reached, none answered a read, or what
 // answered is no node of Holdfast. Nothing was written.
 type UnreachableError struct{ Tries []Try }
@@ -95,6 +106,9 @@ const maxErrorBody = 64 << 10
 // codeTooLarge is the code of what exceeds a limit.
 const codeTooLarge = "too_large"
 
+// codeCutOff is the code of a response that ended early.
+const codeCutOff = "cut_off"
+
 // codeLetters are those of the codes of errors. Other servers have JSON errors, too.
 const codeLetters = "abcdefghijklmnopqrstuvwxyz_"
 
@@ -104,7 +118,7 @@ func readError(s server, res *http.Response) error {
 	b, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorBody))
 	var wire struct{ Error, Message, Hint string }
 	if json.Unmarshal(b, &wire) != nil || wire.Message == "" || strings.Trim(wire.Error, codeLetters) != "" {
-		wire.Error, wire.Hint = "", ""
+		wire.Error, wire.Hint = res.Header.Get("X-Holdfast-Error"), ""
 		wire.Message = strings.Join(strings.Fields(string(b)), " ")
 	}
 	if wire.Message == "" || strings.Contains(res.Header.Get("Content-Type"), "html") {
@@ -124,7 +138,7 @@ func readError(s server, res *http.Response) error {
 	switch {
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:
 		e.absent = &meta
-	case e.Code == "" && !e.ofProxy() && !meta.ofNode():
+	case e.Code == "" && !e.ofProxy() && !e.throttled() && !meta.ofNode():
 		return stranger(s, res, e.Message)
 	}
 	return e
@@ -158,7 +172,7 @@ func leadingSlash(what, key string) error {
 // cutOff is the error of an answer of which only a part has come.
 func cutOff(s server, what string, cause error) error {
 	return &Error{
-		Address: s.address, Code: "cut_off", Message: fmt.Sprintf("the %s was cut off: %v", what, cause), Hint: "ask again",
+		Address: s.address, Code: codeCutOff, Message: fmt.Sprintf("the %s was cut off: %v", what, cause), Hint: "ask again",
 		sentinel: cause,
 	}
 }

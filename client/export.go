@@ -52,6 +52,7 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 		if err = dog.cause(err); err != nil && started {
 			if ended = err; !stopped {
 				ended = cutOff(s, "export", err)
+				c.leave(s)
 			}
 			return true, nil
 		}

@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"regexp"
-	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -193,7 +192,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 				m.o.Progress(m.done)
 			}
 		}
-		err := m.try(ctx, b.from(acked), func(n int, index uint64) { acknowledge(before+n, index) })
+		err := m.try(ctx, b, &acked, acknowledge)
 		if err == nil && acked < len(b.ends) {
 			err = fmt.Errorf("the server acknowledged %d of %d records and named no error", acked-before, len(b.ends)-before)
 		}
@@ -230,14 +229,16 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// try sends records once. acknowledge is called with how many of them, from
-// the first on, are acknowledged.
-func (m *importer) try(ctx context.Context, records []byte, acknowledge func(n int, index uint64)) error {
+// try sends the records after the first *acked to the servers in turn. It calls acknowledge, which
+// updates *acked, with the number of records of the batch that are acknowledged.
+func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge func(n int, index uint64)) error {
 	r := request{
-		method: http.MethodPut, path: m.path, body: records, write: true,
+		method: http.MethodPut, path: m.path, write: true,
 		kind: "application/x-ndjson", accept: "application/x-ndjson, application/json",
 	}
 	return m.c.each(ctx, r, func(s server) (bool, error) {
+		skipped := *acked
+		r.body = b.from(skipped)
 		ctx, dog := watch(ctx, m.c.timeout)
 		defer dog.stop()
 		res, sent, err := m.c.send(ctx, s, r, dog)
@@ -247,7 +248,7 @@ func (m *importer) try(ctx context.Context, records []byte, acknowledge func(n i
 		defer func() { _ = res.Body.Close() }()
 		err = readProgress(s, res, watchedReader{res.Body, dog}, func(n int, index uint64) {
 			m.c.seen.note(index)
-			acknowledge(n, index)
+			acknowledge(skipped+n, index)
 		})
 		return true, dog.cause(err)
 	})
@@ -314,13 +315,6 @@ func bulkError(s server, raw json.RawMessage) error {
 	}
 }
 
-// mayHaveHappened reports whether a write that failed with err may have been carried out.
-func mayHaveHappened(err error) bool {
-	var named *Error
-	return errors.Is(err, command.ErrOutcomeUnknown) || errors.As(err, &named) &&
-		slices.Contains([]string{command.ErrPeer.Code, "request_cancelled", "internal"}, named.Code)
-}
-
 // passing reports whether the same request may succeed a little later: yes for
 // the network, and for whatever a server takes on itself; no for a refusal that
 // names the request as its cause.
@@ -337,8 +331,7 @@ func passing(err error) bool {
 			return true
 		}
 	}
-	return named.Status >= http.StatusInternalServerError ||
-		named.Status == http.StatusTooManyRequests || named.Status == http.StatusRequestTimeout
+	return named.temporary()
 }
 
 // recordPrefix is how a server names a record it refuses: by its place in the

@@ -61,7 +61,7 @@ func mayPass(err error) bool {
 	case errors.As(err, &nowhere), errors.Is(err, context.DeadlineExceeded), errors.Is(err, command.ErrOutcomeUnknown):
 		return true
 	case errors.As(err, &named):
-		return named.Status >= 500 && !errors.Is(err, command.ErrInvalidSession)
+		return named.temporary() && !errors.Is(err, command.ErrInvalidSession)
 	}
 	return false
 }

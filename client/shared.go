@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 
 	"github.com/holdfast-db/holdfast/internal/multiplex"
@@ -69,18 +70,23 @@ func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, err
 }
 
 // close ends each connection once its requests are answered.
-func (c *sharedConns) close() {
+func (c *sharedConns) close() { c.keepOnly(nil) }
+
+// keepOnly closes the connections to all other servers once their requests are answered.
+func (c *sharedConns) keepOnly(servers []server) {
 	if c == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, pool := range c.pools {
-		if pool != nil {
+	for address, pool := range c.pools {
+		if slices.ContainsFunc(servers, func(s server) bool { return s.address == address }) {
+			continue
+		}
+		if delete(c.pools, address); pool != nil {
 			pool.Close()
 		}
 	}
-	clear(c.pools)
 }
 
 // reply is an answer that was read as a whole.

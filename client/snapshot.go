@@ -38,7 +38,7 @@ func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadClose
 			dog.stop()
 			return sent, err
 		}
-		archive, meta = &snapshot{watchedReader{res.Body, dog}, res.Body, s}, parseMeta(s, res.Header)
+		archive, meta = &snapshot{watchedReader{res.Body, dog}, res.Body, c, s}, parseMeta(s, res.Header)
 		return true, nil
 	})
 	if err != nil {
@@ -50,14 +50,16 @@ func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadClose
 // snapshot is an archive on its way.
 type snapshot struct {
 	watchedReader
-	body io.Closer
-	from server
+	body   io.Closer
+	client *Client
+	from   server
 }
 
 func (s *snapshot) Read(b []byte) (int, error) {
 	n, err := s.watchedReader.Read(b)
 	if err != nil && err != io.EOF {
 		err = cutOff(s.from, "snapshot", s.dog.cause(err))
+		s.client.leave(s.from)
 	}
 	return n, err
 }
@@ -113,6 +115,9 @@ func (c *Client) long(ctx context.Context, r request, use func(server, *http.Res
 		if named := new(Error); errors.As(used, &named) && named.stranger {
 			return true, used
 		}
+		if used != nil && failureOf(used) != final {
+			c.leave(s)
+		}
 		return true, nil
 	})
 	return cmp.Or(err, used)
@@ -125,7 +130,7 @@ func (c *Client) ping(ctx context.Context, s server) error {
 	defer cancel()
 	res, _, err := c.send(ctx, s, request{method: http.MethodGet, path: "/healthz"}, nil)
 	var named *Error
-	if errors.As(err, &named) && !named.stranger {
+	if errors.As(err, &named) && !named.stranger && !named.ofProxy() {
 		return nil // any answer of a node will do
 	}
 	if err != nil {

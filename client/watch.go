@@ -50,8 +50,8 @@ const sign = 15 * time.Second
 
 // Watch calls fn for each change of a key under the prefix, in order, none left
 // out and none twice, until ctx ends, whose cause it returns, or fn fails, whose
-// error comes back unchanged. It stays with a server while that answers, and goes
-// on at another: once it has been connected, it does not give up.
+// error comes back unchanged. It continues at another server when the current one
+// fails or, unless Stale is given, is no longer ready. Once connected, it does not give up.
 //
 // Errors: command.ErrCompacted when what comes next is no longer kept, as an
 // *Error that tells the oldest revision, or that the cluster has another past than the
@@ -72,13 +72,13 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	for retry := leastRetry; ; {
 		before := w.events
 		err := c.each(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
-		var named *Error
+		named, refused := err.(*Error) // not one inside an UnreachableError
 		switch {
 		case w.ended != nil:
 			return w.ended
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !w.connected, errors.As(err, &named) && named.Status < http.StatusInternalServerError:
+		case !w.connected, inVain(err), refused && !named.temporary():
 			return err
 		case w.events > before:
 			retry = leastRetry
@@ -120,7 +120,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 	}
 	dog.limit = sign + w.c.timeout
 	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, 64<<10), id: w.request.after}
-	for {
+	for heard := time.Now(); ; heard = time.Now() {
 		err := r.next()
 		w.connected = w.connected || r.begun
 		if err != nil {
@@ -141,7 +141,28 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			dog.moved()
 		}
 		w.request.after = r.id
+		if len(r.data) == 0 && time.Since(heard) > sign/2 {
+			if err := w.checkReady(ctx, s); err != nil {
+				return err
+			}
+			dog.moved()
+		}
 	}
+}
+
+// checkReady returns an error if the watch should leave a server that sends only heartbeats. A
+// voter that is cut off or cannot apply changes still sends them, but reports that it is not ready.
+func (w *watcher) checkReady(ctx context.Context, s server) error {
+	if len(*w.c.servers.Load()) == 1 || w.request.query.Has("stale") {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, w.c.timeout)
+	defer cancel()
+	_, _, err := w.c.fetchOnce(ctx, s, request{method: http.MethodGet, path: "/readyz"}, nil)
+	if errors.Is(err, command.ErrNotReady) {
+		return err
+	}
+	return nil
 }
 
 // deliver hands an event to fn. ended is what ends the watch.

@@ -88,6 +88,10 @@ func (c *connLimiter) refuse(conn net.Conn, why refusal) {
 
 func (r refusal) answer(conn net.Conn) {
 	_ = conn.SetDeadline(time.Now().Add(refusalLimit))
-	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %d\r\nRetry-After: 1\r\nConnection: close\r\n\r\n%s\n",
-		r.status, nethttp.StatusText(r.status), kindText[0], len(r.text)+1, r.text)
+	code := ""
+	if r.status == nethttp.StatusServiceUnavailable || r.status == nethttp.StatusTooManyRequests {
+		code = headerError + ": " + codeTooManyConns + "\r\n"
+	}
+	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %d %s\r\n%sContent-Type: %s\r\nContent-Length: %d\r\nRetry-After: 1\r\nConnection: close\r\n\r\n%s\n",
+		r.status, nethttp.StatusText(r.status), code, kindText[0], len(r.text)+1, r.text)
 }

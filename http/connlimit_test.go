@@ -40,6 +40,9 @@ func TestClientsAreRefusedBeforeTheLastDescriptors(t *testing.T) {
 			t.Fatal(err)
 		}
 		b, _ := io.ReadAll(r.Body)
+		if code := r.Header.Get(headerError); r.StatusCode != nethttp.StatusOK && code != codeTooManyConns {
+			t.Errorf("error code %q", code)
+		}
 		return r.StatusCode, string(b)
 	}
 	dial := func() net.Conn {

@@ -36,7 +36,12 @@ const (
 	codeInternal         = "internal"
 	codeForbidden        = "forbidden" // as command.ErrForbidden has it
 	codeTooMany          = "too_many_requests"
+	codeTooManyConns     = "too_many_connections"
 )
+
+// headerError carries the code of an error that is always sent as plain text. It tells clients
+// that a node, and not a proxy, has rejected the request.
+const headerError = "X-Holdfast-Error"
 
 // row is what the table says about one error code of package command.
 type row struct {

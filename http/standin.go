@@ -120,6 +120,7 @@ func (s *StandIn) ServeHTTP(w nethttp.ResponseWriter, r *nethttp.Request) {
 			fmt.Fprintf(w, "holdfast_disk_%s %d\n", state, is)
 		}
 	default:
+		w.Header().Set(headerError, command.ErrNotReady.Code)
 		nethttp.Error(w, why, nethttp.StatusServiceUnavailable)
 	}
 }

@@ -31,6 +31,9 @@ func TestANodeThatCannotStartSaysWhy(t *testing.T) {
 		}
 		defer r.Body.Close()
 		b, _ := io.ReadAll(r.Body)
+		if code := r.Header.Get(headerError); r.StatusCode != nethttp.StatusOK && code != command.ErrNotReady.Code {
+			t.Errorf("%s: error code %q", path, code)
+		}
 		return r.StatusCode, string(b)
 	}
 	for range 2 {

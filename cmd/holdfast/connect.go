@@ -27,7 +27,7 @@ type connectFlags struct {
 
 func (f *connectFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	fs.StringSliceVar(&f.addresses, "http-addr", []string{client.DefaultAddress}, "addresses of nodes, separated by commas; the next is asked when one does not answer")
+	fs.StringSliceVar(&f.addresses, "http-addr", []string{client.DefaultAddress}, "addresses of nodes, separated by commas; the next is asked when one cannot serve a request")
 	fs.StringVar(&f.token, "token", "", "token to send with each request")
 	fs.StringVar(&f.tls.CAFile, "ca-file", "", "file with the authorities of servers at https addresses")
 	fs.StringVar(&f.tls.CAPath, "ca-path", "", "directory of such files")

@@ -100,8 +100,8 @@ func (l *Link) Close() { l.client.CloseIdleConnections() }
 // Failed is the error of a server of the link.
 func (l *Link) Failed(err error) error { return command.ErrRemote.With("%v: %v", l.Endpoint, err) }
 
-// Do sends a request to the servers in turn, until one answers with a status below 500 or all were asked. So it must be
-// one that may arrive twice. Headers with an empty value are left out.
+// Do sends a request to the servers in turn, until one responds with a status below 500 other than 429, or all were asked.
+// So the request must be safe to repeat. Headers with an empty value are left out.
 func (l *Link) Do(ctx context.Context, method, path string, header map[string]string, body []byte) (res *http.Response, err error) {
 	first, n := l.at.Load(), int64(len(l.Addresses))
 	for i := range n {
@@ -117,13 +117,20 @@ func (l *Link) Do(ctx context.Context, method, path string, header map[string]st
 		}
 		answer, failed := l.client.Do(req)
 		if failed != nil {
-			err = cmp.Or(ctx.Err(), l.Failed(errors.Unwrap(failed)))
+			if ctx.Err() != nil {
+				if i == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					l.at.CompareAndSwap(at, (at+1)%n) // the server may hang, and the next caller is no more patient
+				}
+				err = ctx.Err()
+				break
+			}
+			err = l.Failed(errors.Unwrap(failed))
 			continue
 		}
 		if res != nil {
 			_ = res.Body.Close()
 		}
-		if res = answer; res.StatusCode < http.StatusInternalServerError {
+		if res = answer; res.StatusCode < http.StatusInternalServerError && res.StatusCode != http.StatusTooManyRequests {
 			l.at.Store(at)
 			break
 		}

@@ -1,0 +1,164 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// failure says what an error response means for the choice of a server.
+type failure int
+
+const (
+	// final: every server would respond in the same way.
+	final failure = iota
+	// elsewhere: this server has done nothing, and another one may succeed.
+	elsewhere
+	// uncertain: this server has failed, and a write may have happened. Another server is
+	// asked only if the request is safe to repeat.
+	uncertain
+)
+
+// failures lists the error codes that are not final.
+var failures = map[string]failure{
+	// The node cannot reach a leader.
+	command.ErrNoLeader.Code:         elsewhere,
+	command.ErrNotLeader.Code:        elsewhere,
+	command.ErrStopping.Code:         elsewhere,
+	command.ErrPaused.Code:           elsewhere,
+	command.ErrFenced.Code:           elsewhere,
+	command.ErrStaleEpoch.Code:       elsewhere,
+	command.ErrRemoved.Code:          elsewhere,
+	command.ErrWentBack.Code:         elsewhere,
+	command.ErrWrongCluster.Code:     elsewhere,
+	command.ErrWrongIdentity.Code:    elsewhere,
+	command.ErrWrongCertificate.Code: elsewhere,
+	command.ErrTLSRequired.Code:      elsewhere,
+	command.ErrCommandLevel.Code:     elsewhere,
+
+	// Its replica is incomplete, too old or wrong.
+	command.ErrNotReady.Code:           elsewhere,
+	command.ErrBehind.Code:             elsewhere,
+	command.ErrTooStale.Code:           elsewhere,
+	command.ErrRevisionNotReached.Code: elsewhere,
+	command.ErrHistoryAway.Code:        elsewhere,
+	command.ErrDamaged.Code:            elsewhere,
+	command.ErrDiverged.Code:           elsewhere,
+	command.ErrAhead.Code:              elsewhere,
+
+	// It is overloaded, or the link to it is.
+	command.ErrBusy.Code:   elsewhere,
+	"too_many_requests":    elsewhere,
+	"too_many_connections": elsewhere,
+	"request_stalled":      elsewhere,
+
+	command.ErrOutcomeUnknown.Code: uncertain,
+	command.ErrPeer.Code:           uncertain,
+	"request_cancelled":            uncertain,
+	"internal":                     uncertain,
+}
+
+// failure classifies e by its code, or by its status if it has no known code.
+func (e *Error) failure() failure {
+	if f, ok := failures[e.Code]; ok {
+		return f
+	}
+	switch {
+	case e.stranger, e.throttled():
+		return elsewhere
+	case e.ofProxy(), e.Code == codeCutOff, e.Status == http.StatusServiceUnavailable:
+		return uncertain
+	}
+	return final
+}
+
+// failureOf classifies the error of one attempt. An error that is no response is uncertain.
+func failureOf(err error) failure {
+	if named, ok := errors.AsType[*Error](err); ok {
+		return named.failure()
+	}
+	return uncertain
+}
+
+// mayHaveHappened reports whether a write that failed with err may have been carried out.
+func mayHaveHappened(err error) bool {
+	named, ok := err.(*Error) // not one inside an UnreachableError
+	return ok && named.failure() == uncertain
+}
+
+// scope says which servers may respond to a request.
+type scope int
+
+const (
+	// anyServer: the request is about the cluster.
+	anyServer scope = iota
+	// firstReached: the request is about the server that responds, so its errors are final.
+	firstReached
+	// firstGiven: the request changes the first server of Config.Addresses, and no other.
+	firstGiven
+)
+
+// each calls try for one server after the other, starting with the current one, until a server
+// decides the request or all were tried. Later requests skip a server that has failed.
+func (c *Client) each(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx) // no server is to blame
+	}
+	servers := *c.servers.Load()
+	if r.scope == firstGiven {
+		servers = c.given[:1]
+	}
+	var (
+		first     = int(c.at.Load())
+		unreached []Try
+		refusal   error // the last error response of a node
+	)
+	for i := range servers {
+		s := servers[(first+i)%len(servers)]
+		sent, err := try(s)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
+			if i == 0 && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				// The server may hang. A caller with less patience than Timeout would stay with it for ever.
+				c.leave(s)
+			}
+			// The caller gave up; that is the cause, whatever came of it.
+			if r.write && sent {
+				return lostAnswer(s, context.Cause(ctx))
+			}
+			return context.Cause(ctx)
+		}
+		named, _ := errors.AsType[*Error](err)
+		ofNode, failed := named != nil && !named.stranger && !named.ofProxy(), failureOf(err)
+		if ofNode && (failed == final || r.scope != anyServer) {
+			return err
+		}
+		c.leave(s)
+		switch unsafe := r.write && sent && failed == uncertain; {
+		case unsafe && ofNode:
+			return err
+		case unsafe:
+			return lostAnswer(s, err)
+		case ofNode:
+			refusal = err
+		default:
+			unreached = append(unreached, Try{Address: s.address, Err: err})
+		}
+	}
+	if refusal != nil {
+		return refusal
+	}
+	return &UnreachableError{Tries: unreached}
+}
+
+// leave makes the next server the current one, if s still is.
+func (c *Client) leave(s server) {
+	servers, at := *c.servers.Load(), c.at.Load()
+	if n := int64(len(servers)); servers[at%n].address == s.address {
+		c.at.CompareAndSwap(at, (at+1)%n)
+	}
+}
