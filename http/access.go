@@ -206,6 +206,9 @@ func (c *clients) take(address netip.Addr, rate float64, now time.Time) (wait in
 	defer c.mu.Unlock()
 	one := c.of[address]
 	if one == nil {
+		if len(c.of) >= c.open+maxRated {
+			c.evict()
+		}
 		one = &client{}
 		c.of[address] = one
 	}
@@ -222,6 +225,20 @@ func (c *clients) take(address netip.Addr, rate float64, now time.Time) (wait in
 	}
 	one.tokens--
 	return 0
+}
+
+// maxRated limits the addresses that are kept only for their request rate. Behind a proxy there can
+// be any number of them.
+const maxRated = 1 << 16
+
+// evict forgets an arbitrary address without connections, which gives it a new burst. Called with mu held.
+func (c *clients) evict() {
+	for a, one := range c.of {
+		if one.open == 0 {
+			delete(c.of, a)
+			return
+		}
+	}
 }
 
 // sweep forgets addresses that have asked for nothing lately. Called with mu held.

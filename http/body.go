@@ -15,6 +15,8 @@ const (
 	// firstBuffer is what a body is read into at first. What it grows to, its sender
 	// must have sent: to declare a length costs nothing.
 	firstBuffer = 32 << 10
+	// unadmittedBuffer is the size up to which a body is received before admission counts it.
+	unadmittedBuffer = 2 * firstBuffer
 	// renewEvery is how many bytes of a value must arrive to earn its sender
 	// another BodyTimeout.
 	renewEvery = 64 << 10
@@ -44,7 +46,8 @@ func (x *exchange) readValue(key string) ([]byte, error) {
 }
 
 // readBody reads the whole body, of at most limit bytes, or gives what refuse makes of
-// the sizes in question. The caller owns the result.
+// the sizes in question. The caller owns the result. It returns command.ErrBusy when the node has no
+// memory for the body (see admission).
 func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byte, error) {
 	declared := x.r.ContentLength
 	if declared > limit {
@@ -54,6 +57,9 @@ func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byt
 		return nil, nil
 	}
 	if arrived, ok := x.r.Body.(interface{ Take() []byte }); ok { // in a frame
+		if err := x.admitBody(declared, declared, declared); err != nil {
+			return nil, err
+		}
 		return arrived.Take(), nil
 	}
 	first, most := min(declared, firstBuffer), declared
@@ -67,7 +73,13 @@ func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byt
 			if int64(len(buf)) == declared {
 				break // net/http would stop here, too
 			}
-			buf = command.AppendLarge(make([]byte, 0, min(most, int64(2*cap(buf)))), buf)
+			size := min(most, int64(2*cap(buf)))
+			if size > unadmittedBuffer {
+				if err := x.admitRest(int64(len(buf)), size, most); err != nil {
+					return nil, err
+				}
+			}
+			buf = command.AppendLarge(make([]byte, 0, size), buf)
 		}
 		n, err := x.r.Body.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]
@@ -89,7 +101,31 @@ func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byt
 	// From here on net/http listens for the client's going away, and must not
 	// take a deadline for that.
 	x.extendReadDeadline(0)
-	return buf, nil
+	if x.memory.waited {
+		return buf, x.checkClientWaits()
+	}
+	return buf, x.admitBody(int64(len(buf)), int64(len(buf)), int64(len(buf)))
+}
+
+// admitRest is admitBody for a body that is still arriving.
+func (x *exchange) admitRest(received, size, whole int64) error {
+	waited := x.memory.waited
+	err := x.admitBody(received, size, whole)
+	if err != nil {
+		x.releaseBody()
+		x.discardBody()
+	} else if x.memory.waited != waited {
+		x.extendReadDeadline(x.s.cfg.BodyTimeout) // the wait was not the sender's fault
+	}
+	return err
+}
+
+// discardBody reads the rest of a rejected body, because most clients read no response before they
+// have sent all of it.
+func (x *exchange) discardBody() {
+	if !x.drain() {
+		x.closeConnAfter()
+	}
 }
 
 // rejectBody says what is wrong with the size of a body, and reads what the client sends of it, so
@@ -131,7 +167,7 @@ func (x *exchange) brokenBody(err error) error {
 // drain reads what is left of the body and forgets it, within bounds, and
 // reports whether that was all of it.
 func (x *exchange) drain() bool {
-	scrap := make([]byte, renewEvery)
+	scrap := make([]byte, 8<<10)
 	ends := time.Now().Add(drainTotal)
 	for left := drainBytes; left > 0; {
 		pause := min(drainPause, time.Until(ends))

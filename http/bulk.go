@@ -35,6 +35,12 @@ func (s *Server) putBulk(x *exchange) {
 		x.fail(err)
 		return
 	}
+	if err := x.waitFor(s.admission.uploads, 1, errNoUploadSlot); err != nil {
+		x.discardBody()
+		x.fail(err)
+		return
+	}
+	defer s.admission.uploads.Release(1)
 	// Progress is told while records are still coming in.
 	_ = nethttp.NewResponseController(x.w).EnableFullDuplex()
 	// net/http ends a request's context when its body breaks off, and would so

@@ -64,6 +64,8 @@ type exchange struct {
 	// ownGuard is what guard points to, so that it is pooled too.
 	ownGuard guard
 
+	memory bodyMemory
+
 	read keyRead
 	// known is the index that a blocking read waits to see passed; 0 when the reply
 	// waits for nothing.
@@ -196,6 +198,7 @@ func (x *exchange) recoverPanic(p any) bool {
 
 // release gives the exchange back to the pool.
 func (x *exchange) release() {
+	x.releaseBody()
 	x.resetReply()
 	if cap(x.out) > keptBuffer {
 		x.out = make([]byte, 0, usualBuffer)

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -53,9 +54,7 @@ func forwardable(c command.Command) (w forwardedWrite, ok bool) {
 func (x *exchange) forward(c command.Command, refusal error) error {
 	w, ok := forwardable(c)
 	once := headerValue(x.r.Header, "Idempotency-Key")
-	// Nobody would wait for this cluster's journals or sites, and the answer would pass for theirs.
-	waits := x.q.has(paramJournaled) || x.q.has(paramAwait) && x.q.get(paramAwait) != "none"
-	if !ok || waits || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
+	if !ok || x.root() != "" || strings.Count(once, forwardMark) >= forwardHops {
 		return refusal
 	}
 	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
@@ -99,17 +98,32 @@ func (x *exchange) writeAtOwner(m *command.Mirror, w *forwardedWrite, once strin
 	return reworded(command.ErrOutcomeUnknown, "the write was forwarded to the key's owner, and may or may not have happened: "+err.Error())
 }
 
+// maxOwnerLinks limits ownerLinks, which would otherwise keep the owners of all past mirrors.
+const maxOwnerLinks = 256
+
+// ownerLinks caches the links to the clusters that writes are forwarded to.
+type ownerLinks struct {
+	mu    sync.Mutex
+	links map[[3]string]*move.Link // guarded by mu
+}
+
 func (s *Server) ownerLink(owner command.Endpoint) (*move.Link, error) {
 	name := [...]string{owner.String(), owner.CA, owner.ServerName}
-	link, ok := s.owners.Load(name)
-	if !ok {
-		made, err := move.NewLink(owner, move.Network{Dial: s.cfg.Dial})
-		if err != nil {
-			return nil, err
-		}
-		link, _ = s.owners.LoadOrStore(name, made)
+	o := &s.owners
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if link := o.links[name]; link != nil {
+		return link, nil
 	}
-	return link.(*move.Link), nil
+	link, err := move.NewLink(owner, move.Network{Dial: s.cfg.Dial})
+	if err != nil {
+		return nil, err
+	}
+	if o.links == nil || len(o.links) == maxOwnerLinks {
+		o.links = map[[3]string]*move.Link{} // the connections of the old links close when they are idle
+	}
+	o.links[name] = link
+	return link, nil
 }
 
 // awaitEcho reports whether this node comes to show a forwarded write soon, and then sends the revision at which it does.

@@ -233,10 +233,11 @@ type Server struct {
 	feeds     *feedHub
 	pageSlots chan struct{}       // holds those who make a page of a long answer
 	answers   *semaphore.Weighted // room for large answers that are kept in memory until they are sent
+	admission admission
 	limiter   connLimiter
 	clients   clients
 	tokens    *acl.Resolver // nil without access control
-	owners    sync.Map      // *move.Link to those that writes are forwarded to
+	owners    ownerLinks
 
 	// stopping is closed when Shutdown begins: uploads end then, and readyz
 	// says no.
@@ -272,6 +273,7 @@ func New(cfg Config, n Node) *Server {
 	s.barriers.patience, s.lastAnswers = barrierPatience, lastAnswers
 	s.toNetHTTP, s.handoffEnded = newHandoff(), make(chan struct{})
 	s.feeds, s.pageSlots, s.answers = newFeedHub(s), newPageSlots(), semaphore.NewWeighted(answersRoom)
+	s.admission = newAdmission(cfg.MaxValue)
 	if cfg.ACL != nil {
 		s.tokens = &acl.Resolver{Read: s.readTokens, Changed: n.SettingsChanged, Default: cfg.ACL.Default}
 	}

@@ -148,10 +148,12 @@ func (t *txn) write() {
 	}
 	defer release()
 	c, err := x.idempotent(&command.Txn{Ops: t.ops})
+	t.ops = nil // lets the values be collected while the write waits for sites or journals
 	var res command.Result
 	if err == nil {
 		res, err = x.propose(c)
 	}
+	x.releaseBody() // the client may be slow to read the response
 	switch {
 	case err != nil:
 		x.fail(err)
@@ -189,6 +191,8 @@ const (
 	entryOverhead = 128
 )
 
+var errNoAnswerMemory = command.ErrBusy.With("this node has no memory left for the results of transactions, and nothing was written")
+
 // reserve waits until what the transaction gives may be held in memory, as it must be from
 // when it is decided until the client has taken it. release is called then.
 func (t *txn) reserve() (release func(), err error) {
@@ -204,7 +208,7 @@ func (t *txn) reserve() (release func(), err error) {
 		return func() {}, nil // what is wrong here need not be where it is decided
 	}
 	size = min(size, command.MaxAnswer)
-	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, command.ErrBusy)
+	ctx, cancel := context.WithTimeoutCause(x.r.Context(), x.s.cfg.WriteTimeout, errNoAnswerMemory)
 	defer cancel()
 	if x.s.answers.Acquire(ctx, size) != nil {
 		return nil, context.Cause(ctx)
@@ -220,6 +224,7 @@ func (t *txn) read() {
 		x.fail(err)
 		return
 	}
+	x.releaseBody() // a read may wait for minutes, and must not hold up writes
 	var revision uint64
 	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
 		revision = v.Revision()

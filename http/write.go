@@ -12,12 +12,16 @@ import (
 // one that the write names, if any.
 func (x *exchange) proposeAndReply(c command.Command, session string) {
 	c, err := x.idempotent(c)
+	var forOwner command.Command // nil lets the value be collected during a long wait
+	if !x.awaitsCopies() {
+		forOwner = c
+	}
 	var res command.Result
 	if err == nil {
 		res, err = x.propose(c)
 	}
-	if errors.Is(err, command.ErrMirrored) {
-		res.OK, err = true, x.forward(c, err)
+	if forOwner != nil && errors.Is(err, command.ErrMirrored) {
+		res.OK, err = true, x.forward(forOwner, err)
 	}
 	if err != nil {
 		if errors.Is(err, command.ErrInvalidSession) {
@@ -32,6 +36,12 @@ func (x *exchange) proposeAndReply(c command.Command, session string) {
 	}
 	x.out = strconv.AppendBool(x.out[:0], res.OK)
 	x.replyJSON(x.statusOf(res.OK))
+}
+
+// awaitsCopies reports whether the write is to wait for sites or journals. Such a write is not
+// forwarded to the owner of a mirror, whose response would not cover those of this cluster.
+func (x *exchange) awaitsCopies() bool {
+	return x.q.has(paramJournaled) || x.q.has(paramAwait) && x.q.get(paramAwait) != "none"
 }
 
 // statusOf is the status of a write that happened or, its condition not holding,
@@ -61,6 +71,9 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 		return command.Result{}, err
 	}
 	res, err := x.node.Propose(x.r.Context(), c)
+	if sites.wanted || journals.need > 0 {
+		x.releaseBody() // the wait may take minutes, and does not need the body
+	}
 	if err != nil {
 		return res, err
 	}

@@ -1,0 +1,126 @@
+package http
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A write holds its body in memory, in up to three copies, until the leader has decided it. These
+// limits bound that memory for all connections of a node together.
+const (
+	// smallBody is the size up to which a body is not counted. It costs less than the goroutine
+	// of its request, and the limits on connections bound both.
+	smallBody = 1 << 10
+	// sharedBodyBytes is the size of admission.shared, and minReservedBodyBytes the smallest size
+	// of admission.reserved.
+	sharedBodyBytes      = 8 << 20
+	minReservedBodyBytes = 16 << 20
+	// waitingBodyBytes limits what the requests that wait for memory have already received.
+	waitingBodyBytes = 32 << 20
+	// maxUploads limits the bulk uploads that run at the same time.
+	maxUploads = 16
+	// admissionTimeout is how long a request waits for memory or for an upload slot.
+	admissionTimeout = 7 * time.Second
+	// hangupGrace is the time that net/http gets to notice a closed connection after the end of a body.
+	hangupGrace = 5 * time.Millisecond
+)
+
+var (
+	errNoBodyMemory = command.ErrBusy.With("this node has no memory left for request bodies, and nothing was written")
+	errNoUploadSlot = command.ErrBusy.With("this node already runs %d bulk uploads, and nothing was written", maxUploads)
+)
+
+// admission limits the memory that request bodies use.
+//
+// A body takes memory from shared as its bytes arrive, so a client cannot use up memory by only
+// declaring a length. Nothing waits for shared, because partly received bodies would wait for each
+// other forever. When shared is exhausted, a request stops reading and waits in line until reserved
+// has room for its whole body.
+type admission struct {
+	shared, reserved, waiting, uploads *semaphore.Weighted
+	reservedBytes                      int64
+}
+
+func newAdmission(maxValue int64) admission {
+	size := max(minReservedBodyBytes, 2*maxValue)
+	return admission{
+		shared: semaphore.NewWeighted(sharedBodyBytes), waiting: semaphore.NewWeighted(waitingBodyBytes),
+		reserved: semaphore.NewWeighted(size), reservedBytes: size, uploads: semaphore.NewWeighted(maxUploads),
+	}
+}
+
+// bodyMemory is what one request holds of admission. At most one of shared and reserved is positive.
+type bodyMemory struct {
+	shared, reserved int64
+	waited           bool
+}
+
+// admitBody accounts for a body buffer of size bytes, or returns command.ErrBusy. The request has
+// received some bytes so far, and its body has at most whole bytes.
+func (x *exchange) admitBody(received, size, whole int64) error {
+	a, m := &x.s.admission, &x.memory
+	if whole <= smallBody || m.reserved > 0 || size <= m.shared {
+		return nil
+	}
+	if a.shared.TryAcquire(size - m.shared) {
+		m.shared = size
+		return nil
+	}
+	if whole = min(whole, a.reservedBytes); !a.reserved.TryAcquire(whole) {
+		if !a.waiting.TryAcquire(received) {
+			return errNoBodyMemory
+		}
+		err := x.waitFor(a.reserved, whole, errNoBodyMemory)
+		if a.waiting.Release(received); err != nil {
+			return err
+		}
+		m.waited = true
+	}
+	a.shared.Release(m.shared)
+	m.shared, m.reserved = 0, whole
+	return nil
+}
+
+// releaseBody returns the memory that admitBody has granted. It may be called more than once.
+func (x *exchange) releaseBody() {
+	switch m := x.memory; {
+	case m.shared > 0:
+		x.s.admission.shared.Release(m.shared)
+	case m.reserved > 0:
+		x.s.admission.reserved.Release(m.reserved)
+	}
+	x.memory = bodyMemory{}
+}
+
+// waitFor acquires n units of sem. It returns busy after admissionTimeout, and command.ErrStopping
+// when the server stops first.
+func (x *exchange) waitFor(sem *semaphore.Weighted, n int64, busy error) error {
+	if sem.TryAcquire(n) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(x.r.Context(), admissionTimeout)
+	defer cancel()
+	defer context.AfterFunc(x.s.stopping, cancel)()
+	switch {
+	case sem.Acquire(ctx, n) == nil:
+		return nil
+	case x.s.stopping.Err() != nil:
+		return command.ErrStopping
+	}
+	return busy
+}
+
+// checkClientWaits returns an error if the client has given up while its body waited unread. The
+// server sees a closed connection only after the end of the body.
+func (x *exchange) checkClientWaits() error {
+	select {
+	case <-x.r.Context().Done():
+		return errNoBodyMemory
+	case <-time.After(hangupGrace):
+		return nil
+	}
+}
