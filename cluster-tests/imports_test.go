@@ -67,7 +67,7 @@ var importMap = []rule{
 		"requests and responses as bytes: what they are about is http's business"},
 	{"internal/acl", []string{"command"},
 		"it judges by rules and records: who asks, and what for, is http's business"},
-	{"internal/move", []string{"command", "internal/acl"},
+	{"internal/move", []string{"command", "internal/acl", "store/disk"},
 		"it compares and copies between stores, in a node and on the command line alike"},
 	{"internal/move/foreign", []string{"command", "internal/move"},
 		"all that is known of Consul's and etcd's servers and files"},

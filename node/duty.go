@@ -23,11 +23,10 @@ const (
 )
 
 type duties struct {
-	held sync.Map // names of those that this node holds
-
 	mu     sync.Mutex
-	term   *clusterTime      // guarded by mu: the leadership that leases are of
-	leases map[string]*lease // guarded by mu
+	held   map[string]time.Duration // guarded by mu: when this node last renewed each duty that it holds
+	term   *clusterTime             // guarded by mu: the leadership that leases are of
+	leases map[string]*lease        // guarded by mu
 }
 
 // lease is who has a duty. Times are of the steady clock.
@@ -48,16 +47,34 @@ type dutyClaim struct {
 // work calls it about once a second. Learners are preferred. A lease is no fence: a holder that was cut off or paused may
 // still be at work when the next one begins.
 func (n *Node) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
-	_, holds := n.duties.held.Load(duty)
-	held, err = askLeader(ctx, n, methodClaimDuty, dutyClaim{duty, holds, report}, func(_ context.Context, c dutyClaim) (bool, error) {
+	held, err = askLeader(ctx, n, methodClaimDuty, dutyClaim{duty, n.duties.holds(duty), report}, func(_ context.Context, c dutyClaim) (bool, error) {
 		return n.lendDuty(n.id, c)
 	})
-	if held {
-		n.duties.held.Store(duty, true)
-	} else if err == nil {
-		n.duties.held.Delete(duty)
+	if err == nil {
+		n.duties.noteHeld(duty, held, n.cfg.Clock.Steady())
 	}
 	return held, err
+}
+
+func (d *duties) holds(duty string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_, held := d.held[duty]
+	return held
+}
+
+// noteHeld records the result of a claim, and forgets the duties that this node no longer claims.
+func (d *duties) noteHeld(duty string, held bool, now time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.held, func(name string, renewed time.Duration) bool { return name == duty || now-renewed > dutyMemory })
+	if !held {
+		return
+	}
+	if d.held == nil {
+		d.held = map[string]time.Duration{}
+	}
+	d.held[duty] = now
 }
 
 // Duties lists the duties that have had a holder under this leader, by name.

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -115,8 +117,23 @@ func (n *Node) registerJournal(ctx context.Context, name string) error {
 	if err := n.knowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
 		return err
 	}
+	n.journals.forgetRemoved(n.knowsJournals)
 	_, err := n.Propose(ctx, &command.SettingPut{Name: command.SettingsOfJournals + name, Value: []byte("{}")})
 	return err
+}
+
+// forgetRemoved drops the acknowledgements of the journals that known reports as unknown.
+func (j *journalAcks) forgetRemoved(known func(names []string) error) {
+	j.mu.Lock()
+	names := slices.Collect(maps.Keys(j.of))
+	j.mu.Unlock()
+	for _, name := range names {
+		if errors.Is(known([]string{name}), command.ErrUnknownJournal) {
+			j.mu.Lock()
+			delete(j.of, name)
+			j.mu.Unlock()
+		}
+	}
 }
 
 func (n *Node) knowsJournals(names []string) error {

@@ -45,6 +45,9 @@ type Resolver struct {
 	parsed map[string]parsedPolicy // by ID, guarded by mu
 }
 
+// maxCached limits the cached identities, and the cached policies. A full cache is emptied.
+const maxCached = 1 << 15
+
 // identities are those found while the number of changes stayed the same.
 type identities struct {
 	changed uint64
@@ -63,6 +66,11 @@ func (i *identities) get(find func() *Identity) *Identity {
 func (i *identities) put(keep func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	if len(i.of)+len(i.byID)+len(i.byName) >= maxCached {
+		clear(i.of)
+		clear(i.byID)
+		clear(i.byName)
+	}
 	keep()
 }
 
@@ -255,7 +263,7 @@ func (r *Resolver) rulesOf(p *Policy) ([]Rule, error) {
 	if err != nil {
 		return nil, command.ErrDamaged.With("policy %s: %v", p.Name, err)
 	}
-	if r.parsed == nil {
+	if r.parsed == nil || len(r.parsed) >= maxCached {
 		r.parsed = map[string]parsedPolicy{}
 	}
 	r.parsed[p.ID] = parsedPolicy{p.Rules, rules}

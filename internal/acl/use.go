@@ -51,10 +51,14 @@ func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 }
 
 // TellUses is the change that tells the cluster of tokens that were used at this node; nil when it knows enough. done is
-// to be called once it has happened.
+// to be called once it has happened. TellUses also forgets the tokens that were deleted.
 func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), err error) {
 	told := map[*uses]Use{}
 	r.uses.Range(func(accessor, value any) bool {
+		if _, gone := TokenByAccessor(v, accessor.(string)); errors.Is(gone, ErrNotFound) {
+			r.uses.Delete(accessor)
+			return true
+		}
 		u := value.(*uses)
 		u.mu.Lock()
 		last, untold := u.last, u.untold
@@ -67,10 +71,6 @@ func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), 
 			return false
 		}
 		if last.At.Sub(known.At) < usePrecision {
-			return true
-		}
-		if _, gone := TokenByAccessor(v, accessor.(string)); errors.Is(gone, ErrNotFound) {
-			r.uses.Delete(accessor)
 			return true
 		}
 		b, _ := json.Marshal(last) // a time and an address

@@ -64,12 +64,19 @@ func local(s *command.JobSpec) *command.Endpoint {
 	return &s.To[0]
 }
 
+// maxWANLimits limits the stores whose rate limiters are kept. A full table is emptied: running jobs keep
+// their limiters, but do not share them with later jobs.
+const maxWANLimits = 4096
+
 // wanLimit is what all jobs of this node share on the way to a store.
 func (m *Manager) wanLimit(e *command.Endpoint) []*rate.Limiter {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	store := slices.Min(e.Addresses)
 	if m.wan[store] == nil && m.WANRate > 0 {
+		if len(m.wan) == maxWANLimits {
+			clear(m.wan)
+		}
 		m.wan[store] = move.NewLimit(m.WANRate)
 	}
 	return m.wan[store]

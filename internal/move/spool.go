@@ -5,16 +5,25 @@ import (
 	"context"
 	"encoding/binary"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // spoolBatch is about how many bytes of its index a spool gathers in memory.
 const spoolBatch = 16 << 20
+
+// A spool may share its disk with a node. It checks the free space every spoolCheckEvery bytes, and
+// fails when less is left than its own size or spoolKeepsFree, whichever is smaller.
+const (
+	spoolCheckEvery = 16 << 20
+	spoolKeepsFree  = 1 << 30
+)
 
 var spoolBucket = []byte("keys")
 
@@ -31,6 +40,9 @@ type Spool struct {
 	index   *bbolt.DB
 	pending []place
 	held    int // bytes in pending
+
+	free    func() (uint64, error) // returns the free bytes of the disk
+	checked uint64                 // the size at the last call of free
 }
 
 // place is where a key's item lies; of a deleted key size is 0.
@@ -55,6 +67,7 @@ func NewSpool(dir string, fill func(add func(Item) error) error) (*Spool, error)
 		return nil, err
 	}
 	s := &Spool{data: data, out: bufio.NewWriterSize(data, 64<<10)}
+	s.free = func() (uint64, error) { return disk.Free(filepath.Dir(data.Name())) }
 	if s.index, err = bbolt.Open("", 0o600, &bbolt.Options{
 		NoSync: true, NoGrowSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
 		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return TempFile(dir) },
@@ -94,9 +107,24 @@ func (s *Spool) add(it Item) error {
 			return err
 		}
 		p.size, s.size = uint64(n), s.size+uint64(n)
+		if err := s.checkSpace(); err != nil {
+			return err
+		}
 	}
 	if s.pending, s.held = append(s.pending, p), s.held+len(p.key)+128; s.held >= spoolBatch {
 		return s.flush()
+	}
+	return nil
+}
+
+func (s *Spool) checkSpace() error {
+	if s.size-s.checked < spoolCheckEvery {
+		return nil
+	}
+	s.checked = s.size
+	if free, err := s.free(); err == nil && free < min(s.size, spoolKeepsFree) {
+		return command.ErrInvalidJob.With("the temporary copy of the source has reached %d MiB, and only %d MiB are free in %s: free some space, or use a longer prefix",
+			s.size>>20, free>>20, filepath.Dir(s.data.Name()))
 	}
 	return nil
 }

@@ -161,3 +161,33 @@ func TestAnImpatientRequestTakesTheConnectionFromNobody(t *testing.T) {
 		}
 	})
 }
+
+func TestServer_BoundsTheBytesUnderWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		over := make(chan struct{})
+		p := connect(t, func(*Response, *http.Request) bool { <-over; return true })
+		const requests = 2 * maxBytesUnderWay / MaxBody
+		results := make(chan error, requests)
+		put := func() {
+			_, _, err := p.Do(t.Context(), &Request{Method: "PUT", Target: "/", Body: make([]byte, MaxBody)})
+			results <- err
+		}
+		for range requests {
+			go put()
+			synctest.Wait()
+		}
+		if declined := len(results); declined < requests/2 {
+			t.Errorf("%d of %d requests were declined", declined, requests)
+		}
+		close(over)
+		for range requests {
+			if err := <-results; err != nil && !errors.Is(err, ErrElsewhere) {
+				t.Error(err)
+			}
+		}
+		synctest.Wait()
+		if put(); <-results != nil {
+			t.Error("a request was declined after the others had ended")
+		}
+	})
+}

@@ -40,12 +40,17 @@ type Server struct {
 	workers  []*worker // guarded by mu; all
 	idle     []*worker // guarded by mu
 	underWay int       // guarded by mu; how many requests were taken in and not answered
+	bytes    int       // guarded by mu; the size of their payloads
 	called   bool      // guarded by mu; a worker is on its way to the queue
 	ended    bool      // guarded by mu; no more requests come
 }
 
-// mostUnderWay is how many requests of a connection may be under way. Further ones are declined.
-const mostUnderWay = 1024
+// mostUnderWay and maxBytesUnderWay limit the requests of a connection that are under way. Further
+// ones are declined, and the client sends them by plain HTTP.
+const (
+	mostUnderWay     = 1024
+	maxBytesUnderWay = 8 << 20
+)
 
 // leavePatience is how long a client that was told to leave may take to do so. Over a slow line its last
 // requests take seconds; one that is frozen delays the end of the server by as much.

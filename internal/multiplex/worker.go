@@ -35,6 +35,7 @@ type worker struct {
 	busy   bool               // guarded by Server.mu
 	batch  []task             // guarded by Server.mu; that it is busy with, in place of a request
 	id     uint32             // guarded by Server.mu; of the request that it is busy with
+	size   int                // guarded by Server.mu; of that request's payload
 	end    context.CancelFunc // of the context of r; called with Server.mu held
 	r      *http.Request
 	url    url.URL
@@ -46,11 +47,12 @@ func (s *Server) dispatch(ctx context.Context, t task) bool {
 	batched := s.batches(t.payload)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.underWay >= mostUnderWay {
+	if s.underWay >= mostUnderWay || s.bytes+len(t.payload) > maxBytesUnderWay {
 		return false
 	}
 	t.alone = t.alone && s.underWay == 0
 	s.underWay++
+	s.bytes += len(t.payload)
 	if batched {
 		s.batch = append(s.batch, t)
 	} else {
@@ -143,6 +145,7 @@ func (w *worker) next() (t task, ok bool) {
 		s.called = false
 	} else if w.batch == nil {
 		s.underWay--
+		s.bytes -= w.size
 	}
 	w.batch = nil
 	if w.busy = s.taken < len(s.queue); !w.busy {
@@ -155,7 +158,7 @@ func (w *worker) next() (t task, ok bool) {
 	}
 	t, s.queue[s.taken] = s.queue[s.taken], task{}
 	s.taken++
-	w.batch = t.batch
+	w.batch, w.size = t.batch, len(t.payload)
 	if w.r == nil || w.r.Context().Err() != nil {
 		w.begin()
 	}
