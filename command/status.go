@@ -89,6 +89,8 @@ type Server struct {
 	Disk DiskState
 	// DiskFree is the space left on it in bytes; 0 when it has not said.
 	DiskFree uint64 `json:",omitempty"`
+	// Degraded is why it cannot get writes committed or read the current state, as far as it said.
+	Degraded string `json:",omitempty"`
 	// Applied is the revision the server last reported.
 	Applied uint64
 	Lineage string // hex, at Applied; empty when it reported nothing
@@ -153,6 +155,11 @@ type ReplicaStatus struct {
 	Unguarded bool `json:",omitempty"`
 	// Refused is why another node does not talk to this one; empty when none did refuse it lately.
 	Refused string `json:",omitempty"`
+	// Degraded is why the node cannot get writes committed or read the current state. It is empty
+	// while the node can.
+	Degraded string `json:",omitempty"`
+	// FaultyLinks are the node's links that do not carry full-size messages.
+	FaultyLinks []FaultyLink `json:",omitempty"`
 	// TLS is how the node's certificate does; nil without one.
 	TLS *TLSState `json:",omitempty"`
 }
@@ -186,6 +193,8 @@ type Link struct {
 	// UnderWay bytes are there already, by that pace.
 	Taken          uint64
 	Pace, UnderWay float64
+	// TransferError is why this node has lately failed to connect to it for a state transfer.
+	TransferError string
 }
 
 // Replication is how far a member has come with the log of the node that leads, by its
@@ -195,6 +204,7 @@ type Replication struct {
 	Index    uint64    // last entry it is known to hold
 	Refusals int       // answers since then that refused what was sent
 	At       time.Time // when it last came further
+	Timeouts int       // requests since then that it did not answer in time
 	Busy     bool      // something is on its way to it, or it is about to answer
 }
 
@@ -263,9 +273,12 @@ type NodeStatus struct {
 	LastContact     time.Duration
 	Ready           bool
 	NotReadyBecause string // why Ready is false
-	Disk            Disk
-	Started         time.Time
-	Version         string
+	// Degraded and FaultyLinks are as in ReplicaStatus. A degraded learner is still ready.
+	Degraded    string
+	FaultyLinks []FaultyLink
+	Disk        Disk
+	Started     time.Time
+	Version     string
 	// LeaderChanges counts the leaders this process has seen follow one another, and
 	// ElectionsForced how often it had itself elected because the voters found that
 	// nobody leads.
@@ -295,8 +308,10 @@ type MemberHealth struct {
 	Voter, Leader                    bool
 	// LastContact is the time since the member reported to the leader; negative when
 	// it has not.
-	LastContact         time.Duration
-	LastTerm, LastIndex uint64 // of the last entry in its log
+	LastContact time.Duration
+	// RoundTrip is the round trip to a member at another site. It reports that much less often.
+	RoundTrip           time.Duration `json:",omitempty"`
+	LastTerm, LastIndex uint64        // of the last entry in its log
 	Disk                DiskState
 	Healthy             bool
 	// StableSince is since when Healthy is what it is, as this leader has seen it.

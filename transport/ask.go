@@ -39,8 +39,7 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 				return
 			}
 		}
-		l.retired.Store(true)
-		c.live.CompareAndSwap(l, nil)
+		c.retire(l)
 		var o outcome
 		if o.answer, o.err = t.Call(ctx, to, method, req); o.err == nil {
 			answered()

@@ -129,6 +129,12 @@ func (c *caller) link(ctx context.Context) (*callLink, error) {
 	}
 }
 
+// retire makes later calls use a new connection. The old one ends with its last call.
+func (c *caller) retire(l *callLink) {
+	l.retired.Store(true)
+	c.live.CompareAndSwap(l, nil)
+}
+
 // connect dials, tells who waits, and becomes the reader of the connection.
 func (c *caller) connect(d *dialing) {
 	conn, err := c.reach()

@@ -41,9 +41,10 @@ type Config struct {
 	BatchDelay time.Duration
 
 	// Timeout is how long a Raft request waits while none of its bytes move, and
-	// then for the answer; requests of more than 256 KiB get proportionally more. A
-	// suspended peer is noticed no sooner, and larger values keep a dead connection
-	// in use for longer. A request whose bytes move takes what time it needs.
+	// then for the answer; the answer to more than 256 KiB may take proportionally longer.
+	// Larger values keep a dead connection in use for longer. A request whose bytes move
+	// takes what time it needs. Toward another site, Timeout, DialTimeout and DeadAfter
+	// are extended by the round trips that they span.
 	Timeout time.Duration
 	// DialTimeout bounds connecting and the introduction together, on both sides.
 	DialTimeout time.Duration

@@ -8,42 +8,51 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// redialAfter is how long a request for a connection may stay without an answer until another
-// one goes out beside it. The system repeats a lost one only after 1 s and again after 2 s;
-// so long a line that works again would lie idle, and with it perhaps a majority.
+// redialAfter is how long a connection attempt may go unanswered, beyond the round trips that it
+// needs, before another one starts beside it. The kernel repeats a lost attempt only after 1 s and
+// again after 2 s. A link that works again would lie idle for that long, and with it perhaps a
+// majority of the voters.
 const redialAfter = 250 * time.Millisecond
 
-// connect is Config.Dial for a line that may come back at any moment. The first answer counts,
-// and what comes after it is closed.
-func (t *Transport) connect(ctx context.Context, addr string) (net.Conn, error) {
+// connect calls Config.Dial for a link that may come back at any moment. The first result counts,
+// and later connections are closed. roundTrip is that of the link, or 0 if it is short or unknown.
+// The first attempt lasts as long as ctx. The others get Config.DialTimeout, which bounds their
+// number.
+func (t *Transport) connect(ctx context.Context, addr string, roundTrip time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	type answer struct {
+	type result struct {
 		conn net.Conn
 		err  error
 	}
-	answers, over := make(chan answer), make(chan struct{})
+	results, over := make(chan result), make(chan struct{})
 	defer close(over)
 	defer cancel()
-	ask := func() {
-		nc, err := t.cfg.Dial(ctx, addr)
+	report := func(nc net.Conn, err error) {
 		select {
-		case answers <- answer{nc, err}:
+		case results <- result{nc, err}:
 		case <-over:
 			if err == nil {
 				nc.Close()
 			}
 		}
 	}
-	again := time.NewTicker(redialAfter)
-	defer again.Stop()
-	for {
-		if !t.spawn(ask) {
-			return nil, command.ErrStopping
+	attempt := func() { report(t.cfg.Dial(ctx, addr)) }
+	retry := func() {
+		limit := time.Now().Add(t.cfg.DialTimeout + 2*roundTrip)
+		ctx, cancel := context.WithDeadline(ctx, limit)
+		defer cancel()
+		if nc, err := t.cfg.Dial(ctx, addr); err == nil || time.Now().Before(limit) {
+			report(nc, err)
 		}
+	}
+	again := time.NewTicker(redialAfter + 2*roundTrip)
+	defer again.Stop()
+	for ; t.spawn(attempt); attempt = retry {
 		select {
-		case a := <-answers:
-			return a.conn, a.err
+		case r := <-results:
+			return r.conn, r.err
 		case <-again.C:
 		}
 	}
+	return nil, command.ErrStopping
 }

@@ -27,7 +27,7 @@ func TestALineThatWorksAgainIsUsedSoon(t *testing.T) {
 			open.Add(1)
 			return counted{c, &open}, nil
 		}}}
-		c, err := a.connect(t.Context(), "b:8300")
+		c, err := a.connect(t.Context(), "b:8300", 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +47,7 @@ func TestALineThatWorksAgainIsUsedSoon(t *testing.T) {
 			open.Add(1)
 			return counted{c, &open}, nil
 		}
-		if _, err := a.connect(t.Context(), "b:8300"); err != nil {
+		if _, err := a.connect(t.Context(), "b:8300", 0); err != nil {
 			t.Fatal(err)
 		}
 		a.tasks.Wait()

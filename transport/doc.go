@@ -59,6 +59,12 @@
 // process that ended (its port refuses, or another incarnation answers) from one
 // that is silent, for which all that arrives from the peer counts.
 //
+// # Probes
+//
+// Heartbeats and pings are small, so they pass over links that cannot carry entries. MonitorLinks
+// tests links with full-size messages, on connections of their own (prober.go), and voters pass
+// the results on to each other (monitor.go).
+//
 // # Goroutines
 //
 // All of them belong to the Transport, and Close returns when they have ended:
@@ -73,6 +79,7 @@
 //	deliver    at most one, while InjectCommit has something to deliver
 //	attend     one for each watch: keeps its connection and reads
 //	ping       one for each connection of a watch, on the side that dialled
+//	prober     one for each monitored link and kind of connection
 //	a watcher  one for each copy being sent: notices that its caller is gone
 //	keepAlive  one for each copy being sent: speaks while its handler is silent
 package transport

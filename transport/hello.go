@@ -36,6 +36,8 @@ const (
 	purposeCopy purpose = 3
 	// purposeWatch shows that the process at the other end lives, see watch.go.
 	purposeWatch purpose = 4
+	// purposeProbe is added to the purpose of a probe connection, see probe.go. It is not sent.
+	purposeProbe purpose = 0x80
 )
 
 func (p purpose) String() string {
@@ -48,6 +50,8 @@ func (p purpose) String() string {
 		return "copy"
 	case purposeWatch:
 		return "watch"
+	case purposeRaft | purposeProbe, purposeCall | purposeProbe:
+		return "probe"
 	}
 	return fmt.Sprintf("purpose %d", uint8(p))
 }
@@ -65,6 +69,8 @@ type greeting struct {
 	Packs bool `json:"packs,omitempty"`
 	// Records: what follows may travel in records, and does if both sides say so.
 	Records bool `json:"records,omitempty"`
+	// Probe, from the side that dialled, asks for a probe connection. The other side confirms it.
+	Probe bool `json:"probe,omitempty"`
 	// Refusal is why the accepting side will not talk, see command.EncodeError.
 	Refusal json.RawMessage `json:"refusal,omitempty"`
 	// Sum is the checksum of all before it, in eight hexadecimal digits; empty from a peer
@@ -177,7 +183,7 @@ func wroteSince(h command.Hello, f command.Fork) string {
 // welcome is the accepting side of the introduction. On success the connection
 // has its purpose and belongs to its peer.
 func (t *Transport) welcome(c *conn) error {
-	if err := c.SetDeadline(time.Now().Add(t.cfg.DialTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(t.cfg.DialTimeout + command.MaxRoundTrip)); err != nil {
 		return err
 	}
 	p, theirs, err := readGreeting(c)
@@ -218,6 +224,9 @@ func (t *Transport) welcome(c *conn) error {
 		_, _ = writeGreeting(c, p, mine) // the refusal stands, heard or not
 		return err
 	}
+	if mine.Probe = theirs.Probe; mine.Probe {
+		c.purpose |= purposeProbe
+	}
 	// Before the answer: whoever has read it may rely on being known here.
 	t.introduced(c, theirs.Hello)
 	sum, err := writeGreeting(c, p, mine)
@@ -235,11 +244,15 @@ func (t *Transport) welcome(c *conn) error {
 // empty takes anyone. Errors are plain network errors or a RefusedError: nothing
 // but the introduction was sent.
 func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, t.dialTimeout(want))
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
 
-	nc, err := t.connect(ctx, addr)
+	var roundTrip time.Duration
+	if want != "" {
+		roundTrip = t.RoundTrip(want)
+	}
+	nc, err := t.connect(ctx, addr, roundTrip)
 	if err != nil {
 		return nil, dialError(want, addr, err)
 	}
@@ -247,9 +260,10 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 	if !ok {
 		return nil, command.ErrStopping
 	}
-	c.purpose = p
+	c.purpose, c.dialled = p, true
 	// The end of ctx interrupts the introduction, which knows no contexts.
 	uninterrupted := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
+	began := time.Now()
 	hello, err := t.introduce(c, want, addr)
 	if !uninterrupted() && err == nil {
 		err = ctx.Err()
@@ -265,6 +279,9 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 		return nil, dialError(want, addr, err)
 	}
 	t.introduced(c, hello)
+	if c.far != nil {
+		c.peer.noteRoundTrip(time.Since(began))
+	}
 	return c, nil
 }
 
@@ -278,7 +295,9 @@ func dialError(want, addr string, err error) error {
 // introduce is the dialling side of the introduction.
 func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error) {
 	mine := t.greeting(want, isEncrypted(c.Conn))
-	sum, err := writeGreeting(c, c.purpose, mine)
+	mine.Probe = c.purpose&purposeProbe != 0
+	p := c.purpose &^ purposeProbe
+	sum, err := writeGreeting(c, p, mine)
 	if err != nil {
 		return command.Hello{}, err
 	}
@@ -286,7 +305,7 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 	if err != nil {
 		return command.Hello{}, err
 	}
-	c.remote, c.packs = theirs.Hello, theirs.Packs
+	c.remote, c.packs, c.probes = theirs.Hello, theirs.Packs, theirs.Probe
 	name := want
 	if name == "" {
 		name = addr
@@ -296,7 +315,7 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 	}
 	c.remote = theirs.Hello
 	apart := t.checkForks(&mine, &theirs)
-	own := checkPeer(mine.Hello, theirs.Hello, c.purpose)
+	own := checkPeer(mine.Hello, theirs.Hello, p)
 	switch {
 	case apart != nil:
 		return command.Hello{}, &RefusedError{Peer: name, Err: apart}
@@ -308,7 +327,7 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 		reason := command.DecodeError(theirs.Refusal)
 		t.cfg.Node.Refused(theirs.Hello, reason)
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason}
-	case own == nil && c.purpose == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):
+	case own == nil && p == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):
 		own = onlyLearns(theirs.Hello) // its answers would count as a voter's
 	case own == nil:
 		own = t.cfg.Node.Check(theirs.Hello)
@@ -323,20 +342,22 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 }
 
 // dialPeer connects to a node wherever it may be.
-func (t *Transport) dialPeer(ctx context.Context, p purpose, id string) (*conn, error) {
-	err := fmt.Errorf("no address of %s is known", id)
+func (t *Transport) dialPeer(ctx context.Context, p purpose, id string) (c *conn, err error) {
+	peer := t.peer(id)
+	err = fmt.Errorf("no address of %s is known", id)
 	for _, addr := range t.addresses(id) {
-		var c *conn
-		c, derr := t.dial(ctx, p, id, addr)
-		if derr == nil {
-			return c, nil
-		}
-		err = derr
-		if ctx.Err() != nil {
+		if c, err = t.dial(ctx, p, id, addr); err == nil || ctx.Err() != nil {
 			break
 		}
 	}
-	return nil, err
+	switch {
+	case p >= purposeProbe:
+	case err == nil:
+		peer.traffic[p].dialFailure.Store(nil)
+	case ctx.Err() == nil:
+		peer.traffic[p].dialFailure.Store(&dialFailure{err, time.Now()})
+	}
+	return c, err
 }
 
 func writeGreeting(w io.Writer, p purpose, g greeting) (sum uint32, err error) {

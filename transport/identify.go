@@ -10,10 +10,10 @@ import (
 // Identify asks who answers at addr now, and checks only its certificate. This node is not judged: it
 // introduces itself like one that has not opened its data directory.
 func (t *Transport) Identify(ctx context.Context, addr string) (command.Hello, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, t.dialTimeout(""))
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
-	nc, err := t.connect(ctx, addr)
+	nc, err := t.connect(ctx, addr, 0)
 	if err != nil {
 		return command.Hello{}, dialError("", addr, err)
 	}

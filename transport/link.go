@@ -144,7 +144,6 @@ func (l *link) write(beat func() error) error {
 	defer ticker.Stop()
 	// Silence is counted in beats, not in clock time: after a suspension the
 	// reader gets its chance before the peer is given up.
-	patience := int(l.t.cfg.DeadAfter / l.t.cfg.PingInterval)
 	var silent int
 	var heard uint64
 	var crowded int // for so many more writes, others are expected beside the first caller
@@ -156,7 +155,7 @@ func (l *link) write(beat func() error) error {
 		case <-ticker.C:
 			if now := l.heard.Load(); now != heard {
 				heard, silent = now, 0
-			} else if silent++; silent >= patience {
+			} else if silent++; silent >= int(l.deadAfter()/l.t.cfg.PingInterval) {
 				return errSilent
 			}
 			if err := beat(); err != nil {
@@ -179,6 +178,9 @@ func (l *link) write(beat func() error) error {
 		}
 	}
 }
+
+// deadAfter returns how long the peer may be silent.
+func (l *link) deadAfter() time.Duration { return l.t.cfg.DeadAfter + l.peer.roundTrip() }
 
 // writeBuffered writes the frames that wait, and returns their number.
 func (l *link) writeBuffered() (frames int, err error) {
@@ -209,7 +211,7 @@ func (l *link) writeBuffered() (frames int, err error) {
 // flush writes b, giving up when the kernel takes nothing for DeadAfter.
 func (l *link) flush(b []byte) (done int, err error) {
 	for done < len(b) {
-		if err := l.SetWriteDeadline(time.Now().Add(l.t.cfg.DeadAfter)); err != nil {
+		if err := l.SetWriteDeadline(time.Now().Add(l.deadAfter())); err != nil {
 			return done, err
 		}
 		n, err := l.Write(b[done:min(len(b), done+keepBuffer)])

@@ -39,28 +39,35 @@ func writeMoving(c *conn, b []byte, idle time.Duration) (done int, err error) {
 	}
 }
 
-// answerReader reads answers. It waits for as long as what was asked is still on
-// its way and moves, and for idle after that. It is used by one goroutine.
+// answerReader reads the responses to Raft requests. It waits for as long as the request is on its
+// way and moves, and for conn.allowance once the peer has it. It is used by one goroutine.
 type answerReader struct {
 	c    *conn
-	idle time.Duration
+	size int64 // of the request
 }
+
+// checksPerTimeout is how often within Config.Timeout a waiting reader looks for progress.
+const checksPerTimeout = 6
 
 // Read implements io.Reader.
 func (r *answerReader) Read(b []byte) (int, error) {
-	step := min(r.idle, r.c.t.cfg.Timeout)
 	acked, known := r.c.acked()
 	for moved := time.Now(); ; {
-		if err := r.c.SetReadDeadline(time.Now().Add(step)); err != nil {
+		if err := r.c.SetReadDeadline(time.Now().Add(r.c.t.cfg.Timeout / checksPerTimeout)); err != nil {
 			return 0, err
 		}
 		n, err := r.c.Read(b)
 		if n > 0 || err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		if now, _ := r.c.acked(); known && now > acked {
+		now, _ := r.c.acked()
+		limit := r.c.allowance(r.size)
+		if known && now < r.c.written.Load() {
+			limit = r.c.stallLimit(r.size)
+		}
+		if known && now > acked {
 			acked, moved = now, time.Now()
-		} else if time.Since(moved) >= r.idle {
+		} else if time.Since(moved) >= limit {
 			return 0, err
 		}
 	}

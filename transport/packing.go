@@ -199,13 +199,17 @@ func (p *replicationPace) moving(now time.Time) (taken uint64, perSecond, underW
 	return p.taken, p.perSecond, p.perSecond * min(since, requestTime).Seconds()
 }
 
-// most is how many bytes of entries one request may carry.
-func (p *replicationPace) most(far bool) int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch {
-	case p.perSecond > 0:
-		return int(min(max(p.perSecond*requestTime.Seconds(), leastAppendBytes), maxAppendBytes))
+// mostAppendBytes returns how many bytes of entries one request may carry. The pace is measured
+// from request to response, so the round trip is added to the time. Otherwise requests on a long
+// link would shrink until they reach the minimum.
+func (p *peer) mostAppendBytes() int {
+	p.pace.mu.Lock()
+	perSecond := p.pace.perSecond
+	p.pace.mu.Unlock()
+	switch far := p.far.Load(); {
+	case perSecond > 0:
+		d := requestTime + min(p.shortest.get(), p.measuredRoundTrip())
+		return int(min(max(perSecond*d.Seconds(), leastAppendBytes), maxAppendBytes))
 	case far:
 		return farAppendBytes
 	}

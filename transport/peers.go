@@ -46,16 +46,19 @@ type peer struct {
 	copies         copyCounters
 	contact        atomic.Int64 // unix nanoseconds
 	rtt            atomic.Int64 // nanoseconds, smoothed
+	latestRTT      atomic.Int64 // nanoseconds
 	shortest       shortest     // round trip
+	far            atomic.Bool  // the peer is at another site
 	entries        atomic.Uint64
 	paused         atomic.Bool // by its last answer to replication
 	packs          packCounter
 	shrinkage      shrinkage
 	pace           replicationPace
 	progress       progress
-	window         window        // of bulk on its way, when it is at another site
-	behind         atomic.Bool   // replication was held for it, and no pipeline was asked for since
-	hurry          chan struct{} // holds one call of Hurry
+	traffic        [purposeWatch + 1]traffic // by purpose
+	window         window                    // of bulk on its way, when it is at another site
+	behind         atomic.Bool               // replication was held for it, and no pipeline was asked for since
+	hurry          chan struct{}             // holds one call of Hurry
 
 	mu     sync.Mutex // guards what follows; taken after Transport.mu, never before
 	hello  command.Hello
@@ -64,6 +67,21 @@ type peer struct {
 	idle   []*raftConn   // Raft connections nobody uses now, the warmest last
 	back   chan struct{} // closed and replaced when the peer connects
 }
+
+// traffic is what probes need to know about the connections of one purpose that this node makes to
+// a peer.
+type traffic struct {
+	largest     atomic.Int64                // bytes of the largest write since the last probe
+	dialFailure atomic.Pointer[dialFailure] // nil if the last attempt succeeded
+}
+
+type dialFailure struct {
+	err error
+	at  time.Time
+}
+
+// dialFailureMemory is for how long a failed attempt to connect is reported.
+const dialFailureMemory = 30 * time.Second
 
 func newPeer(ctx context.Context, id string) *peer {
 	p := &peer{id: id, conns: make(map[*conn]struct{}), back: make(chan struct{}), hurry: make(chan struct{}, 1)}
@@ -98,15 +116,6 @@ func (p *peer) outlivedLocked(now command.Hello) (conns []*conn) {
 		}
 	}
 	return conns
-}
-
-// measured folds one round trip into the smoothed one.
-func (p *peer) measured(rtt time.Duration) {
-	p.shortest.note(time.Now(), rtt)
-	if old := p.rtt.Load(); old > 0 {
-		rtt = time.Duration(old) + (rtt-time.Duration(old))/8
-	}
-	p.rtt.Store(int64(max(rtt, 1)))
 }
 
 func (p *peer) info() PeerInfo {
@@ -161,6 +170,9 @@ func (t *Transport) Link(id string) command.Link {
 		BytesSent: i.BytesSent, EntriesSent: i.EntriesSent, Paused: i.Paused,
 	}
 	l.Taken, l.Pace, l.UnderWay = p.pace.moving(time.Now())
+	if f := p.traffic[purposeCopy].dialFailure.Load(); f != nil && time.Since(f.at) < dialFailureMemory {
+		l.TransferError = f.err.Error()
+	}
 	return l
 }
 

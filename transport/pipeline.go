@@ -13,12 +13,20 @@ import (
 // each, and throughput falls.
 const maxInFlight = 2
 
+// A pipeline to another site may have one more request in flight for each farSpacing of the round
+// trip, up to maxFarInFlight. Otherwise the distance alone would limit how many entries pass.
+const (
+	farSpacing     = 100 * time.Millisecond
+	maxFarInFlight = 32
+)
+
 // pipeline sends replication without waiting for each answer. The caller of
 // AppendEntries writes; one goroutine reads the answers.
 type pipeline struct {
 	t      *Transport
 	rc     *raftConn
 	queue  chan *appendFuture // to the reader, which takes one at a time
+	taken  chan struct{}      // holds one token: the reader has taken from the queue
 	answer chan raft.AppendFuture
 
 	// What the peer was told last, and when. These belong to the caller of AppendEntries.
@@ -33,19 +41,20 @@ type pipeline struct {
 // time of an idle cluster. That the leader lives is what heartbeats say; that the
 // connection does is all that the peer's answer shows.
 //
-// While entries are unanswered nothing is left out: Raft may ask over and over until the
-// answer is there, when it hands leadership over, and is slowed down only by maxInFlight.
+// While a peer at this site has not answered entries, nothing is left out: Raft may ask over and
+// over until the answer is there, when it hands leadership over, and is slowed down only by
+// maxInFlight.
 const tellAgain = 250 * time.Millisecond
 
 // appendFuture implements raft.AppendFuture.
 type appendFuture struct {
-	start   time.Time
-	allowed time.Duration
-	bytes   int // of the entries
-	args    *raft.AppendEntriesRequest
-	resp    *raft.AppendEntriesResponse
-	done    chan struct{} // closed once err is set
-	err     error
+	start time.Time
+	size  int64 // of the request
+	bytes int   // of the entries
+	args  *raft.AppendEntriesRequest
+	resp  *raft.AppendEntriesResponse
+	done  chan struct{} // closed once err is set
+	err   error
 }
 
 func (f *appendFuture) Error() error {
@@ -76,10 +85,15 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 	if err != nil {
 		return nil, err
 	}
+	depth := maxInFlight
+	if rc.far != nil {
+		depth = maxFarInFlight
+	}
 	p := &pipeline{
 		t:      t,
 		rc:     rc,
-		queue:  make(chan *appendFuture, maxInFlight-2), // one is at the reader, one in AppendEntries
+		queue:  make(chan *appendFuture, depth-2), // one is at the reader, one in AppendEntries
+		taken:  make(chan struct{}, 1),
 		answer: make(chan raft.AppendFuture, maxInFlight),
 	}
 	if !t.spawn(p.read) {
@@ -95,7 +109,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 // has nothing new is not sent before tellAgain is over, and gets no answer.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	f := &appendFuture{start: time.Now(), args: args, resp: resp, done: make(chan struct{})}
-	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.commit && p.unanswered.Load() == 0 && f.start.Sub(p.told) < tellAgain {
+	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.commit && (p.rc.far != nil || p.unanswered.Load() == 0) && f.start.Sub(p.told) < tellAgain {
 		select {
 		case <-p.rc.done:
 			return nil, raft.ErrPipelineShutdown
@@ -104,20 +118,20 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		}
 	}
 	p.commit, p.told = args.LeaderCommitIndex, f.start
-	kind, bytes := prepareAppend(args, p.rc.peer.pace.most(p.rc.far != nil))
+	kind, bytes := prepareAppend(args, p.rc.peer.mostAppendBytes())
 	f.bytes = bytes
 	b, size, err := p.rc.encode(kind, args)
 	if err == nil && p.t.muted() {
 		err = errMuted
 	}
 	if err == nil {
-		f.allowed = allowance(p.t.cfg.Timeout, int64(size))
+		f.size = int64(size)
 		p.rc.peer.progress.busy.Add(1)
-		err = p.rc.write(b, kind, f.allowed)
+		err = p.rc.write(b, kind, p.rc.stallLimit(f.size))
 		p.rc.peer.progress.busy.Add(-1)
 	}
 	if err != nil {
-		p.rc.Close()
+		p.rc.abort()
 		return nil, fmt.Errorf("replication to %s: %w", p.rc.remote.ID, err)
 	}
 	select {
@@ -125,10 +139,22 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		if len(args.Entries) > 0 {
 			p.unanswered.Add(1)
 		}
+		p.awaitRoom()
 		p.delayBatch(len(args.Entries))
 		return f, nil
 	case <-p.rc.done:
 		return nil, raft.ErrPipelineShutdown
+	}
+}
+
+// awaitRoom returns when the round trip allows another request, or the pipeline has ended.
+func (p *pipeline) awaitRoom() {
+	for len(p.queue) > 0 && len(p.queue) > int(p.rc.peer.measuredRoundTrip()/farSpacing) {
+		select {
+		case <-p.taken:
+		case <-p.rc.done:
+			return
+		}
 	}
 }
 
@@ -151,8 +177,12 @@ func (p *pipeline) read() {
 	for {
 		select {
 		case f := <-p.queue:
+			select {
+			case p.taken <- struct{}{}:
+			default:
+			}
 			p.rc.peer.progress.busy.Add(1)
-			err := p.rc.receive(f.resp, f.allowed)
+			err := p.rc.receive(f.resp, f.size)
 			p.rc.peer.progress.busy.Add(-1)
 			if err == nil {
 				p.rc.peer.answered(f.args, f.resp, f.bytes, time.Since(f.start))
@@ -162,6 +192,7 @@ func (p *pipeline) read() {
 			f.respond(err)
 			if err != nil {
 				p.t.log.Debug("replication pipeline broke", "peer", p.rc.remote.ID, "error", err)
+				p.rc.abort()
 				return
 			}
 			select {

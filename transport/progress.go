@@ -21,6 +21,7 @@ type progress struct {
 	term     uint64      // guarded by mu, as all below
 	index    uint64      // the last entry it is known to hold
 	refusals int         // answers since then that refused what was sent
+	timeouts int         // requests since then that got no answer in time
 	at       time.Time   // when it last came further
 	moved    wake.Signal // when it comes further
 }
@@ -37,15 +38,24 @@ func (p *progress) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if args.Term > p.term {
-		p.term, p.index, p.refusals, p.at = args.Term, 0, 0, time.Now()
+		p.term, p.index, p.refusals, p.timeouts, p.at = args.Term, 0, 0, 0, time.Now()
 	}
 	switch {
 	case args.Term < p.term:
 	case !resp.Success:
 		p.refusals++
 	case held > p.index:
-		p.index, p.refusals, p.at = held, 0, time.Now()
+		p.index, p.refusals, p.timeouts, p.at = held, 0, 0, time.Now()
 		p.moved.Notify()
+	}
+}
+
+// failed notes a replication request that ended with an error.
+func (p *progress) failed(err error) {
+	if timedOut(err) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.timeouts++
 	}
 }
 
@@ -53,7 +63,7 @@ func (p *progress) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 func (p *progress) copying() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refusals = 0
+	p.refusals, p.timeouts = 0, 0
 }
 
 // wait gives a channel that is closed when the peer comes further, or nil when it holds the
@@ -88,5 +98,5 @@ func (t *Transport) Replication(id string) command.Replication {
 	p := &t.peer(id).progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return command.Replication{Term: p.term, Index: p.index, Refusals: p.refusals, At: p.at, Busy: p.busy.Load() > 0}
+	return command.Replication{Term: p.term, Index: p.index, Refusals: p.refusals, Timeouts: p.timeouts, At: p.at, Busy: p.busy.Load() > 0}
 }

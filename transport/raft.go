@@ -122,7 +122,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raf
 // for when else.
 func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	p := t.peer(string(id))
-	kind, bytes := prepareAppend(args, p.pace.most(t.isFar(p)))
+	kind, bytes := prepareAppend(args, p.mostAppendBytes())
 	beat := isHeartbeat(args)
 	send := func(ctx context.Context) error {
 		if t.muted() {
@@ -136,6 +136,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 		err := t.request(ctx, string(id), kind, args, resp)
 		if err == nil {
 			p.answered(args, resp, bytes, time.Since(began))
+		} else if !beat {
+			p.progress.failed(err)
 		}
 		return err
 	}
@@ -241,13 +243,6 @@ func prepareAppend(args *raft.AppendEntriesRequest, most int) (kind raftKind, by
 	return raftAppend, bytes
 }
 
-// isFar reports whether a peer was seen at another site.
-func (t *Transport) isFar(p *peer) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.hello.Site != "" && p.hello.Site != t.site
-}
-
 // request sends one request and reads its answer on a connection of its own.
 func (t *Transport) request(ctx context.Context, to string, kind raftKind, args, resp any) error {
 	for {
@@ -259,16 +254,19 @@ func (t *Transport) request(ctx context.Context, to string, kind raftKind, args,
 		if ctx != t.ctx { // whose end closes all connections anyway
 			interrupted = context.AfterFunc(ctx, func() { rc.Close() })
 		}
-		err = rc.exchange(t.cfg.Timeout, kind, args, resp)
+		err = rc.exchange(kind, args, resp)
 		interrupted()
 		var remote remoteError
 		if err == nil || errors.As(err, &remote) {
 			t.giveBack(rc)
 			return err
 		}
-		rc.Close()
+		rc.abort()
 		if t.ctx.Err() != nil {
 			return raft.ErrTransportShutdown
+		}
+		if timedOut(err) {
+			rc.peer.closeIdle() // each of them could cost another timeout
 		}
 		// A connection that lay idle may have ended unnoticed when the peer was
 		// restarted. All these requests may be repeated.
@@ -336,10 +334,29 @@ func (t *Transport) giveBack(rc *raftConn) {
 	}
 }
 
-// allowance is how long a message of n bytes may stand still, on its way and while it
-// is answered.
-func allowance(timeout time.Duration, n int64) time.Duration {
-	return timeout + timeout*time.Duration(n/timeoutScale)
+// closeIdle closes the pooled Raft connections.
+func (p *peer) closeIdle() {
+	p.mu.Lock()
+	idle := p.idle
+	p.idle = nil
+	p.mu.Unlock()
+	for _, rc := range idle {
+		rc.Close()
+	}
+}
+
+// allowance returns how long the peer may take to respond to a message of n bytes.
+func (c *conn) allowance(n int64) time.Duration {
+	return c.timeout() + c.t.cfg.Timeout*time.Duration(n/timeoutScale)
+}
+
+// stallLimit returns how long a message of n bytes may be stuck on its way. Between sites the size
+// counts, because a proxy may accept bytes in bursts and pass them on slowly.
+func (c *conn) stallLimit(n int64) time.Duration {
+	if c.far == nil {
+		return c.timeout()
+	}
+	return c.allowance(n)
 }
 
 // encode gives the frame of a request, valid until the next, and its size with what is to be
@@ -387,10 +404,9 @@ func (rc *raftConn) write(b []byte, kind raftKind, idle time.Duration) (err erro
 	return err
 }
 
-// receive reads one answer into resp. It is given up when for idle none comes, and
-// nothing of what was asked moves.
-func (rc *raftConn) receive(resp any, idle time.Duration) error {
-	rc.answers.idle = idle
+// receive reads the response to a request of size bytes into resp.
+func (rc *raftConn) receive(resp any, size int64) error {
+	rc.answers.size = size
 	var h [raftHeader]byte
 	if _, err := io.ReadFull(rc.r, h[:]); err != nil {
 		return err
@@ -413,16 +429,15 @@ func (rc *raftConn) receive(resp any, idle time.Duration) error {
 }
 
 // exchange sends a request and waits for its answer.
-func (rc *raftConn) exchange(timeout time.Duration, kind raftKind, args, resp any) error {
+func (rc *raftConn) exchange(kind raftKind, args, resp any) error {
 	b, size, err := rc.encode(kind, args)
 	if err != nil {
 		return err
 	}
-	idle := allowance(timeout, int64(size))
-	if err := rc.write(b, kind, idle); err != nil {
+	if err := rc.write(b, kind, rc.stallLimit(int64(size))); err != nil {
 		return err
 	}
-	return rc.receive(resp, idle)
+	return rc.receive(resp, int64(size))
 }
 
 // InstallSnapshot implements raft.Transport. Node.BeforeInstall comes first;
@@ -453,25 +468,25 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args
 	}
 	defer rc.Close()
 	defer context.AfterFunc(ctx, func() { rc.Close() })()
-	if err := rc.install(t.cfg.Timeout, args, resp, data); err != nil {
+	if err := rc.install(args, resp, data); err != nil {
 		return fmt.Errorf("snapshot to %s: %w", to, err)
 	}
 	return nil
 }
 
-func (rc *raftConn) install(timeout time.Duration, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (rc *raftConn) install(args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	b, _, err := rc.encode(raftInstall, args)
 	if err != nil {
 		return err
 	}
-	idle := allowance(timeout, args.Size)
+	idle := rc.allowance(args.Size)
 	if _, err := writeMoving(rc.conn, b, idle); err != nil {
 		return err
 	}
 	if _, err := io.Copy(bulkWriter{rc.conn, idle}, data); err != nil {
 		return err
 	}
-	return rc.receive(resp, idle)
+	return rc.receive(resp, args.Size)
 }
 
 // bulkWriter is writeBulk as an io.Writer.
@@ -487,18 +502,21 @@ func (w bulkWriter) Write(b []byte) (int, error) { return w.c.writeBulk(b, w.idl
 // requests on them; new ones are made when needed. It lets a Raft instance that
 // shuts down, or is about to be replaced by another on this transport, end its
 // requests in flight at once. Calls and copies go on.
-func (t *Transport) CloseStreams() { t.closeStreams(func(*peer) bool { return true }) }
+func (t *Transport) CloseStreams() {
+	t.closeConns(func(c *conn) bool { return c.purpose == purposeRaft })
+}
 
 // CloseStreamsTo is CloseStreams for one peer: Raft begins anew with what that holds.
 func (t *Transport) CloseStreamsTo(id string) {
-	t.closeStreams(func(p *peer) bool { return p.id == id })
+	t.closeConns(func(c *conn) bool { return c.purpose == purposeRaft && c.peer.id == id })
 }
 
-func (t *Transport) closeStreams(which func(*peer) bool) {
+// closeConns closes the connections that have been introduced and for which match returns true.
+func (t *Transport) closeConns(match func(*conn) bool) {
 	t.mu.Lock()
 	var conns []*conn
 	for c := range t.conns {
-		if c.peer != nil && c.purpose == purposeRaft && which(c.peer) {
+		if c.peer != nil && match(c) {
 			conns = append(conns, c)
 		}
 	}

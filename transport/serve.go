@@ -96,7 +96,7 @@ func (t *Transport) serveRaft(c *conn) error {
 			}
 		case *raft.InstallSnapshotRequest:
 			// Raft's main loop reads it: it must not wait for a peer that is gone.
-			if err := c.SetReadDeadline(time.Now().Add(allowance(t.cfg.Timeout, req.Size))); err != nil {
+			if err := c.SetReadDeadline(time.Now().Add(c.allowance(req.Size))); err != nil {
 				return err
 			}
 			data = &io.LimitedReader{R: r, N: req.Size}
@@ -134,7 +134,7 @@ func (t *Transport) serveRaft(c *conn) error {
 		if cap(b) <= keepScratch {
 			out = b
 		}
-		if err := c.SetWriteDeadline(time.Now().Add(t.cfg.Timeout)); err != nil {
+		if err := c.SetWriteDeadline(time.Now().Add(c.timeout())); err != nil {
 			return err
 		}
 		if _, err := c.Write(b); err != nil {

@@ -75,6 +75,8 @@ type Transport struct {
 	held      atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
 	inject    injector
 	lead      leadership
+
+	monitor monitor
 }
 
 var (
@@ -128,6 +130,7 @@ func Listen(cfg Config) (*Transport, error) {
 	}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.lead.init(t.ctx)
+	t.monitor.links = make(map[string]*monitoredLink)
 	return t, nil
 }
 
@@ -233,6 +236,8 @@ func (t *Transport) serve(c *conn) {
 		err = t.serveCopy(c)
 	case purposeWatch:
 		err = t.serveWatch(c)
+	default:
+		err = t.serveProbes(c)
 	}
 	if err != nil && t.ctx.Err() == nil {
 		t.log.Debug("connection ended", "from", c.RemoteAddr(), "peer", c.remote.Name, "purpose", c.purpose, "error", err)
@@ -318,6 +323,7 @@ func (t *Transport) enter(c *conn, hello command.Hello) (outlived []*conn) {
 	defer p.mu.Unlock()
 	outlived = p.outlivedLocked(hello)
 	p.hello, p.remote = hello, c.RemoteAddr().String()
+	p.far.Store(hello.Site != t.site)
 	p.contact.Store(time.Now().UnixNano())
 	if _, open := t.conns[c]; open { // else it was closed meanwhile
 		p.conns[c] = struct{}{}

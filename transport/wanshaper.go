@@ -146,11 +146,17 @@ func (s *shortest) note(at time.Time, d time.Duration) time.Duration {
 	return s.d
 }
 
-// below reports whether it is known, and below d.
-func (s *shortest) below(d time.Duration) bool {
+// get returns the shortest round trip, or 0 if none is known.
+func (s *shortest) get() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.d > 0 && s.d < d
+	return s.d
+}
+
+// below reports whether it is known, and below d.
+func (s *shortest) below(d time.Duration) bool {
+	known := s.get()
+	return known > 0 && known < d
 }
 
 // window bounds the bytes on their way to a peer by the delay they cause. TCP by

@@ -89,7 +89,7 @@ func TestWhatMovesIsNotGivenUp(t *testing.T) {
 			if f := soon(t, "answer", p.Consumer()); f.Error() != nil || f.Response().LastLog != 2 {
 				t.Errorf("pipeline: %v, %+v", f.Error(), f.Response())
 			}
-			if most := n1.peer("n2").pace.most(false); most > 2*perSecond*int(requestTime/time.Second) {
+			if most := n1.peer("n2").mostAppendBytes(); most > 2*perSecond*int(requestTime/time.Second) {
 				t.Errorf("the next request may carry %d bytes", most)
 			}
 		})

@@ -26,8 +26,9 @@ import (
 const enrolProtocol = "holdfast-enrol"
 
 const (
-	// enrolLimit bounds one question for a certificate.
-	enrolLimit = 5 * time.Second
+	// enrolLimit bounds one request for a certificate. It takes a round trip each for TCP, TLS
+	// and the request itself.
+	enrolLimit = 2*time.Second + 3*command.MaxRoundTrip
 	maxEnrol   = 64 << 10
 )
 

@@ -57,8 +57,9 @@ func New(cfg Config) *Network {
 }
 
 const (
-	// handshakeLimit bounds what a connection may take to say who it is.
-	handshakeLimit = 2 * time.Second
+	// handshakeLimit bounds what a connection may take to say who it is. A request for a
+	// certificate takes up to two round trips.
+	handshakeLimit = 2*time.Second + 2*command.MaxRoundTrip
 	// handshakes is how many connections may be about to.
 	handshakes = 256
 )

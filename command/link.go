@@ -1,0 +1,75 @@
+package command
+
+import (
+	"fmt"
+	"time"
+)
+
+// MaxRoundTrip is the longest round trip that a link between sites may have. Timeouts toward
+// another site assume it until the actual round trip has been measured.
+const MaxRoundTrip = 3 * time.Second
+
+// LinkState is the result of probing the link from one node to another. The values are part of
+// the protocol between nodes.
+type LinkState uint8
+
+const (
+	// LinkUnknown means that the link has not been probed.
+	LinkUnknown LinkState = iota
+	// LinkOK means that the link carries full-size messages.
+	LinkOK
+	// LinkUnreachable means that no connection can be made, or that not even small messages pass.
+	LinkUnreachable
+	// LinkSendFails means that small messages pass, but large ones that the probing node sends
+	// are lost or take too long.
+	LinkSendFails
+	// LinkReceiveFails is the same for large messages that the probing node receives.
+	LinkReceiveFails
+)
+
+// Faulty reports whether probes have failed.
+func (s LinkState) Faulty() bool { return s > LinkOK }
+
+// LosesLargeMessages reports whether the link carries small messages only.
+func (s LinkState) LosesLargeMessages() bool { return s == LinkSendFails || s == LinkReceiveFails }
+
+// LinkProbe is what the node From has found by probing its link to the node To.
+type LinkProbe struct {
+	From, To string // node ids
+	State    LinkState
+	// RaftOnly is set if the fault affects Raft connections, but not calls.
+	RaftOnly bool
+	// Since is when the first of an unbroken series of probes with this result ended, and Latest
+	// is when the last one began. The result is certain to have held between the two.
+	Since, Latest time.Time
+	// Detail is the error of the last probe. Only the node From knows it.
+	Detail string
+}
+
+// FaultyLink is a link between two nodes that does not carry full-size messages.
+type FaultyLink struct {
+	// From and To are the names of the nodes, in the direction that fails.
+	From, To string
+	// Problem describes the fault in a sentence that names both nodes.
+	Problem string
+}
+
+// Describe turns a failed probe into words. name gives the name of a node by its id.
+func (p LinkProbe) Describe(name func(id string) string) FaultyLink {
+	l := FaultyLink{From: name(p.From), To: name(p.To)}
+	if p.State == LinkReceiveFails {
+		l.From, l.To = l.To, l.From
+	}
+	if p.State.LosesLargeMessages() {
+		l.Problem = fmt.Sprintf("large messages from %s to %s are lost or too slow, though small ones arrive (check the MTU and the bandwidth)", l.From, l.To)
+		return l
+	}
+	l.Problem = fmt.Sprintf("%s cannot connect to %s", l.From, l.To)
+	if p.RaftOnly {
+		l.Problem += " for Raft traffic"
+	}
+	if p.Detail != "" {
+		l.Problem += " (" + p.Detail + ")"
+	}
+	return l
+}

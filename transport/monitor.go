@@ -1,0 +1,173 @@
+package transport
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/wake"
+)
+
+const (
+	// hurryPeriods is for how many periods after a fault has begun all links between voters are
+	// probed hurryFactor times as often. The leader needs fresh results to choose a successor.
+	hurryPeriods, hurryFactor = 4, 4
+	// reportPeriods is for how many periods a result that a peer has reported stays valid.
+	reportPeriods = 5
+)
+
+// monitor holds the results of probing links. Voters exchange their results with each probe, so
+// that each of them also knows the links of its neighbours.
+type monitor struct {
+	news wake.Signal // notified when a link changes its state
+
+	mu     sync.Mutex
+	period time.Duration             // guarded by mu, as is all that links point to
+	links  map[string]*monitoredLink // by the peer's id
+}
+
+// monitoredLink is the link to one peer.
+type monitoredLink struct {
+	voter      bool // both ends vote
+	stop       context.CancelFunc
+	raft, call command.LinkProbe   // this node's results, by kind of connection
+	reported   []command.LinkProbe // the peer's last report
+}
+
+// MonitorLinks sets the peers whose links are probed with full-size messages, in place of those
+// given before.
+//
+// A voter passes the other voters as voters. Their links are probed once per period, on a Raft
+// connection and on a call connection. The links to others are probed less often and with more
+// patience, since they may be slow. LinkProbes returns the results.
+func (t *Transport) MonitorLinks(voters, others []string, period time.Duration) {
+	m := &t.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.period = period
+	for id, l := range m.links {
+		if l.voter && !slices.Contains(voters, id) || !l.voter && !slices.Contains(others, id) {
+			l.stop()
+			delete(m.links, id)
+		}
+	}
+	for i, id := range slices.Concat(voters, others) {
+		if m.links[id] != nil {
+			continue
+		}
+		ctx, stop := context.WithCancel(t.ctx)
+		l := &monitoredLink{voter: i < len(voters), stop: stop}
+		m.links[id] = l
+		start := func(kind purpose, result *command.LinkProbe) {
+			*result = command.LinkProbe{From: t.self, To: id}
+			p := &prober{t: t, to: id, kind: kind, voter: l.voter, period: period, result: result}
+			t.spawn(func() { p.run(ctx) })
+		}
+		start(purposeCall, &l.call)
+		if l.voter {
+			start(purposeRaft, &l.raft)
+		}
+	}
+}
+
+// LinkProbes returns the latest result for each direction of each link that this node knows of: its
+// own links, and those of the voters that it can reach.
+func (t *Transport) LinkProbes() (all []command.LinkProbe) {
+	m := &t.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, l := range m.links {
+		if own := l.own(); own.State != command.LinkUnknown {
+			all = append(all, own)
+		}
+	}
+	for _, l := range m.links {
+		for _, p := range l.reported {
+			if p.From == t.self || !m.valid(p) {
+				continue
+			}
+			i := slices.IndexFunc(all, func(o command.LinkProbe) bool { return o.From == p.From && o.To == p.To })
+			if i < 0 {
+				all = append(all, p)
+			} else if p.Latest.After(all[i].Latest) {
+				all[i] = p
+			}
+		}
+	}
+	return all
+}
+
+// own combines this node's results for both kinds of connection.
+func (l *monitoredLink) own() command.LinkProbe {
+	p := l.call
+	switch {
+	case !l.voter || p.State.Faulty():
+	case l.raft.State != command.LinkOK:
+		p = l.raft
+		p.RaftOnly = p.State.Faulty()
+	default:
+		if l.raft.Since.After(p.Since) {
+			p.Since = l.raft.Since
+		}
+		if l.raft.Latest.Before(p.Latest) {
+			p.Latest = l.raft.Latest
+		}
+	}
+	return p
+}
+
+// valid reports whether a peer's result is recent enough to be used. The caller holds mu.
+func (m *monitor) valid(p command.LinkProbe) bool {
+	return time.Since(p.Latest) < reportPeriods*m.period
+}
+
+// reportFor returns what a voter is told: the results for both directions of this node's links.
+// Other nodes are told nothing.
+func (m *monitor) reportFor(id string) (report []command.LinkProbe) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l := m.links[id]; l == nil || !l.voter {
+		return nil
+	}
+	for peer, l := range m.links {
+		if own := l.own(); own.State != command.LinkUnknown {
+			report = append(report, own)
+		}
+		for _, p := range l.reported {
+			if p.From == peer && p.To == l.call.From && peer != id && m.valid(p) {
+				report = append(report, p)
+			}
+		}
+	}
+	return report
+}
+
+// receive stores a voter's report.
+func (m *monitor) receive(from string, report []command.LinkProbe) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l := m.links[from]
+	if l == nil || !l.voter {
+		return
+	}
+	calm := !m.recentFault()
+	l.reported = report
+	if calm && m.recentFault() {
+		m.news.Notify()
+	}
+}
+
+// recentFault reports whether any known fault began within hurryPeriods. The caller holds mu.
+func (m *monitor) recentFault() bool {
+	recent := func(p command.LinkProbe) bool {
+		return p.State.Faulty() && time.Since(p.Since) < hurryPeriods*m.period
+	}
+	for _, l := range m.links {
+		if recent(l.own()) || slices.ContainsFunc(l.reported, recent) {
+			return true
+		}
+	}
+	return false
+}

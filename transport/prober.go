@@ -1,0 +1,213 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// slowPeriods is how many periods pass between two probes of a sound link that is not between
+// voters, or of a peer that does not answer probes.
+const slowPeriods = 15
+
+// prober probes the link to one peer on one kind of connection. All its fields belong to the
+// goroutine that calls run, except that monitor.mu guards *result.
+//
+// While the link is sound, the prober keeps one connection and sends one full-size message per
+// period; the peer's prober tests the other direction. After a failure it connects again and sends
+// small, large outbound and large inbound messages in turn, which tells the kinds of fault apart.
+// A link is faulty after two failures in a row, and sound again after one success.
+type prober struct {
+	t      *Transport
+	to     string
+	kind   purpose
+	voter  bool
+	period time.Duration
+	result *command.LinkProbe
+
+	conn     *conn
+	size     int       // of the probe; it does not shrink until one has passed
+	failures int       // in a row
+	began    time.Time // when the first of them began
+	failed   time.Time // when it ended
+}
+
+func (p *prober) run(ctx context.Context) {
+	defer p.hangUp()
+	for {
+		peer := p.t.peer(p.to)
+		news, returned, began := p.t.monitor.news.Wait(), peer.returned(), time.Now()
+		state, err := p.probe(ctx, peer)
+		if ctx.Err() != nil {
+			return
+		}
+		if state == command.LinkOK && p.failures > 0 {
+			p.t.dropSilent(peer, p.began)
+		}
+		pause := p.record(state, err, began)
+		if p.failures == 1 {
+			continue
+		}
+		if state == command.LinkOK {
+			returned = nil
+		}
+		select {
+		case <-time.After(pause - time.Since(began)):
+		case <-news:
+		case <-returned:
+		case <-ctx.Done():
+			return
+		}
+		select { // two probers that wake each other must not spin
+		case <-time.After(p.period/10 - time.Since(began)):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// record stores the result of a probe and returns how long after its start the next one is due.
+func (p *prober) record(state command.LinkState, err error, began time.Time) time.Duration {
+	m, now := &p.t.monitor, time.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r, was := p.result, p.result.State
+	if state.Faulty() {
+		if p.failures++; p.failures == 1 {
+			p.began, p.failed = began, now
+			return 0
+		}
+		r.Since, r.Detail = p.failed, err.Error()
+	} else {
+		if p.failures > 0 || state != was {
+			r.Since = now
+		}
+		p.failures, p.size, r.Detail = 0, 0, ""
+	}
+	if r.State, r.Latest = state, began; state.Faulty() != was.Faulty() {
+		m.news.Notify()
+	}
+	switch {
+	case state == command.LinkUnknown, !p.voter && state == command.LinkOK:
+		return slowPeriods * p.period
+	case p.voter && m.recentFault():
+		return p.period / hurryFactor
+	}
+	return p.period
+}
+
+// probe tests the link once.
+func (p *prober) probe(ctx context.Context, peer *peer) (command.LinkState, error) {
+	p.size = max(p.size, minProbe)
+	if p.voter {
+		p.size = max(p.size, min(int(peer.traffic[p.kind].largest.Swap(0)), maxProbe))
+	}
+	// If other traffic needs a new connection and cannot get one, an old one proves nothing.
+	if f := peer.traffic[p.kind].dialFailure.Load(); !p.voter || f != nil && p.conn != nil && f.at.After(p.conn.opened) {
+		p.hangUp()
+	}
+	if p.conn != nil {
+		return p.step(ctx, peer, probeMessage{size: p.size}, command.LinkSendFails)
+	}
+	if err := p.dial(ctx, peer); errors.Is(err, errNoProbes) {
+		return command.LinkUnknown, nil
+	} else if err != nil {
+		return command.LinkUnreachable, err
+	}
+	state, err := p.step(ctx, peer, probeMessage{}, command.LinkUnreachable)
+	if err == nil {
+		state, err = p.step(ctx, peer, probeMessage{size: p.size}, command.LinkSendFails)
+	}
+	if err == nil {
+		state, err = p.step(ctx, peer, probeMessage{want: p.size}, command.LinkReceiveFails)
+	}
+	return state, err
+}
+
+func (p *prober) dial(ctx context.Context, peer *peer) (err error) {
+	if p.voter {
+		var cancel context.CancelFunc
+		ctx, cancel = withRunningTimeout(ctx, p.timeout(peer))
+		defer cancel()
+	}
+	if p.conn, err = p.t.dialPeer(ctx, p.kind|purposeProbe, p.to); err != nil {
+		if ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+		return err
+	}
+	if !p.conn.probes {
+		p.hangUp()
+		return errNoProbes
+	}
+	return nil
+}
+
+// step exchanges one message. It returns ifFailed if no response comes in time.
+func (p *prober) step(ctx context.Context, peer *peer, m probeMessage, ifFailed command.LinkState) (command.LinkState, error) {
+	ctx, cancel := withRunningTimeout(ctx, p.timeout(peer))
+	defer cancel()
+	m.report = p.t.monitor.reportFor(p.to)
+	report, err := p.conn.exchangeProbe(ctx, m)
+	switch {
+	case err == nil:
+		p.t.monitor.receive(p.to, report)
+		return command.LinkOK, nil
+	case ctx.Err() == nil: // the connection broke, which says nothing about sizes
+		ifFailed = command.LinkUnreachable
+	}
+	p.hangUp()
+	return ifFailed, err
+}
+
+// timeout returns how long one step may take. Between voters it leaves room for two lost packets.
+func (p *prober) timeout(peer *peer) time.Duration {
+	if p.voter {
+		return p.period*3/4 + min(4*peer.shortest.get(), p.period)
+	}
+	return p.t.cfg.Timeout + 3*peer.roundTrip()
+}
+
+func (p *prober) hangUp() {
+	if p.conn != nil {
+		p.conn.abort()
+		p.conn = nil
+	}
+}
+
+var errProbeTimeout = errors.New("no response")
+
+// withRunningTimeout is like context.WithTimeout, but hardly counts time in which this process did
+// not run. A node that has stalled must not blame its links.
+func withRunningTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	const slices = 5
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		timer := time.NewTimer(d / slices)
+		defer timer.Stop()
+		for range slices {
+			select {
+			case <-timer.C:
+				timer.Reset(d / slices)
+			case <-ctx.Done():
+				return
+			}
+		}
+		cancel(errProbeTimeout)
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// dropSilent gives up the Raft and call connections to a peer on which nothing has arrived since a
+// probe began to fail. It is called when a new connection works. The old ones may be dead, as when
+// a firewall has lost its state, and each would cost a timeout of its own.
+func (t *Transport) dropSilent(p *peer, since time.Time) {
+	silent := func(c *conn) bool { return c.dialled && c.opened.Before(since) && c.lastRead.Load() < since.UnixNano() }
+	t.closeConns(func(c *conn) bool { return c.peer == p && c.purpose == purposeRaft && silent(c) })
+	c := t.caller(destination{id: p.id})
+	if l := c.live.Load(); l != nil && silent(l.conn) {
+		c.retire(l)
+	}
+}

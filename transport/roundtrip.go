@@ -1,0 +1,82 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Timeouts toward a peer at another site grow with the measured round trip. Within a site they
+// are fixed, so that a node that stalls does not delay the detection of its own failure.
+
+// roundTripLimit caps the round trip that timeouts are derived from.
+const roundTripLimit = 2 * command.MaxRoundTrip
+
+// measured records the round trip of a ping.
+func (p *peer) measured(rtt time.Duration) {
+	p.shortest.note(time.Now(), rtt)
+	p.noteRoundTrip(rtt)
+}
+
+// noteRoundTrip records a round trip for the purpose of timeouts.
+func (p *peer) noteRoundTrip(rtt time.Duration) {
+	p.latestRTT.Store(int64(max(rtt, 1)))
+	if old := p.rtt.Load(); old > 0 {
+		rtt = time.Duration(old) + (rtt-time.Duration(old))/8
+	}
+	p.rtt.Store(int64(max(rtt, 1)))
+}
+
+// measuredRoundTrip returns the round trip to a peer at another site. It rises with the first slow
+// sample and falls gradually. It is 0 within the site, and before the first sample.
+func (p *peer) measuredRoundTrip() time.Duration {
+	if !p.far.Load() {
+		return 0
+	}
+	return min(time.Duration(max(p.rtt.Load(), p.latestRTT.Load())), roundTripLimit)
+}
+
+// roundTrip is like measuredRoundTrip, but assumes the worst before the first sample.
+func (p *peer) roundTrip() time.Duration {
+	if p.far.Load() && p.rtt.Load() == 0 {
+		return command.MaxRoundTrip
+	}
+	return p.measuredRoundTrip()
+}
+
+// RoundTrip returns the round trip to a node at another site, or the longest to any such node if id
+// is empty. It is 0 for a node at this site, and for one that has not been measured.
+func (t *Transport) RoundTrip(id string) (longest time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if id != "" {
+		if p := t.peers[id]; p != nil {
+			return p.measuredRoundTrip()
+		}
+		return 0
+	}
+	for _, p := range t.peers {
+		longest = max(longest, p.measuredRoundTrip())
+	}
+	return longest
+}
+
+// timeout returns how long a Raft request on this connection may make no progress.
+func (c *conn) timeout() time.Duration { return c.t.cfg.Timeout + 2*c.peer.roundTrip() }
+
+// dialTimeout returns how long connecting to a node may take. That needs up to three round trips:
+// for TCP, TLS and the introduction. Unless the node is known to be at this site, the timeout
+// allows for the longest round trip, because a link that has just become slower can only be
+// measured over a connection.
+func (t *Transport) dialTimeout(id string) time.Duration {
+	t.mu.Lock()
+	p := t.peers[id]
+	t.mu.Unlock()
+	if p == nil {
+		return t.cfg.DialTimeout + 3*command.MaxRoundTrip
+	}
+	if p.contact.Load() != 0 && !p.far.Load() {
+		return t.cfg.DialTimeout
+	}
+	return t.cfg.DialTimeout + 3*max(p.roundTrip(), command.MaxRoundTrip)
+}
