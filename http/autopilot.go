@@ -199,7 +199,7 @@ const (
 )
 
 func aliveStatus(m *command.MemberHealth) string {
-	if m.LastContact >= 0 && m.LastContact <= command.SilentAfter {
+	if m.LastContact >= 0 && m.LastContact <= command.SilentAfter+2*m.RoundTrip {
 		return statusAlive
 	}
 	return statusFailed

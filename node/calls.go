@@ -19,7 +19,7 @@ const (
 	methodTerm            uint8 = 2 // nothing -> term, epoch, cluster, id
 	methodReadIndex       uint8 = 3 // nothing -> point; leader only
 	methodLeaseIndex      uint8 = 4 // the same, with lease
-	methodProbe           uint8 = 5 // Report -> point with lease; leader only
+	methodProbe           uint8 = 5 // Report -> point with lease, verdict, why nothing is committed; leader only
 	methodHello           uint8 = 6 // candidate -> candidate
 	methodPromise         uint8 = 7 // promise -> nothing
 	methodJoin            uint8 = 8 // join -> joined; sent on to the leader
@@ -122,7 +122,11 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 			applied, _ := n.parts.State.Applied()
 			verdict := n.judge(from.ID, r, applied)
 			point, err := n.answerIndex(ctx, from.ID, true)
-			return append(point, byte(verdict)), err
+			point = append(point, byte(verdict))
+			if n.availability.rejecting.Load() {
+				point = append(point, n.commitStall(n.links(), n.results(time.Now()))...)
+			}
+			return point, err
 		})
 	case methodHello:
 		return serve(req, func(c candidate) ([]byte, error) { return encode(n.hello(c)) })

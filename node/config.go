@@ -45,7 +45,7 @@ type Config struct {
 	// index. Reads do not wait for it: see Await.
 	CommitInterval time.Duration
 	// Wait bounds how long a request waits for a leader, and is also the
-	// longest a write waits for its outcome.
+	// longest a write waits for its outcome. At a remote site it grows with the round trip.
 	Wait time.Duration
 	// Lease is how long after the beginning of a leadership round default
 	// reads may ride on it. A read by a lease may miss writes that a new
@@ -68,6 +68,9 @@ type Config struct {
 	// History is how much history the cluster keeps, as long as this node leads
 	// it; its zero value means the defaults.
 	History command.Retention
+	// AskLeader says that default reads at a learner need the leader, so that the learner is
+	// not ready without it.
+	AskLeader bool
 	// MaxData is the size of keys and values in bytes from which on this node, as
 	// the leader, refuses puts; 0 is no limit. What is under way when it is
 	// reached still goes, so the data may end up a little above.
@@ -361,6 +364,12 @@ type Transport interface {
 	// Link tells what is known of the way to a member; Announce connects to one and hangs
 	// up, so that it goes on with what it holds for this node.
 	Link(id string) command.Link
+	// RoundTrip returns the round trip to a member at another site, or with an empty id the longest
+	// to any. It is 0 within a site.
+	RoundTrip(id string) time.Duration
+	// MonitorLinks sets the members whose links are probed, and LinkProbes returns the results.
+	MonitorLinks(voters, others []string, period time.Duration)
+	LinkProbes() []command.LinkProbe
 	// Hurry sends a learner at once what gathers for it.
 	Hurry(id string)
 	Announce(ctx context.Context, id string) error

@@ -113,7 +113,7 @@ const pingVotersLimit = time.Second
 // pingVoters shows the voters that this node is there: one of them leads, or says why it is
 // refused.
 func (n *Node) pingVoters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, pingVotersLimit)
+	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(pingVotersLimit, 3))
 	defer cancel()
 	others, _ := n.voters()
 	var all sync.WaitGroup

@@ -24,6 +24,7 @@
 //	write_    a write: proposed, grouped into entries, logged, applied, and its outcome
 //	read_     the index that a read waits for
 //	leader_   who leads: found dead, elected, preferred, handed over, watched
+//	link_     links between nodes: their faults, who should lead given these, and round trips
 //	member_   who belongs to the cluster and who votes, and how each of them does
 //	copy_     contents taken from others: catching up, comparing, repairing, pausing
 //	site_     another home: planned, claimed, entered, and those it left behind
@@ -48,6 +49,7 @@
 //	sessions         ends sessions nobody renews, while leading (session_timers.go)
 //	watchDisk        watches the disk, and draws the consequences (disk.go)
 //	watchReplication sees that members and the leader itself come further (leader_watchdog.go)
+//	watchLinks       acts on link probes, and judges whether the node is degraded (link_watch.go)
 //	detectFailures   looks whether the term has a leader, and acts when it has none
 //	                 (leader_detector.go), with a watch while there is one
 //	group            one per entry in flight, ends when nothing is pending

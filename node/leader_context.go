@@ -60,7 +60,7 @@ func (n *Node) leaderChanged(leader string) {
 // otherwise learn with the next entry or commit interval only. Once the first entry of the
 // leader's term is applied here, it is known what became of writes handed to others.
 func (n *Node) catchUpWithLeader() {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RoundTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, n.remoteTimeout(n.cfg.RoundTimeout, 3))
 	defer cancel()
 	if p, err := n.ReadIndex(ctx, false); err == nil {
 		_ = n.reach(ctx, p) // then the log brings it

@@ -21,8 +21,9 @@ import (
 // promise to leave it to that one, and tells its own Raft to stand for election.
 //
 // A voter finds the leader dead when the connection is lost and a new one refused, when
-// another process answers, after silentBeats missed pings, or when the leader says that it
-// does not lead, or must not. One voter's view proves nothing: just its line may be cut.
+// another process answers, after silentBeats missed pings, when the leader says that it
+// does not lead, or must not, or when its links do not carry full-size messages
+// (link_watch.go). One voter's view proves nothing: just its line may be cut.
 // Among equally complete logs the highest priority decides.
 //
 // None of this bears on what Raft guarantees: an election more is all that a
@@ -46,7 +47,9 @@ type failureDetector struct {
 	term            uint64
 	pace            electionPace
 	leader          string // who was seen to lead the term, "" for nobody
+	leaderSince     time.Time
 	liveness        command.Pulse
+	linkFault       string                // the fault of the leader's links that speaks against it
 	leaderlessBeats int                   // beats for which Raft has known no leader
 	metLeader       bool                  // a leader was known since the process started
 	findings        map[string]leaderView // what other voters said of this term, by id
@@ -116,7 +119,7 @@ func (n *Node) observeTerm() (term uint64, leader string) {
 	if known != "" {
 		v.leaderlessBeats, v.metLeader = 0, true
 		if v.leader != known {
-			v.leader, v.liveness = known, command.Pulse{}
+			v.leader, v.leaderSince, v.liveness, v.linkFault = known, time.Now(), command.Pulse{}, ""
 			v.changes++
 		}
 	}
@@ -199,7 +202,7 @@ func (n *Node) assessLeader() (f leaderView, why string) {
 	if why == "" {
 		return f, ""
 	}
-	f.Leaderless, f.Priority = true, n.cfg.LeaderPriority
+	f.Leaderless, f.Priority, f.Isolated = true, n.cfg.LeaderPriority, n.links().isolated(n.id)
 	f.Eligible = !stood && n.MayLead() && n.raft.State() == raft.Follower
 	f.LastTerm, f.LastIndex = n.lastEntry()
 	return f, why
@@ -225,6 +228,8 @@ func (n *Node) whyLeaderless() string {
 		return "the leader must not lead: " + p.Said.Unfit
 	case v.leader != "" && p.Said.Term == v.term && !p.Said.Leads:
 		return "the leader has stepped down"
+	case v.leader != "" && v.linkFault != "":
+		return v.linkFault
 	case v.leaderlessBeats >= patience:
 		return "no leader is known"
 	}

@@ -56,6 +56,8 @@ type leaderView struct {
 	LastIndex uint64 `json:"last_index"`
 	// Priority is its Config.LeaderPriority.
 	Priority int `json:"priority"`
+	// Isolated: faulty links keep it from leading a majority.
+	Isolated bool `json:"isolated,omitempty"`
 }
 
 // compareLogs compares how complete the logs of two voters are, as Raft does when
@@ -65,15 +67,15 @@ func compareLogs(a, b leaderView) int {
 }
 
 // chooseCandidate says which of the voters that find a term leaderless is to stand: of those
-// that can the one with the most complete log, then the highest priority, then the
-// first by id. All that know the same choose the same.
+// that can, one that is not isolated, then the one with the most complete log, then the highest
+// priority, then the first by id. All that know the same choose the same.
 func chooseCandidate(voters map[string]leaderView) string {
 	best := ""
 	for id, f := range voters {
 		if !f.Leaderless || !f.Eligible {
 			continue
 		}
-		if b, some := voters[best]; !some || cmp.Or(compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id)) > 0 {
+		if b, some := voters[best]; !some || cmp.Or(lastIf(b.Isolated, f.Isolated), compareLogs(f, b), cmp.Compare(f.Priority, b.Priority), strings.Compare(best, id)) > 0 {
 			best = id
 		}
 	}

@@ -289,14 +289,18 @@ type transferCandidate struct {
 
 // fitVoters are the other voters that could take over at once, as this leader knows
 // them: they reported just now, hold nearly all of the log, and can write to it. Their
-// contents are not known to be wrong.
+// contents are not known to be wrong, and their links are no worse than this node's.
 func (n *Node) fitVoters() []transferCandidate {
 	h, err := n.judgeHealth()
 	if err != nil {
 		return nil
 	}
 	var fit []transferCandidate
+	links := n.links()
 	for _, m := range h.Members {
+		if links.reach(m.ID) < links.reach(n.id) {
+			continue
+		}
 		if r, reported := n.reports.get(m.ID); reported && m.Voter && m.Healthy && r.differs == 0 && !r.Disk.Down() && m.ID != n.id {
 			fit = append(fit, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, well: r.Disk.Well()})
 		}

@@ -24,8 +24,9 @@ import (
 //  3. where a member still comes no further, another voter leads. For one member no voter
 //     gives leadership up twice within an hour.
 
-// watchdogPatience is how many election timeouts nothing may move before each step.
-const watchdogPatience = 3
+// watchdogPatience is how many election timeouts a member may make no progress before each step.
+// The leader itself gets leaderPatience, since all writes wait for it.
+const watchdogPatience, leaderPatience = 3, 2
 
 // watchdogMaxPause bounds the pause between two steps that change nothing, which doubles
 // behind the last one.
@@ -82,18 +83,21 @@ func (n *Node) judgeProgress(term uint64) {
 	now, last := time.Now(), n.raft.LastIndex()
 	answering, voters, moving := 1, 1, false
 	var behind []member
+	links := n.links()
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		id := string(s.ID)
 		if id == n.id {
 			continue
 		}
-		answers := n.answersWell(id, now)
+		_, faulty := links.fault(n.id, id) // no restart would repair that
+		answers := n.answersWell(id, now) && !faulty
 		r := n.parts.Transport.Replication(id)
 		if r.Term != term {
 			r.Index = 0
 		}
-		// What is on its way may take its time, unless it was refused again and again.
-		moves := r.Busy && r.Refusals < 3
+		// A request on its way may take its time, unless earlier ones were rejected again and
+		// again, or timed out on a link that is known to work.
+		moves := r.Busy && r.Refusals < 3 && !(r.Timeouts > 0 && links.verified(n.id, id, r.At, now.Add(-n.patience())))
 		if s.Suffrage == raft.Voter {
 			voters++
 			moving = moving || moves
@@ -106,12 +110,12 @@ func (n *Node) judgeProgress(term uint64) {
 	commit := n.raft.CommitIndex()
 	moving = moving || n.raftLog.writes(commit+1) // who watches the disk knows what is too long
 	stands := answering > voters/2 && !moving && (commit < last || n.group.FailedWithin(n.cfg.Heartbeat))
-	n.watchdog.observe(n.id, term, commit, stands, now, n.patience(), n.renewLeader)
+	n.watchdog.observe(n.id, term, commit, stands, now, leaderPatience*n.cfg.Heartbeat, n.renewLeader)
 	if n.watchdog.withoutProgress(n.id) > n.cfg.Heartbeat {
 		return
 	}
 	for _, m := range behind {
-		n.watchdog.observe(m.id, term, m.index, m.stands, now, n.patience(), n.unblockMember)
+		n.watchdog.observe(m.id, term, m.index, m.stands, now, n.patience()+4*n.parts.Transport.RoundTrip(m.id), n.unblockMember)
 	}
 }
 
@@ -128,7 +132,7 @@ func (n *Node) patience() time.Duration { return watchdogPatience * n.cfg.Heartb
 func (n *Node) answersWell(id string, now time.Time) bool {
 	link := n.parts.Transport.Link(id)
 	r, ok := n.reports.get(id)
-	return now.Sub(link.LastContact) < n.cfg.Heartbeat && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
+	return now.Sub(link.LastContact) < n.cfg.Heartbeat+n.parts.Transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
 }
 
 // observe takes in where somebody stands, and whether that is to be further. When it has been
@@ -172,7 +176,7 @@ func (w *watchdog) withoutProgress(id string) time.Duration {
 
 // stalled is that time, 0 when it is not long.
 func (n *Node) stalled(id string) time.Duration {
-	if t := n.watchdog.withoutProgress(id); t > n.patience() {
+	if t := n.watchdog.withoutProgress(id); t > n.patience()+4*n.parts.Transport.RoundTrip(id) {
 		return t
 	}
 	return 0

@@ -117,7 +117,7 @@ func (n *Node) admit(ctx context.Context, j join, cluster command.Cluster, membe
 		if old.Name != m.Name || old.ID == m.ID && old.RaftAddr == m.RaftAddr {
 			continue
 		}
-		short, cancel := context.WithTimeout(ctx, time.Second)
+		short, cancel := context.WithTimeout(ctx, time.Second+4*n.parts.Transport.RoundTrip(old.ID))
 		there, err := ask[pong](short, n.parts.Transport, old.RaftAddr, methodPing, nil)
 		cancel()
 		alive := err == nil && there.ID == old.ID && there.Incarnation != j.Incarnation

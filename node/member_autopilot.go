@@ -85,8 +85,9 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 		return nil
 	}
 	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.n.lastTerm()
+	links := p.n.links()
 	for _, m := range members {
-		st := p.memberHealth(m, term, &pilot)
+		st := p.memberHealth(m, term, &pilot, links)
 		st.home = m.Site == cluster.HomeSite
 		known[raft.ServerID(m.ID)] = p.server(m, st, &pilot)
 	}
@@ -108,7 +109,7 @@ func (p *pilot) server(m command.Member, st memberHealth, pilot *command.Autopil
 	switch {
 	case srv.IsLeader && p.n.Unfit() != nil, st.isDead(pilot):
 		srv.NodeStatus = autopilot.NodeFailed
-	case !srv.IsLeader && (!heard || r.Disk.Down()): // it is there, and not healthy
+	case st.degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // it is there, and not healthy
 		srv.NodeStatus = autopilot.NodeUnknown
 	}
 	return srv
@@ -117,11 +118,13 @@ func (p *pilot) server(m command.Member, st memberHealth, pilot *command.Autopil
 // memberHealth judges a member by its last report. What the leader wrote since then
 // the member cannot have reported, so it is compared with what the leader had then.
 // term is that of the leader's last entry.
-func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot) memberHealth {
+func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkMap) memberHealth {
 	st := memberHealth{role: m.Role, level: true}
 	if m.ID == p.n.id {
 		if err := p.n.Unfit(); err != nil {
 			st.because = err.Error()
+		} else if problem := p.n.problem(links, time.Now()); problem.kind == problemNoCommits || problem.kind == problemLink {
+			st.because, st.degraded = problem.text, true
 		}
 		return st
 	}
@@ -134,10 +137,16 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		st.silent, st.level, st.because = p.n.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
 		return st
 	}
-	st.silent, st.level, st.disk = p.n.cfg.Clock.Steady()-r.at, p.n.level(m.ID), r.Disk
-	switch {
+	st.silent, st.level, st.disk = p.n.overdue(m.ID, r), p.n.level(m.ID), r.Disk
+	switch fault, faulty := links.fault(p.n.id, m.ID); {
+	case faulty && fault.State.LosesLargeMessages():
+		st.because, st.degraded = fault.Describe(p.n.nameOf).Problem, true
 	case st.silent > reportGrace+pilot.LastContactThreshold:
-		st.because = fmt.Sprintf("its last report came %v ago", st.silent.Round(100*time.Millisecond))
+		st.because = fmt.Sprintf("its last report came %v ago", (p.n.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
+	case r.Degraded != "":
+		st.because, st.degraded = r.Degraded, true
+	case faulty:
+		st.because, st.degraded = fault.Describe(p.n.nameOf).Problem, true
 	case r.LastTerm != term:
 		st.because = fmt.Sprintf("its log ends in term %d, the leader's in %d", r.LastTerm, term)
 	case r.Disk.Down():
@@ -146,6 +155,12 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		st.because = fmt.Sprintf("it lacks %d entries of the log", r.lacks())
 	}
 	return st
+}
+
+// overdue returns the age of a member's report, less the round trip by which its reports are
+// further apart.
+func (n *Node) overdue(id string, r reported) time.Duration {
+	return max(n.cfg.Clock.Steady()-r.at-n.parts.Transport.RoundTrip(id), 0)
 }
 
 // levelEntries is how many entries a member may lack and still be called level.
@@ -174,7 +189,7 @@ func (p *pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*a
 		if string(id) == p.n.id {
 			stats[id] = &autopilot.ServerStats{LastTerm: p.n.lastTerm(), LastIndex: last}
 		} else if r, ok := p.n.reports.get(string(id)); ok {
-			silent := p.n.cfg.Clock.Steady() - r.at
+			silent := p.n.overdue(string(id), r)
 			stats[id] = &autopilot.ServerStats{
 				LastContact: max(silent-reportGrace, 0), LastTerm: r.LastTerm, LastIndex: last - min(r.lacks(), last),
 			}

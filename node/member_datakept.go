@@ -34,7 +34,7 @@ const (
 // DataKept asks the members at the addresses of cfg.Join whether a majority of the voters has
 // the cluster's data without this node, and can write. Nil: so one of them says.
 func DataKept(ctx context.Context, cfg Config, t Transport) error {
-	ctx, cancel := context.WithTimeout(ctx, keptLimit+keptPatience)
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, keptLimit+keptPatience))
 	defer cancel()
 	answers := make(chan error, len(cfg.Join))
 	for _, addr := range cfg.Join {

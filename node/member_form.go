@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -113,6 +114,17 @@ func (n *Node) initCluster(ctx context.Context) error {
 	return n.setMember(ctx, n.cfg.Self)
 }
 
+// greetTimeout is how long one address of Config.Join may keep the others waiting. The attempt to
+// connect goes on after it, so a distant node responds to a later greeting.
+const greetTimeout = 2 * time.Second
+
+// greet introduces this node to the node at addr, and returns that node's standing.
+func greet(ctx context.Context, t Transport, addr string, me candidate) (candidate, error) {
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, greetTimeout))
+	defer cancel()
+	return ask[candidate](ctx, t, addr, methodHello, me)
+}
+
 // discover finds a cluster to join, or forms one with the other candidates.
 func (n *Node) discover(ctx context.Context) error {
 	candidates := map[string]command.Member{n.id: n.cfg.Self}
@@ -124,7 +136,7 @@ func (n *Node) discover(ctx context.Context) error {
 		if addr == n.cfg.Self.RaftAddr || !given && slices.Contains(n.cfg.Join, addr) {
 			continue
 		}
-		they, err := ask[candidate](ctx, n.parts.Transport, addr, methodHello, me)
+		they, err := greet(ctx, n.parts.Transport, addr, me)
 		if err != nil {
 			if permanent(err) {
 				return err

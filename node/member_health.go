@@ -74,6 +74,9 @@ func (n *Node) judgeHealth() (command.Health, error) {
 	}
 	state := p.auto.GetState()
 	h.Healthy, h.FailureTolerance, h.Leader = state.Healthy, state.FailureTolerance, n.id
+	if !n.links().survivesWithout(n.id) {
+		h.FailureTolerance = 0
+	}
 	for i := range h.Members {
 		m := &h.Members[i]
 		if m.ID == n.id {
@@ -81,7 +84,7 @@ func (n *Node) judgeHealth() (command.Health, error) {
 			m.Disk = n.Disk().State
 		} else if r, ok := n.reports.get(m.ID); ok {
 			m.LastContact, m.LastTerm, m.LastIndex = n.cfg.Clock.Steady()-r.at, r.LastTerm, r.LastIndex
-			m.Disk = r.Disk
+			m.Disk, m.RoundTrip = r.Disk, n.parts.Transport.RoundTrip(m.ID)
 		}
 		s, ok := state.Servers[raft.ServerID(m.ID)]
 		if !ok {

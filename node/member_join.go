@@ -70,7 +70,7 @@ func permanent(err error) bool {
 // enterCluster takes the next step towards membership. done: the node is a member and
 // the members table is right about it.
 func (n *Node) enterCluster() (done bool, err error) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Wait)
+	ctx, cancel := context.WithTimeout(n.ctx, n.remoteTimeout(n.cfg.Wait, 8))
 	defer cancel()
 	if n.isKnownMember() {
 		return true, n.recheckMembership(ctx)
@@ -163,7 +163,7 @@ func (n *Node) announce(ctx context.Context) error {
 		if addr == n.cfg.Self.RaftAddr {
 			continue
 		}
-		short, cancel := context.WithTimeout(ctx, time.Second) // it may be at a home that is no more
+		short, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, time.Second)) // it may be at a home that is no more
 		_, err = n.askToJoin(short, addr)
 		cancel()
 		if err == nil || permanent(err) {
@@ -178,14 +178,14 @@ func (n *Node) announce(ctx context.Context) error {
 // says so. Who still is a member changes nothing by asking. Errors: command.ErrRemoved.
 func (n *Node) recheckMembership(ctx context.Context) error {
 	// After a start whoever is a member is heard at once, unless it is paused.
-	if since, heard := n.LastContact(); n.Paused() || since < time.Second || heard && since < command.SilentAfter {
+	if since, heard := n.LastContact(); n.Paused() || since < time.Second || heard && since < n.remoteTimeout(command.SilentAfter, 2) {
 		return nil
 	}
 	for _, addr := range n.knownAddresses() {
 		if addr == n.cfg.Self.RaftAddr {
 			continue
 		}
-		short, cancel := context.WithTimeout(ctx, time.Second)
+		short, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, time.Second))
 		_, err := n.askToJoin(short, addr)
 		cancel()
 		// What else is said may be by a stranger that has the address now.

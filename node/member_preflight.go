@@ -64,14 +64,13 @@ func preflightOne(ctx context.Context, t Transport, addr string, me candidate, c
 }
 
 // findCopyLimit is how long FindCopy looks: members that were started together
-// with this node get time to come up.
+// with this node get time to come up, and distant ones get time to respond.
 const findCopyLimit = 10 * time.Second
 
 // FindCopy looks for a member of the cluster at the addresses of cfg.Join, of
 // which a node without a state could take a copy. Nil: there is one.
 func FindCopy(ctx context.Context, cfg Config, clusterID string, t Transport) error {
-	ctx, cancel := context.WithTimeout(ctx, findCopyLimit)
-	defer cancel()
+	began := time.Now()
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no address of another member is given")
 	for {
@@ -79,9 +78,7 @@ func FindCopy(ctx context.Context, cfg Config, clusterID string, t Transport) er
 			if addr == cfg.Self.RaftAddr {
 				continue
 			}
-			short, cancel := context.WithTimeout(ctx, 2*time.Second)
-			they, err := ask[candidate](short, t, addr, methodHello, me)
-			cancel()
+			they, err := greet(ctx, t, addr, me)
 			switch {
 			case err != nil:
 				problem = err
@@ -91,7 +88,7 @@ func FindCopy(ctx context.Context, cfg Config, clusterID string, t Transport) er
 				problem = fmt.Errorf("%s is not a member of this cluster", addr)
 			}
 		}
-		if len(cfg.Join) == 0 {
+		if len(cfg.Join) == 0 || time.Since(began) >= anySiteTimeout(t, findCopyLimit) {
 			return problem
 		}
 		select {

@@ -40,6 +40,8 @@ type memberHealth struct {
 	silent time.Duration
 	disk   command.DiskState // as it reported it
 	level  bool              // it lacks next to nothing of the log
+	// degraded: it cannot get writes committed or read the current state.
+	degraded bool
 	// because is why the member is not healthy, empty when it is.
 	because string
 }

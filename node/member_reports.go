@@ -26,6 +26,8 @@ type Report struct {
 	FreeMiB uint64 `json:"free_mib,omitempty"`
 	// HistoryFrom is as in command.ReplicaStatus.
 	HistoryFrom uint64 `json:"history_from,omitempty"`
+	// Degraded is why the member cannot get writes committed or read the current state.
+	Degraded string `json:"degraded,omitempty"`
 }
 
 // reports holds the latest report of each member, on the leader.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -55,6 +56,10 @@ func (n *Node) CatchUp() command.CatchUp {
 func (n *Node) report(staleness time.Duration, known bool) Report {
 	disk := n.Disk()
 	r := Report{LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: n.cfg.LeaderPriority, HistoryFrom: n.parts.State.HistoryFrom()}
+	// The leader knows its own problems, and a report that arrives shows that it can be reached.
+	if p := n.problem(n.links(), time.Now()); p.kind == problemLink || p.kind == problemBehind {
+		r.Degraded = p.text
+	}
 	if known {
 		r.StalenessMS = staleness.Milliseconds()
 	}
@@ -102,6 +107,11 @@ func (n *Node) Status() command.NodeStatus {
 			}
 		}
 	}
+	links, now := n.links(), time.Now()
+	s.Degraded, s.FaultyLinks = n.problem(links, now).text, n.describeLinks(links.faulty(n.id))
+	if n.Paused() {
+		s.Degraded = "replication to it is paused"
+	}
 	switch failure := n.Failure(); {
 	case failure != nil:
 		s.NotReadyBecause = failure.Error()
@@ -115,10 +125,19 @@ func (n *Node) Status() command.NodeStatus {
 		s.NotReadyBecause = "it belongs to no cluster yet: " + *n.outside.Load()
 	case n.Learner() && n.parts.State.LastCertified().IsZero():
 		s.NotReadyBecause = "no complete copy yet"
-	case !n.Learner() && s.LeaderID == "":
-		s.NotReadyBecause = "no known leader" + n.refused()
-	case !n.Learner() && s.Cluster.ID == "":
+		if s.Degraded != "" {
+			s.NotReadyBecause += "; " + s.Degraded
+		}
+	case n.Learner() && !n.cfg.AskLeader: // its default reads need nobody else
+		s.Ready = true
+	case s.Degraded != "":
+		s.NotReadyBecause = s.Degraded
+	case s.LeaderID == "":
+		s.NotReadyBecause = "no known leader" + cmp.Or(n.refused(), n.because(links.faulty(n.id)))
+	case s.Cluster.ID == "":
 		s.NotReadyBecause = "no complete copy yet"
+	case !n.results(now).caughtUp:
+		s.NotReadyBecause = "it has not caught up with the leader since it started"
 	default:
 		s.Ready = true
 	}
@@ -132,13 +151,13 @@ type sitesAnswer struct {
 
 // Sites is the topology, with the members table's revision. Any node answers;
 // what only the leader knows (lag, contact) comes from it when it can be
-// reached within a second, and is left unknown when not. A paused copy does not ask.
+// reached within a second and two round trips, and is left unknown when not. A paused copy does not ask.
 func (n *Node) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 	if n.raft.State() == raft.Leader {
 		return n.leaderSites()
 	}
 	if leader := n.leaderID(); leader != "" && !n.Paused() {
-		short, cancel := context.WithTimeout(ctx, time.Second)
+		short, cancel := context.WithTimeout(ctx, n.remoteTimeout(time.Second, 2))
 		defer cancel()
 		if b, err := n.parts.Transport.Call(short, leader, methodSites, nil); err == nil {
 			var a sitesAnswer
@@ -163,7 +182,7 @@ func (n *Node) leaderSites() ([]command.Site, uint64, error) {
 			return
 		}
 		s.Lag, s.Disk, s.Priority = v.lag, v.report.Disk, v.report.Priority
-		s.DiskFree = v.report.FreeMiB << 20
+		s.DiskFree, s.Degraded = v.report.FreeMiB<<20, v.report.Degraded
 		s.Applied, s.Lineage = v.report.Revision, hex.EncodeToString(v.report.Lineage[:])
 		s.LastContact = v.since.Round(time.Millisecond).String()
 	})
@@ -190,9 +209,10 @@ func (n *Node) viewOf(id string, held uint64) memberView {
 	now := n.cfg.Clock.Steady()
 	v.report, v.heard = n.reports.get(id)
 	v.since = now - v.report.at
-	v.silent = !v.heard || v.since > command.SilentAfter
+	silentAfter := command.SilentAfter + 2*n.parts.Transport.RoundTrip(id)
+	v.silent = !v.heard || v.since > silentAfter
 	led := n.time.Load()
-	v.fresh = led == nil || now-led.since <= command.SilentAfter
+	v.fresh = led == nil || now-led.since <= silentAfter
 	v.level, _ = n.parts.State.Applied()
 	if v.heard {
 		v.place = max(v.report.Applied, held)
@@ -223,7 +243,7 @@ func (v *memberView) state() string {
 		return "unreachable"
 	case v.report.Disk.Down():
 		return string(v.report.Disk)
-	case v.lag.Entries > levelEntries:
+	case v.lag.Entries > levelEntries, v.lag.Entries > 0 && v.report.Degraded != "":
 		return "catching-up"
 	}
 	return "level"
@@ -262,7 +282,7 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 			s.Priority = n.cfg.LeaderPriority
 			lineage := view.Lineage()
 			disk := n.Disk()
-			s.Disk, s.DiskFree = disk.State, knownFree(disk)
+			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), n.problem(n.links(), time.Now()).text
 			s.Applied, s.Lineage, s.LastContact = view.Revision(), hex.EncodeToString(lineage[:]), "0s"
 			if s.Leader {
 				s.Lag = command.Lag{}

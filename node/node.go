@@ -46,9 +46,14 @@ type Node struct {
 	// retention is when the log was how long.
 	retention retention
 	// changed wakes those who wait for a leader.
-	changed   wake.Signal
-	detector  failureDetector
-	watchdog  watchdog
+	changed  wake.Signal
+	detector failureDetector
+	watchdog watchdog
+
+	availability  availability
+	homeRoundTrip atomic.Int64              // nanoseconds, see RoundTrip
+	lastLeader    atomic.Pointer[following] // see rememberedLeader
+
 	shortcuts shortcuts
 	leaderCtx leaderContext
 	deadlines deadline.Source
@@ -159,6 +164,9 @@ func (n *Node) Start() {
 		for {
 			select {
 			case <-ch:
+				if term, leader := n.raftTerm(); leader != "" {
+					n.lastLeader.Store(&following{leader, term})
+				}
 				n.leaderChanged(n.leaderID())
 				n.changed.Notify()
 			case <-n.stop:
@@ -173,6 +181,7 @@ func (n *Node) Start() {
 	n.loop(n.housekeeping)
 	n.loop(n.watchDisk)
 	n.loop(n.watchReplication)
+	n.loop(n.watchLinks)
 	n.loop(n.compaction)
 	n.loop(n.repairLoop)
 	n.loop(n.backfilling)
@@ -361,9 +370,10 @@ func (n *Node) State() State { return n.parts.State }
 
 // Probe is ReadIndex with lease, which also tells the leader how this node does,
 // and learns whether its contents are the leader's.
-func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (ReadIndex, error) {
-	leader := n.leaderID()
-	if leader == n.id && leader != "" {
+func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
+	began, leaderSays := time.Now(), ""
+	defer func() { n.availability.probed(began, p.Index, leaderSays, err) }()
+	if n.leaderID() == n.id {
 		return n.localIndex(ctx, true)
 	}
 	report := n.report(staleness, known)
@@ -374,6 +384,7 @@ func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (
 	p, rest, err := n.remoteIndex(ctx, methodProbe, req)
 	if err == nil && len(rest) > 0 {
 		n.judged(report, verdict(rest[0]))
+		leaderSays = string(rest[1:])
 	}
 	return p, err
 }

@@ -264,7 +264,7 @@ func (n *Node) remoteReadIndex(method uint8) (ReadIndex, error) {
 // remoteIndex is one request to the leader; rest is what the answer says beyond
 // the point.
 func (n *Node) remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
-	ctx, cancel := context.WithTimeout(parent, n.cfg.RoundTimeout)
+	ctx, cancel := context.WithTimeout(parent, n.remoteTimeout(n.cfg.RoundTimeout, 2))
 	defer cancel()
 	leader := n.leaderID()
 	if leader == "" || leader == n.id {

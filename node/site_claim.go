@@ -73,7 +73,7 @@ func (n *Node) releaseEpoch(p command.Promotion) {
 
 // sendClaim asks all other members at once.
 func (n *Node) sendClaim(c claim) error {
-	ctx, cancel := context.WithTimeout(n.ctx, reachLimit)
+	ctx, cancel := context.WithTimeout(n.ctx, anySiteTimeout(n.parts.Transport, reachLimit))
 	defer cancel()
 	_, members, err := n.clusterTable()
 	if err != nil {

@@ -95,7 +95,7 @@ func (n *Node) becomeHome(ctx context.Context, p command.Promotion) error {
 
 // isSuperseded reports whether a member that can be reached lives in a later epoch.
 func (n *Node) isSuperseded(ctx context.Context, members []command.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, reachLimit)
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, reachLimit))
 	defer cancel()
 	later := make(chan bool, len(members))
 	for _, m := range members {

@@ -116,7 +116,7 @@ func siteNames(members []command.Member) (names []string) {
 
 // promotionStatuses asks all members at once, and returns them in the order of their names.
 func (n *Node) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
-	ctx, cancel := context.WithTimeout(ctx, promotionStatusLimit)
+	ctx, cancel := context.WithTimeout(ctx, promotionStatusLimit+8*n.parts.Transport.RoundTrip(""))
 	defer cancel()
 	all := make([]command.Standing, len(members))
 	var asked sync.WaitGroup
@@ -181,7 +181,7 @@ func (n *Node) promotionStatus(ctx context.Context) command.Standing {
 // reaches lists the leader, if this node hears of one, and the voters of the
 // configuration that answer it.
 func (n *Node) reaches(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, reachLimit)
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, reachLimit))
 	defer cancel()
 	_, members, err := n.clusterTable()
 	if err != nil {

@@ -31,7 +31,7 @@ func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
 	if applied, _ := n.parts.State.Applied(); applied < n.unseen.entry.Load() || n.Paused() || n.Failure() != nil {
 		return false
 	}
-	short, cancel := n.deadlines.WithTimeoutCause(ctx, writeWait, nil)
+	short, cancel := n.deadlines.WithTimeoutCause(ctx, n.remoteTimeout(writeWait, 2), nil)
 	defer cancel()
 	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: n.leaderID()}, error(nil)
 	if p.Index == 0 { // the leader did not say: what it has committed by now is enough

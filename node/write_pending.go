@@ -249,7 +249,7 @@ const maxAskPause = 200 * time.Millisecond
 
 // ask asks the leader that a write was handed to whether it is decided.
 func (n *Node) ask(ctx context.Context, w *pendingWrite, leader string) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.RoundTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(n.cfg.RoundTimeout, 2))
 	defer cancel()
 	n.pendingWrites.askingLeader(w, cancel)
 	var req []byte

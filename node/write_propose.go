@@ -22,13 +22,16 @@ import (
 // over again when it is certain that it has not happened and will not (pendingWrites): a
 // second one could undo what another client wrote in between.
 //
-// Errors: command.ErrNoLeader, no leader was found and nothing happened;
+// Errors: command.ErrNoLeader, no leader was found or it commits nothing, and nothing happened;
 // command.ErrDataFull, the leader takes no puts; command.ErrAnswerTooLarge and
 // command.ErrBusy, it does not take this one, or not now; command.ErrOutcomeUnknown, the
 // leader or the way to it was lost while the write was under way, and what became
 // of it was not learnt in time.
 func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := command.Validate(c); err != nil {
+		return command.Result{}, err
+	}
+	if err := n.awaitAvailability(ctx); err != nil {
 		return command.Result{}, err
 	}
 	var (
@@ -246,7 +249,7 @@ func (n *Node) admitWrite(w groupcommit.Write) error {
 // nothing was done because there is another one, or none yet. It gives up after
 // Config.Wait, and at once while this copy is paused.
 func (n *Node) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
-	ctx, cancel := n.deadlines.WithTimeoutCause(ctx, n.cfg.Wait, command.ErrNoLeader)
+	ctx, cancel := n.deadlines.WithTimeoutCause(ctx, n.remoteTimeout(n.cfg.Wait, 3), command.ErrNoLeader)
 	defer cancel()
 	var last error
 	for {
@@ -268,6 +271,9 @@ func (n *Node) withLeader(ctx context.Context, do func(ctx context.Context, lead
 		case <-time.After(retryInterval):
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), command.ErrNoLeader) {
+				if p := n.problem(n.links(), time.Now()); p.kind != noProblem {
+					return command.ErrNoLeader.With("%s", p.text)
+				}
 				if last != nil && !errors.Is(last, command.ErrNotLeader) {
 					return command.ErrNoLeader.With("%v", last)
 				}
@@ -347,7 +353,10 @@ func (n *Node) leaderID() string {
 	if f := n.disk.follows.Load(); f != nil {
 		return f.id
 	}
-	return n.raftLeader()
+	if id := n.raftLeader(); id != "" {
+		return id
+	}
+	return n.rememberedLeader()
 }
 
 // raftLeader is the leader as Raft knows it.

@@ -56,6 +56,8 @@ type Node interface {
 	Self() command.Member
 	Learner() bool
 	KnowsLeader() bool
+	// RoundTrip is the round trip to the home site, by which waits for the leader grow.
+	RoundTrip() time.Duration
 	LastContact() (since time.Duration, ok bool)
 	CatchUp() command.CatchUp
 	CaughtUp(command.CatchUp)
@@ -162,14 +164,39 @@ func (r *Replica) probe() {
 		if !r.node.Paused() {
 			r.probeOnce()
 		}
-		select {
-		case <-tick.C:
-		case <-r.resumed:
-		case <-r.stop:
+		if !r.awaitNextProbe(tick.C) {
 			return
 		}
 	}
 }
+
+// awaitNextProbe returns at the next tick, or as soon as a node without a leader has found one,
+// since a voter is not ready until a probe has succeeded. It returns false when the replica stops.
+func (r *Replica) awaitNextProbe(tick <-chan time.Time) bool {
+	for leaderless := r.failed.Load() > 0 && !r.node.KnowsLeader(); ; {
+		var look <-chan time.Time
+		if leaderless {
+			look = time.After(leaderPoll)
+		}
+		select {
+		case <-look:
+			if !r.node.KnowsLeader() {
+				continue
+			}
+		case <-tick:
+		case <-r.resumed:
+		case <-r.stop:
+			return false
+		}
+		return true
+	}
+}
+
+// leaderPoll is how often a node without a leader looks for one between two probes.
+const leaderPoll = 25 * time.Millisecond
+
+// contactLimit is Config.ContactLimit for this node's distance from the leader.
+func (r *Replica) contactLimit() time.Duration { return r.cfg.ContactLimit + 2*r.node.RoundTrip() }
 
 func (r *Replica) probeOnce() {
 	t, known := r.cert.get()
@@ -183,7 +210,7 @@ func (r *Replica) probeOnce() {
 	r.failed.Store(0)
 	began := r.clock.Steady()
 	before := time.Duration(r.lastSuccess.Swap(int64(began)))
-	away := !known || before == 0 || began-before > r.cfg.ContactLimit
+	away := !known || before == 0 || began-before > r.contactLimit()
 	if r.waiting.Load() >= maxWaiting {
 		return // the leader knows how this copy does; enough points are waited for
 	}
@@ -307,7 +334,7 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 	asOf, known = r.cert.get()
 	switch {
 	case o.MaxStale > 0 && (fresh || !known || age(asOf, r.clock) > o.MaxStale):
-		short, cancel := context.WithTimeout(ctx, r.cfg.BoundedWait)
+		short, cancel := context.WithTimeout(ctx, r.cfg.BoundedWait+2*r.node.RoundTrip())
 		t, err := r.awaitReadIndex(short, false)
 		cancel()
 		if err == nil {
@@ -338,7 +365,7 @@ func (r *Replica) awaitReadIndex(ctx context.Context, lease bool) (node.Instant,
 	if err != nil {
 		return node.Instant{}, err
 	}
-	short, cancel := r.deadlines.WithTimeoutCause(ctx, r.cfg.Wait, nil)
+	short, cancel := r.deadlines.WithTimeoutCause(ctx, r.cfg.Wait+2*r.node.RoundTrip(), nil)
 	defer cancel()
 	if err := r.node.Await(short, p); err != nil {
 		switch {
@@ -360,7 +387,7 @@ func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) erro
 	}
 	wait := o.Wait
 	if wait <= 0 {
-		wait = DefaultMinIndexWait
+		wait = DefaultMinIndexWait + 2*r.node.RoundTrip()
 	}
 	short, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -446,6 +473,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 		Running: r.node.Failure() == nil && !r.node.Paused(), Mode: "voter", FailedRequests: r.failed.Load(), SecondsSinceLastSuccess: -1,
 		Applied: n.Revision, AppliedIndex: n.AppliedIndex, Lineage: hex.EncodeToString(n.Lineage[:]), Staleness: -1, LastCatchUp: r.node.CatchUp(),
 		HistoryFrom: r.state.HistoryFrom(), Diverged: r.node.Diverged(), Damaged: r.state.Damaged(), Disk: n.Disk.State,
+		Degraded: n.Degraded, FaultyLinks: n.FaultyLinks,
 	}
 	switch {
 	case n.State == "Leader":
@@ -465,7 +493,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	if t := r.state.LastCertified(); !t.IsZero() {
 		s.FreshAsOf = t.UTC().Format(time.RFC3339Nano)
 	}
-	failure := r.node.Failure()
+	failure, limit := r.node.Failure(), r.contactLimit()
 	switch {
 	case errors.Is(failure, command.ErrFenced):
 		s.Status = "fenced"
@@ -479,9 +507,9 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 		s.Status = "damaged"
 	case !s.Running:
 		s.Status = "paused"
-	case contact > r.cfg.ContactLimit && now-time.Duration(r.resumedAt.Load()) <= r.cfg.ContactLimit:
+	case contact > limit && now-time.Duration(r.resumedAt.Load()) <= limit:
 		s.Status = "catching-up" // it was paused, and has not been out of contact since
-	case contact > r.cfg.ContactLimit, contact < 0 && now-r.began > r.cfg.ContactLimit:
+	case contact > limit, contact < 0 && now-r.began > limit:
 		s.Status = "cut-off"
 	case contact < 0:
 		s.Status = "starting"

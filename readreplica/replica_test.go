@@ -177,6 +177,7 @@ func (n *fakeNode) CaughtUp(c command.CatchUp) {
 	defer n.mu.Unlock()
 	n.caughtUp = c
 }
+func (n *fakeNode) RoundTrip() time.Duration   { return 0 }
 func (n *fakeNode) Failure() error             { return nil }
 func (n *fakeNode) Status() command.NodeStatus { return command.NodeStatus{State: "Learner"} }
 

@@ -1,0 +1,37 @@
+package node
+
+import (
+	"cmp"
+	"time"
+)
+
+// RoundTrip returns the measured round trip from this node to the home site. It is 0 at home.
+func (n *Node) RoundTrip() time.Duration { return time.Duration(n.homeRoundTrip.Load()) }
+
+// updateRoundTrip takes the round trip to the leader, or the longest if that is not known.
+func (n *Node) updateRoundTrip() {
+	if t := n.parts.Transport; !n.cfg.Home {
+		n.homeRoundTrip.Store(int64(cmp.Or(t.RoundTrip(n.leaderID()), t.RoundTrip(""))))
+	}
+}
+
+// remoteTimeout extends a timeout that suits the home site by the given number of round trips to it.
+func (n *Node) remoteTimeout(base time.Duration, trips int) time.Duration {
+	return base + time.Duration(trips)*n.RoundTrip()
+}
+
+// anySiteTimeout extends a timeout so that a request can reach any other site, also over a new
+// connection. That takes a round trip each for TCP, TLS, the introduction and the request.
+func anySiteTimeout(t Transport, base time.Duration) time.Duration { return base + 4*t.RoundTrip("") }
+
+// rememberedLeader returns the leader that a node at a remote site still follows, although Raft has
+// forgotten it. The leader sends a heartbeat only after the response to the last one, so over a long
+// link they come less often than Raft expects.
+func (n *Node) rememberedLeader() string {
+	last := n.lastLeader.Load()
+	if last == nil || n.RoundTrip() == 0 || last.term != n.raft.CurrentTerm() ||
+		time.Since(n.raft.LastContact()) > n.remoteTimeout(n.cfg.Heartbeat, 2) {
+		return ""
+	}
+	return last.id
+}

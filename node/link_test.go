@@ -1,0 +1,402 @@
+package node_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/simnet"
+	"github.com/holdfast-db/holdfast/node"
+)
+
+// recoveryLimit is how soon after a grey failure writes must succeed again.
+const recoveryLimit = 5 * time.Second
+
+func (c *cluster) network() *simnet.Network {
+	network, _ := networks.Load(c.t)
+	return network.(*simnet.Network)
+}
+
+func (m *member) hostName() string {
+	name, _, _ := strings.Cut(m.addr, ":")
+	return name
+}
+
+// impair gives the links from each of from to each of to a grey fault, and heals all others.
+func (c *cluster) impair(g simnet.Grey, from, to []*member) {
+	faults := map[simnet.Direction]simnet.Grey{}
+	for _, a := range from {
+		for _, b := range to {
+			if a != b {
+				faults[simnet.Direction{From: a.hostName(), To: b.hostName()}] = g
+			}
+		}
+	}
+	c.network().SetGrey(faults)
+}
+
+// settled returns the leader once all members are ready and their links have been probed.
+func (c *cluster) settled() *member {
+	c.t.Helper()
+	eventually(c.t, "all members are ready", func() bool {
+		for _, m := range c.members {
+			if s := m.n.Load().Status(); !s.Ready || s.Degraded != "" || len(s.FaultyLinks) > 0 {
+				return false
+			}
+		}
+		voters := slices.DeleteFunc(c.others(nil), func(m *member) bool { return m.cfg.Self.Role != command.RoleVoter })
+		for _, m := range voters {
+			sound := slices.DeleteFunc(m.tr.LinkProbes(), func(p command.LinkProbe) bool {
+				return p.State != command.LinkOK || p.Latest.Sub(p.Since) < time.Second
+			})
+			if len(sound) < len(voters)*(len(voters)-1) {
+				return false
+			}
+		}
+		return true
+	})
+	return c.leader()
+}
+
+// writesResume checks that a large write at each of the members succeeds within recoveryLimit.
+func writesResume(t *testing.T, members ...*member) {
+	t.Helper()
+	began := time.Now()
+	var all sync.WaitGroup
+	for _, m := range members {
+		all.Go(func() {
+			var err error
+			for time.Since(began) < 3*recoveryLimit {
+				if _, err = m.put("large", strings.Repeat("x", 300<<10)); err == nil {
+					break
+				}
+			}
+			if took := time.Since(began); err != nil || took > recoveryLimit {
+				t.Errorf("a write at %s took %v: %v", m.name, took, err)
+			}
+		})
+	}
+	all.Wait()
+}
+
+// keepsLeader writes at m for a minute, and checks that no election takes place after the first
+// recoveryLimit.
+func (c *cluster) keepsLeader(m *member) {
+	c.t.Helper()
+	tick := time.NewTicker(recoveryLimit)
+	defer tick.Stop()
+	<-tick.C
+	term := m.n.Load().Raft().CurrentTerm()
+	for range time.Minute / recoveryLimit {
+		m.mustPut("k", strings.Repeat("x", 4<<10))
+		<-tick.C
+	}
+	if now := m.n.Load().Raft().CurrentTerm(); now != term {
+		c.t.Errorf("the term went from %d to %d", term, now)
+	}
+}
+
+// says waits until a member's status gives a reason that contains all the parts.
+func (m *member) says(field func(command.NodeStatus) string, parts ...string) {
+	m.t.Helper()
+	var said string
+	defer func() {
+		if m.t.Failed() {
+			m.t.Logf("%s says %q", m.name, said)
+		}
+	}()
+	eventually(m.t, fmt.Sprintf("%s says %q", m.name, parts), func() bool {
+		said = field(m.n.Load().Status())
+		return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(said, part) })
+	})
+}
+
+func notReady(s command.NodeStatus) string { return s.NotReadyBecause }
+func degraded(s command.NodeStatus) string { return s.Degraded }
+
+var greyFaults = map[string]simnet.Grey{
+	"large packets lost": {MaxPacket: 1400},
+	"huge packets lost":  {MaxPacket: 32 << 10},
+	"port blocked":       {PortBlocked: true},
+	"calls blocked":      {Preface: "HFDT\x01\x02"},
+	"40 KB per second":   {Rate: 40_000},
+	"2 KB per second":    {Rate: 2000},
+}
+
+func TestLinks_LeaderWithFaultyLinksIsReplaced(t *testing.T) {
+	for name, fault := range greyFaults {
+		for _, direction := range []string{"outbound", "inbound"} {
+			t.Run(name+"/"+direction, func(t *testing.T) {
+				simulated(t, func(t *testing.T) {
+					c := newCluster(t, nil)
+					old := c.settled()
+					from, to := []*member{old}, c.others(old)
+					if direction == "inbound" {
+						from, to = to, from
+					}
+					c.impair(fault, from, to)
+					writesResume(t, c.others(old)...)
+					c.keepsLeader(c.others(old)[0])
+					c.network().SetGrey(nil)
+					c.settled()
+					c.level()
+				})
+			})
+		}
+	}
+}
+
+// Both ends of the faulty link belong to a majority that works, and only the third voter can serve
+// them both.
+func TestLinks_LeadershipMovesToTheVoterThatReachesAll(t *testing.T) {
+	for name, fault := range greyFaults {
+		for _, direction := range []string{"outbound", "inbound"} {
+			t.Run(name+"/"+direction, func(t *testing.T) {
+				simulated(t, func(t *testing.T) {
+					c := newCluster(t, nil)
+					old := c.settled()
+					from, to := []*member{old}, c.followersOf(old)[:1]
+					if direction == "inbound" {
+						from, to = to, from
+					}
+					c.impair(fault, from, to)
+					writesResume(t, c.others(nil)...)
+					c.keepsLeader(old)
+					writesResume(t, c.others(nil)...)
+					if h, err := old.n.Load().Health(t.Context()); err != nil || fault.MaxPacket == 1400 && h.FailureTolerance != 0 {
+						t.Errorf("failure tolerance %d, %v; the other two voters cannot do without the leader", h.FailureTolerance, err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestLinks_FiveVotersFindALeaderThatReachesAll(t *testing.T) {
+	for cut := 1; cut <= 4; cut++ {
+		t.Run(fmt.Sprint(cut, " faulty links"), func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				c := newCluster(t, nil)
+				c.add("n4", "home", command.RoleVoter)
+				c.add("n5", "home", command.RoleVoter)
+				old := c.settled()
+				c.impair(simnet.Grey{MaxPacket: 1400}, []*member{old}, c.others(old)[:cut])
+				served := c.others(old)
+				if cut <= 2 {
+					served = append(served, old)
+				}
+				writesResume(t, served...)
+			})
+		})
+	}
+}
+
+func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, func(cfg *node.Config) {
+			if cfg.LeaderHoldOff = time.Second; cfg.Self.Name == "n1" {
+				cfg.LeaderPriority = 1
+			}
+		})
+		n1, n2, n3 := c.members["n1"], c.members["n2"], c.members["n3"]
+		eventually(t, "n1 leads", func() bool { return c.settled() == n1 })
+		c.impair(simnet.Grey{MaxPacket: 1400}, []*member{n1}, []*member{n2})
+		eventually(t, "n3 leads", func() bool { return c.leader() == n3 })
+		c.keepsLeader(n2)
+	})
+}
+
+func TestLinks_DeadConnectionsAreReplaced(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		c.settled()
+		c.impair(simnet.Grey{OldConnsDead: true}, c.others(nil), c.others(nil))
+		writesResume(t, c.others(nil)...)
+	})
+}
+
+func TestLinks_FollowerFaultsCauseNoElection(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		leader := c.settled()
+		follower, term := c.followersOf(leader)[0], leader.n.Load().Raft().CurrentTerm()
+		for _, fault := range []simnet.Grey{{MaxPacket: 1400}, {PortBlocked: true}, {Preface: "HFDT\x01\x02"}, {Rate: 2000}} {
+			for _, ends := range [][2][]*member{{{follower}, c.others(follower)}, {c.others(follower), {follower}}} {
+				c.impair(fault, ends[0], ends[1])
+				eventually(t, "the fault is found", func() bool { return len(leader.n.Load().Status().FaultyLinks) > 0 })
+				c.network().SetGrey(nil)
+				c.settled()
+			}
+		}
+		for range 5 {
+			follower.stop()
+			eventually(t, "the fault is found", func() bool { return len(leader.n.Load().Status().FaultyLinks) > 0 })
+			follower.start()
+			c.settled()
+		}
+		if now := leader.n.Load().Raft().CurrentTerm(); now != term {
+			t.Errorf("the term went from %d to %d", term, now)
+		}
+	})
+}
+
+func TestAvailability_VoterNamesItsFaultyLink(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		leader := c.settled()
+		follower := c.followersOf(leader)[0]
+		c.impair(simnet.Grey{MaxPacket: 1400}, []*member{follower}, c.others(follower))
+		link := fmt.Sprintf("large messages from %s to %s", follower.name, leader.name)
+		follower.says(notReady, link)
+		eventually(t, "autopilot names the link", func() bool {
+			h, err := leader.n.Load().Health(t.Context())
+			return err == nil && !h.Healthy && slices.ContainsFunc(h.Members, func(m command.MemberHealth) bool {
+				return m.Name == follower.name && strings.Contains(m.UnhealthyBecause, link)
+			})
+		})
+		if s := leader.n.Load().Status(); !s.Ready {
+			t.Errorf("the leader is not ready: %s", s.NotReadyBecause)
+		}
+	})
+}
+
+func TestAvailability_LearnerNamesItsFaultyLinkAndStaysReady(t *testing.T) {
+	for name, tc := range map[string]struct {
+		fault    simnet.Grey
+		outbound bool
+		want     string
+	}{
+		"large packets lost inbound":  {simnet.Grey{MaxPacket: 1400}, false, "large messages from n"},
+		"large packets lost outbound": {simnet.Grey{MaxPacket: 1400}, true, "large messages from e1 to n"},
+		"its port blocked":            {simnet.Grey{PortBlocked: true}, false, "cannot connect to e1"},
+		"the voters' ports blocked":   {simnet.Grey{PortBlocked: true}, true, "e1 cannot connect to n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				c := newCluster(t, nil)
+				e := c.add("e1", "east", command.RoleLearner)
+				c.settled()
+				from, to := c.others(e), []*member{e}
+				if tc.outbound {
+					from, to = to, from
+				}
+				c.impair(tc.fault, from, to)
+				_, _ = e.put("large", strings.Repeat("x", 4<<10)) // it runs into the fault, or its entry does
+				e.says(degraded, tc.want)
+				if s := e.n.Load().Status(); !s.Ready {
+					t.Errorf("the learner is not ready: %s", s.NotReadyBecause)
+				}
+				c.network().SetGrey(nil)
+				c.settled()
+			})
+		})
+	}
+}
+
+// When every link loses large packets, no other leader would do better.
+func TestAvailability_WritesAreRejectedEarlyWhileNothingCommits(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		leader := c.settled()
+		term := leader.n.Load().Raft().CurrentTerm()
+		c.impair(simnet.Grey{MaxPacket: 1400}, c.others(nil), c.others(nil))
+		if _, err := leader.put("large", strings.Repeat("x", 4<<10)); !errors.Is(err, command.ErrOutcomeUnknown) {
+			t.Fatalf("the large write: %v", err)
+		}
+		for range 10 {
+			for _, m := range c.others(nil) {
+				m.says(notReady, "has committed nothing", "large messages from "+leader.name)
+				began := time.Now()
+				_, err := m.put("rejected", "x")
+				if took := time.Since(began); !errors.Is(err, command.ErrNoLeader) || !strings.Contains(err.Error(), "large messages") || took > 2*time.Second {
+					t.Fatalf("a write at %s ended after %v with %v", m.name, took, err)
+				}
+			}
+		}
+		if now := leader.n.Load().Raft().CurrentTerm(); now != term {
+			t.Errorf("the term went from %d to %d", term, now)
+		}
+		c.network().SetGrey(nil)
+		c.settled()
+		if _, err := leader.read("rejected", command.ReadOptions{Mode: command.ReadConsistent}); !errors.Is(err, command.ErrKeyNotFound) {
+			t.Errorf("reading a rejected write: %v", err)
+		}
+	})
+}
+
+func TestAvailability_WritesAreRejectedEarlyWithoutAQuorum(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		m := c.followersOf(c.settled())[0]
+		for _, other := range c.others(m) {
+			other.stop()
+		}
+		for range 2 { // the first write waits for an election
+			if _, err := m.put("k", "v"); err == nil {
+				t.Fatal("a write succeeded without a quorum")
+			}
+		}
+		began := time.Now()
+		_, err := m.put("k", "v")
+		if took := time.Since(began); !errors.Is(err, command.ErrNoLeader) || !strings.Contains(err.Error(), m.name+" cannot connect to") || took > 2*time.Second {
+			t.Errorf("the write ended after %v with %v", took, err)
+		}
+		c.others(m)[0].start()
+		c.leader()
+		m.mustPut("k", "v")
+	})
+}
+
+func TestAvailability_VoterThatIsBehindIsNotReady(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, gates := gatedCluster(t, 0)
+		follower := c.followersOf(c.settled())[0]
+		gates[follower.name].close()
+		c.write("k", "v")
+		follower.says(notReady, "behind the leader")
+		gates[follower.name].open()
+		c.settled()
+	})
+}
+
+func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
+	for _, roundTrip := range []time.Duration{600 * time.Millisecond, 1100 * time.Millisecond, command.MaxRoundTrip} {
+		for _, when := range []string{"from the start", "all of a sudden"} {
+			t.Run(fmt.Sprint(roundTrip, " ", when), func(t *testing.T) {
+				simulated(t, func(t *testing.T) {
+					c := newCluster(t, nil)
+					e := c.prepare("e1", "east", command.RoleLearner, nil)
+					if when == "all of a sudden" {
+						e.start()
+						c.settled()
+					}
+					c.network().SetLine(e.name, simnet.Line{Latency: roundTrip / 2})
+					if !e.running {
+						e.start()
+					}
+					eventually(t, "the round trip is measured", func() bool { return e.n.Load().RoundTrip() >= roundTrip })
+					leader := c.settled()
+					eventually(t, "a first write", func() bool { _, err := e.put("k", "v"); return err == nil })
+					for i := range 10 {
+						value := fmt.Sprint(i, strings.Repeat("x", 100<<10))
+						if res, shown := e.writeAndAwait(&command.Put{Key: "k", Value: []byte(value)}); !res.OK || !shown {
+							t.Fatalf("write %d: %+v, shown at the learner: %v", i, res, shown)
+						}
+						if got, err := e.read("k", command.ReadOptions{Mode: command.ReadConsistent}); err != nil || got != value {
+							t.Fatalf("consistent read %d: %v", i, err)
+						}
+						h, err := leader.n.Load().Health(t.Context())
+						if s := e.replica.ReplicaStatus(); s.Status == "cut-off" || s.Degraded != "" || err != nil || i > 0 && !h.Healthy {
+							t.Fatalf("after write %d the learner is %s (%s); health: %+v, %v", i, s.Status, s.Degraded, h, err)
+						}
+					}
+				})
+			})
+		}
+	}
+}

@@ -1,0 +1,196 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Heartbeats are small and travel on connections that the leader makes, so Raft sees nothing wrong
+// with a leader whose entries are lost, or to which no follower can connect. The voters therefore
+// probe their links with full-size messages and act on the results:
+//
+//   - If the leader cannot serve a majority, the others elect a new one (leader_detector.go).
+//   - If it serves a majority, but another voter would serve more, it transfers leadership.
+//
+// A node without a vote probes only while it has trouble, to name the cause. That spares the WAN.
+
+const (
+	// linkChecks is how often the links are looked at within Config.Heartbeat.
+	linkChecks = 10
+	// linkLogDelay is for how many heartbeats a fault must last before it is logged.
+	linkLogDelay = 2
+	// linkTransferMemory is for how long a transfer for the sake of a voter delays the next one.
+	linkTransferMemory = 5 * time.Minute
+)
+
+// linkWatch is the state of the loop that acts on link probes. It belongs to that loop.
+type linkWatch struct {
+	probeUntil   time.Time               // a node without a vote probes until then
+	nextTransfer time.Time               // the earliest time for another transfer
+	transfers    map[string]linkTransfer // by the voter for whose sake they were made
+	logged       map[[2]string]bool      // faulty links that are in the log, by their ends
+	problem      problemKind             // the last one that was logged
+}
+
+// linkTransfer counts the recent transfers of leadership for the sake of one voter.
+type linkTransfer struct {
+	count int
+	last  time.Time
+}
+
+// watchLinks keeps the probes and this node's availability up to date until the node stops.
+func (n *Node) watchLinks() {
+	tick := time.NewTicker(n.cfg.Heartbeat / linkChecks)
+	defer tick.Stop()
+	defer n.parts.Transport.MonitorLinks(nil, nil, n.cfg.Heartbeat)
+	w := linkWatch{transfers: map[string]linkTransfer{}, logged: map[[2]string]bool{}}
+	for {
+		now, links := time.Now(), n.links()
+		n.updateRoundTrip()
+		n.chooseLinks(&w, links, now)
+		if n.raft.State() == raft.Leader {
+			n.transferForLinks(&w, links, now)
+		} else {
+			n.judgeLeaderLinks(links)
+		}
+		n.logLinks(&w, links, now)
+		n.updateAvailability(&w, links, now)
+		select {
+		case <-tick.C:
+		case <-n.stop:
+			return
+		}
+	}
+}
+
+// links returns what this node knows about links now.
+func (n *Node) links() linkMap {
+	voters, self := n.voters()
+	if self == 1 {
+		voters = append(voters, n.id)
+	}
+	return linkMap{voters: voters, probes: n.parts.Transport.LinkProbes()}
+}
+
+// chooseLinks tells the transport which links to probe.
+func (n *Node) chooseLinks(w *linkWatch, links linkMap, now time.Time) {
+	var voters, others []string
+	switch leader := n.leaderID(); {
+	case n.Failure() != nil || n.Paused():
+	case slices.Contains(links.voters, n.id):
+		voters, _ = n.voters()
+	default:
+		if n.inTrouble(now) || len(links.faulty(n.id)) > 0 {
+			w.probeUntil = now.Add(n.remoteTimeout(2*n.cfg.Wait, 12)) // long enough for two failures
+		}
+		if others = links.voters; leader != "" {
+			others = []string{leader}
+		}
+		if now.After(w.probeUntil) {
+			others = nil
+		}
+	}
+	n.parts.Transport.MonitorLinks(voters, others, n.cfg.Heartbeat)
+}
+
+// judgeLeaderLinks tells the failure detector whether the leader's links speak against it.
+func (n *Node) judgeLeaderLinks(links linkMap) {
+	v := &n.detector
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	was := v.linkFault
+	v.linkFault = ""
+	if v.leader != "" && v.leader != n.id {
+		if fault, against := links.againstLeader(n.id, v.leader, v.leaderSince); against {
+			v.linkFault = fault.Describe(n.nameOf).Problem
+		}
+	}
+	if (was == "") != (v.linkFault == "") {
+		n.wakeDetector()
+	}
+}
+
+// transferForLinks transfers leadership to a voter with better links, if there is one.
+func (n *Node) transferForLinks(w *linkWatch, links linkMap, now time.Time) {
+	if links.reach(n.id) == len(links.voters) || now.Before(w.nextTransfer) || len(n.transferring) > 0 {
+		return
+	}
+	var candidates []string
+	for _, v := range n.fitVoters() {
+		if v.well {
+			candidates = append(candidates, v.id)
+		}
+	}
+	for id, t := range w.transfers {
+		if now.Sub(t.last) > linkTransferMemory {
+			delete(w.transfers, id)
+		}
+	}
+	stable := func(voter string) time.Duration { return n.cfg.Heartbeat << w.transfers[voter].count }
+	to, gained, fault := links.betterLeader(n.id, candidates, n.cfg.Heartbeat/linkChecks, stable, now)
+	if to == "" {
+		return
+	}
+	w.transfers[gained] = linkTransfer{w.transfers[gained].count + 1, now}
+	w.nextTransfer = now.Add(n.cfg.Heartbeat)
+	n.log.Warn("transferring leadership to a voter with better links", "to", n.nameOf(to), "because", fault.Describe(n.nameOf).Problem)
+	n.loop(func() {
+		ctx, cancel := context.WithTimeout(n.ctx, transferPatience)
+		defer cancel()
+		if err := n.transferLeadership(ctx, to); err != nil {
+			n.log.Warn("leadership was not transferred", "to", n.nameOf(to), "error", err)
+		}
+	})
+}
+
+// logLinks logs each faulty link of this node once, and again when it works.
+func (n *Node) logLinks(w *linkWatch, links linkMap, now time.Time) {
+	current := map[[2]string]bool{}
+	for _, p := range links.faulty(n.id) {
+		ends := [2]string{min(p.From, p.To), max(p.From, p.To)}
+		current[ends] = true
+		if !w.logged[ends] && now.Sub(p.Since) > linkLogDelay*n.cfg.Heartbeat {
+			w.logged[ends] = true
+			l := p.Describe(n.nameOf)
+			n.log.Warn("a link is faulty", "from", l.From, "to", l.To, "problem", l.Problem)
+		}
+	}
+	for ends := range w.logged {
+		if current[ends] {
+			continue
+		}
+		delete(w.logged, ends)
+		if len(links.between(ends[0], ends[1])) > 0 { // otherwise it is just not probed any more
+			n.log.Info("a link works again", "between", n.nameOf(ends[0]), "and", n.nameOf(ends[1]))
+		}
+	}
+}
+
+// describeLinks returns the faults in words, one for each direction of a link.
+func (n *Node) describeLinks(faults []command.LinkProbe) (links []command.FaultyLink) {
+	for _, p := range faults {
+		l := p.Describe(n.nameOf)
+		if !slices.ContainsFunc(links, func(o command.FaultyLink) bool { return o.From == l.From && o.To == l.To }) {
+			links = append(links, l)
+		}
+	}
+	return links
+}
+
+// nameOf returns the name of a member, or its id if the name is not known.
+func (n *Node) nameOf(id string) string {
+	if id == n.id {
+		return n.cfg.Self.Name
+	}
+	for _, m := range n.parts.State.Members() {
+		if m.ID == id {
+			return m.Name
+		}
+	}
+	return id
+}
