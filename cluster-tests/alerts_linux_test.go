@@ -41,7 +41,7 @@ type watched struct {
 func (w *watched) write() { put(w.n1, "k", time.Now().String(), "") }
 
 var alertScenes = []alertScene{
-	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing"}, doctor: "n3: the leader does not hear",
+	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing", "LinkFaulty"}, doctor: "n3: the leader does not hear",
 		once: func(w *watched) { w.kill(w.node("n3")) }},
 	{name: "a majority dies", fires: []string{"NoLeader", "NodeNotReady", "RequestsFail"}, doctor: "no leader is known",
 		once: func(w *watched) { w.kill(w.node("n2"), w.node("n3")) }, again: (*watched).write},

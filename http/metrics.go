@@ -157,6 +157,13 @@ var nodeMetrics = []nodeMetric{
 	flag("raft_leader", "1 on the node that leads.", func(s *scrape) bool { return s.node.State == "Leader" }),
 	flag("raft_known_leader", "1 when this node knows a leader.", func(s *scrape) bool { return s.node.Leader != "" || s.node.LeaderID != "" }),
 	flag("ready", "1 when this node may serve.", func(s *scrape) bool { return s.node.Ready }),
+	flag("degraded", "1 while this node cannot get writes committed or read the current state.", func(s *scrape) bool { return s.node.Degraded != "" }),
+	{"link_faulty", "1 for each link of this node that does not carry full-size messages.", []string{"from", "to"}, prometheus.GaugeValue,
+		func(s *scrape, put func(float64, ...string)) {
+			for _, l := range s.node.FaultyLinks {
+				put(1, l.From, l.To)
+			}
+		}},
 	optional("start_time_seconds", "When this node started, in seconds since 1970.", func(s *scrape) float64 {
 		if s.node.Started.IsZero() {
 			return -1

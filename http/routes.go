@@ -108,7 +108,7 @@ func routes() []route {
 		{method: get, path: "/v1/openapi.json", handle: (*Server).getOpenAPI, rule: ruleOpen},
 
 		{method: get, path: "/healthz", handle: (*Server).getHealth, rule: ruleOpen},
-		{method: get, path: "/readyz", handle: (*Server).getReady, rule: ruleOpen},
+		{method: get, path: "/readyz", params: set(paramStrict), handle: (*Server).getReady, rule: ruleOpen},
 		{method: get, path: "/metrics", params: set(paramToken), handle: (*Server).getMetrics, rule: ruleAgentRead},
 
 		{method: get, path: "/", handle: (*Server).getRoot, rule: ruleOpen},

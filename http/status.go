@@ -1,10 +1,12 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"net"
 	nethttp "net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -223,7 +225,8 @@ func (s *Server) getHealth(x *exchange) {
 	x.reply(nethttp.StatusOK, kindText)
 }
 
-// getReady says whether the node may serve, and if not, why.
+// getReady says whether the node may serve, and if not, why. A learner that cannot reach the leader
+// still serves stale reads, so it only says so in a header, unless the request is strict.
 func (s *Server) getReady(x *exchange) {
 	if s.stopping.Err() != nil {
 		x.fail(&problem{
@@ -232,9 +235,12 @@ func (s *Server) getReady(x *exchange) {
 		})
 		return
 	}
-	if st := x.node.Status(); !st.Ready {
-		why := st.NotReadyBecause
-		fill(&why, command.ErrNotReady.Message)
+	st := x.node.Status()
+	if st.Degraded != "" {
+		x.setHeader("X-Holdfast-Degraded", strings.Join(strings.Fields(st.Degraded), " "))
+	}
+	if !st.Ready || st.Degraded != "" && x.q.has(paramStrict) {
+		why := cmp.Or(st.NotReadyBecause, st.Degraded, command.ErrNotReady.Message)
 		x.fail(&problem{
 			status: nethttp.StatusServiceUnavailable, code: command.ErrNotReady.Code,
 			text: why, hint: command.ErrNotReady.Hint,

@@ -159,6 +159,27 @@ func TestHealthAndReadiness(t *testing.T) {
 	}
 }
 
+func TestReadyz_ReportsADegradedLearner(t *testing.T) {
+	n := newFakeNode()
+	s := newTestServer(t, n)
+	want(t, ask(t, s, "GET", "/readyz?strict", nil), 200, "ready\n")
+
+	const why = "e1 cannot connect to n1"
+	n.status.Degraded, n.status.FaultyLinks = why, []command.FaultyLink{{From: "e1", To: "n1", Problem: why}}
+	w := ask(t, s, "GET", "/readyz", nil)
+	want(t, w, 200, "ready\n")
+	if got := w.Header().Get("X-Holdfast-Degraded"); got != why {
+		t.Errorf("X-Holdfast-Degraded is %q, want %q", got, why)
+	}
+	want(t, ask(t, s, "GET", "/readyz?strict", nil), 503, why)
+	metrics := ask(t, s, "GET", "/metrics", nil).Body.String()
+	for _, line := range []string{"holdfast_degraded 1", `holdfast_link_faulty{from="e1",to="n1"} 1`} {
+		if !strings.Contains(metrics, line+"\n") {
+			t.Errorf("the metrics lack %s", line)
+		}
+	}
+}
+
 func TestMetricsShowRequestsNodeAndOthers(t *testing.T) {
 	n := newFakeNode()
 	n.replica = command.ReplicaStatus{Mode: "learner", Status: "level", Staleness: 1500, SecondsSinceLastSuccess: -1, LastCatchUp: command.CatchUp{Kind: command.CopyDelta, Bytes: 9},

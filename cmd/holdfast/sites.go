@@ -44,11 +44,19 @@ func siteRows(sites []command.Site) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), s.State, diskState(s), revision(s), short(s.Lineage), lag(s), s.LastContact, s.HTTP, s.Address, s.Version,
+				name, s.Name, string(s.Role), state(s), diskState(s), revision(s), short(s.Lineage), lag(s), s.LastContact, s.HTTP, s.Address, s.Version,
 			})
 		}
 	}
 	return rows
+}
+
+// state is a server's state, marked if it cannot write or read the current state.
+func state(s command.Server) string {
+	if s.Degraded != "" {
+		return s.State + " (degraded)"
+	}
+	return s.State
 }
 
 // diskState is how a server's disk does, as far as it told.

@@ -48,7 +48,8 @@ func newStatus() *cobra.Command {
 		Short: "Show how a node is",
 		Long: `Show how the node that is asked is: its part in the cluster, how far its copy is,
 and how old that may be. With --ready print nothing and tell by the exit status
-whether it may serve: a voter that knows a leader, a learner with a whole copy.`,
+whether it may serve: a voter that can get writes committed and read the current
+state, or a learner with a complete replica.`,
 		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := conn.open()
@@ -180,6 +181,9 @@ func (r nodeReport) print(w io.Writer) error {
 	if !r.Ready {
 		ready = "no: " + r.NotReadyBecause
 	}
+	if !r.Ready && r.NotReadyBecause == r.Replica.Degraded {
+		r.Replica.Degraded = "" // once is enough
+	}
 	return table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
 		partRows(r.Replica),
@@ -253,6 +257,12 @@ func tlsRows(s *command.TLSState) (rows [][]string) {
 }
 
 func troubleRows(s command.ReplicaStatus) (rows [][]string) {
+	if s.Degraded != "" {
+		rows = append(rows, []string{"Degraded", s.Degraded})
+	}
+	for _, l := range s.FaultyLinks {
+		rows = append(rows, []string{"Faulty link", l.Problem})
+	}
 	if s.Unguarded {
 		rows = append(rows, []string{"Access", "everybody: this cluster has tokens, and the node runs without --acl"})
 	}

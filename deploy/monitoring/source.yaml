@@ -42,8 +42,15 @@ alerts:
     expr: holdfast_ready == 0
     for: 5m
     summary: A node runs, but may not serve.
-    cause: It has no leader, no complete copy, or no working disk.
+    cause: It cannot get writes committed, is behind the leader, or has no complete replica or no working disk.
     remedy: "`holdfast status --ready` at that node says which. A new copy only needs time."
+  - name: HoldfastLinkFaulty
+    severity: warning
+    expr: max by (job, from, to) (holdfast_link_faulty)
+    for: 5m
+    summary: A link between two nodes does not carry full-size messages.
+    cause: One of the nodes is down, or a firewall, a wrong MTU or a lack of bandwidth is in the way.
+    remedy: "`holdfast doctor` names the kind of fault. See [A link is faulty](#a-link-is-faulty)."
   - name: HoldfastFrequentElections
     severity: warning
     expr: max by (job) (increase(holdfast_raft_leader_changes_total[15m])) > 6

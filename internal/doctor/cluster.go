@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -73,6 +74,12 @@ func (n Node) diagnose(r reporter) {
 	}
 	if n.NotReady != "" {
 		r.add(Critical, "copies", "mend what stands above, or read its log", "not ready: %s", n.NotReady)
+	}
+	for _, l := range n.Replica.FaultyLinks {
+		r.add(Warning, "links", fmt.Sprintf("check the network between %s and %s, and that both nodes run", l.From, l.To), "%s", l.Problem)
+	}
+	if s := n.Replica; s.Degraded != "" && n.NotReady == "" && s.Status != "paused" {
+		r.add(Warning, "links", "repair the cause; until then it serves stale reads", "it is degraded: %s", s.Degraded)
 	}
 	if n.ClockOffset.Abs() > maxClockOffset {
 		r.add(Warning, "clocks", "run NTP on both: certificates and tokens end by the clock", "its clock differs from this host's by %v", n.ClockOffset.Round(time.Second))

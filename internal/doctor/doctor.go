@@ -22,7 +22,7 @@ var severities = []Severity{Critical, Warning, Note}
 
 // Checks are what is looked at, causes before their effects: a disk that has failed explains a lost majority, and that a
 // copy which lags.
-var Checks = []string{"settings", "disks", "certificates", "ports", "limits", "clocks", "members", "quorum", "copies", "lag", "access", "versions", "backups", "jobs"}
+var Checks = []string{"settings", "disks", "certificates", "ports", "links", "limits", "clocks", "members", "quorum", "copies", "lag", "access", "versions", "backups", "jobs"}
 
 // Finding is one thing to mend.
 type Finding struct {

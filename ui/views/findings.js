@@ -14,17 +14,19 @@ const ofDisks = {
 
 export const isDown = (s) => ["unreachable", "failed", "stalled", "fenced"].includes(s.State);
 
-function* ofMember({ Name, State, Disk, Lag }) {
+function* ofMember({ Name, State, Disk, Lag, Degraded }) {
   if (ofDisks[Disk]) yield [ofDisks[Disk][0], `The disk of ${Name} ${ofDisks[Disk][1]}.`, ofDisks[Disk][2]];
   else if (State === "failed") yield ["bad", `${Name} has failed.`, "Its log and /readyz say why."];
   if (State === "unreachable") yield ["bad", `${Name} does not answer.`, "Start it or repair the way to it; it catches up by itself. If it is gone for good, remove it."];
+  else if (Degraded) yield ["bad", `${Name} cannot write, or cannot read the current state.`, `Cause: ${Degraded}.`];
   if (State === "paused") yield ["warn", `${Name} is paused, and its copy grows older.`, "Resume it on its own page."];
   if (State === "fenced") yield ["bad", `${Name} is fenced: another site has become home.`, "Stop it and run holdfast rejoin."];
   if (Lag.Stalled) yield ["warn", `${Name} has come no further for ${span(Lag.Stalled * 1000)}.`, "The leader restarts its replication; see the leader's log."];
   else if (State === "catching-up") yield ["info", `${Name} is ${plural(Lag.Entries, "entry", "entries")} behind.`, Lag.ETA > 0 ? `It should be level in ${span(Lag.ETA * 1000)}.` : "If that grows, look at its link and its disk."];
 }
 
-function* ofOwnCopy(node, { Diverged, Damaged, Unguarded, Refused, TLS }) {
+function* ofOwnCopy(node, { Diverged, Damaged, Unguarded, Refused, TLS, FaultyLinks }) {
+  for (const { From, To, Problem } of FaultyLinks ?? []) yield ["warn", `The link from ${From} to ${To} is faulty.`, `Cause: ${Problem}.`];
   if (Diverged) yield ["bad", `The copy of ${node} differs from the leader's.`, "It fetches a new one by itself. Check the host's memory and disk."];
   if (Damaged?.length) yield ["bad", `A part of the copy of ${node} is damaged.`, "It is repaired from another node. Check the disk."];
   if (Unguarded) yield ["bad", `The cluster has tokens, but ${node} lets everybody in.`, "Start it with --acl."];

@@ -40,6 +40,14 @@ groups:
         for: 5m
         labels:
           severity: warning
+      - alert: HoldfastLinkFaulty
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastlinkfaulty
+          summary: A link between two nodes does not carry full-size messages.
+        expr: max by (job, from, to) (holdfast_link_faulty)
+        for: 5m
+        labels:
+          severity: warning
       - alert: HoldfastFrequentElections
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastfrequentelections
