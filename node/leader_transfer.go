@@ -167,13 +167,13 @@ func (n *Node) transferTo(ctx context.Context, target string) error {
 }
 
 // finishWrites keeps writes out and returns when none is under way, or when the applier
-// waits for damage to be mended: then they are as good as their entries, which the next
+// is stalled or waits for damage to be mended: then they are as good as their entries, which the next
 // leader applies.
 func (n *Node) finishWrites(ctx context.Context) error {
 	idle := n.group.Lock()
 	for {
 		changed := n.changed.Wait()
-		if idle == nil || n.awaitsMend.Load() {
+		if idle == nil || n.awaitsMend.Load() || n.watchdog.applyStalled.Load() {
 			return nil
 		}
 		select {

@@ -24,6 +24,9 @@ import (
 //  3. where a member still comes no further, another voter leads. For one member no voter
 //     gives leadership up twice within an hour.
 
+// A leader may also commit entries and fail to apply them, so that no write gets its result. If
+// another voter has applied more, leadership is transferred to that voter.
+
 // watchdogPatience is how many election timeouts a member may make no progress before each step.
 // The leader itself gets leaderPatience, since all writes wait for it.
 const watchdogPatience, leaderPatience = 3, 2
@@ -37,6 +40,8 @@ const yieldAgain = time.Hour
 // watchdog is what the leader remembers of those who stand still.
 type watchdog struct {
 	steps atomic.Uint64 // that were taken
+	// applyStalled is set while leadership is transferred because this node applies nothing.
+	applyStalled atomic.Bool
 
 	mu      sync.Mutex
 	stalls  map[string]*stall    // guarded by mu; by member, and this node's own id where nothing is committed
@@ -111,11 +116,44 @@ func (n *Node) judgeProgress(term uint64) {
 	moving = moving || n.raftLog.writes(commit+1) // who watches the disk knows what is too long
 	stands := answering > voters/2 && !moving && (commit < last || n.group.FailedWithin(n.cfg.Heartbeat))
 	n.watchdog.observe(n.id, term, commit, stands, now, leaderPatience*n.cfg.Heartbeat, n.renewLeader)
+	applied, _ := n.parts.State.Applied()
+	overtaken := applied < commit && n.voterAhead(applied) != ""
+	n.watchdog.observe(applyStall, term, applied, overtaken, now, leaderPatience*n.cfg.Heartbeat, n.transferForApply)
 	if n.watchdog.withoutProgress(n.id) > n.cfg.Heartbeat {
 		return
 	}
 	for _, m := range behind {
 		n.watchdog.observe(m.id, term, m.index, m.stands, now, n.patience()+4*n.parts.Transport.RoundTrip(m.id), n.unblockMember)
+	}
+}
+
+// applyStall is the key in watchdog.stalls for the leader's state machine. No member has this id.
+const applyStall = ""
+
+// voterAhead returns a voter that could lead and has applied more than the given index, if any.
+func (n *Node) voterAhead(applied uint64) string {
+	for _, v := range n.fitVoters() {
+		if r, ok := n.reports.get(v.id); ok && r.Applied > applied {
+			return v.id
+		}
+	}
+	return ""
+}
+
+// transferForApply transfers leadership because this node's state machine is stalled.
+func (n *Node) transferForApply(string, int) {
+	applied, _ := n.parts.State.Applied()
+	to := n.voterAhead(applied)
+	if to == "" {
+		return
+	}
+	n.log.Warn("transferring leadership because this node does not apply committed entries", "to", n.nameOf(to), "applied", applied)
+	n.watchdog.applyStalled.Store(true)
+	defer n.watchdog.applyStalled.Store(false)
+	ctx, cancel := context.WithTimeout(n.ctx, transferPatience)
+	defer cancel()
+	if err := n.transferLeadership(ctx, to); err != nil {
+		n.log.Warn("leadership was not transferred", "to", n.nameOf(to), "error", err)
 	}
 }
 

@@ -164,6 +164,17 @@ func TestAMemberThatRefusesTheLogTakesACopy(t *testing.T) {
 	})
 }
 
+func TestWatchdog_LeaderThatAppliesNothingTransfersLeadership(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c, gates := gatedCluster(t, 0)
+		old := c.settled()
+		gates[old.name].close()
+		defer gates[old.name].open()
+		writesResume(t, c.others(old)...)
+		old.says(notReady, "behind the leader")
+	})
+}
+
 // A disk may take seconds for large values, longer than those of others. Whether it takes too
 // long says who watches the disk.
 func TestALeaderWhoseDiskIsAtWorkIsLeftAlone(t *testing.T) {
