@@ -361,6 +361,8 @@ type Transport interface {
 	// that changes, until ctx ends. It pings every beat; tell must not block.
 	Watch(ctx context.Context, id string, beat time.Duration, tell func(command.Pulse))
 	Disconnect(id string)
+	// Prune forgets the nodes that are not members and have been silent since the previous call.
+	Prune(isMember func(id string) bool)
 	// Link tells what is known of the way to a member; Announce connects to one and hangs
 	// up, so that it goes on with what it holds for this node.
 	Link(id string) command.Link

@@ -400,3 +400,24 @@ func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
 		}
 	}
 }
+
+func TestRoundTrip_LearnerKeepsUpOverALongLink(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		e := c.add("e1", "east", command.RoleLearner)
+		c.network().SetLine(e.name, simnet.Line{Latency: time.Second})
+		eventually(t, "the round trip is measured", func() bool { return e.n.Load().RoundTrip() >= 2*time.Second })
+		leader := c.settled()
+		tick := time.NewTicker(5 * time.Millisecond)
+		defer tick.Stop()
+		var last uint64
+		for range 2000 {
+			last = leader.mustPut("k", "v"+(<-tick.C).String())
+		}
+		began := time.Now()
+		eventually(t, "the learner has caught up", func() bool { return e.state.Revision() >= last })
+		if took := time.Since(began); took > 5*time.Second {
+			t.Errorf("after 10 s of writes the learner needed %v to catch up", took)
+		}
+	})
+}

@@ -3,6 +3,8 @@ package node
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +33,35 @@ func (n *Node) rememberPeers() {
 			}
 		}
 	}
+}
+
+// prunePeriod is how often a node forgets what it keeps in memory about nodes that are not members.
+const prunePeriod = 10 * time.Minute
+
+// pruneStrangers forgets former members, and nodes that have tried to join and gone away. A host
+// that starts with an empty disk over and over has a new identity each time.
+func (n *Node) pruneStrangers() {
+	members := map[string]bool{}
+	for _, m := range n.parts.State.Members() {
+		members[m.ID] = true
+	}
+	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+		members[string(s.ID)] = true
+	}
+	n.parts.Transport.Prune(func(id string) bool { return members[id] })
+	gone := func(id string) bool { return !members[id] && n.parts.Transport.Link(id).LastContact.IsZero() }
+	pruneMap(&n.seen, &n.seen.incarnation, gone)
+	pruneMap(&n.traffic.mu, &n.traffic.byID, gone)
+	pruneMap(&n.reports.mu, &n.reports.byID, gone)
+	pruneMap(&n.watchdog.mu, &n.watchdog.stalls, func(id string) bool { return id != applyStall && gone(id) })
+	pruneMap(&n.watchdog.mu, &n.watchdog.yielded, gone)
+}
+
+// pruneMap deletes the entries of nodes that are gone from a map that mu guards.
+func pruneMap[V any](mu sync.Locker, m *map[string]V, gone func(id string) bool) {
+	mu.Lock()
+	defer mu.Unlock()
+	maps.DeleteFunc(*m, func(id string, _ V) bool { return gone(id) })
 }
 
 // Check judges a peer at connect: whether its disk went back. A peer that

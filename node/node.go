@@ -202,6 +202,8 @@ func (n *Node) loop(fn func()) {
 func (n *Node) housekeeping() {
 	tick := time.NewTicker(5 * time.Second)
 	defer tick.Stop()
+	prune := time.NewTicker(prunePeriod)
+	defer prune.Stop()
 	var warned warnings
 	for {
 		select {
@@ -214,6 +216,8 @@ func (n *Node) housekeeping() {
 				// Who calls nobody does not hear why nobody calls.
 				n.pingVoters(n.ctx)
 			}
+		case <-prune.C:
+			n.pruneStrangers()
 		case err := <-n.parts.Failed:
 			n.diskFailed(err)
 		case <-n.stop:

@@ -2,9 +2,12 @@ package transport
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -66,6 +69,8 @@ type peer struct {
 	conns  map[*conn]struct{}
 	idle   []*raftConn   // Raft connections nobody uses now, the warmest last
 	back   chan struct{} // closed and replaced when the peer connects
+
+	contactAtPrune int64 // what Prune last saw of contact
 }
 
 // traffic is what probes need to know about the connections of one purpose that this node makes to
@@ -216,6 +221,40 @@ func (t *Transport) addresses(id string) []string {
 		addrs = append(addrs, a)
 	}
 	return addrs
+}
+
+// Prune forgets the nodes that are not members, have no connection, and were not in use at the
+// previous call either. Without it, every identity that has ever connected would be kept.
+func (t *Transport) Prune(isMember func(id string) bool) {
+	t.mu.Lock()
+	for id := range t.hints {
+		t.peerLocked(id)
+	}
+	var gone []string
+	sites := map[string]bool{}
+	for id, p := range t.peers {
+		p.mu.Lock()
+		contact := p.contact.Load() + 1 // so that it differs from the zero value
+		if !isMember(id) && len(p.conns) == 0 && contact == p.contactAtPrune {
+			gone = append(gone, id)
+		} else {
+			sites[p.hello.Site] = true
+		}
+		p.contactAtPrune = contact
+		p.mu.Unlock()
+	}
+	maps.DeleteFunc(t.wan, func(site string, _ *rate.Limiter) bool { return !sites[site] })
+	t.mu.Unlock()
+	for _, id := range gone {
+		t.Disconnect(id)
+	}
+	t.callersMu.Lock()
+	defer t.callersMu.Unlock()
+	maps.DeleteFunc(t.callers, func(_ destination, c *caller) bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.live.Load() == nil && c.dial == nil
+	})
 }
 
 // Disconnect forgets a peer that was removed: its connections in both

@@ -92,6 +92,8 @@ func (p *prober) record(state command.LinkState, err error, began time.Time) tim
 	switch {
 	case state == command.LinkUnknown, !p.voter && state == command.LinkOK:
 		return slowPeriods * p.period
+	case !p.voter && state.LosesLargeMessages(): // the link may be slow, and has better things to carry
+		return min(4*now.Sub(began), slowPeriods*p.period)
 	case p.voter && m.recentFault():
 		return p.period / hurryFactor
 	}

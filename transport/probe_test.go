@@ -1,0 +1,97 @@
+package transport
+
+import (
+	"bytes"
+	"errors"
+	"net"
+	"reflect"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestProbeMessage_SurvivesEncoding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		now := time.Now()
+		sent := probeMessage{size: minProbe, want: maxProbe, report: []command.LinkProbe{
+			{From: "n1", To: "n2", State: command.LinkOK, Since: now.Add(-time.Hour), Latest: now},
+			{From: "n3", To: "n1", State: command.LinkUnreachable, RaftOnly: true, Since: now.Add(-time.Second), Latest: now.Add(-time.Millisecond)},
+		}}
+		var wire bytes.Buffer
+		if err := writeProbe(&wire, sent); err != nil {
+			t.Fatal(err)
+		}
+		report := wire.Bytes()[probeHeader : wire.Len()-minProbe]
+		for n := 1; n < len(report); n++ {
+			if got, err := decodeReport(report[:n], now); n != len(report)/2 && !errors.Is(err, errMessage) {
+				t.Errorf("the first %d bytes of a report decode as %v, %v", n, got, err)
+			}
+		}
+		if got, err := readProbe(&wire); err != nil || !reflect.DeepEqual(got, sent) || wire.Len() != 0 {
+			t.Errorf("read %+v, %v, leaving %d bytes; want %+v", got, err, wire.Len(), sent)
+		}
+	})
+}
+
+func TestProbeMessage_RejectsExcessivePadding(t *testing.T) {
+	var wire bytes.Buffer
+	if err := writeProbe(&wire, probeMessage{want: maxProbe + 1}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readProbe(&wire); !errors.Is(err, errMessage) {
+		t.Errorf("got %v, want %v", err, errMessage)
+	}
+}
+
+// A released version accepts a probe connection as an ordinary one, and does not confirm it.
+func TestProber_DoesNotBlameAPeerThatKnowsNoProbes(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go func() {
+		c, err := l.Accept()
+		if err != nil {
+			return
+		}
+		defer c.Close()
+		if p, _, err := readGreeting(c); err == nil {
+			_, _ = writeGreeting(c, p, greeting{Hello: hello("old")})
+		}
+	}()
+	bk := newBook()
+	bk.set("old", l.Addr().String())
+	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
+	p := &prober{t: a, to: "old", kind: purposeCall, voter: true, period: patience}
+	if state, err := p.probe(t.Context(), a.peer("old")); state != command.LinkUnknown || err != nil {
+		t.Errorf("the probe gave state %d, %v", state, err)
+	}
+}
+
+func TestPrune_ForgetsOnlySilentStrangers(t *testing.T) {
+	bk := newBook()
+	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
+	for _, name := range []string{"member", "connected", "gone"} {
+		other := start(t, bk, testConfig(t, bk, hello(name)), nil)
+		if _, err := a.Call(within(t, patience), name, 1, nil); err != nil {
+			t.Fatal(err)
+		}
+		if name != "connected" {
+			other.Close()
+			eventually(t, "the connection ends", func() bool { return a.caller(destination{id: name}).live.Load() == nil })
+		}
+	}
+	a.Learn("mentioned", "127.0.0.1:1")
+	isMember := func(id string) bool { return id == "member" }
+	if a.Prune(isMember); len(a.Peers()) != 4 {
+		t.Errorf("after one call, %d peers are left, want all 4", len(a.Peers()))
+	}
+	a.Prune(isMember)
+	peers := a.Peers()
+	if len(peers) != 2 || peers["member"].LastContact.IsZero() || !peers["connected"].Connected || len(a.hints) != 2 || len(a.callers) != 1 {
+		t.Errorf("left are the peers %v, the addresses %v and %d callers", peers, a.hints, len(a.callers))
+	}
+}
