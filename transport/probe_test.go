@@ -5,9 +5,12 @@ import (
 	"errors"
 	"net"
 	"reflect"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -68,6 +71,41 @@ func TestProber_DoesNotBlameAPeerThatKnowsNoProbes(t *testing.T) {
 	p := &prober{t: a, to: "old", kind: purposeCall, voter: true, period: patience}
 	if state, err := p.probe(t.Context(), a.peer("old")); state != command.LinkUnknown || err != nil {
 		t.Errorf("the probe gave state %d, %v", state, err)
+	}
+}
+
+// A firewall that loses its state kills all established connections at once. None of them has to
+// wait for a timeout of its own.
+func TestProber_ReplacesDeadConnections(t *testing.T) {
+	bk := newBook()
+	var cut atomic.Bool
+	patient := func(name string) Config {
+		cfg := testConfig(t, bk, hello(name))
+		cfg.Timeout, cfg.PingInterval, cfg.DeadAfter = time.Hour, time.Hour, 3*time.Hour
+		return cfg
+	}
+	cfg := patient("a")
+	cfg.Dial = severable(&cut)
+	a := start(t, bk, cfg, nil)
+	consume(start(t, bk, patient("b"), nil), acknowledge)
+	request := func() error {
+		return a.AppendEntries("b", "b", heartbeat("a", 1), new(raft.AppendEntriesResponse))
+	}
+	call := func() error { _, err := a.Call(within(t, patience), "b", 1, nil); return err }
+	if err := errors.Join(request(), call()); err != nil {
+		t.Fatal(err)
+	}
+	a.MonitorLinks([]string{"b"}, nil, 200*time.Millisecond)
+	eventually(t, "the link is probed", func() bool { return len(a.LinkProbes()) == 1 })
+	old := a.caller(destination{id: "b"}).live.Load()
+
+	cut.Store(true)
+	if err := soon(t, "a Raft request", later(request)); err != nil {
+		t.Error(err)
+	}
+	eventually(t, "the call connection is replaced", func() bool { return a.caller(destination{id: "b"}).live.Load() != old })
+	if err := call(); err != nil {
+		t.Error(err)
 	}
 }
 
