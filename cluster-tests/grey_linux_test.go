@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os/exec"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -84,13 +87,16 @@ func (g *greyHosts) SetGrey(_ context.Context, pairs []fault.Pair, grey fault.Gr
 			add(p.To, p.From, "limit rate over %d bytes/second burst 1500 bytes drop", grey.Rate)
 		}
 	}
-	var errs []error
-	for name, h := range g.lab.hosts {
-		if rules[name] != h.grey {
+	// All hosts change at once, so that the fault has one start to measure from.
+	var changing sync.WaitGroup
+	errs := make([]error, len(g.lab.hosts))
+	for i, name := range slices.Sorted(maps.Keys(g.lab.hosts)) {
+		if h := g.lab.hosts[name]; rules[name] != h.grey {
 			h.grey = rules[name]
-			errs = append(errs, h.nft("flush chain inet lab grey\n"+h.grey))
+			changing.Go(func() { errs[i] = h.nft("flush chain inet lab grey\n" + h.grey) })
 		}
 	}
+	changing.Wait()
 	return errors.Join(errs...)
 }
 
