@@ -7,24 +7,35 @@ import (
 	"time"
 )
 
-// Firewalls and cables between voters.
-func TestOneVoterThatLosesTheLeaderDeposesNobody(t *testing.T) {
+// Firewalls and cables between voters. A voter that loses the leader deposes nobody: the leader
+// itself transfers leadership to the voter that reaches both.
+func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
 	l := newLab(t, voters)
 	c := startCluster(t, voters, inLab(l))
+	for name, cut := range map[string]func(leader, follower *node){
+		"a firewall refuses one voter the leader": l.refuse,
+		"one voter does not hear the leader":      l.drop,
+		"the leader does not hear one voter":      func(leader, follower *node) { l.drop(follower, leader) },
+	} {
+		old := c.waitLeader()
+		one, two := without(c.nodes, old)[0], without(c.nodes, old)[1]
+		term := c.terms(old)
+		cut(old, one)
+		c.wait(20*time.Second, name+": the third voter leads", func() bool { return c.waitLeader(old, two) == two })
+		for _, n := range c.nodes {
+			if w := put(n, "k", name, ""); !w.ok {
+				t.Errorf("%s: a write at %s: %+v", name, n, w)
+			}
+		}
+		if now := c.terms(c.nodes...); now != term+1 {
+			t.Errorf("%s: the term went from %d to %d", name, term, now)
+		}
+		l.mend()
+		c.waitLevel(30 * time.Second)
+	}
+
 	leader := c.waitLeader()
 	one, two := without(c.nodes, leader)[0], without(c.nodes, leader)[1]
-
-	c.noElection("a firewall refuses one voter the leader", 2500*time.Millisecond, 5*time.Minute, func() { l.refuse(leader, one) })
-	if w := put(two, "refused", "x", ""); !w.ok {
-		t.Errorf("%+v", w)
-	}
-	l.mend()
-	c.noElection("one voter does not hear the leader", 2500*time.Millisecond, 5*time.Minute, func() { l.drop(leader, one) })
-	l.mend()
-	c.noElection("the leader does not hear one voter", time.Second, 5*time.Minute, func() { l.drop(one, leader) })
-	l.mend()
-	c.waitLevel(30 * time.Second)
-
 	began := time.Now()
 	term := c.terms(leader)
 	l.drop(leader, one)

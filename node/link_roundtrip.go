@@ -29,8 +29,11 @@ func anySiteTimeout(t Transport, base time.Duration) time.Duration { return base
 // link they come less often than Raft expects.
 func (n *Node) rememberedLeader() string {
 	last := n.lastLeader.Load()
-	if last == nil || n.RoundTrip() == 0 || last.term != n.raft.CurrentTerm() ||
-		time.Since(n.raft.LastContact()) > n.remoteTimeout(n.cfg.Heartbeat, 2) {
+	if last == nil || n.RoundTrip() == 0 {
+		return ""
+	}
+	if last.term != n.raft.CurrentTerm() || time.Since(n.raft.LastContact()) > n.remoteTimeout(n.cfg.Heartbeat, 2) {
+		n.lastLeader.CompareAndSwap(last, nil) // a longer round trip must not bring it back
 		return ""
 	}
 	return last.id
