@@ -19,6 +19,8 @@ const (
 	// of admission.reserved.
 	sharedBodyBytes      = 8 << 20
 	minReservedBodyBytes = 16 << 20
+	// shortBodyBytes is the size of admission.short.
+	shortBodyBytes = 4 << 20
 	// waitingBodyBytes limits what the requests that wait for memory have already received.
 	waitingBodyBytes = 32 << 20
 	// maxUploads limits the bulk uploads that run at the same time.
@@ -39,23 +41,26 @@ var (
 // A body takes memory from shared as its bytes arrive, so a client cannot use up memory by only
 // declaring a length. Nothing waits for shared, because partly received bodies would wait for each
 // other forever. When shared is exhausted, a request stops reading and waits in line until reserved
-// has room for its whole body.
+// has room for its whole body. A body that has arrived before it is counted waits for short instead,
+// so that clients that stall in the middle of large values cannot hold up ordinary writes.
 type admission struct {
-	shared, reserved, waiting, uploads *semaphore.Weighted
-	reservedBytes                      int64
+	shared, reserved, short, waiting, uploads *semaphore.Weighted
+	reservedBytes                             int64
 }
 
 func newAdmission(maxValue int64) admission {
 	size := max(minReservedBodyBytes, 2*maxValue)
 	return admission{
 		shared: semaphore.NewWeighted(sharedBodyBytes), waiting: semaphore.NewWeighted(waitingBodyBytes),
-		reserved: semaphore.NewWeighted(size), reservedBytes: size, uploads: semaphore.NewWeighted(maxUploads),
+		reserved: semaphore.NewWeighted(size), reservedBytes: size, short: semaphore.NewWeighted(shortBodyBytes),
+		uploads: semaphore.NewWeighted(maxUploads),
 	}
 }
 
 // bodyMemory is what one request holds of admission. At most one of shared and reserved is positive.
 type bodyMemory struct {
 	shared, reserved int64
+	pool             *semaphore.Weighted // that reserved is from
 	waited           bool
 }
 
@@ -70,18 +75,22 @@ func (x *exchange) admitBody(received, size, whole int64) error {
 		m.shared = size
 		return nil
 	}
-	if whole = min(whole, a.reservedBytes); !a.reserved.TryAcquire(whole) {
+	pool := a.reserved
+	if received == whole && whole <= unadmittedBuffer {
+		pool = a.short
+	}
+	if whole = min(whole, a.reservedBytes); !pool.TryAcquire(whole) {
 		if !a.waiting.TryAcquire(received) {
 			return errNoBodyMemory
 		}
-		err := x.waitFor(a.reserved, whole, errNoBodyMemory)
+		err := x.waitFor(pool, whole, errNoBodyMemory)
 		if a.waiting.Release(received); err != nil {
 			return err
 		}
 		m.waited = true
 	}
 	a.shared.Release(m.shared)
-	m.shared, m.reserved = 0, whole
+	m.shared, m.reserved, m.pool = 0, whole, pool
 	return nil
 }
 
@@ -91,7 +100,7 @@ func (x *exchange) releaseBody() {
 	case m.shared > 0:
 		x.s.admission.shared.Release(m.shared)
 	case m.reserved > 0:
-		x.s.admission.reserved.Release(m.reserved)
+		m.pool.Release(m.reserved)
 	}
 	x.memory = bodyMemory{}
 }

@@ -97,7 +97,7 @@ func TestAdmission_BoundsBodiesOfStalledWrites(t *testing.T) {
 			close(commit)
 			want(t, <-small, nethttp.StatusOK, "true")
 			synctest.Wait()
-			if a := s.admission; !a.shared.TryAcquire(sharedBodyBytes) || !a.reserved.TryAcquire(a.reservedBytes) || !a.waiting.TryAcquire(waitingBodyBytes) {
+			if a := s.admission; !a.shared.TryAcquire(sharedBodyBytes) || !a.reserved.TryAcquire(a.reservedBytes) || !a.short.TryAcquire(shortBodyBytes) || !a.waiting.TryAcquire(waitingBodyBytes) {
 				t.Errorf("%s: memory was not released", name)
 			}
 		})
@@ -134,6 +134,27 @@ func TestAdmission_IgnoresDeclaredLengthsAndCommittedWrites(t *testing.T) {
 		want(t, ask(t, s, "PUT", "/v1/kv/k", large), nethttp.StatusOK, "true")
 		for range 60 {
 			wantHeaders(t, <-awaiting, "X-Holdfast-Await", "timeout")
+		}
+	})
+}
+
+func TestAdmission_StalledUploadsDoNotHoldUpOrdinaryWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestServer(t, newFakeNode())
+		silent, sender := io.Pipe()
+		stalled := sendAll(s, 200, func() *nethttp.Request {
+			r := httptest.NewRequest("PUT", "/v1/kv/k", io.MultiReader(strings.NewReader(strings.Repeat("v", 100<<10)), silent))
+			r.ContentLength = command.DefaultMaxValue
+			return r
+		})
+		began := time.Now()
+		want(t, ask(t, s, "PUT", "/v1/kv/k", strings.Repeat("v", 60<<10)), nethttp.StatusOK, "true")
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the write waited for %v", took)
+		}
+		sender.Close()
+		for range 200 {
+			<-stalled
 		}
 	})
 }
