@@ -159,6 +159,9 @@ func explain(err error) (p *problem, known bool) {
 			switch {
 			case r.bare:
 				p.text = e.Message
+				if e.Code == command.ErrNoLeader.Code && e.Detail != "" {
+					p.hint = e.Detail + "; " + e.Hint
+				}
 			case r.detail && e.Detail != "":
 				p.text = e.Detail
 			}

@@ -623,6 +623,13 @@ func TestEntriesOfAllSizesAreWhole(t *testing.T) {
 	}
 }
 
+func TestExplain_PutsTheCauseOfNoLeaderIntoTheHint(t *testing.T) {
+	p, _ := explain(command.ErrNoLeader.With("n1 cannot connect to n2"))
+	if p.text != "No cluster leader" || !strings.HasPrefix(p.hint, "n1 cannot connect to n2; ") {
+		t.Errorf("text %q, hint %q", p.text, p.hint)
+	}
+}
+
 func TestErrorsHaveTheirStatusAndText(t *testing.T) {
 	for _, row := range []struct {
 		err    error
@@ -668,7 +675,7 @@ func TestErrorsHaveTheirStatusAndText(t *testing.T) {
 			t.Errorf("%v: %d %s (%v)", row.err, w.Code, w.Body, err)
 		}
 		var named *command.Error
-		if errors.As(row.err, &named) && (body.Error != named.Code || body.Hint != named.Hint) {
+		if errors.As(row.err, &named) && (body.Error != named.Code || !strings.HasSuffix(body.Hint, named.Hint)) {
 			t.Errorf("%v came as %+v", row.err, body)
 		}
 	}
