@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -27,6 +28,7 @@ const stallLimit = time.Minute
 type bucket struct {
 	client                 *minio.Client
 	location, name, prefix string
+	sending                sync.Map // the names of the files that Put is uploading
 }
 
 // locateBucket reads s3://bucket/prefix?endpoint=URL&region=NAME&profile=NAME. The text is stored and shown, so it has no
@@ -115,6 +117,8 @@ func (b *bucket) String() string { return b.location }
 
 // Put implements Store. It asks for the object again before it believes that it is there.
 func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReader) error {
+	b.sending.Store(name, true)
+	defer b.sending.Delete(name)
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
 	if _, err := b.client.PutObject(ctx, b.name, b.prefix+name, contents, contents.Size(), o); err != nil {
 		return b.failed("write to", err)

@@ -47,6 +47,7 @@ func (w *Writer) upkeep(ctx context.Context, t Timeline) error {
 	}
 	// None waits for another to succeed: a full store needs the last most.
 	err = cmp.Or(err, w.merge(ctx, c), w.expire(ctx, c), w.sweep(ctx))
+	w.abortUploads(ctx)
 	return cmp.Or(c.Err(), err)
 }
 

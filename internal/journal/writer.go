@@ -65,6 +65,7 @@ type Writer struct {
 	wanted          atomic.Uint64
 	hurry, advanced wake.Signal
 	wantsBase       atomic.Bool
+	abortFailed     atomic.Bool // the last attempt to abort interrupted uploads failed
 	// lingering is since when holds and temporary files have been seen unchanged. Only upkeep uses it.
 	lingering map[Object]time.Time
 
