@@ -271,6 +271,7 @@ type NodeStatus struct {
 	Revision        uint64
 	Lineage         Lineage
 	LastContact     time.Duration
+	RoundTrip       time.Duration // to the home site; 0 there
 	Ready           bool
 	NotReadyBecause string // why Ready is false
 	// Degraded and FaultyLinks are as in ReplicaStatus. A degraded learner is still ready.

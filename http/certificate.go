@@ -54,7 +54,8 @@ func certifiedNames(ctx context.Context) []string {
 	return names
 }
 
-// seekPatience is how long a request waits to hear from the leader whether its certificate has a token.
+// seekPatience is how long a request waits to hear from the leader whether its certificate has a token. At a
+// remote site it waits two round trips more.
 const seekPatience = 2 * time.Second
 
 // seekCertificate asks the leader about a certificate that has no token here, before anything is refused or hidden from
@@ -67,7 +68,7 @@ func (g *guard) seekCertificate(rt *route) error {
 	if len(names) == 0 || g.surelyAllowed(rt) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(g.x.r.Context(), seekPatience)
+	ctx, cancel := context.WithTimeout(g.x.r.Context(), seekPatience+2*g.x.s.node.Status().RoundTrip)
 	defer cancel()
 	if g.x.s.tokens.SeekCertificate(ctx, names) {
 		g.admitted.Store(nil)

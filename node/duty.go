@@ -18,6 +18,8 @@ const (
 	dutyLease = 5 * time.Second
 	// dutyGrace is how long a new leader waits for the holders, and a voter for a learner.
 	dutyGrace = 3 * time.Second
+	// dutyRoundTrip is the longest round trip over which a holder renews its lease in time.
+	dutyRoundTrip = 1500 * time.Millisecond
 	// dutyMemory is how long the leader keeps the report of a duty that nobody asks for.
 	dutyMemory = 10 * time.Minute
 )
@@ -45,8 +47,12 @@ type dutyClaim struct {
 
 // Claim asks for a duty, or keeps it, and leaves a report with the leader unless that is empty. Every node that could do the
 // work calls it about once a second. Learners are preferred. A lease is no fence: a holder that was cut off or paused may
-// still be at work when the next one begins.
+// still be at work when the next one begins. A learner that is too far from the leader gets no duty.
 func (n *Node) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
+	if n.RoundTrip() > dutyRoundTrip {
+		n.duties.noteHeld(duty, false, n.cfg.Clock.Steady())
+		return false, nil
+	}
 	held, err = askLeader(ctx, n, methodClaimDuty, dutyClaim{duty, n.duties.holds(duty), report}, func(_ context.Context, c dutyClaim) (bool, error) {
 		return n.lendDuty(n.id, c)
 	})

@@ -401,6 +401,20 @@ func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
 	}
 }
 
+func TestRoundTrip_DistantLearnerLeavesDutiesToOthers(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		e := c.add("e1", "east", command.RoleLearner)
+		holds := func(m *member) func() bool {
+			return func() bool { held, _ := m.n.Load().Claim(t.Context(), "work", nil); return held }
+		}
+		eventually(t, "the learner has the duty", holds(e))
+		c.network().SetLine(e.name, simnet.Line{Latency: command.MaxRoundTrip / 2})
+		eventually(t, "the learner gives it up", func() bool { return e.n.Load().RoundTrip() >= command.MaxRoundTrip && !holds(e)() })
+		eventually(t, "a voter has the duty", holds(c.leader()))
+	})
+}
+
 func TestRoundTrip_LearnerKeepsUpOverALongLink(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)

@@ -89,6 +89,7 @@ func (n *Node) Status() command.NodeStatus {
 		s.State = "Learner"
 	}
 	s.LastContact, _ = n.LastContact()
+	s.RoundTrip = n.RoundTrip()
 	s.LeaderChanges, s.ElectionsForced = n.elections()
 	if view, err := n.parts.State.View(); err == nil {
 		defer view.Close()

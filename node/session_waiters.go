@@ -109,7 +109,7 @@ func (n *Node) gatherWaiters(ctx context.Context) command.Waiters {
 		all.Partial = true
 		return all
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+n.parts.Transport.RoundTrip(""))
 	defer cancel()
 	servers := n.raft.GetConfiguration().Configuration().Servers
 	answers := make([]command.Waiters, len(servers))
@@ -140,7 +140,7 @@ func askLeaderBriefly[T any](ctx context.Context, n *Node, method uint8) (answer
 	if leader == "" || leader == n.id || n.Paused() {
 		return answer, false
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*surveyTimeout) // the leader may ask others in turn
+	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(2*surveyTimeout, 2)) // the leader may ask others in turn
 	defer cancel()
 	answer, err := askMember[T](ctx, n.parts.Transport, leader, method, nil)
 	return answer, err == nil

@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"sync"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
-// askTimeout is how long a member may take to say whether it has a key.
-const askTimeout = 2 * time.Second
+// askTimeout is how long a member may take to say whether it has a key. It may be at any site.
+const askTimeout = 2*time.Second + command.MaxRoundTrip
 
 // question is what one member asks another: for a key, or for the results of a run from an offset on.
 type question struct {
