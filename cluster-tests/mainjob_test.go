@@ -95,72 +95,93 @@ func TestPackageIndexThroughALearnerUnderFaults(t *testing.T) {
 
 func importUnderFaults(t *testing.T, records []packageRecord, file, logStore, through string) {
 	c := startCluster(t, threeSites, withLogStore(logStore))
-
-	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, c.bin, "kv", "import", file)
-	cmd.Env = append(os.Environ(), "HOLDFAST_HTTP_ADDR="+c.node(through).http)
-	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
-	began := time.Now()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	over := func() bool { return len(ended) > 0 }
-
-	// Faults happen at parts of the way: when a record is there that stands so
-	// far down the file. Home knows.
-	await := func(part float64) {
-		t.Helper()
-		key := records[int(part*float64(len(records)-1))].key
-		c.wait(2*time.Minute, fmt.Sprintf("%.0f %% is imported", 100*part), func() bool {
-			return over() || slices.ContainsFunc(c.voters(), func(n *node) bool {
-				if !n.running() {
-					return false
-				}
-				a, err := read(n, key, "stale")
-				return err == nil && a.status == http.StatusOK
-			})
-		})
-	}
-	await(0.15)
-	if over() {
-		t.Errorf("the import ended before a fault could happen")
-	}
+	job := startImport(t, c, records, file, through)
+	job.await(0.15)
 	leader := c.waitLeader()
 	c.kill(leader)
-	t.Logf("%v: killed the leader, %s", time.Since(began).Round(time.Millisecond), leader)
-	await(0.35)
-	if over() {
-		t.Errorf("the import ended before the cut")
-	}
+	job.log("killed the leader, " + leader.name)
+	job.await(0.35)
 	c.cutOff("east")
-	t.Logf("%v: cut the east off", time.Since(began).Round(time.Millisecond))
+	job.log("cut the east off")
 	e1 := c.node("e1")
 	c.wait(30*time.Second, "e1 says that it is cut off", func() bool { s, ok := e1.status(); return ok && s.Status == "cut-off" })
 	if through != "e1" {
-		await(0.6)
+		job.reach(0.6)
 	}
 	c.start(leader)
 	c.waitReady(leader)
 	c.heal()
-	t.Logf("%v: healed", time.Since(began).Round(time.Millisecond))
+	job.log("healed")
+	job.finish()
+}
 
-	if err := <-ended; err != nil {
-		t.Fatalf("kv import: %v\n%s", err, output.String())
+// packageImport is a running `holdfast kv import` of the package index.
+type packageImport struct {
+	t       *testing.T
+	c       *cluster
+	records []packageRecord
+	began   time.Time
+	output  bytes.Buffer
+	ended   chan error
+}
+
+func startImport(t *testing.T, c *cluster, records []packageRecord, file, through string) *packageImport {
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	t.Cleanup(cancel)
+	job := &packageImport{t: t, c: c, records: records, began: time.Now(), ended: make(chan error, 1)}
+	cmd := exec.CommandContext(ctx, c.bin, "kv", "import", file)
+	cmd.Env = append(os.Environ(), "HOLDFAST_HTTP_ADDR="+c.node(through).http)
+	cmd.Stdout, cmd.Stderr = &job.output, &job.output
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
 	}
-	took := time.Since(began)
-	t.Logf("%d records imported in %v: %s", len(records), took.Round(time.Millisecond), strings.TrimSpace(output.String()))
+	go func() { job.ended <- cmd.Wait() }()
+	return job
+}
 
+func (job *packageImport) log(event string) {
+	job.t.Helper()
+	job.t.Logf("%v: %s", time.Since(job.began).Round(time.Millisecond), event)
+}
+
+// reach returns when a voter has the record that stands so far down the file, or the import has ended.
+func (job *packageImport) reach(part float64) {
+	job.t.Helper()
+	key := job.records[int(part*float64(len(job.records)-1))].key
+	job.c.wait(2*time.Minute, fmt.Sprintf("%.0f %% is imported", 100*part), func() bool {
+		return len(job.ended) > 0 || slices.ContainsFunc(job.c.voters(), func(n *node) bool {
+			if !n.running() {
+				return false
+			}
+			a, err := read(n, key, "stale")
+			return err == nil && a.status == http.StatusOK
+		})
+	})
+}
+
+// await is like reach, but the import must still be running, so that the next fault meets it.
+func (job *packageImport) await(part float64) {
+	job.t.Helper()
+	if job.reach(part); len(job.ended) > 0 {
+		job.t.Errorf("the import ended before the fault at %.0f %%", 100*part)
+	}
+}
+
+// finish waits for the import to succeed, and checks that every node has exactly its records.
+func (job *packageImport) finish() {
+	t, c := job.t, job.c
+	t.Helper()
+	if err := <-job.ended; err != nil {
+		t.Fatalf("kv import: %v\n%s", err, job.output.String())
+	}
+	job.log(fmt.Sprintf("%d records imported: %s", len(job.records), strings.TrimSpace(job.output.String())))
 	level := c.waitLevel(2 * time.Minute)
-	t.Logf("%v: all nodes at revision %d, lineage %s", time.Since(began).Round(time.Millisecond), level.Applied, level.Lineage)
+	job.log(fmt.Sprintf("all nodes at revision %d, lineage %s", level.Applied, level.Lineage))
 	for _, n := range c.nodes {
-		compareRecords(t, n, records)
+		compareRecords(t, n, job.records)
 		out, errs, err := c.run(time.Minute, n, "kv", "list", "debian/")
-		if lines := strings.Count(out, "\n"); err != nil || lines != len(records) {
-			t.Errorf("kv list at %s: %d lines (%v, %s), want %d", n, lines, err, errs, len(records))
+		if lines := strings.Count(out, "\n"); err != nil || lines != len(job.records) {
+			t.Errorf("kv list at %s: %d lines (%v, %s), want %d", n, lines, err, errs, len(job.records))
 		}
 	}
 }

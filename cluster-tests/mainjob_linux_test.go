@@ -1,0 +1,57 @@
+package clustertests
+
+import (
+	"testing"
+
+	"github.com/holdfast-db/holdfast/cluster-tests/fault"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// The Debian package index goes through the learner w1, while one leader after the other gets a
+// grey fault and the east is a satellite link away. The import must go on under each fault.
+func TestImport_ContinuesUnderGreyFaults(t *testing.T) {
+	records, file := debianPackages(t)
+	t.Parallel()
+	l := newLab(t, threeSites)
+	l.join("home", "east", 0, 0)
+	l.join("home", "west", 0, 0)
+	grey := newGreyHosts(l, false)
+	if !grey.HasGreyLinks() {
+		t.Skipf("SKIPPED: %v", grey.unsupported)
+	}
+	c := startCluster(t, threeSites, inLab(l))
+	east := l.lines[0]
+	east.set(fault.Line{Delay: command.MaxRoundTrip / 2})
+
+	job := startImport(t, c, records, file, "w1")
+	job.await(0.05)
+	for i, step := range []struct {
+		name    string
+		grey    fault.Grey
+		inbound bool
+	}{
+		{"large packets from the leader are lost", fault.Grey{MaxPacket: 1200}, false},
+		{"the leader's port is blocked", fault.Grey{PortBlocked: true}, true},
+		{"the leader sends 2 KB per second", fault.Grey{Rate: 2000}, false},
+	} {
+		leader := c.waitLeader()
+		var pairs []fault.Pair
+		for _, n := range c.others(leader) {
+			p := fault.Pair{From: leader.name, To: n.name}
+			if step.inbound {
+				p.From, p.To = p.To, p.From
+			}
+			pairs = append(pairs, p)
+		}
+		c.must(grey.SetGrey(t.Context(), pairs, step.grey))
+		job.log(step.name)
+		c.waitLeader(without(c.voters(), leader)...)
+		job.log("another voter leads")
+		job.await(0.2 * float64(i+1))
+	}
+	job.reach(1)
+	c.must(grey.SetGrey(t.Context(), nil, fault.Grey{}))
+	east.set(fault.Line{})
+	job.log("healed")
+	job.finish()
+}
