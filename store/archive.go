@@ -95,22 +95,23 @@ func archived(key string) bool {
 // Archive writes an archive of the state at one revision, the newest when it
 // begins, while reads and writes go on. Once that is known begin is called with it,
 // and returns where to write to. It may take any time: no view is open while the
-// writer is waited for. Until then no superfluous record is dropped from the file.
+// writer is waited for. Until then no superfluous record is dropped from the file,
+// within the limit that holdForStream describes.
 //
 // It walks over history three times and keeps 16 bytes in memory for each change of
 // it that replaced another one.
 //
-// Errors: those of the writer and of the context; command.ErrDamaged;
+// Errors: those of the writer, the context and holdForStream; command.ErrDamaged;
 // command.ErrStopping. What was written until then is not an archive.
 func (s *State) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	_, release := s.holdCompaction()
-	defer release()
-	snap := s.current.Load()
-	a := &archiver{ctx: ctx, revision: snap.meta.Revision, source: copySource{view: s.view, origin: snap.file.origin}}
-	if err := a.write(&snap.meta, begin); err != nil {
-		return fmt.Errorf("archive revision %d: %w", a.revision, err)
-	}
-	return nil
+	return s.holdForStream(ctx, func(hold *streamHold) error {
+		snap := s.current.Load()
+		a := &archiver{ctx: ctx, revision: snap.meta.Revision, source: copySource{view: s.view, origin: snap.file.origin}}
+		if err := a.write(&snap.meta, func(revision uint64) io.Writer { return hold.writer(begin(revision)) }); err != nil {
+			return fmt.Errorf("archive revision %d: %w", a.revision, err)
+		}
+		return nil
+	})
 }
 
 // archiver makes one archive.

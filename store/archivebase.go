@@ -12,9 +12,11 @@ import (
 
 // Base is Archive for a journal: of a revision that is kept, whose moment it tells begin.
 func (s *State) Base(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
-	return s.withArchiver(ctx, want, func(a *archiver, m meta, base command.Base) error {
-		m.Revision, m.Wall = base.Revision, base.Time.UnixNano()
-		return a.write(&m, func(uint64) io.Writer { return begin(base) })
+	return s.holdForStream(ctx, func(hold *streamHold) error {
+		return s.withArchiver(ctx, want, func(a *archiver, m meta, base command.Base) error {
+			m.Revision, m.Wall = base.Revision, base.Time.UnixNano()
+			return a.write(&m, func(uint64) io.Writer { return hold.writer(begin(base)) })
+		})
 	})
 }
 

@@ -97,7 +97,7 @@ func (s *State) backfill(ctx context.Context, open opener) error {
 	}
 	s.copies.past = nil
 	b.from.Revision, b.from.Lineage = m.Revision, m.Lineage
-	b.pace = pace{stop: ctx.Done(), rate: rewriteRate, began: time.Now()}
+	b.pace = pace{stop: ctx.Done(), rate: rewriteRate, began: time.Now(), alone: s.holds.isOverdue}
 	if err := s.rebuild(ctx, old, b, position{rev: floor + 1}); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -31,6 +32,11 @@ const (
 	// with the log.
 	compactPause = 10 * time.Millisecond
 	compactShare = 1
+	// A step writes a new copy of each page that it drops a record from. While the disk is low on
+	// space, a step drops no more than one of compactLowShare parts of the reserve, and counts at
+	// least pageBytes for each page that it changes.
+	compactLowShare = 32
+	pageBytes       = 4 << 10
 )
 
 // compactTarget is the point records may be dropped for: what the file itself
@@ -41,6 +47,9 @@ func (s *State) compactTarget() uint64 { return s.durable.Load().meta.Oldest }
 // the compaction point, and returns how far dropping has got. Who reads a state in
 // more than one view needs that: of a key that was deleted, the delete might be
 // dropped after the record that it deletes was read.
+//
+// The caller must work at the speed of the disk. One that writes to a peer or a client uses
+// holdForStream.
 func (s *State) holdCompaction() (done local, release func()) {
 	c := &s.copies
 	c.held.Add(1)
@@ -54,9 +63,17 @@ func (s *State) holdCompaction() (done local, release func()) {
 
 // compactDue reports whether superfluous records may be left and may be dropped.
 func (s *State) compactDue() bool {
-	l := s.current.Load().file.local()
-	return s.copies.held.Load() == 0 && (l.NextRev <= l.Target && l.Target > 0 || s.compactTarget() > l.Target)
+	return s.copies.held.Load() == 0 && !s.compactedTo(s.compactTarget())
 }
+
+// compactedTo reports whether the file has dropped all that a compaction point makes superfluous.
+func (s *State) compactedTo(point uint64) bool {
+	l := s.current.Load().file.local()
+	return l.Target >= point && (l.NextRev > point || point == 0)
+}
+
+// Compacting reports whether the file still has records that the compaction point makes superfluous.
+func (s *State) Compacting() bool { return !s.compactedTo(s.OldestRevision()) }
 
 // compactOnce drops some superfluous records, if there are any. An error is
 // damage, want of space, or has ended the store's life.
@@ -71,7 +88,12 @@ func (s *State) compactOnce() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	err := s.current.Load().file.compact(s.compactTarget())
+	limit := math.MaxInt
+	if s.cfg.Disk.IsLow() {
+		limit = int(s.cfg.Disk.Reserve() / compactLowShare)
+	}
+	err := s.current.Load().file.compact(s.compactTarget(), limit)
+	s.holds.failing.Store(err != nil)
 	switch {
 	case err == nil:
 		return nil
@@ -88,14 +110,16 @@ func canWait(err error) bool {
 	return errors.Is(err, command.ErrDamaged) || disk.Full(err)
 }
 
-// compact carries out one step towards a target, in one transaction.
-func (f *stateFile) compact(target uint64) error {
+// compact carries out one step towards a target, in one transaction. The step ends once it has
+// dropped about limit bytes.
+func (f *stateFile) compact(target uint64, limit int) error {
 	return f.update(func(tx *writeTx, l *local) error {
 		if l.NextRev > l.Target && target > l.Target || l.Target == 0 {
 			// The records at the point before were kept; they are looked at again.
 			l.Target, l.NextRev, l.NextK = target, l.Target, 0
 		}
 		history, tombs := tx.table(bucketHistory), tx.table(bucketTombs)
+		history.FillPercent = 1 // merges pages that are less than half full, and nothing is inserted there
 		cursor, err := history.cursor()
 		if err != nil {
 			return err
@@ -104,13 +128,20 @@ func (f *stateFile) compact(target uint64) error {
 		if err != nil {
 			return err
 		}
-		for _, d := range drop {
+		size := 0
+		for i, d := range drop {
+			if max(size, pages(tx)*pageBytes) >= limit && i > 0 && d.by != drop[i-1].by {
+				next = d.by
+				break
+			}
 			at := d.at.bytes()
-			if there, err := history.get(at[:]); err != nil {
+			there, err := history.get(at[:])
+			if err != nil {
 				return err
 			} else if there == nil {
 				continue // dropped for an earlier point
 			}
+			size += len(there)
 			if err := history.Delete(at[:]); err != nil {
 				return err
 			}
@@ -136,10 +167,11 @@ func (f *stateFile) compact(target uint64) error {
 	})
 }
 
-// dropped is a superfluous record. tomb is its key when it is a key's delete.
+// dropped is a superfluous record, and by the record that shows it to be so. tomb is its key when
+// it is a key's delete.
 type dropped struct {
-	at   position
-	tomb string
+	at, by position
+	tomb   string
 }
 
 // superfluous looks at the next records from a position on and up to target, and
@@ -171,10 +203,10 @@ func superfluous(cursor *fileCursor, from position, target uint64) (drop []dropp
 			return nil, position{}, err
 		}
 		if !c.prev.zero() && c.prev.rev < target {
-			drop = append(drop, dropped{at: c.prev})
+			drop = append(drop, dropped{at: c.prev, by: at})
 		}
 		if c.deleted && at.rev < target {
-			d := dropped{at: at}
+			d := dropped{at: at, by: at}
 			if c.table == tableKV {
 				d.tomb = c.rec.Key
 			}

@@ -127,6 +127,7 @@ type CopyStats struct {
 type copies struct {
 	receiving sync.Mutex                // held by ReceiveCopy
 	unfit     atomic.Pointer[unfitCopy] // nil unless the last copy that ended found no room
+	ended     atomic.Pointer[time.Time] // when ReceiveCopy last returned; nil once its leftovers are gone
 
 	mu      sync.Mutex
 	staged  *meta              // complete in incoming/, not swapped in yet
@@ -200,8 +201,7 @@ type copyWriter struct {
 }
 
 func newCopyWriter(ctx context.Context, w io.Writer) *copyWriter {
-	told, _ := w.(interface{ CopyKind(kind string) })
-	return &copyWriter{ctx: ctx, w: bufio.NewWriterSize(w, 64<<10), told: told}
+	return &copyWriter{ctx: ctx, w: bufio.NewWriterSize(w, 64<<10)}
 }
 
 func (c *copyWriter) raw(b []byte) {

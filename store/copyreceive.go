@@ -33,6 +33,7 @@ func (s *State) ReceiveCopy(ctx context.Context, r io.Reader) (CopyStats, error)
 	defer s.copies.receiving.Unlock()
 	began := time.Now()
 	stats, err := s.receiveCopy(ctx, r)
+	s.copies.ended.Store(new(time.Now()))
 	if err == nil {
 		s.copies.unfit.Store(nil)
 	} else if disk.Full(err) {

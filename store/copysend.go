@@ -53,11 +53,13 @@ const (
 // A copy is at least as new as the call. It may take any time: w is never waited
 // for while a view is open. What is applied meanwhile is sent in further rounds
 // as long as they get shorter, so that the copy is nearly current when it ends.
-// Until then no superfluous record is dropped from the file.
+// Until then no superfluous record is dropped from the file, within the limit that
+// holdForStream describes.
 //
 // Errors: command.ErrNotReady when the asker is ahead of this state,
 // command.ErrHistoryAway when it needs what is still to be backfilled here,
-// command.ErrWrongCluster, command.ErrDamaged when what is to be sent is.
+// command.ErrWrongCluster, command.ErrDamaged when what is to be sent is;
+// those of holdForStream.
 func (s *State) WriteCopy(ctx context.Context, request []byte, w io.Writer) error {
 	var req copyRequest
 	if len(request) > 0 {
@@ -65,22 +67,22 @@ func (s *State) WriteCopy(ctx context.Context, request []byte, w io.Writer) erro
 			return fmt.Errorf("write copy: decode request: %w", err)
 		}
 	}
-	if err := s.writeCopy(newCopyWriter(ctx, w), &req); err != nil {
+	if err := s.holdForStream(ctx, func(hold *streamHold) error {
+		out := newCopyWriter(ctx, hold.writer(w))
+		out.told, _ = w.(interface{ CopyKind(kind string) })
+		err := s.writeCopy(out, &req, hold.compaction)
+		if err != nil && out.records+out.keys > 0 && !req.NoLease {
+			hold.lease = copyLease
+		}
+		return err
+	}); err != nil {
 		return fmt.Errorf("write copy: %w", err)
 	}
 	return nil
 }
 
-func (s *State) writeCopy(out *copyWriter, req *copyRequest) (err error) {
-	compaction, release := s.holdCompaction()
+func (s *State) writeCopy(out *copyWriter, req *copyRequest, compaction local) (err error) {
 	send := &copySender{s: s, out: out, compaction: compaction}
-	defer func() {
-		if err != nil && send.records() > 0 && !req.NoLease {
-			time.AfterFunc(copyLease, release)
-		} else {
-			release()
-		}
-	}()
 	snap := s.current.Load()
 	send.source = copySource{out: out, view: s.view, origin: snap.file.origin}
 	m := &snap.meta
@@ -220,8 +222,6 @@ type copySender struct {
 	compaction local
 	present    bool // a full copy leaves out the past
 }
-
-func (c *copySender) records() uint64 { return c.out.records + c.out.keys }
 
 func (c *copySender) delta(req *copyRequest) error {
 	c.out.header(&copyHeader{Kind: command.CopyDelta, Format: stateFormat, Revision: req.Revision, Lineage: req.Lineage})

@@ -61,6 +61,10 @@ type stateFile struct {
 	tables atomic.Pointer[tableRoots]
 	// sharing has the read transaction that views use together.
 	sharing txSharing
+	// readers counts the open read transactions.
+	readers readerCounts
+	// punched are the free pages that were returned to the file system.
+	punched punchedPages
 	// cache holds records of the newest transaction that was read.
 	cache atomic.Pointer[readCache]
 	// corrupt says why nothing in the file is to be believed any more.
@@ -452,6 +456,9 @@ func (f *stateFile) update(fn func(tx *writeTx, local *local) error) error {
 	}
 	if err == nil {
 		f.written.Store(&l)
+		f.punched.written(f.sums.wrote)
+	} else {
+		f.punched = punchedPages{} // it may have written to any free page
 	}
 	return f.damage.note(err)
 }

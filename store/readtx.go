@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/bbolt"
 )
@@ -21,12 +22,54 @@ type readTx struct {
 	tx    *bbolt.Tx
 	pages pageView
 	users atomic.Int64
+	// counts has it under since, which is no later than its transaction.
+	counts *readerCounts
+	since  uint64
 }
 
 func (r *readTx) release() {
 	if r.users.Add(-1) == 0 {
 		_ = r.tx.Rollback() // cannot fail: the transaction is open and read-only
+		r.counts.add(r.since, -1)
 	}
+}
+
+// readerCounts counts open read transactions by the oldest transaction that each may see.
+type readerCounts struct {
+	mu   sync.Mutex
+	open map[uint64]int // guarded by mu
+}
+
+func (c *readerCounts) add(tx uint64, n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.open == nil {
+		c.open = map[uint64]int{}
+	}
+	if c.open[tx] += n; c.open[tx] == 0 {
+		delete(c.open, tx)
+	}
+}
+
+func (c *readerCounts) anyBefore(tx uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for since := range c.open {
+		if since < tx {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitNoneBefore reports whether all readers of transactions before tx ended within the limit.
+func (c *readerCounts) awaitNoneBefore(tx uint64, limit time.Duration) bool {
+	for began := time.Now(); c.anyBefore(tx); time.Sleep(time.Millisecond) {
+		if time.Since(began) > limit {
+			return false
+		}
+	}
+	return true
 }
 
 // txSharing keeps a read transaction open for the readers to come: to begin one costs more than
@@ -112,11 +155,13 @@ func (f *stateFile) joinOrBegin() (*readTx, error) {
 	if r != nil {
 		return r, nil
 	}
-	r = &readTx{}
+	r = &readTx{counts: &f.readers, since: f.sums.tx.Load()}
 	r.users.Store(1)
+	r.counts.add(r.since, 1)
 	err := guarded(func() (err error) {
 		committed := f.committed.Load()
 		if r.tx, err = f.db.Begin(false); err != nil {
+			r.counts.add(r.since, -1)
 			return err
 		}
 		if id := int64(r.tx.ID()); committed > id {

@@ -32,6 +32,23 @@ func StagePrefix(id string) string { return SpaceStage + id + "/" }
 // StageKey is the system's key of a piece of an archive.
 func StageKey(id string, piece uint64) string { return fmt.Sprintf("%s%08x", StagePrefix(id), piece) }
 
+// StagedRestore returns the id of the archive whose pieces are in the state, and their number.
+// The id is empty if there are none.
+func (s *State) StagedRestore() (id string, pieces uint64, err error) {
+	v, err := s.view()
+	if err != nil {
+		return "", 0, err
+	}
+	defer v.Close()
+	err = v.scan(SpaceStage, "", false, func(key string, _ located) (bool, error) {
+		if pieces++; id == "" {
+			id = strings.Clone(key[len(SpaceStage):strings.LastIndexByte(key, '/')])
+		}
+		return true, nil
+	})
+	return id, pieces, err
+}
+
 // restored says of a state that an archive took the place of another one.
 type restored struct {
 	ID string `json:"id"`

@@ -21,8 +21,10 @@ import (
 // takes its place.
 const (
 	rewriteName = "rewrite.db"
-	// rewriteInterval is how often the file is looked at.
-	rewriteInterval = time.Minute
+	// rewriteInterval is how often the file is looked at, and rewriteLowInterval how often
+	// when a rewrite is the only way to free space on a disk that is low on it.
+	rewriteInterval    = time.Minute
+	rewriteLowInterval = 10 * time.Second
 	// rewriteRate is how many bytes of a new file are made per second, and
 	// rewriteUnit how many are pushed to the disk at once, so that the syncs of the
 	// log find the disk mostly idle and never wait long.
@@ -35,11 +37,13 @@ const (
 
 // runRewriter rewrites the file when much of it is free, until stop.
 func (s *State) runRewriter() {
-	tick := time.NewTicker(rewriteInterval)
-	defer tick.Stop()
 	for {
+		interval := rewriteInterval
+		if s.noHoles.Load() && s.cfg.Disk.IsLow() {
+			interval = rewriteLowInterval
+		}
 		select {
-		case <-tick.C:
+		case <-time.After(interval):
 		case <-s.stop:
 			return
 		}
@@ -53,17 +57,23 @@ func (s *State) runRewriter() {
 }
 
 // rewriteDue reports whether more than half of the file is free, as much as is
-// worth it, and the disk has room for both files.
+// worth it, and the disk has room for both files. On a full disk that cannot punch holes,
+// less free space is worth it and the new file may use most of the reserve.
 func (s *State) rewriteDue() (bool, error) {
 	if !s.Backfilled() {
 		return false, nil // Backfill makes a new file, too
 	}
 	free, size, err := freeBytes(filepath.Join(s.cfg.Dir, stateName))
-	if err != nil || s.Err() != nil || free <= s.cfg.RewriteFree || free <= size/2 {
+	reserve := int64(s.cfg.Disk.Reserve())
+	worth, spare := max(s.cfg.RewriteFree, size/2), 2*reserve
+	if s.noHoles.Load() && s.cfg.Disk.IsFull() {
+		worth, spare = reserve/8, reserve/4
+	}
+	if err != nil || s.Err() != nil || free <= worth {
 		return false, err
 	}
 	room, err := disk.Free(s.cfg.Dir)
-	return int64(room) > size-free+2*int64(s.cfg.Disk.Reserve()), err
+	return int64(room) > size-free+spare, err
 }
 
 // freeBytes is how much of a state file is free pages, and how long it is up to
@@ -99,7 +109,7 @@ func (s *State) rewrite() (err error) {
 	if err != nil {
 		return err
 	}
-	b.unit, b.pace = rewriteUnit, pace{stop: s.stop, rate: rewriteRate, began: start}
+	b.unit, b.pace = rewriteUnit, pace{stop: s.stop, rate: rewriteRate, began: start, alone: s.holds.isOverdue}
 	if err := s.rebuild(context.Background(), old, b, position{}); err != nil {
 		return err
 	}
@@ -287,7 +297,7 @@ type pace struct {
 	rate  int64 // bytes per second
 	began time.Time
 	bytes int64
-	// alone, when set, reports that nobody else writes, and so nobody is to be spared.
+	// alone, when set, reports that the rate does not apply right now.
 	alone func() bool
 }
 

@@ -77,7 +77,7 @@ func (c StateConfig) validate() (StateConfig, error) {
 // and that index, together. What was applied since is applied again from the
 // log.
 //
-// Goroutines: runFlusher, runMarkerSync, runRewriter and runScrub live from OpenState to
+// Goroutines: runFlusher, runMarkerSync, runRewriter, runScrub and runReclaimer live from OpenState to
 // Close; runRestoreAhead as long as the pieces of an archive are there; a short one per
 // swapped-out file closes it after its last view.
 //
@@ -123,10 +123,14 @@ type State struct {
 	mirrors          mirrorCache
 
 	copies  copies
+	holds   holdBudget
+	garbage garbageScan
 	ahead   restoresAhead
 	flushed flushCounters
 	// leavesPast is muchPast, but in tests.
 	leavesPast func(past, present uint64) bool
+	// noHoles is set once the file system has refused to punch a hole.
+	noHoles atomic.Bool
 	// fileBytes is the length of the state file after the last change: to ask the system
 	// may take as long as the disk hangs.
 	fileBytes atomic.Int64
@@ -195,6 +199,7 @@ func OpenState(cfg StateConfig) (*State, error) {
 	s.running.Go(s.runMarkerSync)
 	s.running.Go(s.runRewriter)
 	s.running.Go(s.runScrub)
+	s.running.Go(s.runReclaimer)
 	return s, nil
 }
 

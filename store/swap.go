@@ -49,6 +49,16 @@ func (s *State) SwapCopy(force bool) error {
 	return nil
 }
 
+// StagedCopy returns the Raft index that the staged copy stands for, 0 if there is none.
+func (s *State) StagedCopy() (index uint64) {
+	s.copies.mu.Lock()
+	defer s.copies.mu.Unlock()
+	if s.copies.staged == nil {
+		return 0
+	}
+	return s.copies.staged.RaftIndex
+}
+
 // takeSuperfluous returns the snapshot Raft has announced when the state holds
 // all that it stands for, and drops the copy staged for it.
 func (s *State) takeSuperfluous() *raft.SnapshotMeta {

@@ -2,6 +2,8 @@ package boltfile
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -36,19 +38,49 @@ func ReadOnly() *bbolt.Options {
 // returns an error when a page is not what it should be. bbolt itself looks
 // for that when it opens a file without a list of free pages, but on a
 // goroutine of its own, where what it finds ends the process.
-func Verify(path string) (err error) {
+func Verify(path string) error {
 	p, err := Open(path)
 	if err != nil {
 		return err
 	}
 	defer p.Close()
+	return p.verify(map[uint64]bool{})
+}
+
+// EachUnused verifies a file that keeps no list of free pages, and calls fn with each range of bytes
+// that its newest transaction does not use. Nobody may write to the file meanwhile.
+func (p *File) EachUnused(fn func(offset, length int64) error) error {
+	if p.Freelist != NoFreelist {
+		return nil
+	}
+	used := map[uint64]bool{}
+	if err := p.verify(used); err != nil {
+		return err
+	}
+	from := 2 * p.PageSize
+	for _, id := range append(slices.Sorted(maps.Keys(used)), uint64(p.Size/p.PageSize)) {
+		to := int64(id) * p.PageSize
+		if to > from {
+			if err := fn(from, to-from); err != nil {
+				return err
+			}
+		}
+		from = to + p.PageSize
+	}
+	return nil
+}
+
+// verify is Verify, and adds the pages of the tree to used.
+func (p *File) verify(used map[uint64]bool) (err error) {
 	var unmap func()
 	if p.data, unmap, err = p.Map(); err != nil {
 		return err
 	}
-	defer unmap()
-	return Guard(path, func() error { // a page the disk cannot read is a fault
-		used := make(map[uint64]bool)
+	defer func() {
+		unmap()
+		p.data = nil
+	}()
+	return Guard(p.f.Name(), func() error { // a page the disk cannot read is a fault
 		if err := p.verifyTree(p.Root, nil, nil, used, 0); err != nil {
 			return err
 		}

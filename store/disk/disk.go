@@ -270,6 +270,18 @@ func (d *Disk) Free() uint64 {
 	return free
 }
 
+// IsFull reports whether the disk was full when it was last measured.
+func (d *Disk) IsFull() bool { return d != nil && d.full.Load() }
+
+// IsLow reports whether less than twice the reserve was free when the disk was last measured.
+func (d *Disk) IsLow() bool {
+	if d == nil {
+		return false
+	}
+	seen := d.seen.Load()
+	return seen != nil && seen.free < 2*d.Reserve()
+}
+
 // SpaceLeft says how much space there is above the floor, and whether the disk is full.
 func (d *Disk) SpaceLeft() (left uint64, full bool) {
 	if d == nil || !d.full.Load() {
@@ -314,6 +326,9 @@ const guardPeriod = 200 * time.Millisecond
 // until StopWatching.
 func (d *Disk) Watch(limits Limits) {
 	d.SetLimits(limits)
+	for _, name := range []string{BallastName + ".new", ProbeName} {
+		_ = os.Remove(filepath.Join(d.path, name)) // left by a killed process
+	}
 	d.watched.Store(true)
 	d.Check()
 	go d.run()

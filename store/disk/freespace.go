@@ -23,3 +23,12 @@ func Free(path string) (uint64, error) {
 	}
 	return uint64(st.Bavail) * uint64(st.Bsize), nil
 }
+
+// Allocated returns the bytes that a file takes on its disk, without its holes; 0 if it cannot tell.
+func Allocated(path string) int64 {
+	var st unix.Stat_t
+	if err := unix.Stat(path, &st); err != nil {
+		return 0
+	}
+	return st.Blocks * 512
+}

@@ -112,6 +112,15 @@ func (l *Logs) Room() error {
 	return l.log.disk.CheckSpace()
 }
 
+// ReleaseSpace returns the space of deleted entries to the file system, if the log store does not
+// do that by itself. Reads and appends wait meanwhile.
+func (l *Logs) ReleaseSpace() error {
+	if db, ok := l.log.db.(*sparseBoltLog); ok && l.failure.Err() == nil {
+		return db.releaseFreePages()
+	}
+	return nil
+}
+
 // EntryBytes is a moving average of the bytes an entry takes in the log, over
 // some hundreds of entries; 0 while no entry was seen.
 func (l *Logs) EntryBytes() uint64 {

@@ -113,7 +113,7 @@ func (c *Config) openBackend(kind string) (logBackend, error) {
 		if err != nil {
 			return nil, err
 		}
-		return boltLog{db}, nil
+		return &sparseBoltLog{boltLog: boltLog{db}, path: path}, nil
 	}
 	return openWAL(path, c.SegmentBytes, c.Disk, c.Log)
 }
