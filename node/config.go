@@ -252,6 +252,16 @@ type State interface {
 	// by a retention.
 	OldestRevision() uint64
 	HistoryStart(keep command.Retention) (revision uint64, err error)
+	// HistoryStartToFree is a compaction point that frees about want bytes, and how many it does free.
+	// Compacting reports whether the file still has records from before the compaction point to drop.
+	HistoryStartToFree(want uint64) (revision, bytes uint64, err error)
+	Compacting() bool
+	// SpaceToDelete estimates the disk space that it takes to record the deletion of all keys under the prefixes.
+	SpaceToDelete(prefixes []string) (bytes uint64, err error)
+	// StagedCopy is the Raft index that the staged full copy stands for, 0 if there is none.
+	StagedCopy() (index uint64)
+	// StagedRestore names the archive whose pieces are in the state; id is empty if there are none.
+	StagedRestore() (id string, pieces uint64, err error)
 	// DeltaBytes is about what a delta takes for a state that ends with a revision of this
 	// lineage; ok is false where none would be sent.
 	DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error)
@@ -301,6 +311,8 @@ type Logs interface {
 	Room() error
 	// Reset drops the whole log.
 	Reset() error
+	// ReleaseSpace returns the space of deleted entries to the file system.
+	ReleaseSpace() error
 	// EntryTerm is the term of an entry, if it is there and can be read.
 	EntryTerm(index uint64) (term uint64, ok bool)
 	// EntryBytes is the average size of recent entries.

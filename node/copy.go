@@ -51,7 +51,7 @@ func (n *Node) OfferCopy(ctx context.Context, to string) error {
 	return err
 }
 
-// holdLog keeps the whole log until the returned function is called.
+// holdLog keeps more of the log until the returned function is called: see logByteLimit.
 func (n *Node) holdLog() (release func()) {
 	n.logHolds.Add(1)
 	n.setLogBudget()
@@ -207,10 +207,22 @@ func (n *Node) memberOpener(id string) opener {
 // node has applied: Raft hands no entry over twice, so what follows the copy is
 // applied from the node's own log, which is held meanwhile. Nobody sees the state
 // in between, and no snapshot speaks of it. Needs copying.
+//
+// If the log has been trimmed past the copy all the same, the state stays as it is and the
+// caller takes a newer copy.
 func (n *Node) swapState() error {
+	n.trimming.Lock()
+	defer n.trimming.Unlock()
 	n.stateMu.Lock()
 	defer n.stateMu.Unlock()
 	had, _ := n.parts.State.Applied()
+	first, _, err := n.parts.Logs.Bounds()
+	if err != nil {
+		return err
+	}
+	if index := n.parts.State.StagedCopy(); index > 0 && index < had && index+1 < first {
+		return command.ErrNotReady.With("the state transfer ends at entry %d, and the log no longer has the entries before %d", index, first)
+	}
 	if err := n.parts.State.SwapCopy(true); err != nil {
 		return err
 	}

@@ -33,6 +33,8 @@ type diskWatch struct {
 	unsteady atomic.Bool
 	// mute: this node must not be heard as a leader.
 	mute atomic.Bool
+	// quorumFull is what quorumIsFull said last while this node leads.
+	quorumFull atomic.Bool
 	// handing: leadership is being handed over for the sake of a better disk.
 	handing atomic.Bool
 	// led is the term in which this node was last seen to lead, and when.
@@ -124,6 +126,7 @@ func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 	if n.raft.State() == raft.Leader {
 		n.disk.led.Store(&leading{n.raft.CurrentTerm(), now})
 	}
+	n.disk.quorumFull.Store(n.raft.State() == raft.Leader && n.quorumIsFull())
 	before := n.disk.now.Swap(&d)
 	if before == nil || before.State != d.State {
 		n.changed.Notify()
@@ -395,8 +398,10 @@ func (n *Node) diskRefuses(w groupcommit.Write) error {
 	switch d := n.parts.Disk.Look(); {
 	case d.State.Down():
 		return command.ErrNotLeader.With("its disk is %s", d.State)
-	case d.State != command.DiskFull || !w.Adds || n.hasResultOf(w.Once):
+	case !w.Adds || d.State != command.DiskFull && !n.disk.quorumFull.Load() || n.hasResultOf(w.Once):
 		return nil
+	case d.State != command.DiskFull:
+		return command.ErrDiskFull.With("too few voters have more free space than the %d MiB kept for votes, deletes and the state (--disk-reserve)", d.Reserve>>20)
 	case n.disk.handing.Load(), n.anyBetterDisk(d):
 		return command.ErrNotLeader.With("its disk is full")
 	default:

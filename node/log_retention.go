@@ -13,7 +13,7 @@ import (
 // entries, so both become a count, anew every few seconds.
 
 const (
-	// leastTrailing is how many entries are kept whatever the bounds say.
+	// leastTrailing is how many entries are kept whatever the bounds say, up to leastTrailingBytes.
 	leastTrailing = 256
 	// nearLimit is how near to either bound a learner's place may come before there
 	// is a warning, and farEnough from where on the next one is another episode.

@@ -63,9 +63,10 @@ type Node struct {
 	leaseAsks flight[ReadIndex]
 	fetches   flight[struct{}]
 	fetchFrom atomic.Value // string: whom the next fetch asks
-	logHolds  atomic.Int64 // who needs the whole log kept: see holdLog
+	logHolds  atomic.Int64 // repairs that need more of the log kept: see holdLog
 	offers    atomic.Int64 // copies that members take by order of this node
 	budget    sync.Mutex   // held while Raft is told the log's budget
+	trimming  sync.Mutex   // held by trimLog, and by swapState to keep it out
 	catchUp   atomic.Pointer[command.CatchUp]
 	time      atomic.Pointer[clusterTime] // nil while not leading
 
@@ -132,10 +133,10 @@ type Node struct {
 	fatal   chan error // the failure that ends the process
 }
 
-// logBudget turns the retention into Raft's two counts of entries.
+// logBudget turns the retention into Raft's two counts of entries. trimLog enforces the limit in bytes.
 func (n *Node) logBudget() (threshold, trailing uint64) {
 	if n.logHolds.Load() > 0 {
-		return 1 << 20, 1 << 40 // whoever takes a copy will need what follows it
+		return 1 << 20, 1 << 40 // only trimLog trims, which swapState can keep out
 	}
 	trailing = n.logLimit()
 	if n.offers.Load() > 0 {
@@ -183,6 +184,8 @@ func (n *Node) Start() {
 	n.loop(n.watchReplication)
 	n.loop(n.watchLinks)
 	n.loop(n.compaction)
+	n.loop(n.reclaimLoop)
+	n.loop(n.trimLoop)
 	n.loop(n.repairLoop)
 	n.loop(n.backfilling)
 	n.loop(n.fenceLoop)

@@ -71,8 +71,14 @@ func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result,
 	case <-turn.Done():
 		return command.Result{}, errNoTurn
 	}
-	if deletes >= hugeTree && n.parts.State.Flush(turn) != nil {
+	// On a disk that is low on space, the free space must reflect earlier deletes.
+	if (deletes >= hugeTree || deletes >= largeTree && isLow(n.Disk())) && n.parts.State.Flush(turn) != nil {
 		return command.Result{}, errNoTurn
+	}
+	if deletes >= largeTree && !n.hasResultOf(w.Once) {
+		if err := n.checkRoomToDelete(w.Trees); err != nil {
+			return command.Result{}, err
+		}
 	}
 	return n.group.Submit(ctx, w)
 }

@@ -111,6 +111,13 @@ func (n *Node) seekShortcut(id string, r Report) {
 }
 
 func (n *Node) shortcut(id string, r Report) (entries, error) {
+	if n.copyRescues(r) && r.Revision < n.parts.State.OldestRevision() { // so the copy is a full one
+		list, err := n.parts.Snapshots.List()
+		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
+			return entries{}, err
+		}
+		return entries{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutLife)}, nil
+	}
 	if n.parts.Logs.Bytes(r.LastIndex, n.raft.AppliedIndex()) < shortcutLeast {
 		return entries{}, nil
 	}

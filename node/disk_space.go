@@ -1,0 +1,97 @@
+package node
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A write needs space on a majority of the voters, so the leader judges by their reports as well as by its
+// own disk. It assumes that they have the same reserve as itself.
+
+// reportLife is how long a report says something about a member's disk.
+const reportLife = 5 * time.Second
+
+// recentReport returns a member's report unless it is older than reportLife.
+func (n *Node) recentReport(id string) (reported, bool) {
+	r, ok := n.reports.get(id)
+	return r, ok && n.cfg.Clock.Steady()-r.at < reportLife
+}
+
+// quorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
+// data would use up that voter's reserve, and then not even a delete could be committed.
+func (n *Node) quorumIsFull() bool {
+	others, self := n.voters()
+	full, roomy, leads := 0, self, n.time.Load()
+	for _, id := range others {
+		switch r, ok := n.recentReport(id); {
+		case ok && r.Disk == command.DiskFull:
+			full++
+		case ok && !r.Disk.Down(), !ok && (leads == nil || n.cfg.Clock.Steady()-leads.since < reportLife):
+			roomy++ // a new leader has not heard from every voter yet
+		}
+	}
+	return full > 0 && roomy <= (len(others)+self)/2
+}
+
+// quorumFree is the number of bytes that are free on this leader's disk d and on a majority of the voters.
+func (n *Node) quorumFree(d command.Disk) uint64 {
+	others, self := n.voters()
+	needed := (len(others)+self)/2 + 1 - self
+	if needed <= 0 || needed > len(others) {
+		return d.Free
+	}
+	var free []uint64
+	for _, id := range others {
+		if r, ok := n.recentReport(id); ok && (r.FreeMiB > 0 || r.Disk == command.DiskFull) {
+			free = append(free, r.FreeMiB<<20)
+		} else {
+			free = append(free, math.MaxUint64)
+		}
+	}
+	slices.Sort(free)
+	return min(d.Free, free[len(free)-needed])
+}
+
+// checkRoomToDelete returns command.ErrDiskFull if recording the deletes of a command would fill the disks
+// completely. No node could apply anything after it then, not even the compaction that frees the space.
+func (n *Node) checkRoomToDelete(c command.Command) error {
+	var prefixes []string
+	switch c := c.(type) {
+	case *command.DeleteTree:
+		prefixes = append(prefixes, c.Prefix)
+	case *command.Txn:
+		for i := range c.Ops {
+			if c.Ops[i].Verb == command.VerbDeleteTree {
+				prefixes = append(prefixes, c.Ops[i].Key)
+			}
+		}
+	}
+	d := n.Disk()
+	if len(prefixes) == 0 || d.Reserve == 0 {
+		return nil
+	}
+	need, err := n.parts.State.SpaceToDelete(prefixes)
+	if err != nil {
+		return err
+	}
+	free := n.quorumFree(d)
+	if room := free - min(free, d.Reserve/8); need > room {
+		return command.ErrDiskFull.With("recording the deletion of this many keys takes about %d MiB, and %d MiB are available; delete smaller prefixes, some seconds apart",
+			need>>20+1, room>>20)
+	}
+	return nil
+}
+
+// isOutOfSpace reports whether a member has so little space that it appends nothing to its log.
+func isOutOfSpace(r Report, reserve uint64) bool {
+	return r.Disk == command.DiskFull && r.FreeMiB<<20 < reserve/8
+}
+
+// copyRescues reports whether a member is out of space, and a full state transfer without history fits into
+// what it has left. The transfer replaces its state file and its log, and so frees their space.
+func (n *Node) copyRescues(r Report) bool {
+	return isOutOfSpace(r, n.Disk().Reserve) && r.Revision < n.parts.State.Revision() && 2*n.parts.State.DataBytes() < r.FreeMiB<<20
+}
