@@ -57,6 +57,11 @@ func (s *State) SetAside(ctx context.Context, after uint64, path string) (a Asid
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return a, fmt.Errorf("set changes aside: %s exists already", path)
 	}
+	// Each attempt has another name, so those that were killed would pile up.
+	stale, _ := fs.Glob(os.DirFS(s.cfg.Dir), AsidePrefix+"*.part") // the pattern is valid
+	for _, name := range stale {
+		_ = os.Remove(filepath.Join(s.cfg.Dir, name))
+	}
 	part := path + ".part"
 	f, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, dataFileMode)
 	if err != nil {

@@ -137,3 +137,18 @@ func TestADirectoryIsEmptiedToTheEndOrNotUsed(t *testing.T) {
 		}
 	}
 }
+
+func TestSetAside_RemovesTheFileOfAKilledAttempt(t *testing.T) {
+	s := openTestState(t, StateConfig{})
+	putKey(t, s, "a", "1")
+	stale := filepath.Join(s.cfg.Dir, AsidePrefix+"earlier.jsonl.part")
+	if err := os.WriteFile(stale, []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.SetAside(t.Context(), 0, filepath.Join(s.cfg.Dir, AsidePrefix+"now.jsonl")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(stale); err == nil {
+		t.Error("the unfinished file is still there")
+	}
+}
