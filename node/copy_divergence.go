@@ -110,7 +110,7 @@ func (n *Node) contentsError() error {
 func (n *Node) judge(id string, r Report, applied uint64) verdict {
 	v := n.compare(r)
 	from := n.reports.record(id, r, v, n.cfg.Clock.Steady(), applied).differs
-	if v == equal {
+	if v == equal || n.copyRescues(r) {
 		n.seekShortcut(id, r)
 	}
 	if v != differs {

@@ -101,7 +101,7 @@ func (n *Node) withholdCommit(index uint64) bool {
 }
 
 // seekShortcut looks for one for a member whose contents are this leader's own at the
-// revision it reports.
+// revision it reports, or that only a full state transfer can rescue from a full disk.
 func (n *Node) seekShortcut(id string, r Report) {
 	e, err := n.shortcut(id, r)
 	if err != nil {

@@ -1,0 +1,33 @@
+package node
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// stagedState has applied entry 100 and has a staged copy that ends at entry 50.
+type stagedState struct{ State }
+
+var errSwapped = errors.New("swapped")
+
+func (stagedState) Applied() (index, term uint64) { return 100, 1 }
+func (stagedState) StagedCopy() uint64            { return 50 }
+func (stagedState) SwapCopy(bool) error           { return errSwapped }
+
+type logFrom struct {
+	Logs
+	first uint64
+}
+
+func (l logFrom) Bounds() (first, last uint64, err error) { return l.first, 100, nil }
+
+func TestSwapState_RefusesACopyThatTheLogNoLongerContinues(t *testing.T) {
+	for first, want := range map[uint64]error{51: errSwapped, 52: command.ErrNotReady} {
+		n := &Node{parts: Parts{State: stagedState{}, Logs: logFrom{first: first}}, stateMu: newStateLock()}
+		if err := n.swapState(); !errors.Is(err, want) {
+			t.Errorf("with a log from entry %d: %v, want %v", first, err, want)
+		}
+	}
+}
