@@ -192,12 +192,17 @@ func fill(t testing.TB, disk string, left uint64) (free func()) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	var fs unix.Statfs_t
-	if err := unix.Statfs(disk, &fs); err != nil {
-		t.Fatal(err)
+	// The node may take some of the space between the two calls.
+	for err = unix.ENOSPC; err == unix.ENOSPC; {
+		var fs unix.Statfs_t
+		if err = unix.Statfs(disk, &fs); err != nil {
+			break
+		}
+		if have := fs.Bavail * uint64(fs.Bsize); have > left {
+			err = unix.Fallocate(int(f.Fd()), 0, 0, int64(have-left))
+		}
 	}
-	have := fs.Bavail * uint64(fs.Bsize)
-	if err := unix.Fallocate(int(f.Fd()), 0, 0, int64(have-min(left, have))); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
 	return func() {

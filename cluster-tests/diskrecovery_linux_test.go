@@ -1,0 +1,75 @@
+package clustertests
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// History and the Raft log have their default retention here, which alone would keep the values for ever.
+func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
+	value := strings.Repeat("x", 100<<10)
+	for _, logStore := range []string{"wal", "boltdb"} {
+		t.Run(logStore, func(t *testing.T) {
+			t.Parallel()
+			small := map[string]string{}
+			for _, n := range voters {
+				small[n.name] = smallDisk(t, "96m")
+			}
+			c := startCluster(t, voters, func(c *cluster) { c.disks = small }, withFlags("--disk-reserve", "16MiB", "--log-store", logStore))
+			n := c.waitLeader()
+			for i := range 250 {
+				if w := put(n, fmt.Sprint("key/", i%2, "/", i), value, ""); !w.ok {
+					t.Fatalf("put: %+v", w)
+				}
+			}
+			c.waitLevel(10 * time.Second)
+			// Whatever the log gives back is taken too, so that only deleting keys can help.
+			var refusedSince time.Time
+			c.wait(30*time.Second, "puts stay refused", func() bool {
+				for _, disk := range small {
+					fill(t, disk, 12<<20)
+				}
+				if w := put(n, "probe", "v", ""); w.status != http.StatusInsufficientStorage {
+					refusedSince = time.Time{}
+				} else if refusedSince.IsZero() {
+					refusedSince = time.Now()
+				}
+				return !refusedSince.IsZero() && time.Since(refusedSince) > 7*time.Second
+			})
+			if w := remove(n, "key/0/", "recurse"); !w.ok {
+				t.Fatalf("delete: %+v", w)
+			}
+			c.wait(30*time.Second, "puts work again", func() bool { return put(n, "again", value, "").ok })
+			c.waitLevel(10 * time.Second)
+			if a, err := read(n, "key/1/249", "consistent"); err != nil || len(a.entries) != 1 || string(a.entries[0].Value) != value {
+				t.Errorf("a key that was not deleted has changed: %v", err)
+			}
+		})
+	}
+}
+
+// A voter that cannot even append the delete to its log gets the small remaining state by a state transfer.
+func TestFullDisk_VoterWithoutAnySpaceRecoversWhenKeysAreDeleted(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, "160m")
+	c := startCluster(t, voters, func(c *cluster) { c.disks = map[string]string{"n3": disk} }, withFlags("--disk-reserve", "64MiB"))
+	n1, n3 := c.node("n1"), c.node("n3")
+	c.waitLeader()
+	value, written := strings.Repeat("x", 400<<10), 0
+	for ; written < 450; written++ {
+		c.wait(10*time.Second, "a put succeeds", func() bool { return put(n1, fmt.Sprint("key/", written), value, "").ok })
+	}
+	if s, _ := n3.status(); s.Disk != command.DiskFull {
+		t.Fatalf("n3 is not full: %+v", s)
+	}
+	if w := remove(n1, "key/", "recurse"); !w.ok {
+		t.Fatalf("delete: %+v", w)
+	}
+	c.wait(60*time.Second, "n3 has space again", func() bool { s, _ := n3.status(); return s.Disk == command.DiskOK })
+	c.waitLevel(20 * time.Second)
+}
