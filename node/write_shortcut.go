@@ -111,7 +111,8 @@ func (n *Node) seekShortcut(id string, r Report) {
 }
 
 func (n *Node) shortcut(id string, r Report) (entries, error) {
-	if n.copyRescues(r) && r.Revision < n.parts.State.OldestRevision() { // so the copy is a full one
+	// The copy must be a full one, and must not carry the records that compaction has yet to drop.
+	if s := n.parts.State; n.copyRescues(r) && r.Revision < s.OldestRevision() && !s.Compacting() {
 		list, err := n.parts.Snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
 			return entries{}, err
