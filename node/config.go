@@ -365,6 +365,8 @@ type Transport interface {
 	// is passed on: it returns when this node's disk has them, or false when the answer is
 	// to be dropped.
 	HoldAnswers(until func(index uint64, gone <-chan struct{}) bool)
+	// ReadEntriesFrom lets the transport add entries to the requests for distant members.
+	ReadEntriesFrom(log raft.LogStore)
 	// InjectTimeoutNow tells the local Raft to stand for election at once.
 	InjectTimeoutNow(ctx context.Context) error
 	// InjectTerm has the local Raft enter a later term that another voter is in.

@@ -435,3 +435,25 @@ func TestRoundTrip_LearnerKeepsUpOverALongLink(t *testing.T) {
 		}
 	})
 }
+
+// Raft sends 64 entries per round trip to a member that is behind.
+func TestRoundTrip_LearnerCatchesUpOverALongLink(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		e := c.add("e1", "east", command.RoleLearner)
+		c.network().SetLine(e.name, simnet.Line{Latency: time.Second})
+		eventually(t, "the round trip is measured", func() bool { return e.n.Load().RoundTrip() >= 2*time.Second })
+		leader := c.settled()
+		e.stop()
+		var last uint64
+		for i := range 3000 {
+			last = leader.mustPut("k", fmt.Sprint(i))
+		}
+		began := time.Now()
+		e.start()
+		eventually(t, "the learner has caught up", func() bool { return e.state.Revision() >= last })
+		if took := time.Since(began); took > 20*time.Second {
+			t.Errorf("the learner needed %v for 3,000 entries", took)
+		}
+	})
+}

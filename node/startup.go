@@ -369,6 +369,7 @@ func (n *Node) startRaft() error {
 	// talking to its peers, and the library would close what it did not open.
 	n.raftLog = newAsyncLog(n.parts.Log, n.parts.Logs.Room)
 	n.parts.Transport.HoldAnswers(n.raftLog.hold)
+	n.parts.Transport.ReadEntriesFrom(n.raftLog)
 	r, err := raft.NewRaft(rc, stateMachine{n.parts.FSM, n}, n.raftLog, n.parts.Stable,
 		snapshots{n.parts.Snapshots, n}, struct{ Transport }{n.parts.Transport})
 	if err != nil {

@@ -104,7 +104,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 }
 
 // AppendEntries implements raft.AppendPipeline. Like Transport.AppendEntries it
-// may send fewer entries than it was given and cut args to match. It blocks
+// may send fewer or more entries than it was given and change args to match. It blocks
 // while too many requests wait for their answers. An error ends the pipeline. A request that
 // has nothing new is not sent before tellAgain is over, and gets no answer.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
@@ -118,7 +118,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		}
 	}
 	p.commit, p.told = args.LeaderCommitIndex, f.start
-	kind, bytes := prepareAppend(args, p.rc.peer.mostAppendBytes())
+	kind, bytes := p.t.prepareAppend(p.rc.peer, args)
 	f.bytes = bytes
 	b, size, err := p.rc.encode(kind, args)
 	if err == nil && p.t.muted() {

@@ -114,15 +114,14 @@ func (t *Transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raf
 	return t.request(t.ctx, string(id), raftTimeoutNow, args, resp)
 }
 
-// AppendEntries implements raft.Transport. When the entries are too many bytes
-// for one request it sends the first of them and cuts args.Entries to match;
-// Raft goes by what args holds afterwards. A peer that lacks what comes before
+// AppendEntries implements raft.Transport. It may send fewer or more entries than it was
+// given, and changes args.Entries to match (prepareAppend). A peer that lacks what comes before
 // them may have got further without the log: then args says that it was sent what
 // it has. It waits, also with a heartbeat, while the peer is paused; see SetLeading
 // for when else.
 func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	p := t.peer(string(id))
-	kind, bytes := prepareAppend(args, p.mostAppendBytes())
+	kind, bytes := t.prepareAppend(p, args)
 	beat := isHeartbeat(args)
 	send := func(ctx context.Context) error {
 		if t.muted() {
@@ -224,23 +223,6 @@ func (t *Transport) muted() bool { return t.cfg.Node.Muted() }
 // isHeartbeat tells Raft's heartbeats from its replication, as the library does.
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return len(a.Entries) == 0 && a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && a.LeaderCommitIndex == 0
-}
-
-// prepareAppend cuts a request to most bytes of entries, but to no less than one,
-// and tells its kind and how many bytes of entries it has.
-func prepareAppend(args *raft.AppendEntriesRequest, most int) (kind raftKind, bytes int) {
-	if len(args.Entries) == 0 {
-		return raftBare, 0
-	}
-	for i, e := range args.Entries {
-		n := len(e.Data) + len(e.Extensions)
-		if bytes+n > most && i > 0 {
-			args.Entries = args.Entries[:i]
-			break
-		}
-		bytes += n
-	}
-	return raftAppend, bytes
 }
 
 // request sends one request and reads its answer on a connection of its own.

@@ -73,6 +73,7 @@ type Transport struct {
 	consume   chan raft.RPC
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	held      atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
+	entries   atomic.Pointer[raft.LogStore] // see ReadEntriesFrom
 	inject    injector
 	lead      leadership
 
