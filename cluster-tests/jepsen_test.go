@@ -146,7 +146,8 @@ func hands(seed uint64, faults []fault.Fault) [][]fault.Fault {
 	}
 	rng := rand.New(rand.NewPCG(seed, 2))
 	if *jepsenRounds > 0 {
-		faults = fault.ThinGrey(faults, rng)
+		// The limits on progress are in real time, and a few rounds run beside other tests.
+		faults = slices.DeleteFunc(slices.Clone(faults), fault.IsGrey)
 	}
 	var all [][]fault.Fault
 	for _, apart := range []func(fault.Fault) bool{
@@ -166,7 +167,7 @@ func hands(seed uint64, faults []fault.Fault) [][]fault.Fault {
 				continue
 			}
 			most := handful
-			if fault.IsGrey(f) && *jepsenRounds == 0 {
+			if fault.IsGrey(f) {
 				most = greyHandful
 			}
 			if len(hand) > 0 && takes+each > most {
@@ -219,7 +220,8 @@ func (r round) draw() setup {
 	brings := func(m fault.Moment) bool {
 		return slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.Brings == m })
 	}
-	if rng.IntN(4) == 0 || brings(fault.FullCopy) {
+	needsLog := slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.NeedsLog })
+	if rng.IntN(4) == 0 && !needsLog || brings(fault.FullCopy) {
 		// Who was away needs a copy soon. The other log store keeps whole files.
 		s.logStore, s.flags = "boltdb", append(s.flags, "--log-retention", "64KiB")
 	}

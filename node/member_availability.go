@@ -212,8 +212,11 @@ func (n *Node) silentLeader(links linkMap, leader string, r results) string {
 	if leader == n.id {
 		return fmt.Sprintf("it leads, but a majority of the voters has not confirmed that for %v%s", took, cmp.Or(n.because(faults), cause))
 	}
-	if errors.Is(r.failure, context.DeadlineExceeded) {
+	switch {
+	case errors.Is(r.failure, context.DeadlineExceeded):
 		cause = ": it does not respond in time"
+	case r.failure == error(command.ErrNotLeader): // the leader has only just become known
+		cause = ""
 	}
 	faults = slices.DeleteFunc(faults, func(p command.LinkProbe) bool { return p.From != leader && p.To != leader })
 	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", n.cfg.Self.Name, n.nameOf(leader), took, cmp.Or(n.because(faults), cause))

@@ -122,6 +122,9 @@ type Fault struct {
 	// Steady says that the fault changes the network once and reports its Impact, so that a
 	// Monitor can check progress while it lasts.
 	Steady bool
+	// NeedsLog says that the cluster must keep its log for longer than a few round trips, or no
+	// member under this fault could follow it.
+	NeedsLog bool
 	// Rewinds says that it takes the cluster back to an earlier state by an
 	// operator's order: what was acknowledged in between is gone, rightly.
 	Rewinds bool

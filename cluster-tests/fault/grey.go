@@ -182,7 +182,7 @@ func farLearner(roundTrip time.Duration, restart bool) Fault {
 	lasts := greyTime + 16*roundTrip
 	f := Fault{
 		Name: fmt.Sprint("grey-far-", roundTrip), What: fmt.Sprint("the round trip to a learner grows by ", roundTrip),
-		Group: GreyGroup, Needs: []*Ability{lines}, Wants: have(learner), Least: lasts, Most: lasts, Steady: true,
+		Group: GreyGroup, Needs: []*Ability{lines}, Wants: have(learner), Least: lasts, Most: lasts, Steady: true, NeedsLog: true,
 	}
 	if restart {
 		f.Name, f.What = f.Name+"-restart", f.What+", and the learner restarts"

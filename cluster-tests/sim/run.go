@@ -98,6 +98,7 @@ func newScenario(seed uint64, o options) *scenario {
 	for _, change := range []func(p *plan){ // where none of the faults can act
 		func(p *plan) { p.spare = true },
 		func(p *plan) { p.shortHistory = true },
+		func(p *plan) { p.shortLog = false },
 		func(p *plan) { p.logStore, p.shortLog, p.shortHistory = raftlog.Bolt, true, false },
 	} {
 		if !slices.ContainsFunc(o.faults, s.plan.fits) {
@@ -157,7 +158,7 @@ func newScenario(seed uint64, o options) *scenario {
 
 // fits says whether a fault can act on a cluster that is made by the plan.
 func (p *plan) fits(f fault.Fault) bool {
-	return f.Fits(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.comes(f.Brings)
+	return f.Fits(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.comes(f.Brings) && !(f.NeedsLog && p.shortLog)
 }
 
 // oneHarm leaves a cluster with disks that fail and lose power, or with ones that change what
