@@ -111,7 +111,7 @@ alerts:
     for: 1m
     summary: A disk is full.
     cause: Less than `--disk-reserve` is free.
-    remedy: "[Free some space or enlarge the disk](#a-disk-is-full); the node needs no restart."
+    remedy: "[Delete keys, free some space or enlarge the disk](#a-disk-is-full); the node needs no restart."
   - name: HoldfastDiskFilling
     severity: warning
     expr: >-
