@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// extendFrom is the round trip from which requests are extended.
-	extendFrom = 20 * time.Millisecond
+	// distantRoundTrip is the round trip from which a peer at another site counts as distant.
+	distantRoundTrip = 20 * time.Millisecond
 	// maxExtended is how many entries an extended request may have.
 	maxExtended = 4096
 )
@@ -33,7 +33,7 @@ func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kin
 		bytes += entryBytes(e)
 	}
 	log := t.entries.Load()
-	if log == nil || p.measuredRoundTrip() < extendFrom {
+	if log == nil || p.measuredRoundTrip() < distantRoundTrip {
 		return raftAppend, bytes
 	}
 	// Only committed entries are added. Others may be replaced while they are read, if this node

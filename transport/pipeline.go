@@ -71,17 +71,25 @@ func (f *appendFuture) respond(err error) {
 }
 
 // AppendEntriesPipeline implements raft.Transport. A pipeline has a connection
-// of its own, made anew.
+// of its own. That is a new one, except toward a distant peer, since replication would pause for
+// the round trips that connecting takes.
 //
-// There is none right after a peer was away. Raft sends one message into a
+// There is none right after a nearby peer was away. Raft sends one message into a
 // pipeline per new entry, or per commit interval where there are none: too few
 // for who has missed much. Without a pipeline it sends one after the other until
 // the peer is level, and then asks for a pipeline again.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
-	if t.peer(string(id)).behind.Swap(false) {
-		return nil, raft.ErrPipelineReplicationNotSupported
+	peer := t.peer(string(id))
+	var rc *raftConn
+	var err error
+	switch behind := peer.behind.Swap(false); {
+	case peer.measuredRoundTrip() >= distantRoundTrip:
+		rc, _, err = t.borrow(t.ctx, peer.id)
+	case behind:
+		err = raft.ErrPipelineReplicationNotSupported
+	default:
+		rc, err = t.dialRaft(t.ctx, peer.id)
 	}
-	rc, err := t.dialRaft(t.ctx, string(id))
 	if err != nil {
 		return nil, err
 	}
@@ -131,6 +139,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		p.rc.peer.progress.busy.Add(-1)
 	}
 	if err != nil {
+		p.rc.peer.progress.failed(err)
 		p.rc.abort()
 		return nil, fmt.Errorf("replication to %s: %w", p.rc.remote.ID, err)
 	}
@@ -192,6 +201,7 @@ func (p *pipeline) read() {
 			f.respond(err)
 			if err != nil {
 				p.t.log.Debug("replication pipeline broke", "peer", p.rc.remote.ID, "error", err)
+				p.rc.peer.progress.failed(err)
 				p.rc.abort()
 				return
 			}

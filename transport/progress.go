@@ -2,6 +2,8 @@ package transport
 
 import (
 	"context"
+	"errors"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +23,7 @@ type progress struct {
 	term     uint64      // guarded by mu, as all below
 	index    uint64      // the last entry it is known to hold
 	refusals int         // answers since then that refused what was sent
-	timeouts int         // requests since then that got no answer in time
+	failure  string      // why the last request since then was lost, if any was
 	at       time.Time   // when it last came further
 	moved    wake.Signal // when it comes further
 }
@@ -38,32 +40,37 @@ func (p *progress) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if args.Term > p.term {
-		p.term, p.index, p.refusals, p.timeouts, p.at = args.Term, 0, 0, 0, time.Now()
+		p.term, p.index, p.refusals, p.failure, p.at = args.Term, 0, 0, "", time.Now()
 	}
 	switch {
 	case args.Term < p.term:
 	case !resp.Success:
-		p.refusals++
+		p.refusals, p.failure = p.refusals+1, ""
 	case held > p.index:
-		p.index, p.refusals, p.timeouts, p.at = held, 0, 0, time.Now()
+		p.index, p.refusals, p.failure, p.at = held, 0, "", time.Now()
 		p.moved.Notify()
+	default: // it has all that was sent
+		p.failure = ""
 	}
 }
 
-// failed notes a replication request that ended with an error.
+// failed notes a replication request that ended with an error, unless the peer has sent that
+// error or this node has caused it.
 func (p *progress) failed(err error) {
-	if timedOut(err) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.timeouts++
+	var remote remoteError
+	if errors.As(err, &remote) || errors.Is(err, errMuted) || errors.Is(err, errLogEnded) || errors.Is(err, net.ErrClosed) {
+		return
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failure = err.Error()
 }
 
 // copying notes that a peer is given a copy, since the log does not do.
 func (p *progress) copying() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refusals, p.timeouts = 0, 0
+	p.refusals, p.failure = 0, ""
 }
 
 // wait gives a channel that is closed when the peer comes further, or nil when it holds the
@@ -98,5 +105,5 @@ func (t *Transport) Replication(id string) command.Replication {
 	p := &t.peer(id).progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return command.Replication{Term: p.term, Index: p.index, Refusals: p.refusals, Timeouts: p.timeouts, At: p.at, Busy: p.busy.Load() > 0}
+	return command.Replication{Term: p.term, Index: p.index, Refusals: p.refusals, Failure: p.failure, At: p.at, Busy: p.busy.Load() > 0}
 }

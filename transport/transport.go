@@ -322,7 +322,11 @@ func (t *Transport) enter(c *conn, hello command.Hello) (outlived []*conn) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	outlived = p.outlivedLocked(hello)
+	if outlived = p.outlivedLocked(hello); len(outlived) == len(p.conns) {
+		// Nothing is on its way to the peer, and the route to it may be another one by now.
+		p.window.reset()
+		p.shortest.reset()
+	}
 	p.hello, p.remote = hello, c.RemoteAddr().String()
 	p.far.Store(hello.Site != t.site)
 	p.contact.Store(time.Now().UnixNano())

@@ -146,6 +146,12 @@ func (s *shortest) note(at time.Time, d time.Duration) time.Duration {
 	return s.d
 }
 
+func (s *shortest) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.d = 0
+}
+
 // get returns the shortest round trip, or 0 if none is known.
 func (s *shortest) get() time.Duration {
 	s.mu.Lock()
@@ -163,12 +169,26 @@ func (s *shortest) below(d time.Duration) bool {
 // itself fills whatever buffers there are on the way, and on a slow line these may
 // hold what it carries in a minute. It doubles with each round trip until a queue
 // shows, is halved when one is long, and grows by an eighth then.
+//
+// A delay that stays while the window is at its minimum is not a queue of ours: the route has become
+// longer, as when a site falls back to a satellite link. It then counts as part of the distance.
 type window struct {
 	shortest shortest
 	mu       sync.Mutex
 	size     int // guarded by mu, as all below; 0: none was needed yet
 	met      bool
 	changed  time.Time
+	atLeast  time.Duration // the last round trip, if it was long although the window was at its minimum
+	floor    time.Duration // the round trip of a route that has become longer
+	floorAt  time.Time
+}
+
+// reset forgets all that was measured.
+func (w *window) reset() {
+	w.shortest.reset()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.size, w.met, w.atLeast, w.floor = firstWindow, false, 0, 0
 }
 
 func (w *window) bytes() int {
@@ -185,13 +205,22 @@ func (w *window) piece() int { return min(max(w.bytes()/4, leastPiece), mostPiec
 // judge moves the window by a connection's round trips: now and the shortest. limited:
 // somebody had to wait for room.
 func (w *window) judge(at time.Time, now, shortest time.Duration, limited bool) {
-	queue := now - w.shortest.note(at, shortest)
+	shortest = w.shortest.note(at, shortest)
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.floor = min(w.floor, now); at.Sub(w.floorAt) > shortestKept {
+		w.floor = 0
+	}
 	if at.Sub(w.changed) < now {
 		return // what changed last does not show yet
 	}
+	queue, before := now-max(shortest, w.floor), w.atLeast
+	w.atLeast = 0
 	switch {
+	case queue > longQueue && w.size == leastWindow && before > 0 && now > before-before/10:
+		w.size, w.met, w.changed, w.floor, w.floorAt = firstWindow, false, at, now, at
+	case queue > longQueue && w.size == leastWindow:
+		w.atLeast, w.changed = now, at
 	case queue > longQueue:
 		w.size, w.met, w.changed = max(w.size/2, leastWindow), true, at
 	case queue > longQueue/2 || !limited:

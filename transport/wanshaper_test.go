@@ -289,6 +289,35 @@ func TestWindowFollowsTheLink(t *testing.T) {
 	}
 }
 
+func TestWindow_GrowsAgainOnALongerRoute(t *testing.T) {
+	const before, after = 30 * time.Millisecond, time.Second
+	var w window
+	now := time.Unix(0, 0)
+	w.judge(now, before, before, false)
+	for range 10 {
+		now = now.Add(after)
+		w.bytes()
+		w.judge(now, after, before, true) // the kernel remembers the old route too
+	}
+	if size := w.bytes(); size < 1<<20 {
+		t.Errorf("after ten round trips on a wide link the window has %d bytes", size)
+	}
+}
+
+// On a link this slow, even the smallest window is a long queue. That must not make the window creep up.
+func TestWindow_StaysSmallOnAVerySlowLink(t *testing.T) {
+	const perSecond, distance = 8 << 10, 50 * time.Millisecond
+	var w window
+	now := time.Unix(0, 0)
+	for i := range 300 {
+		rtt := distance + time.Duration(w.bytes())*time.Second/perSecond
+		now = now.Add(rtt)
+		if w.judge(now, rtt, distance, true); i > 20 && w.bytes() > 2*leastWindow {
+			t.Fatalf("after %d round trips the window has %d bytes", i, w.bytes())
+		}
+	}
+}
+
 // TestPeerThatPausesIsHeldFor: a leader's replication and heartbeats wait for a peer that
 // is paused, nothing of them reaches its Raft, and all goes on as soon as it knocks.
 func TestPeerThatPausesIsHeldFor(t *testing.T) {
