@@ -247,7 +247,7 @@ func (l *Lock) unlock(ctx context.Context) error {
 func (l *Lock) drop() error {
 	l.end(nil)
 	l.keeper.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), l.c.timeout)
 	defer cancel()
 	_, err := l.c.DestroySession(ctx, l.Session)
 	return err
@@ -290,7 +290,7 @@ func (c *Client) lead(ctx context.Context, l *Lock, lead func(context.Context) e
 	defer stop()
 	err := lead(term)
 	lost := errors.Is(context.Cause(l.Context()), ErrLockLost)
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*c.timeout)
 	defer cancel()
 	_ = l.Unlock(bounded) // its session ends by itself otherwise
 	if lost && errors.Is(err, context.Canceled) {

@@ -18,6 +18,8 @@ import (
 
 // connectFlags say which cluster a command talks to and how it prints.
 type connectFlags struct {
+	dialTimeout time.Duration // zero is the client's default; no flag sets it
+
 	addresses []string
 	token     string
 	reason    string
@@ -55,7 +57,7 @@ func (f *connectFlags) open() (*client.Client, error) {
 	if err := command.CheckReason(f.reason); err != nil {
 		return nil, refuse("name a ticket, or write a shorter line", "--reason cannot be kept: %w", err)
 	}
-	c, err := client.New(client.Config{Addresses: addresses, Token: token, Reason: f.reason, TLS: conf})
+	c, err := client.New(client.Config{Addresses: addresses, Token: token, Reason: f.reason, TLS: conf, DialTimeout: f.dialTimeout})
 	if err != nil {
 		return nil, refuse("check --http-addr and HOLDFAST_HTTP_ADDR", "%w", err)
 	}

@@ -35,7 +35,7 @@ type doctorFlags struct {
 func (f *doctorFlags) add(cmd *cobra.Command) {
 	f.connectFlags.add(cmd)
 	cmd.Flags().StringVar(&f.agentConfig, "agent-config", "", "settings file of the node on this host, to check its disk, ports and files too")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long each node may take to answer")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long each node may take to respond to one request")
 }
 
 func newDoctor() *cobra.Command {
@@ -97,7 +97,7 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 			return nil, errors.New("it advertises a port without TLS")
 		}
 		conn := f.connectFlags
-		conn.addresses = []string{address}
+		conn.addresses, conn.dialTimeout = []string{address}, f.timeout
 		return conn.open()
 	}
 	e.host.Examine(cmd.Context(), local, f.timeout)

@@ -143,7 +143,8 @@ func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
 			endDescendants(lockKillAfter)
 		}
 	}
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 10*time.Second)
+	// Unlocking takes a read and two writes, each of which may cross a long link.
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 3*client.DefaultTimeout)
 	defer cancel()
 	uerr := l.Unlock(bounded)
 	var ended *exec.ExitError

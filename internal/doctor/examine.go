@@ -46,16 +46,15 @@ type Dial func(address string) (*client.Client, error)
 // nodesAtOnce bounds the connections to a large cluster.
 const nodesAtOnce = 64
 
-// Examine asks the nodes at the addresses, and then the other members that those know. Each has so long to answer.
+// Examine asks the nodes at the addresses, and then the other members that those know. Each has so long for each response,
+// so that a node at the end of a long link can be examined too.
 func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Duration) (c Cluster) {
 	askAll := func(nodes []Node) {
 		var g errgroup.Group
 		g.SetLimit(nodesAtOnce)
 		for i := range nodes {
 			g.Go(func() error {
-				ctx, cancel := context.WithTimeout(ctx, timeout)
-				defer cancel()
-				if err := nodes[i].ask(ctx, dial); err != nil {
+				if err := nodes[i].ask(ctx, dial, timeout); err != nil {
 					nodes[i].Unexamined = err.Error()
 				}
 				return nil
@@ -82,7 +81,8 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	askAll(others)
 	c.Backups.Unexamined = "no leader is known"
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return hasLeader(n.sites) }); i >= 0 {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+		const requests = 4 // about as many as the two make
+		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		c.Backups = Backups{}
 		if err := c.Backups.ask(ctx, dial, c.Nodes[i].Address); err != nil {
@@ -107,28 +107,33 @@ func (c Cluster) servers() (all []command.Server) {
 }
 
 // ask begins with what a node answers even when it cannot start.
-func (n *Node) ask(ctx context.Context, dial Dial) error {
+func (n *Node) ask(ctx context.Context, dial Dial, timeout time.Duration) error {
 	c, err := dial(n.Address)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	next := func() context.Context { timer.Reset(timeout); return ctx }
 	err = c.Ready(ctx)
 	if refusal, ok := errors.AsType[*client.Error](err); ok {
 		n.NotReady = refusal.Message
 	} else if err != nil {
 		return err
 	}
-	if n.Replica, _, err = c.ReplicaStatus(ctx); err != nil {
+	if n.Replica, _, err = c.ReplicaStatus(next()); err != nil {
 		return err
 	}
 	for i, d := range n.Replica.Damaged { // the rest names keys
 		n.Replica.Damaged[i] = command.Damage{Table: d.Table, Found: d.Found}
 	}
-	if err := n.scrape(ctx, c); err != nil {
+	if err := n.scrape(next(), c); err != nil {
 		return err
 	}
-	self, _, err := c.Self(ctx)
+	self, _, err := c.Self(next())
 	if err != nil {
 		return err
 	}
@@ -137,7 +142,7 @@ func (n *Node) ask(ctx context.Context, dial Dial) error {
 		return errors.New(self.Config.NodeName + " answers at its address")
 	}
 	n.Name, n.ClusterID = self.Config.NodeName, self.Meta["holdfast-cluster"]
-	n.sites, _, err = c.Sites(ctx)
+	n.sites, _, err = c.Sites(next())
 	return err
 }
 
