@@ -279,7 +279,13 @@ type pong struct {
 
 // ask calls an address of Config.Join.
 func ask[T any](ctx context.Context, t Transport, addr string, method uint8, req any) (T, error) {
-	return asked[T](addr, req, func(b []byte) ([]byte, error) { return t.CallAddr(ctx, addr, method, b) })
+	return asked[T](addr, req, func(b []byte) ([]byte, error) {
+		answer, err := t.CallAddr(ctx, addr, method, b)
+		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() != nil { // its text is about writes
+			err = fmt.Errorf("%s did not respond in time: %w", addr, ctx.Err())
+		}
+		return answer, err
+	})
 }
 
 // askMember is ask for a member by its id.

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +26,9 @@ import (
 //  3. where a member still comes no further, another voter leads. For one member no voter
 //     gives leadership up twice within an hour.
 
+// A leader whose requests are lost, on links that pass their probes, has another voter elected. The
+// entries that did not get through are dropped then, so they hold up no later write.
+//
 // A leader may also commit entries and fail to apply them, so that no write gets its result. If
 // another voter has applied more, leadership is transferred to that voter.
 
@@ -42,6 +47,8 @@ type watchdog struct {
 	steps atomic.Uint64 // that were taken
 	// applyStalled is set while leadership is transferred because this node applies nothing.
 	applyStalled atomic.Bool
+	// lostAt is when leadership was last given up because requests were lost.
+	lostAt atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	stalls  map[string]*stall    // guarded by mu; by member, and this node's own id where nothing is committed
@@ -85,8 +92,8 @@ func (w *watchdog) forget() {
 // judgeProgress looks at all members once, as the leader of a term. While the leader itself
 // commits nothing that comes first: what is done for members moves what it is judged by.
 func (n *Node) judgeProgress(term uint64) {
-	now, last := time.Now(), n.raft.LastIndex()
-	answering, voters, moving := 1, 1, false
+	now, commit, last := time.Now(), n.raft.CommitIndex(), n.raft.LastIndex()
+	answering, voters, moving, losing := 1, 1, false, false
 	var behind []member
 	links := n.links()
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
@@ -100,9 +107,12 @@ func (n *Node) judgeProgress(term uint64) {
 		if r.Term != term {
 			r.Index = 0
 		}
-		// A request on its way may take its time, unless earlier ones were rejected again and
-		// again, or timed out on a link that is known to work.
-		moves := r.Busy && r.Refusals < 3 && !(r.Timeouts > 0 && links.verified(n.id, id, r.At, now.Add(-n.patience())))
+		// A request on its way may take its time, unless earlier ones were rejected again and again.
+		// While requests are lost, no restart would help.
+		moves := r.Busy && r.Refusals < 3 || r.Failure != ""
+		if answers && s.Suffrage == raft.Voter && r.Failure != "" && r.Index <= commit {
+			losing = true
+		}
 		if s.Suffrage == raft.Voter {
 			voters++
 			moving = moving || moves
@@ -112,7 +122,8 @@ func (n *Node) judgeProgress(term uint64) {
 		}
 		behind = append(behind, member{id, r.Index, answers && r.Index < last && !moves})
 	}
-	commit := n.raft.CommitIndex()
+	losing = losing && n.results(now).stalled > leaderPatience*n.cfg.Heartbeat && !n.raftLog.writes(commit+1)
+	n.watchdog.observe(lossStall, term, commit, losing && n.lostMajority(term, commit), now, 0, n.yieldForLoss)
 	moving = moving || n.raftLog.writes(commit+1) // who watches the disk knows what is too long
 	stands := answering > voters/2 && !moving && (commit < last || n.group.FailedWithin(n.cfg.Heartbeat))
 	n.watchdog.observe(n.id, term, commit, stands, now, leaderPatience*n.cfg.Heartbeat, n.renewLeader)
@@ -127,8 +138,56 @@ func (n *Node) judgeProgress(term uint64) {
 	}
 }
 
-// applyStall is the key in watchdog.stalls for the leader's state machine. No member has this id.
-const applyStall = ""
+// These are the keys in watchdog.stalls for a leader that applies nothing, and for one whose
+// requests are lost. No member has such an id.
+const applyStall, lossStall = "", " "
+
+// lossMemory is for how long a node whose requests were lost stands back in elections.
+const lossMemory = time.Minute
+
+// lostMajority reports whether requests are lost on their way to so many voters that the others
+// are no majority.
+func (n *Node) lostMajority(term, commit uint64) bool {
+	links := n.links()
+	lost := 0
+	for _, id := range links.voters {
+		r := n.parts.Transport.Replication(id)
+		if _, faulty := links.fault(n.id, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
+			lost++
+		}
+	}
+	return len(links.voters)-lost < links.majority()
+}
+
+// yieldForLoss tells the voter with the longest log to stand for election.
+func (n *Node) yieldForLoss(string, int) {
+	candidates := n.transferCandidates()
+	slices.SortStableFunc(candidates, func(a, b string) int {
+		return cmp.Compare(n.parts.Transport.Replication(b).Index, n.parts.Transport.Replication(a).Index)
+	})
+	links := n.links()
+	for _, id := range candidates {
+		if links.isolated(id) {
+			continue
+		}
+		n.log.Warn("another voter is to lead, because replication from this node fails", "to", n.nameOf(id), "error", n.parts.Transport.Replication(id).Failure)
+		now := time.Now()
+		n.watchdog.lostAt.Store(&now)
+		if n.sendTimeoutNow(id) == nil {
+			break
+		}
+	}
+	select { // the election takes a moment
+	case <-time.After(n.cfg.Heartbeat):
+	case <-n.stop:
+	}
+}
+
+// losesRequests reports whether this node has lately given up leadership for lost requests.
+func (w *watchdog) losesRequests() bool {
+	at := w.lostAt.Load()
+	return at != nil && time.Since(*at) < lossMemory
+}
 
 // voterAhead returns a voter that could lead and has applied more than the given index, if any.
 func (n *Node) voterAhead(applied uint64) string {

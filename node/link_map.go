@@ -95,9 +95,9 @@ func (m linkMap) againstLeader(self, leader string, since time.Time) (command.Li
 // The candidate's link to the voter that the leader cannot serve must have worked while the
 // leader's link failed. Otherwise that voter may have just stopped or started, and one of the two
 // has not noticed yet. margin allows for the time that results take to arrive. The link must also
-// have worked for at least as long as stable says for that voter, so that leadership does not chase
+// have worked for at least as long as stable says, so that leadership does not chase
 // a voter whose links come and go.
-func (m linkMap) betterLeader(leader string, candidates []string, margin time.Duration, stable func(voter string) time.Duration, now time.Time) (best, gained string, avoided command.LinkProbe) {
+func (m linkMap) betterLeader(leader string, candidates []string, margin time.Duration, stable func(candidate, voter string) time.Duration, now time.Time) (best, gained string, avoided command.LinkProbe) {
 	most := m.reach(leader)
 	for _, c := range candidates {
 		if m.reach(c) <= most || !m.verified(leader, c, time.Time{}, time.Time{}) {
@@ -105,7 +105,7 @@ func (m linkMap) betterLeader(leader string, candidates []string, margin time.Du
 		}
 		for _, id := range m.voters {
 			fault, faulty := m.fault(leader, id)
-			from := slices.MinFunc([]time.Time{fault.Latest.Add(-margin), now.Add(-stable(id))}, time.Time.Compare)
+			from := slices.MinFunc([]time.Time{fault.Latest.Add(-margin), now.Add(-stable(c, id))}, time.Time.Compare)
 			if faulty && m.verified(c, id, from, fault.Since.Add(margin)) {
 				best, gained, avoided, most = c, id, fault, m.reach(c)
 				break

@@ -48,7 +48,7 @@ func TestLinkMap_BetterLeader(t *testing.T) {
 		"c does not reach b either":        {threeVoters(fault, toCandidate, failing("b", "c", 10, 11)), time.Second, ""},
 		"c answers no probes":              {threeVoters(fault), time.Second, ""},
 	} {
-		got, _, _ := tc.links.betterLeader("a", []string{"c"}, 100*time.Millisecond, func(string) time.Duration { return tc.stable }, second(12))
+		got, _, _ := tc.links.betterLeader("a", []string{"c"}, 100*time.Millisecond, func(_, _ string) time.Duration { return tc.stable }, second(12))
 		if got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}

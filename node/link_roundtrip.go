@@ -2,6 +2,8 @@ package node
 
 import (
 	"cmp"
+	"context"
+	"math/bits"
 	"time"
 )
 
@@ -23,6 +25,22 @@ func (n *Node) remoteTimeout(base time.Duration, trips int) time.Duration {
 // anySiteTimeout extends a timeout so that a request can reach any other site, also over a new
 // connection. That takes a round trip each for TCP, TLS, the introduction and the request.
 func anySiteTimeout(t Transport, base time.Duration) time.Duration { return base + 4*t.RoundTrip("") }
+
+// connectToVoters connects to all voters in the background. Any of them may be about to lead, and
+// connecting only then would cost several round trips more.
+func (n *Node) connectToVoters(voters []string) {
+	for _, id := range voters {
+		n.loop(func() {
+			ctx, cancel := context.WithTimeout(n.ctx, n.remoteTimeout(n.cfg.RoundTimeout, 4))
+			defer cancel()
+			_, _ = n.parts.Transport.Call(ctx, id, methodTerm, nil) // only the connection is wanted
+		})
+	}
+}
+
+// slowStartTrips returns about how many more round trips TCP needs to send so many bytes over a
+// connection that was idle.
+func slowStartTrips(bytes int) int { return bits.Len(uint(bytes / (14 << 10))) }
 
 // rememberedLeader returns the leader that a node at a remote site still follows, although Raft has
 // forgotten it. The leader sends a heartbeat only after the response to the last one, so over a long

@@ -211,6 +211,49 @@ func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing
 	})
 }
 
+// Probes have at most 128 KiB, so they pass over these links, and the large write does not.
+func TestLinks_LeaderWhoseReplicationFailsIsReplaced(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		old := c.settled()
+		c.impair(simnet.Grey{MaxConnBytes: 400_000}, []*member{old}, c.others(old))
+		go old.put("poison", strings.Repeat("x", 500_000))
+		eventually(t, "the write is in the log", func() bool { s := old.n.Load().Status(); return s.LastIndex > s.CommitIndex })
+		writesResume(t, c.others(old)...)
+		c.keepsLeader(c.others(old)[0])
+
+		// As a follower it cannot forward such a write either.
+		if _, err := old.put("poison", strings.Repeat("x", 500_000)); err == nil {
+			t.Fatal("the write got through")
+		}
+		old.says(notReady, "the connection from "+old.name+" to ")
+		c.network().SetGrey(nil)
+		c.settled()
+	})
+}
+
+func TestLinks_LeadershipDoesNotReturnToALinkThatFailedUnderLoad(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		first := c.settled()
+		lossy := c.followersOf(first)[0]
+		term := first.n.Load().Raft().CurrentTerm()
+		tick := time.NewTicker(time.Second)
+		defer tick.Stop()
+		for range 8 { // the follower's link to whichever voter leads fails for some seconds
+			c.impair(simnet.Grey{MaxPacket: 1400}, []*member{c.leader()}, []*member{lossy})
+			for range 5 {
+				<-tick.C
+			}
+			c.network().SetGrey(nil)
+			c.settled()
+		}
+		if now := c.leader().n.Load().Raft().CurrentTerm(); now != term+1 {
+			t.Errorf("the term went from %d to %d, want one transfer", term, now)
+		}
+	})
+}
+
 func TestLinks_DeadConnectionsAreReplaced(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -305,6 +348,7 @@ func TestAvailability_WritesAreRejectedEarlyWhileNothingCommits(t *testing.T) {
 		leader := c.settled()
 		term := leader.n.Load().Raft().CurrentTerm()
 		c.impair(simnet.Grey{MaxPacket: 1400}, c.others(nil), c.others(nil))
+		leader.says(notReady, "large writes cannot be committed")
 		if _, err := leader.put("large", strings.Repeat("x", 4<<10)); !errors.Is(err, command.ErrOutcomeUnknown) {
 			t.Fatalf("the large write: %v", err)
 		}

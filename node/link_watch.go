@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -31,10 +32,14 @@ const (
 // linkWatch is the state of the loop that acts on link probes. It belongs to that loop.
 type linkWatch struct {
 	probeUntil   time.Time               // a node without a vote probes until then
+	nextConnect  time.Time               // the earliest time for another connectToVoters
 	nextTransfer time.Time               // the earliest time for another transfer
 	transfers    map[string]linkTransfer // by the voter for whose sake they were made
-	logged       map[[2]string]bool      // faulty links that are in the log, by their ends
-	problem      problemKind             // the last one that was logged
+	// failedLeaders says when a leader last lost large messages on its link to a voter. Small probes
+	// of an idle link prove too little to make it the leader again for that voter's sake.
+	failedLeaders map[[2]string]time.Time
+	logged        map[[2]string]bool // faulty links that are in the log, by their ends
+	problem       problemKind        // the last one that was logged
 }
 
 // linkTransfer counts the recent transfers of leadership for the sake of one voter.
@@ -48,11 +53,12 @@ func (n *Node) watchLinks() {
 	tick := time.NewTicker(n.cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
 	defer n.parts.Transport.MonitorLinks(nil, nil, n.cfg.Heartbeat)
-	w := linkWatch{transfers: map[string]linkTransfer{}, logged: map[[2]string]bool{}}
+	w := linkWatch{transfers: map[string]linkTransfer{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}}
 	for {
 		now, links := time.Now(), n.links()
 		n.updateRoundTrip()
 		n.chooseLinks(&w, links, now)
+		w.noteLeaderFaults(links, n.leaderID(), now)
 		if n.raft.State() == raft.Leader {
 			n.transferForLinks(&w, links, now)
 		} else {
@@ -64,6 +70,15 @@ func (n *Node) watchLinks() {
 		case <-tick.C:
 		case <-n.stop:
 			return
+		}
+	}
+}
+
+func (w *linkWatch) noteLeaderFaults(links linkMap, leader string, now time.Time) {
+	maps.DeleteFunc(w.failedLeaders, func(_ [2]string, at time.Time) bool { return now.Sub(at) > linkTransferMemory })
+	for _, id := range links.voters {
+		if fault, _ := links.fault(leader, id); fault.State.LosesLargeMessages() {
+			w.failedLeaders[[2]string{leader, id}] = now
 		}
 	}
 }
@@ -87,6 +102,10 @@ func (n *Node) chooseLinks(w *linkWatch, links linkMap, now time.Time) {
 	default:
 		if n.inTrouble(now) || len(links.faulty(n.id)) > 0 {
 			w.probeUntil = now.Add(n.remoteTimeout(2*n.cfg.Wait, 12)) // long enough for two failures
+		}
+		if n.inTrouble(now) && n.RoundTrip() > n.cfg.Heartbeat/linkChecks && now.After(w.nextConnect) {
+			w.nextConnect = now.Add(n.remoteTimeout(n.cfg.Wait, 4))
+			n.connectToVoters(links.voters)
 		}
 		if others = links.voters; leader != "" {
 			others = []string{leader}
@@ -131,7 +150,12 @@ func (n *Node) transferForLinks(w *linkWatch, links linkMap, now time.Time) {
 			delete(w.transfers, id)
 		}
 	}
-	stable := func(voter string) time.Duration { return n.cfg.Heartbeat << w.transfers[voter].count }
+	stable := func(candidate, voter string) time.Duration {
+		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed {
+			return linkTransferMemory
+		}
+		return n.cfg.Heartbeat << w.transfers[voter].count
+	}
 	to, gained, fault := links.betterLeader(n.id, candidates, n.cfg.Heartbeat/linkChecks, stable, now)
 	if to == "" {
 		return

@@ -36,6 +36,9 @@ const maxAwaited = 64
 type availability struct {
 	// rejecting is set while writes are rejected early.
 	rejecting atomic.Bool
+	// lostWrite is the last large write that failed on its way to the leader, unless one as large
+	// has succeeded since. Some links fail only with more bytes than a probe has.
+	lostWrite atomic.Pointer[lostWrite]
 
 	mu           sync.Mutex // guards what follows
 	failingSince time.Time  // when the first of the failed freshness probes began; zero after a success
@@ -46,6 +49,32 @@ type availability struct {
 
 	commit       uint64    // on the leader: its commit index
 	stalledSince time.Time // since when that has stayed below the last index; zero if it is not
+}
+
+// lostWrite is a forwarded write that failed after its connection had broken.
+type lostWrite struct {
+	leader string
+	term   uint64
+	bytes  int
+	at     time.Time
+}
+
+const (
+	// largeWrite is the size from which a lost write counts. Freshness probes cover smaller ones.
+	largeWrite = 10 << 10
+	// lostWriteMemory is for how many heartbeats a lost write keeps the node degraded.
+	lostWriteMemory = 20
+)
+
+// wrote records the end of a write of so many bytes. lost is nil unless its connection broke.
+func (a *availability) wrote(bytes int, lost *lostWrite, err error) {
+	switch last := a.lostWrite.Load(); {
+	case err == nil && last != nil && bytes >= last.bytes:
+		a.lostWrite.CompareAndSwap(last, nil)
+	case err != nil && lost != nil && bytes >= largeWrite:
+		lost.at = time.Now()
+		a.lostWrite.Store(lost)
+	}
 }
 
 // awaitedIndex is a commit index that the leader has named and this node has not applied yet.
@@ -147,10 +176,14 @@ func (n *Node) problem(links linkMap, now time.Time) problem {
 		return problem{problemNoCommits, r.leaderSays, true}
 	}
 	if r.failing > n.remoteTimeout(silentLeaderLimit*n.cfg.Heartbeat, 2) {
-		return problem{problemNoLeader, n.silentLeader(links, leader, r), r.failing > n.remoteTimeout(n.cfg.Wait, 2)}
+		return problem{problemNoLeader, n.silentLeader(links, leader, r), r.failing > n.remoteTimeout(n.cfg.Wait, 6)}
 	}
 	if faults := largeMessageFaults(links, n.id, leader); len(faults) > 0 {
 		return problem{kind: problemLink, text: "large writes cannot be committed" + n.because(faults)}
+	}
+	if lost := n.availability.lostWrite.Load(); lost != nil && lost.term == n.raft.CurrentTerm() && now.Sub(lost.at) < lostWriteMemory*n.cfg.Heartbeat {
+		return problem{kind: problemLink, text: fmt.Sprintf("large writes cannot be committed: the connection from %s to %s broke while it carried a write of %d KiB",
+			n.cfg.Self.Name, n.nameOf(lost.leader), lost.bytes>>10)}
 	}
 	if r.behind > n.remoteTimeout(behindLimit*n.cfg.Heartbeat, 2) {
 		return problem{kind: problemBehind, text: fmt.Sprintf("its replica is at least %v behind the leader%s", r.behind.Truncate(time.Second), n.whyBehind(links, leader))}
@@ -175,7 +208,8 @@ func (n *Node) commitStall(links linkMap, r results) string {
 	var causes, waitedFor []string
 	commit, term := n.raft.CommitIndex(), n.raft.CurrentTerm()
 	for _, id := range links.voters {
-		if held := n.parts.Transport.Replication(id); id == n.id || held.Term == term && held.Index > commit {
+		held := n.parts.Transport.Replication(id)
+		if id == n.id || held.Term == term && held.Index > commit {
 			continue
 		}
 		waitedFor = append(waitedFor, n.nameOf(id))
@@ -183,6 +217,8 @@ func (n *Node) commitStall(links linkMap, r results) string {
 			causes = append(causes, fault.Describe(n.nameOf).Problem)
 		} else if report, ok := n.reports.get(id); ok && (report.Disk == command.DiskFull || report.Disk.Down()) {
 			causes = append(causes, fmt.Sprintf("the disk of %s is %s", n.nameOf(id), report.Disk))
+		} else if held.Failure != "" {
+			causes = append(causes, fmt.Sprintf("replication from %s to %s fails (%s)", n.cfg.Self.Name, n.nameOf(id), held.Failure))
 		}
 	}
 	// A large entry on its way to a sound majority may take its time.

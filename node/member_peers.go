@@ -53,7 +53,7 @@ func (n *Node) pruneStrangers() {
 	pruneMap(&n.seen, &n.seen.incarnation, gone)
 	pruneMap(&n.traffic.mu, &n.traffic.byID, gone)
 	pruneMap(&n.reports.mu, &n.reports.byID, gone)
-	pruneMap(&n.watchdog.mu, &n.watchdog.stalls, func(id string) bool { return id != applyStall && gone(id) })
+	pruneMap(&n.watchdog.mu, &n.watchdog.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
 	pruneMap(&n.watchdog.mu, &n.watchdog.yielded, gone)
 }
 

@@ -48,15 +48,25 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 			n.pendingWrites.end(pending)
 		}
 	}()
-	err := n.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
+	prepare := func() {
+		pending = n.pendingWrites.begin()
+		w.ID, w.Encoded = pending.id, command.AppendProposal(nil, &command.Proposal{ID: pending.id, Author: author, Command: c})
+	}
+	if n.RoundTrip() > 0 {
+		prepare() // the timeout depends on the size
+	}
+	var lost *lostWrite
+	err := n.withLeaderFor(ctx, slowStartTrips(len(w.Encoded)), func(ctx context.Context, leader string) (err error) {
 		if pending == nil {
-			pending = n.pendingWrites.begin()
-			w.ID, w.Encoded = pending.id, command.AppendProposal(nil, &command.Proposal{ID: pending.id, Author: author, Command: c})
+			prepare()
 		}
 		w.Term = n.leaderTerm()
 		res, err = n.sendToLeader(ctx, pending, w, leader)
 		if !errors.Is(err, command.ErrOutcomeUnknown) {
 			return err
+		}
+		if leader != n.id && ctx.Err() == nil {
+			lost = &lostWrite{leader: leader, term: w.Term, bytes: len(w.Encoded)}
 		}
 		if res, err = n.resolveOutcome(ctx, pending, leader, err); errors.Is(err, command.ErrNotLeader) {
 			// It never happens under this id. Another try gets another one, since a
@@ -66,6 +76,7 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 		}
 		return err
 	})
+	n.availability.wrote(len(w.Encoded), lost, err)
 	return res, err
 }
 
@@ -249,7 +260,12 @@ func (n *Node) admitWrite(w groupcommit.Write) error {
 // nothing was done because there is another one, or none yet. It gives up after
 // Config.Wait, and at once while this copy is paused.
 func (n *Node) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
-	ctx, cancel := n.deadlines.WithTimeoutCause(ctx, n.remoteTimeout(n.cfg.Wait, 3), command.ErrNoLeader)
+	return n.withLeaderFor(ctx, 0, do)
+}
+
+// withLeaderFor is withLeader for a request that takes some more round trips from a remote site.
+func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx context.Context, leader string) error) error {
+	ctx, cancel := n.deadlines.WithTimeoutCause(ctx, n.remoteTimeout(n.cfg.Wait, 3+moreTrips), command.ErrNoLeader)
 	defer cancel()
 	var last error
 	for {

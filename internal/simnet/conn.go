@@ -126,6 +126,7 @@ type pipe struct {
 	held            [][]byte  // written, but kept back by a grey fault; they follow queue
 	heldSince       time.Time // when held last became non-empty or made progress
 	maxPacket       int       // see Grey.MaxPacket
+	sent, maxSent   int       // see Grey.MaxConnBytes
 	throttled       bool      // a throttle moves segments from held to queue
 	bytes           int       // in queue and held
 	unacknowledged  int       // read, but the writer does not know
@@ -338,6 +339,7 @@ func (p *pipe) tryWrite(b []byte, delay time.Duration) (n int, next time.Time, e
 
 // sendLocked puts data on the wire. It arrives at the given time, or after the data sent before it.
 func (p *pipe) sendLocked(data []byte, at time.Time) {
+	p.sent += len(data)
 	p.last = later(p.last, at)
 	p.queue = append(p.queue, segment{data, p.last})
 	if len(p.queue) == 1 {

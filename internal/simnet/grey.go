@@ -19,6 +19,8 @@ type Grey struct {
 	// MaxPacket, if positive, is the size of the largest write that gets through. A larger write
 	// stalls its connection in this direction; other connections are not affected.
 	MaxPacket int
+	// MaxConnBytes, if positive, stalls each connection once it has carried that many bytes.
+	MaxConnBytes int
 	// NewConnsBlocked makes dials from From to To hang. Established connections keep working.
 	NewConnsBlocked bool
 	// OldConnsDead silently drops what From sends to To on the connections that were established
@@ -90,14 +92,16 @@ func (n *Network) notePreface(p *pipe, b []byte) {
 func (p *pipe) setLimits(g Grey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.maxPacket, p.throttled = g.MaxPacket, g.Rate > 0
+	p.maxPacket, p.maxSent, p.throttled = g.MaxPacket, g.MaxConnBytes, g.Rate > 0
 	for !p.throttled && len(p.held) > 0 && !p.tooLarge(p.held[0]) {
 		p.sendLocked(p.held[0], retransmission(p.heldSince).Add(p.net.delay(p.from, p.to, len(p.held[0]))))
 		p.held = p.held[1:]
 	}
 }
 
-func (p *pipe) tooLarge(data []byte) bool { return p.maxPacket > 0 && len(data) > p.maxPacket }
+func (p *pipe) tooLarge(data []byte) bool {
+	return p.maxPacket > 0 && len(data) > p.maxPacket || p.maxSent > 0 && p.sent+len(data) > p.maxSent
+}
 
 // holdLocked keeps data back. A connection that makes no progress for userTimeout breaks.
 func (p *pipe) holdLocked(data []byte) {
