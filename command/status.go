@@ -204,7 +204,7 @@ type Replication struct {
 	Index    uint64    // last entry it is known to hold
 	Refusals int       // answers since then that refused what was sent
 	At       time.Time // when it last came further
-	Failure string // why the last request since then was lost; empty if none was
+	Failure  string    // why the last request since then was lost; empty if none was
 	Busy     bool      // something is on its way to it, or it is about to answer
 }
 
