@@ -328,8 +328,10 @@ func (r round) run(t, disks *testing.T) {
 		t.Fatal(err)
 	}
 	workload.Rest(ctx, calm)
-	// A busy machine can starve a leader, which costs an election that no fault caused.
-	monitor := progress.NewMonitor(s.clients(), r.seed, progress.Tolerance{LeaderChanges: 1})
+	// A busy machine can starve a leader, which costs an election that no fault caused. Real TCP
+	// doubles its rate once per round trip, and needs eight to carry the megabytes that a distant
+	// learner has missed while it connected.
+	monitor := progress.NewMonitor(s.clients(), r.seed, progress.Tolerance{LeaderChanges: 1, RoundTrips: 8})
 	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
 		h.Struck(f.Fault, on(f), f.From, f.To)
 		r.tally.struck(r.runtime.name, f)

@@ -43,6 +43,7 @@ type availability struct {
 	mu           sync.Mutex // guards what follows
 	failingSince time.Time  // when the first of the failed freshness probes began; zero after a success
 	failure      error      // of the last one
+	silent       bool       // the failures have passed their limit, and no probe has succeeded since
 	leaderSays   string     // why the leader commits nothing, by its last response
 	awaited      []awaitedIndex
 	caughtUp     bool // an awaited index has been applied since the start
@@ -91,12 +92,21 @@ func (a *availability) probed(began time.Time, index uint64, leaderSays string, 
 		a.failingSince = cmp.Or(a.failingSince, began)
 		return
 	}
-	a.failingSince = time.Time{}
+	a.failingSince, a.silent = time.Time{}, false
 	if len(a.awaited) == maxAwaited {
 		a.awaited[maxAwaited-1].index = index // with the older time, so the lag is never understated
 	} else {
 		a.awaited = append(a.awaited, awaitedIndex{index, time.Now()})
 	}
+}
+
+// silentFor reports whether freshness probes have failed for longer than limit. After that, only a
+// success makes it false again: the limit grows when a long round trip is first measured.
+func (a *availability) silentFor(limit time.Duration, now time.Time) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.silent = a.silent || !a.failingSince.IsZero() && now.Sub(a.failingSince) > limit
+	return a.silent
 }
 
 // committed records the leader's progress.
@@ -175,7 +185,7 @@ func (n *Node) problem(links linkMap, now time.Time) problem {
 	if r.leaderSays != "" && leader != n.id {
 		return problem{problemNoCommits, r.leaderSays, true}
 	}
-	if r.failing > n.remoteTimeout(silentLeaderLimit*n.cfg.Heartbeat, 2) {
+	if r.failure != nil && n.availability.silentFor(n.remoteTimeout(silentLeaderLimit*n.cfg.Heartbeat, 2), now) {
 		return problem{problemNoLeader, n.silentLeader(links, leader, r), r.failing > n.remoteTimeout(n.cfg.Wait, 6)}
 	}
 	if faults := largeMessageFaults(links, n.id, leader); len(faults) > 0 {

@@ -179,7 +179,7 @@ var farLearners = []Fault{
 
 // farLearner adds a round trip to the link of a learner's site, and may restart the learner behind it.
 func farLearner(roundTrip time.Duration, restart bool) Fault {
-	lasts := greyTime + 16*roundTrip
+	lasts := greyTime + 24*roundTrip
 	f := Fault{
 		Name: fmt.Sprint("grey-far-", roundTrip), What: fmt.Sprint("the round trip to a learner grows by ", roundTrip),
 		Group: GreyGroup, Needs: []*Ability{lines}, Wants: have(learner), Least: lasts, Most: lasts, Steady: true, NeedsLog: true,

@@ -32,10 +32,11 @@ const (
 	firstRoundTrips, laterRoundTrips = 12, 4
 )
 
-// Tolerance relaxes the limits for machines that are slow regardless of the fault.
+// Tolerance relaxes the limits for machines and networks that are slow regardless of the fault.
 type Tolerance struct {
 	Delay         time.Duration // added to each time limit
 	LeaderChanges int           // added to the number of leader changes allowed
+	RoundTrips    int           // added to those that a distant learner gets to connect and catch up
 }
 
 // kind is a kind of request.
@@ -100,7 +101,7 @@ func (o *observation) check(t Tolerance) (found []workload.Anomaly) {
 	if trip := o.impact.RoundTrip; trip > 0 {
 		base := writeLimit + t.Delay
 		for _, k := range []kind{readiness, staleRead, consistentRead, smallWrite, largeWrite} {
-			report("distant learner stalls", o.stall(o.impact.Member, k, base+firstRoundTrips*trip, base+laterRoundTrips*trip))
+			report("distant learner stalls", o.stall(o.impact.Member, k, base+time.Duration(firstRoundTrips+t.RoundTrips)*trip, base+laterRoundTrips*trip))
 		}
 	}
 	return found
