@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,19 +30,7 @@ func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
 				}
 			}
 			c.waitLevel(10 * time.Second)
-			// Whatever the log gives back is taken too, so that only deleting keys can help.
-			var refusedSince time.Time
-			c.wait(30*time.Second, "puts stay refused", func() bool {
-				for _, disk := range small {
-					fill(t, disk, 12<<20)
-				}
-				if w := put(n, "probe", "v", ""); w.status != http.StatusInsufficientStorage {
-					refusedSince = time.Time{}
-				} else if refusedSince.IsZero() {
-					refusedSince = time.Now()
-				}
-				return !refusedSince.IsZero() && time.Since(refusedSince) > 7*time.Second
-			})
+			keepFull(t, c, n, 12<<20)
 			if w := remove(n, "key/0/", "recurse"); !w.ok {
 				t.Fatalf("delete: %+v", w)
 			}
@@ -51,6 +41,69 @@ func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
 			}
 		})
 	}
+}
+
+// keepFull fills the cluster's disks until left bytes are free. It takes whatever the log gives back
+// too, so that only deleting keys can help.
+func keepFull(t *testing.T, c *cluster, n *node, left uint64) {
+	t.Helper()
+	var refusedSince time.Time
+	c.wait(30*time.Second, "puts stay refused", func() bool {
+		for _, disk := range c.disks {
+			fill(t, disk, left)
+		}
+		if w := put(n, "probe", "v", ""); w.status != http.StatusInsufficientStorage {
+			refusedSince = time.Time{}
+		} else if refusedSince.IsZero() {
+			refusedSince = time.Now()
+		}
+		return !refusedSince.IsZero() && time.Since(refusedSince) > 7*time.Second
+	})
+}
+
+// Deleting a long key with a short value takes more space at first than the key did. Deletes must not
+// outrun the compaction that frees it, or not even that compaction could be committed.
+func TestFullDisk_ManySmallDeletesDoNotUseUpTheReserve(t *testing.T) {
+	const clients, keys, keysPerPrefix = 8, 20_000, 100
+	t.Parallel()
+	lone := voters[:1]
+	disk := smallDisk(t, "256m")
+	c := startCluster(t, lone, func(c *cluster) { c.disks = map[string]string{lone[0].name: disk} }, withFlags("--disk-reserve", "16MiB"))
+	n := c.waitLeader()
+	together := func(work func()) {
+		var running sync.WaitGroup
+		for range clients {
+			running.Go(work)
+		}
+		running.Wait()
+	}
+
+	var written atomic.Int64
+	together(func() {
+		for i := written.Add(1) - 1; i < keys && !t.Failed(); i = written.Add(1) - 1 {
+			if w := put(n, fmt.Sprintf("%05d/%08d%s", i/keysPerPrefix, i, strings.Repeat("k", 1000)), "v", ""); !w.ok {
+				t.Errorf("put: %+v", w)
+			}
+		}
+	})
+	c.wait(30*time.Second, "the keys are in the state file", func() bool {
+		buffered, _ := n.metric("holdfast_store_buffer_bytes")
+		return buffered == "0"
+	})
+	keepFull(t, c, n, 12<<20)
+
+	var prefixes atomic.Int64
+	together(func() {
+		for p := prefixes.Add(1) - 1; p < keys/keysPerPrefix && !t.Failed(); {
+			switch w := remove(n, fmt.Sprintf("%05d/", p), "recurse"); {
+			case w.ok:
+				p = prefixes.Add(1) - 1
+			case w.status != http.StatusInsufficientStorage:
+				t.Errorf("delete of prefix %d: %+v", p, w)
+			}
+		}
+	})
+	c.wait(30*time.Second, "puts work again", func() bool { return put(n, "again", "v", "").ok })
 }
 
 // A voter that cannot even append the delete to its log gets the small remaining state by a state transfer.

@@ -127,7 +127,7 @@ var (
 	// ErrDiskFull: the disk of the leader is full, and no other voter can take over.
 	// Nothing was proposed. Also why a node's own disk took a write no more.
 	ErrDiskFull = sentinel("disk_full", "disk is full",
-		"free space on the disks of the voters, or enlarge them, or delete keys; deletes and reads go on")
+		"delete keys, or free space on the disks of the voters, or enlarge them")
 
 	// Between clusters.
 

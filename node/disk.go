@@ -35,6 +35,8 @@ type diskWatch struct {
 	mute atomic.Bool
 	// quorumFull is what quorumIsFull said last while this node leads.
 	quorumFull atomic.Bool
+	// quorumFree is the same for Node.quorumFree.
+	quorumFree atomic.Uint64
 	// handing: leadership is being handed over for the sake of a better disk.
 	handing atomic.Bool
 	// led is the term in which this node was last seen to lead, and when.
@@ -126,7 +128,13 @@ func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 	if n.raft.State() == raft.Leader {
 		n.disk.led.Store(&leading{n.raft.CurrentTerm(), now})
 	}
-	n.disk.quorumFull.Store(n.raft.State() == raft.Leader && n.quorumIsFull())
+	if n.raft.State() == raft.Leader {
+		n.disk.quorumFull.Store(n.quorumIsFull())
+		n.disk.quorumFree.Store(n.quorumFree(d))
+	} else {
+		n.disk.quorumFull.Store(false)
+		n.disk.quorumFree.Store(d.Free)
+	}
 	before := n.disk.now.Swap(&d)
 	if before == nil || before.State != d.State {
 		n.changed.Notify()

@@ -55,36 +55,6 @@ func (n *Node) quorumFree(d command.Disk) uint64 {
 	return min(d.Free, free[len(free)-needed])
 }
 
-// checkRoomToDelete returns command.ErrDiskFull if recording the deletes of a command would fill the disks
-// completely. No node could apply anything after it then, not even the compaction that frees the space.
-func (n *Node) checkRoomToDelete(c command.Command) error {
-	var prefixes []string
-	switch c := c.(type) {
-	case *command.DeleteTree:
-		prefixes = append(prefixes, c.Prefix)
-	case *command.Txn:
-		for i := range c.Ops {
-			if c.Ops[i].Verb == command.VerbDeleteTree {
-				prefixes = append(prefixes, c.Ops[i].Key)
-			}
-		}
-	}
-	d := n.Disk()
-	if len(prefixes) == 0 || d.Reserve == 0 {
-		return nil
-	}
-	need, err := n.parts.State.SpaceToDelete(prefixes)
-	if err != nil {
-		return err
-	}
-	free := n.quorumFree(d)
-	if room := free - min(free, d.Reserve/8); need > room {
-		return command.ErrDiskFull.With("recording the deletion of this many keys takes about %d MiB, and %d MiB are available; delete smaller prefixes, some seconds apart",
-			need>>20+1, room>>20)
-	}
-	return nil
-}
-
 // isOutOfSpace reports whether a member has so little space that it appends nothing to its log.
 func isOutOfSpace(r Report, reserve uint64) bool {
 	return r.Disk == command.DiskFull && r.FreeMiB<<20 < reserve/8

@@ -45,12 +45,18 @@ func (n *Node) reclaimLoop() {
 			continue
 		}
 		err := n.dropAbandonedRestore(&staged, now)
-		if want, least := n.spaceWanted(); want == 0 || n.parts.State.Compacting() && n.parts.State.OldestRevision() == dropped {
+		switch want, least := n.spaceWanted(); {
+		case want == 0:
 			since = now
-		} else if err == nil && now-since >= reclaimSettle {
+			n.deletes.nextRound()
+		case n.parts.State.Compacting() && n.parts.State.OldestRevision() == dropped:
+			since = now
+		case err == nil && (now-since >= reclaimSettle || n.deletes.isExhausted()):
 			before := n.parts.State.OldestRevision()
 			if err = n.giveUpHistory(want, least); n.parts.State.OldestRevision() > before {
 				dropped = n.parts.State.OldestRevision()
+			} else if err == nil {
+				n.deletes.nextRound()
 			}
 			since = n.cfg.Clock.Steady()
 		}

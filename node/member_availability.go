@@ -252,7 +252,7 @@ func (n *Node) silentLeader(links linkMap, leader string, r results) string {
 			return fmt.Sprintf("no known leader for %v: the voters can be reached from here, so they have no leader, or it cannot connect to %s at %s",
 				took, n.cfg.Self.Name, n.cfg.Self.RaftAddr)
 		}
-		return fmt.Sprintf("no known leader for %v%s", took, cmp.Or(n.refused(), n.because(faults)))
+		return fmt.Sprintf("no known leader for %v%s", took, cmp.Or(n.refused(), n.because(faults), n.outOfSpace()))
 	}
 	cause := ": " + r.failure.Error()
 	if leader == n.id {
@@ -266,6 +266,14 @@ func (n *Node) silentLeader(links linkMap, leader string, r results) string {
 	}
 	faults = slices.DeleteFunc(faults, func(p command.LinkProbe) bool { return p.From != leader && p.To != leader })
 	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", n.cfg.Self.Name, n.nameOf(leader), took, cmp.Or(n.because(faults), cause))
+}
+
+// outOfSpace says that this voter cannot append to its log, as the end of a sentence. It is empty if it can.
+func (n *Node) outOfSpace() string {
+	if d := n.Disk(); n.isVoter() && d.State == command.DiskFull && d.Free < d.Reserve/8 {
+		return fmt.Sprintf(": the disk of %s is too full for its Raft log; free some space there", n.cfg.Self.Name)
+	}
+	return ""
 }
 
 // whyBehind returns the known cause of a lag, as the end of a sentence.

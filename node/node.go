@@ -102,6 +102,7 @@ type Node struct {
 	duties    duties
 	journals  journalAcks
 
+	deletes deleteBudget
 	heavy   chan struct{} // holds one: the large write that is let into the log
 	joining chan struct{} // holds one: who may change the members
 	forming struct {      // guards the forming of a cluster by this node

@@ -45,7 +45,7 @@ func treeCommand(c command.Command) command.Command {
 // Errors are also command.ErrAnswerTooLarge and command.ErrBusy: it has not happened.
 func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if w.Trees == nil {
-		return n.group.Submit(ctx, w)
+		return n.submitWithRoom(ctx, w, 0)
 	}
 	deletes, answer, err := n.cost(w.Trees)
 	switch {
@@ -54,7 +54,7 @@ func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result,
 	case answer > command.MaxAnswer && !n.hasResultOf(w.Once):
 		return command.Result{}, command.ErrAnswerTooLarge
 	case deletes < largeTree && answer < largeAnswer:
-		return n.group.Submit(ctx, w)
+		return n.submitWithRoom(ctx, w, deletes)
 	}
 	turn := ctx
 	if !w.Expires.IsZero() {
@@ -75,12 +75,7 @@ func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result,
 	if (deletes >= hugeTree || deletes >= largeTree && isLow(n.Disk())) && n.parts.State.Flush(turn) != nil {
 		return command.Result{}, errNoTurn
 	}
-	if deletes >= largeTree && !n.hasResultOf(w.Once) {
-		if err := n.checkRoomToDelete(w.Trees); err != nil {
-			return command.Result{}, err
-		}
-	}
-	return n.group.Submit(ctx, w)
+	return n.submitWithRoom(ctx, w, deletes)
 }
 
 // cost says about how many keys a command deletes, and how large its answer is, judged by

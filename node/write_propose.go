@@ -36,7 +36,7 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 	}
 	var (
 		pending *pendingWrite
-		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Once: onceKey(c), Trees: treeCommand(c)}
+		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Deletes: deletesKeys(c), Once: onceKey(c), Trees: treeCommand(c)}
 		res     command.Result
 	)
 	author := command.AuthorOf(ctx)
@@ -146,7 +146,7 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 			return nil, err
 		}
 	}
-	w.ID, w.Grows, w.Adds, w.Once, w.Trees = p.ID, grows(c), adds(c), onceKey(c), treeCommand(c)
+	w.ID, w.Grows, w.Adds, w.Deletes, w.Once, w.Trees = p.ID, grows(c), adds(c), deletesKeys(c), onceKey(c), treeCommand(c)
 	if end, ok := ctx.Deadline(); ok {
 		// The sender stops waiting at the deadline. A write that is still queued is dropped
 		// earlier, so that the sender learns in time that nothing was written.

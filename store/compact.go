@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"time"
 
@@ -32,11 +31,6 @@ const (
 	// with the log.
 	compactPause = 10 * time.Millisecond
 	compactShare = 1
-	// A step writes a new copy of each page that it drops a record from. While the disk is low on
-	// space, a step drops no more than one of compactLowShare parts of the reserve, and counts at
-	// least pageBytes for each page that it changes.
-	compactLowShare = 32
-	pageBytes       = 4 << 10
 )
 
 // compactTarget is the point records may be dropped for: what the file itself
@@ -88,11 +82,7 @@ func (s *State) compactOnce() error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	limit := math.MaxInt
-	if s.cfg.Disk.IsLow() {
-		limit = int(s.cfg.Disk.Reserve() / compactLowShare)
-	}
-	err := s.current.Load().file.compact(s.compactTarget(), limit)
+	err := s.current.Load().file.compact(s.compactTarget(), transactionLimit(s.cfg.Disk))
 	s.holds.failing.Store(err != nil)
 	switch {
 	case err == nil:

@@ -348,8 +348,8 @@ func (f *stateFile) flush(l *memtable, m *meta, members []member, setMembers boo
 			return err
 		}
 		history := l.history[min(*done, len(l.history)):]
-		n, size := 0, 0
-		for n < len(history) && size < flushBytes {
+		n, size, limit := 0, 0, transactionLimit(f.disk)
+		for n < len(history) && size < min(flushBytes, limit) {
 			size += len(history[n].enc)
 			n++
 		}
@@ -357,7 +357,7 @@ func (f *stateFile) flush(l *memtable, m *meta, members []member, setMembers boo
 		if n == len(history) {
 			pointers = pointed[max(*done-len(l.history), 0):]
 		}
-		whole := first && n == len(history) && len(pointers) <= flushChanges
+		whole := first && n == len(history) && len(pointers) <= min(flushChanges, limit/pageBytes)
 		put, last := 0, false
 		err := f.update(func(tx *writeTx, local *local) error {
 			for some := range slices.Chunk(history[:n], flushStep) {
@@ -367,7 +367,7 @@ func (f *stateFile) flush(l *memtable, m *meta, members []member, setMembers boo
 				f.step()
 			}
 			local.Records += uint64(n)
-			for put < len(pointers) && (whole || pages(tx) < flushPages) {
+			for put < len(pointers) && (whole || put == 0 || pages(tx) < min(flushPages, limit/pageBytes)) {
 				some := pointers[put:min(put+flushStep, len(pointers))]
 				if err := putPointers(tx, pointersOf(some), whole); err != nil {
 					return err

@@ -18,6 +18,16 @@ func (s *State) wakeFlusher() {
 	}
 }
 
+// bufferBound is the size at which a memtable is flushed. It shrinks with the free space, since two
+// memtables may take four times their size in the file, and puts are accepted until the disk shows that
+// it is full.
+func (s *State) bufferBound() int64 {
+	const least = 256 << 10
+	d := s.cfg.Disk
+	spare := max(d.AboveReserve()/8, d.Reserve()/lowSpaceShare, least)
+	return int64(min(uint64(s.cfg.BufferBytes), spare))
+}
+
 // waitForBuffer waits while more than twice the buffer's bound is in memory, or once that
 // beside a delta and one large batch: such a batch is in memory already, and to wait for
 // its flush would keep others from writing for as long.
@@ -30,7 +40,7 @@ func (s *State) waitForBuffer() error {
 			held += snap.immutable.bytes
 			atOnce = snap.active.delta + snap.immutable.delta + max(snap.active.large, snap.immutable.large)
 		}
-		if held <= max(2*s.cfg.BufferBytes, atOnce+s.cfg.BufferBytes) || s.Err() != nil || snap.file == s.unwritable.Load() {
+		if bound := s.bufferBound(); held <= max(2*bound, atOnce+bound) || s.Err() != nil || snap.file == s.unwritable.Load() {
 			return nil
 		}
 		s.wakeFlusher()
@@ -126,7 +136,7 @@ func (s *State) ripe(snap *snapshot) bool {
 	const largeChange = 16 << 10
 	m := snap.active
 	large := m.bytes >= flushBytes && m.bytes >= largeChange*int64(len(m.history))
-	return m.bytes >= s.cfg.BufferBytes || large && len(snap.file.damage.ranges()) == 0
+	return m.bytes >= s.bufferBound() || large && len(snap.file.damage.ranges()) == 0
 }
 
 // flushOnce writes what has been published into the file.

@@ -78,7 +78,7 @@ func (s *State) scanGarbage(g *garbageScan, want uint64) (more bool, err error) 
 	return more, err
 }
 
-// SpaceToDelete estimates how much disk space it takes to delete all keys under the prefixes. A delete
+// SpaceToDelete estimates how much space it takes to delete all keys under the prefixes. A delete
 // is a change like any other, and frees space only once history has moved past it.
 func (s *State) SpaceToDelete(prefixes []string) (bytes uint64, err error) {
 	const sample = 64 // keys whose length stands for that of all
@@ -101,11 +101,15 @@ func (s *State) SpaceToDelete(prefixes []string) (bytes uint64, err error) {
 		}
 		bytes += keys * (deleteOverhead + 2*length/max(n, 1))
 	}
+	return bytes, nil
+}
+
+// ReusableBytes returns the size of the free pages that the state file can use without taking disk space.
+func (s *State) ReusableBytes() uint64 {
 	path := filepath.Join(s.cfg.Dir, stateName)
 	free, size, err := freeBytes(path)
 	if err != nil {
-		return bytes, nil // a commit was in progress; count on no free page
+		return 0 // a commit was in progress; count on no free page
 	}
-	reusable := min(max(disk.Allocated(path)-(size-free), 0), free)
-	return bytes - min(bytes, uint64(reusable)), nil
+	return uint64(min(max(disk.Allocated(path)-(size-free), 0), free))
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"math"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -13,6 +14,21 @@ import (
 
 // spaceRetry is how often a write that found no space is tried again.
 const spaceRetry = time.Second
+
+const (
+	lowSpaceShare = 32
+	pageBytes     = 4 << 10
+)
+
+// transactionLimit is about how many bytes a transaction of a flush or of compaction may change, counting
+// pageBytes for each page. A transaction writes a new copy of each page before the old one is
+// free, so on a disk that is low on space it takes only one of lowSpaceShare parts of the reserve.
+func transactionLimit(d *disk.Disk) int {
+	if !d.IsLow() {
+		return math.MaxInt
+	}
+	return max(int(d.Reserve()/lowSpaceShare), pageBytes)
+}
 
 // onceThereIsSpace writes to the state file. A full disk is not a broken one: the
 // transaction that found it so has been rolled back, and write is called again
@@ -27,6 +43,9 @@ func (s *State) retryForSpace(pause, write func() error) error {
 		err := s.cfg.Disk.CheckSpace()
 		if err == nil {
 			err = write()
+		}
+		if disk.Full(err) && s.cfg.Disk.GiveUpBallast() {
+			continue // the write needed more than was left above the floor
 		}
 		switch {
 		case err == nil:

@@ -67,6 +67,7 @@ type Write struct {
 	Encoded []byte          // with its id
 	Grows   bool            // it may add to the data
 	Adds    bool            // it may take space on the disk
+	Deletes bool            // it may delete keys
 	Once    string          // its idempotency key, "" for none
 	Trees   command.Command // what of it reads or deletes whole trees
 	// Expires is when the write is dropped if it is still queued. Zero leaves that to the context.

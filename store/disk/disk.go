@@ -245,7 +245,7 @@ func (d *Disk) CheckSpace() error {
 	if err != nil || free >= floor {
 		return nil
 	}
-	if d.giveUp() {
+	if d.GiveUpBallast() {
 		if free, err = d.measure(); err != nil || free >= floor {
 			return nil
 		}
@@ -280,6 +280,15 @@ func (d *Disk) IsLow() bool {
 	}
 	seen := d.seen.Load()
 	return seen != nil && seen.free < 2*d.Reserve()
+}
+
+// AboveReserve returns how many bytes were free above the reserve when the disk was last measured.
+func (d *Disk) AboveReserve() uint64 {
+	if d == nil || d.seen.Load() == nil {
+		return math.MaxUint64
+	}
+	free := d.seen.Load().free
+	return free - min(free, d.Reserve())
 }
 
 // SpaceLeft says how much space there is above the floor, and whether the disk is full.
@@ -391,8 +400,11 @@ func (d *Disk) Check() {
 	_, _ = d.measure() // an error is met again soon
 }
 
-// giveUp removes the ballast, if there is one.
-func (d *Disk) giveUp() bool {
+// GiveUpBallast removes the ballast, and reports whether there was one.
+func (d *Disk) GiveUpBallast() bool {
+	if d == nil {
+		return false
+	}
 	d.ballastMu.Lock()
 	defer d.ballastMu.Unlock()
 	if !d.ballast.Load() {

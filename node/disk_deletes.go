@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+)
+
+// A delete takes space before it frees any: its record stays until history has moved past it, and that needs
+// a commit of its own. If deletes used up the reserve, nothing could be committed any more. So the
+// leader counts what they take, and below half of the reserve it admits them in small rounds. A new
+// round begins when the space of the previous one has been reclaimed.
+
+// deleteRoundShare is the part of the reserve that one round of deletes may take.
+const deleteRoundShare = 16
+
+var errDeletesAhead = command.ErrDiskFull.With("the space of earlier deletes is still being reclaimed; repeat this one in a few seconds")
+
+// deleteBudget accounts for the disk space that deletes take.
+type deleteBudget struct {
+	mu        sync.Mutex
+	unapplied uint64 // bytes of deletes that are admitted and not applied yet
+	round     uint64 // bytes of deletes that the current round has admitted
+	exhausted bool   // a delete is waiting for the next round
+}
+
+// take admits a delete of need bytes if there is space for it. A round has room for one delete of any
+// size; checkRoomToDelete judges the large ones. After true, the caller calls done.
+func (b *deleteBudget) take(need, free, reserve uint64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case b.unapplied+need+reserve/2 <= free:
+	case b.round == 0 && b.unapplied == 0, b.round+b.unapplied+need <= reserve/deleteRoundShare:
+		b.round += need
+	default:
+		b.exhausted = true
+		return false
+	}
+	b.unapplied += need
+	return true
+}
+
+// done records that an admitted delete was applied or has failed.
+func (b *deleteBudget) done(need uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.unapplied -= need
+}
+
+// nextRound records that no more space can be reclaimed.
+func (b *deleteBudget) nextRound() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.round, b.exhausted = 0, false
+}
+
+func (b *deleteBudget) isExhausted() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.exhausted
+}
+
+// deletesKeys reports whether a command may delete keys.
+func deletesKeys(c command.Command) bool {
+	switch c := c.(type) {
+	case *command.Delete, *command.DeleteTree:
+		return true
+	case *command.Txn:
+		return slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool { return op.Verb.Writes() && !op.Verb.Puts() })
+	case *command.Transfer:
+		return slices.ContainsFunc(c.Writes, func(w command.TransferWrite) bool { return w.Delete })
+	case *command.Once:
+		return deletesKeys(c.Command)
+	}
+	return false
+}
+
+// submitWithRoom submits a write once the disks have room for the keys that it deletes. treeKeys is how many
+// of those are under prefixes.
+func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
+	if !w.Deletes {
+		return n.group.Submit(ctx, w)
+	}
+	d := n.Disk()
+	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || n.hasResultOf(w.Once) {
+		return n.group.Submit(ctx, w) // it takes no space, or is rejected anyway
+	}
+	need := 3 * uint64(len(w.Encoded)) // a key is in the log, in history and in a tombstone
+	if treeKeys > 0 {
+		trees, err := n.parts.State.SpaceToDelete(deletedPrefixes(w.Trees))
+		if err != nil {
+			return command.Result{}, err
+		}
+		need += trees
+	}
+	for !n.deletes.take(need, min(n.Disk().Free, n.disk.quorumFree.Load()), d.Reserve) {
+		if n.time.Load() == nil {
+			return command.Result{}, command.ErrNotLeader
+		}
+		if !w.Expires.IsZero() && time.Now().After(w.Expires) || pause(ctx) != nil {
+			return command.Result{}, errDeletesAhead
+		}
+	}
+	defer n.deletes.done(need)
+	if treeKeys >= largeTree {
+		if err := n.checkRoomToDelete(need); err != nil {
+			return command.Result{}, err
+		}
+	}
+	return n.group.Submit(ctx, w)
+}
+
+// deletedPrefixes returns the prefixes under which a command deletes all keys.
+func deletedPrefixes(c command.Command) (prefixes []string) {
+	switch c := c.(type) {
+	case *command.DeleteTree:
+		prefixes = append(prefixes, c.Prefix)
+	case *command.Txn:
+		for i := range c.Ops {
+			if c.Ops[i].Verb == command.VerbDeleteTree {
+				prefixes = append(prefixes, c.Ops[i].Key)
+			}
+		}
+	}
+	return prefixes
+}
+
+// checkRoomToDelete returns command.ErrDiskFull if recording one delete of need bytes would fill the disks
+// completely.
+func (n *Node) checkRoomToDelete(need uint64) error {
+	need -= min(need, n.parts.State.ReusableBytes())
+	d := n.Disk()
+	free := n.quorumFree(d)
+	if room := free - min(free, d.Reserve/8); need > room {
+		return command.ErrDiskFull.With("recording the deletion of this many keys takes about %d MiB, and %d MiB are available; delete smaller prefixes",
+			need>>20+1, room>>20)
+	}
+	return nil
+}
