@@ -1,6 +1,7 @@
 package clustertests
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -103,6 +104,53 @@ func TestFullDisk_ManySmallDeletesDoNotUseUpTheReserve(t *testing.T) {
 			}
 		}
 	})
+	c.wait(30*time.Second, "puts work again", func() bool { return put(n, "again", "v", "").ok })
+}
+
+// The end of a session writes each value that it has locked again.
+func TestFullDisk_SessionsDoNotUseUpTheReserve(t *testing.T) {
+	const sessions, keysEach = 40, 8
+	t.Parallel()
+	lone := voters[:1]
+	c := startCluster(t, lone, func(c *cluster) { c.disks = map[string]string{lone[0].name: smallDisk(t, "256m")} }, withFlags("--disk-reserve", "16MiB"))
+	n := c.waitLeader()
+	ask := func(path string) (status int, body []byte) {
+		status, body, _, err := call(t.Context(), n, http.MethodPut, path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return status, body
+	}
+	value, ids := strings.Repeat("x", 100<<10), make([]struct{ ID string }, sessions)
+	for i := range ids {
+		if _, body := ask("/v1/session/create"); json.Unmarshal(body, &ids[i]) != nil {
+			t.Fatalf("create a session: %s", body)
+		}
+		for k := range keysEach {
+			if w := put(n, fmt.Sprint(i, "/", k), value, "acquire="+ids[i].ID); !w.ok {
+				t.Fatalf("acquire: %+v", w)
+			}
+		}
+	}
+	c.wait(30*time.Second, "the keys are in the state file", func() bool {
+		buffered, _ := n.metric("holdfast_store_buffer_bytes")
+		return buffered == "0"
+	})
+	keepFull(t, c, n, 10<<20)
+
+	if status, body := ask("/v1/session/create"); status != http.StatusInsufficientStorage {
+		t.Errorf("a new session on a full disk got %d %s", status, body)
+	}
+	for _, s := range ids[:sessions/2] {
+		c.wait(time.Minute, "the session ends", func() bool {
+			status, body := ask("/v1/session/destroy/" + s.ID)
+			if status != http.StatusOK && status != http.StatusInsufficientStorage {
+				t.Fatalf("destroy: %d %s", status, body)
+			}
+			return status == http.StatusOK
+		})
+	}
+	c.wait(time.Minute, "the keys are deleted", func() bool { return remove(n, "", "recurse").ok })
 	c.wait(30*time.Second, "puts work again", func() bool { return put(n, "again", "v", "").ok })
 }
 

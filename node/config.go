@@ -258,6 +258,8 @@ type State interface {
 	Compacting() bool
 	// SpaceToDelete estimates the disk space that it takes to record the deletion of all keys under the prefixes.
 	SpaceToDelete(prefixes []string) (bytes uint64, err error)
+	// SpaceToEndSession is the same for the end of a session.
+	SpaceToEndSession(id string) (bytes uint64, err error)
 	// ReusableBytes is the size of the free pages that the state file can use without taking disk space.
 	ReusableBytes() uint64
 	// StagedCopy is the Raft index that the staged full copy stands for, 0 if there is none.

@@ -413,8 +413,8 @@ func (n *Node) diskRefuses(w groupcommit.Write) error {
 	case n.disk.handing.Load(), n.anyBetterDisk(d):
 		return command.ErrNotLeader.With("its disk is full")
 	default:
-		return command.ErrDiskFull.With("%s has %d MiB left, and keeps %d MiB for votes, deletes and the state (--disk-reserve)",
-			n.cfg.Self.Name, d.Free>>20, d.Reserve>>20)
+		return command.ErrDiskFull.With("%s has %d MiB left, and keeps %d MiB for votes, deletes and the state (--disk-reserve); puts resume at %d to %d MiB",
+			n.cfg.Self.Name, d.Free>>20, d.Reserve>>20, d.Reserve*9/8>>20, d.Reserve*11/8>>20)
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 // A delete takes space before it frees any: its record stays until history has moved past it, and that needs
 // a commit of its own. If deletes used up the reserve, nothing could be committed any more. So the
 // leader counts what they take, and below half of the reserve it admits them in small rounds. A new
-// round begins when the space of the previous one has been reclaimed.
+// round begins when the space of the previous one has been reclaimed. The end of a session counts as a
+// delete, since it deletes or rewrites every key that the session holds.
 
 // deleteRoundShare is the part of the reserve that one round of deletes may take.
 const deleteRoundShare = 16
@@ -23,9 +24,10 @@ var errDeletesAhead = command.ErrDiskFull.With("the space of earlier deletes is 
 // deleteBudget accounts for the disk space that deletes take.
 type deleteBudget struct {
 	mu        sync.Mutex
-	unapplied uint64 // bytes of deletes that are admitted and not applied yet
-	round     uint64 // bytes of deletes that the current round has admitted
-	exhausted bool   // a delete is waiting for the next round
+	unapplied uint64    // bytes of deletes that are admitted and not applied yet
+	round     uint64    // bytes of deletes that the current round has admitted
+	exhausted bool      // a delete is waiting for the next round
+	logged    time.Time // when a refused expiry of a session was last logged
 }
 
 // take admits a delete of need bytes if there is space for it. A round has room for one delete of any
@@ -65,6 +67,28 @@ func (b *deleteBudget) isExhausted() bool {
 	return b.exhausted
 }
 
+// refusalIsNews reports whether a refused expiry of a session is to be logged. It is repeated until it fits.
+func (b *deleteBudget) refusalIsNews(now time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now.Sub(b.logged) < time.Minute {
+		return false
+	}
+	b.logged = now
+	return true
+}
+
+// endedSession returns the ID of the session that a command ends, if any.
+func endedSession(c command.Command) string {
+	switch c := c.(type) {
+	case *command.SessionDestroy:
+		return c.ID
+	case *command.Once:
+		return endedSession(c.Command)
+	}
+	return ""
+}
+
 // deletesKeys reports whether a command may delete keys.
 func deletesKeys(c command.Command) bool {
 	switch c := c.(type) {
@@ -83,7 +107,7 @@ func deletesKeys(c command.Command) bool {
 // submitWithRoom submits a write once the disks have room for the keys that it deletes. treeKeys is how many
 // of those are under prefixes.
 func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
-	if !w.Deletes {
+	if !w.Deletes && w.Ends == "" {
 		return n.group.Submit(ctx, w)
 	}
 	d := n.Disk()
@@ -98,6 +122,22 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 		}
 		need += trees
 	}
+	var tooLarge string // advice for a write that is large enough to fill the disks by itself
+	if treeKeys >= largeTree {
+		tooLarge = "delete smaller prefixes"
+	}
+	if w.Ends != "" {
+		bytes, err := n.parts.State.SpaceToEndSession(w.Ends)
+		if err != nil {
+			return command.Result{}, err
+		}
+		if need += bytes; bytes > d.Reserve/deleteRoundShare {
+			tooLarge = "first delete some of the keys that the session holds"
+		}
+	}
+	if err := n.checkRoomToDelete(need, tooLarge); err != nil {
+		return command.Result{}, err // before it takes a round from deletes that fit
+	}
 	for !n.deletes.take(need, min(n.Disk().Free, n.disk.quorumFree.Load()), d.Reserve) {
 		if n.time.Load() == nil {
 			return command.Result{}, command.ErrNotLeader
@@ -107,10 +147,8 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 		}
 	}
 	defer n.deletes.done(need)
-	if treeKeys >= largeTree {
-		if err := n.checkRoomToDelete(need); err != nil {
-			return command.Result{}, err
-		}
+	if err := n.checkRoomToDelete(need, tooLarge); err != nil {
+		return command.Result{}, err
 	}
 	return n.group.Submit(ctx, w)
 }
@@ -131,14 +169,17 @@ func deletedPrefixes(c command.Command) (prefixes []string) {
 }
 
 // checkRoomToDelete returns command.ErrDiskFull if recording one delete of need bytes would fill the disks
-// completely.
-func (n *Node) checkRoomToDelete(need uint64) error {
+// completely. A delete without advice on how to make it smaller always passes.
+func (n *Node) checkRoomToDelete(need uint64, advice string) error {
+	if advice == "" {
+		return nil
+	}
 	need -= min(need, n.parts.State.ReusableBytes())
 	d := n.Disk()
 	free := n.quorumFree(d)
 	if room := free - min(free, d.Reserve/8); need > room {
-		return command.ErrDiskFull.With("recording the deletion of this many keys takes about %d MiB, and %d MiB are available; delete smaller prefixes",
-			need>>20+1, room>>20)
+		return command.ErrDiskFull.With("recording a change to this many keys takes about %d MiB, and %d MiB are available; %s",
+			need>>20+1, room>>20, advice)
 	}
 	return nil
 }

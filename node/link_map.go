@@ -96,7 +96,8 @@ func (m linkMap) againstLeader(self, leader string, since time.Time) (command.Li
 // leader's link failed. Otherwise that voter may have just stopped or started, and one of the two
 // has not noticed yet. margin allows for the time that results take to arrive. The link must also
 // have worked for at least as long as stable says, so that leadership does not chase
-// a voter whose links come and go.
+// a voter whose links come and go. Random loss on all links makes some probes fail too, so the fault must
+// have outlasted the two probes that found it, and the candidate's link to the leader must be stable as well.
 func (m linkMap) betterLeader(leader string, candidates []string, margin time.Duration, stable func(candidate, voter string) time.Duration, now time.Time) (best, gained string, avoided command.LinkProbe) {
 	most := m.reach(leader)
 	for _, c := range candidates {
@@ -106,7 +107,8 @@ func (m linkMap) betterLeader(leader string, candidates []string, margin time.Du
 		for _, id := range m.voters {
 			fault, faulty := m.fault(leader, id)
 			from := slices.MinFunc([]time.Time{fault.Latest.Add(-margin), now.Add(-stable(c, id))}, time.Time.Compare)
-			if faulty && m.verified(c, id, from, fault.Since.Add(margin)) {
+			lasting := faulty && fault.Latest.Sub(fault.Since) > margin
+			if lasting && m.verified(c, id, from, fault.Since.Add(margin)) && m.verified(leader, c, now.Add(-stable(c, leader)), time.Time{}) {
 				best, gained, avoided, most = c, id, fault, m.reach(c)
 				break
 			}

@@ -154,7 +154,7 @@ func (n *Node) transferForLinks(w *linkWatch, links linkMap, now time.Time) {
 		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed {
 			return linkTransferMemory
 		}
-		return n.cfg.Heartbeat << w.transfers[voter].count
+		return 2 * n.cfg.Heartbeat << w.transfers[voter].count
 	}
 	to, gained, fault := links.betterLeader(n.id, candidates, n.cfg.Heartbeat/linkChecks, stable, now)
 	if to == "" {

@@ -332,7 +332,11 @@ func (n *Node) newSessionTimers() *sessionTimers {
 		},
 		// Never through another leader: its timers say something else.
 		destroy: func(term uint64, id string) error {
-			_, err := n.group.Submit(n.ctx, groupcommit.Write{Term: term, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})})
+			w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
+			_, err := n.submitWithRoom(n.ctx, w, 0)
+			if errors.Is(err, command.ErrDiskFull) && n.deletes.refusalIsNews(time.Now()) {
+				n.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
+			}
 			return err
 		},
 		kick: make(chan struct{}, 1),

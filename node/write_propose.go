@@ -36,7 +36,7 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 	}
 	var (
 		pending *pendingWrite
-		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Deletes: deletesKeys(c), Once: onceKey(c), Trees: treeCommand(c)}
+		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Deletes: deletesKeys(c), Ends: endedSession(c), Once: onceKey(c), Trees: treeCommand(c)}
 		res     command.Result
 	)
 	author := command.AuthorOf(ctx)
@@ -147,6 +147,7 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 		}
 	}
 	w.ID, w.Grows, w.Adds, w.Deletes, w.Once, w.Trees = p.ID, grows(c), adds(c), deletesKeys(c), onceKey(c), treeCommand(c)
+	w.Ends = endedSession(c)
 	if end, ok := ctx.Deadline(); ok {
 		// The sender stops waiting at the deadline. A write that is still queued is dropped
 		// earlier, so that the sender learns in time that nothing was written.
@@ -202,10 +203,17 @@ func grows(c command.Command) bool {
 }
 
 // adds reports whether a command may take much more space on disk than it gives back
-// in time: what grows the data, and what is staged for a restore.
+// in time: what grows the data, a new session, and what is staged for a restore.
 func adds(c command.Command) bool {
-	s, ok := c.(*command.Stage)
-	return ok && len(s.Data) > 0 || grows(c)
+	switch c := c.(type) {
+	case *command.Stage:
+		return len(c.Data) > 0
+	case *command.SessionCreate:
+		return true
+	case *command.Once:
+		return adds(c.Command)
+	}
+	return grows(c)
 }
 
 // onceKey is the idempotency key of a command; empty when it has none.

@@ -1,10 +1,12 @@
 package store
 
 import (
+	"errors"
 	"path/filepath"
 	"sync"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -102,6 +104,39 @@ func (s *State) SpaceToDelete(prefixes []string) (bytes uint64, err error) {
 		bytes += keys * (deleteOverhead + 2*length/max(n, 1))
 	}
 	return bytes, nil
+}
+
+// SpaceToEndSession estimates how much space it takes to end a session. Each key that it holds is
+// deleted, or written again without its holder.
+func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
+	v, err := s.view()
+	if err != nil {
+		return 0, err
+	}
+	defer v.Close()
+	session, err := v.Session(id)
+	if errors.Is(err, command.ErrSessionNotFound) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	var failed error
+	holds := SpaceHolds + id + "/"
+	err = v.ScanKeys(holds, "", func(hold string, _ uint64) bool {
+		key := hold[len(holds):]
+		change := deleteOverhead + 2*uint64(len(key))
+		bytes += 2 * change // the key and the record of the hold
+		if session.LockDelay > 0 {
+			bytes += 4 * change // two records, and their pointers in half-filled pages
+		}
+		if session.Behavior != command.BehaviorDelete {
+			var rec command.Record
+			rec, failed = v.Get(key)
+			bytes += uint64(len(rec.Value)) * 9 / 8 // pages are not filled completely
+		}
+		return failed == nil
+	})
+	return bytes, errors.Join(err, failed)
 }
 
 // ReusableBytes returns the size of the free pages that the state file can use without taking disk space.

@@ -68,6 +68,7 @@ type Write struct {
 	Grows   bool            // it may add to the data
 	Adds    bool            // it may take space on the disk
 	Deletes bool            // it may delete keys
+	Ends    string          // the session that it ends, "" for none
 	Once    string          // its idempotency key, "" for none
 	Trees   command.Command // what of it reads or deletes whole trees
 	// Expires is when the write is dropped if it is still queued. Zero leaves that to the context.
