@@ -10,10 +10,12 @@ import (
 // RoundTrip returns the measured round trip from this node to the home site. It is 0 at home.
 func (n *Node) RoundTrip() time.Duration { return time.Duration(n.homeRoundTrip.Load()) }
 
-// updateRoundTrip takes the round trip to the leader, or the longest if that is not known.
-func (n *Node) updateRoundTrip() {
+// updateRoundTrip takes the round trip to the last known leader, or the longest if there is none. The
+// others may have been measured only once, and while they were starting.
+func (n *Node) updateRoundTrip(w *linkWatch) {
+	w.lastLeader = cmp.Or(n.leaderID(), w.lastLeader)
 	if t := n.parts.Transport; !n.cfg.Home {
-		n.homeRoundTrip.Store(int64(cmp.Or(t.RoundTrip(n.leaderID()), t.RoundTrip(""))))
+		n.homeRoundTrip.Store(int64(cmp.Or(t.RoundTrip(w.lastLeader), t.RoundTrip(""))))
 	}
 }
 

@@ -36,10 +36,11 @@ type linkWatch struct {
 	nextTransfer time.Time               // the earliest time for another transfer
 	transfers    map[string]linkTransfer // by the voter for whose sake they were made
 	// failedLeaders says when a leader last lost large messages on its link to a voter. Small probes
-	// of an idle link prove too little to make it the leader again for that voter's sake.
+	// of an idle link prove too little to make it the leader again when its successor loses them too.
 	failedLeaders map[[2]string]time.Time
 	logged        map[[2]string]bool // faulty links that are in the log, by their ends
-	problem       problemKind        // the last one that was logged
+	lastLeader    string
+	problem       problemKind // the last one that was logged
 }
 
 // linkTransfer counts the recent transfers of leadership for the sake of one voter.
@@ -56,7 +57,7 @@ func (n *Node) watchLinks() {
 	w := linkWatch{transfers: map[string]linkTransfer{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}}
 	for {
 		now, links := time.Now(), n.links()
-		n.updateRoundTrip()
+		n.updateRoundTrip(&w)
 		n.chooseLinks(&w, links, now)
 		w.noteLeaderFaults(links, n.leaderID(), now)
 		if n.raft.State() == raft.Leader {
@@ -151,7 +152,8 @@ func (n *Node) transferForLinks(w *linkWatch, links linkMap, now time.Time) {
 		}
 	}
 	stable := func(candidate, voter string) time.Duration {
-		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed {
+		current, _ := links.fault(n.id, voter)
+		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed && current.State.LosesLargeMessages() {
 			return linkTransferMemory
 		}
 		return 2 * n.cfg.Heartbeat << w.transfers[voter].count

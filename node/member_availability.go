@@ -248,21 +248,22 @@ func (n *Node) commitStall(links linkMap, r results) string {
 func (n *Node) silentLeader(links linkMap, leader string, r results) string {
 	took, faults := r.failing.Truncate(time.Second), links.faulty(n.id)
 	if leader == "" {
-		if len(faults) == 0 && len(links.probes) > 0 && !n.isVoter() {
+		recent := func(p command.LinkProbe) bool { return time.Since(p.Latest) < r.failing }
+		if len(faults) == 0 && slices.ContainsFunc(links.probes, recent) && !n.isVoter() {
 			return fmt.Sprintf("no known leader for %v: the voters can be reached from here, so they have no leader, or it cannot connect to %s at %s",
 				took, n.cfg.Self.Name, n.cfg.Self.RaftAddr)
 		}
 		return fmt.Sprintf("no known leader for %v%s", took, cmp.Or(n.refused(), n.because(faults), n.outOfSpace()))
 	}
 	cause := ": " + r.failure.Error()
+	if r.failure == error(command.ErrNotLeader) { // the leader has only just become known
+		cause = ""
+	}
 	if leader == n.id {
 		return fmt.Sprintf("it leads, but a majority of the voters has not confirmed that for %v%s", took, cmp.Or(n.because(faults), cause))
 	}
-	switch {
-	case errors.Is(r.failure, context.DeadlineExceeded):
+	if errors.Is(r.failure, context.DeadlineExceeded) {
 		cause = ": it does not respond in time"
-	case r.failure == error(command.ErrNotLeader): // the leader has only just become known
-		cause = ""
 	}
 	faults = slices.DeleteFunc(faults, func(p command.LinkProbe) bool { return p.From != leader && p.To != leader })
 	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", n.cfg.Self.Name, n.nameOf(leader), took, cmp.Or(n.because(faults), cause))

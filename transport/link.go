@@ -208,8 +208,12 @@ func (l *link) writeBuffered() (frames int, err error) {
 	return frames, err
 }
 
-// flush writes b, giving up when the kernel takes nothing for DeadAfter.
+// flush writes b, giving up when the kernel takes nothing for DeadAfter. Toward another site,
+// acknowledged bytes count too, since the kernel may take nothing for several round trips.
 func (l *link) flush(b []byte) (done int, err error) {
+	if l.far != nil {
+		return writeMoving(l.conn, b, l.deadAfter())
+	}
 	for done < len(b) {
 		if err := l.SetWriteDeadline(time.Now().Add(l.deadAfter())); err != nil {
 			return done, err
