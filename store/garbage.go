@@ -120,7 +120,6 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 	} else if err != nil {
 		return 0, err
 	}
-	var failed error
 	holds := SpaceHolds + id + "/"
 	err = v.ScanKeys(holds, "", func(hold string, _ uint64) bool {
 		key := hold[len(holds):]
@@ -130,13 +129,12 @@ func (s *State) SpaceToEndSession(id string) (bytes uint64, err error) {
 			bytes += 4 * change // two records, and their pointers in half-filled pages
 		}
 		if session.Behavior != command.BehaviorDelete {
-			var rec command.Record
-			rec, failed = v.Get(key)
+			rec, _ := v.Get(key)                    // a value that cannot be read here must not keep the session alive
 			bytes += uint64(len(rec.Value)) * 9 / 8 // pages are not filled completely
 		}
-		return failed == nil
+		return true
 	})
-	return bytes, errors.Join(err, failed)
+	return bytes, err
 }
 
 // ReusableBytes returns the size of the free pages that the state file can use without taking disk space.
