@@ -147,6 +147,9 @@ func (l *link) write(beat func() error) error {
 	var silent int
 	var heard uint64
 	var crowded int // for so many more writes, others are expected beside the first caller
+	if l.far != nil && l.dialled {
+		l.ping() // replaces the introduction's estimate of the round trip
+	}
 	for {
 		select {
 		case <-l.done:

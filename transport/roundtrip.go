@@ -16,16 +16,15 @@ const roundTripLimit = 2 * command.MaxRoundTrip
 func (p *peer) measured(rtt time.Duration) {
 	p.shortest.note(time.Now(), rtt)
 	p.noteRoundTrip(rtt)
-}
-
-// noteRoundTrip records a round trip for the purpose of timeouts.
-func (p *peer) noteRoundTrip(rtt time.Duration) {
-	p.latestRTT.Store(int64(max(rtt, 1)))
 	if old := p.rtt.Load(); old > 0 {
 		rtt = time.Duration(old) + (rtt-time.Duration(old))/8
 	}
 	p.rtt.Store(int64(max(rtt, 1)))
 }
+
+// noteRoundTrip records a round trip that counts until the next ping. An introduction is no more than
+// that, since it also waits for a peer that is still starting.
+func (p *peer) noteRoundTrip(rtt time.Duration) { p.latestRTT.Store(int64(max(rtt, 1))) }
 
 // measuredRoundTrip returns the round trip to a peer at another site. It rises with the first slow
 // sample and falls gradually. It is 0 within the site, and before the first sample.
@@ -38,7 +37,7 @@ func (p *peer) measuredRoundTrip() time.Duration {
 
 // roundTrip is like measuredRoundTrip, but assumes the worst before the first sample.
 func (p *peer) roundTrip() time.Duration {
-	if p.far.Load() && p.rtt.Load() == 0 {
+	if p.far.Load() && p.latestRTT.Load() == 0 {
 		return command.MaxRoundTrip
 	}
 	return p.measuredRoundTrip()
