@@ -21,11 +21,18 @@ const deleteRoundShare = 16
 
 var errDeletesAhead = command.ErrDiskFull.With("the space of earlier deletes is still being reclaimed; repeat this one in a few seconds")
 
+// resultBytes is about how much disk space the result of a write with an idempotency key takes. Dropping
+// history does not free it.
+const resultBytes = 1 << 10
+
+var errNoRoomForResults = command.ErrDiskFull.With("there is no space to remember more results; repeat the delete without an idempotency key")
+
 // deleteBudget accounts for the disk space that deletes take.
 type deleteBudget struct {
 	mu        sync.Mutex
 	unapplied uint64    // bytes of deletes that are admitted and not applied yet
 	round     uint64    // bytes of deletes that the current round has admitted
+	results   uint64    // bytes of results that were admitted below half of the reserve
 	exhausted bool      // a delete is waiting for the next round
 	logged    time.Time // when a refused expiry of a session was last logged
 }
@@ -44,6 +51,22 @@ func (b *deleteBudget) take(need, free, reserve uint64) bool {
 		return false
 	}
 	b.unapplied += need
+	return true
+}
+
+// takeResult admits the result of a delete with an idempotency key if there is space to remember it.
+func (b *deleteBudget) takeResult(free, reserve uint64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case free >= reserve:
+		b.results = 0
+	case free >= reserve/2:
+	case b.results >= reserve/deleteRoundShare:
+		return false
+	default:
+		b.results += resultBytes
+	}
 	return true
 }
 
@@ -114,6 +137,10 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || n.hasResultOf(w.Once) {
 		return n.group.Submit(ctx, w) // it takes no space, or is rejected anyway
 	}
+	free := func() uint64 { return min(n.Disk().Free, n.disk.quorumFree.Load()) }
+	if w.Once != "" && treeKeys == 0 && !n.deletes.takeResult(free(), d.Reserve) {
+		return command.Result{}, errNoRoomForResults
+	}
 	need := 3 * uint64(len(w.Encoded)) // a key is in the log, in history and in a tombstone
 	if treeKeys > 0 {
 		trees, err := n.parts.State.SpaceToDelete(deletedPrefixes(w.Trees))
@@ -138,7 +165,7 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 	if err := n.checkRoomToDelete(need, tooLarge); err != nil {
 		return command.Result{}, err // before it takes a round from deletes that fit
 	}
-	for !n.deletes.take(need, min(n.Disk().Free, n.disk.quorumFree.Load()), d.Reserve) {
+	for !n.deletes.take(need, free(), d.Reserve) {
 		if n.time.Load() == nil {
 			return command.Result{}, command.ErrNotLeader
 		}
