@@ -53,17 +53,22 @@ func (p *prober) run(ctx context.Context) {
 		if state == command.LinkOK {
 			returned = nil
 		}
-		select {
-		case <-time.After(pause - time.Since(began)):
-		case <-news:
-		case <-returned:
-		case <-ctx.Done():
-			return
+		if left := pause - time.Since(began); left > 0 {
+			select {
+			case <-time.After(left):
+			case <-news:
+			case <-returned:
+			case <-ctx.Done():
+				return
+			}
 		}
-		select { // two probers that wake each other must not spin
-		case <-time.After(p.period/10 - time.Since(began)):
-		case <-ctx.Done():
-			return
+		// Two probers that wake each other must not spin.
+		if left := p.period/10 - time.Since(began); left > 0 {
+			select {
+			case <-time.After(left):
+			case <-ctx.Done():
+				return
+			}
 		}
 	}
 }
