@@ -60,6 +60,9 @@ func TestTheCommandLineSendsComparesAndMirrors(t *testing.T) {
 	a.says(0, "snapshot save "+archive)
 	a.says(0, compare+" --repair b-to-a", "1 sent")
 	a.says(1, "compare here "+archive, "different app/b")
+	a.says(0, "send app/ --file "+archive+" --to here/saved/", "2 sent")
+	a.says(0, "kv history saved/a", "first written")
+	a.says(0, "kv delete --recurse saved/")
 	a.says(0, "import --mode overwrite --from "+export, "1 sent")
 	a.says(0, "compare "+archive+" "+a.nodes[0].http, "2 equal")
 

@@ -35,7 +35,7 @@ import (
 //
 //	type (1) | length of the body (uvarint) | body
 //
-// First comes the header, an ArchiveInfo as JSON; then one record for each key,
+// First comes the header, an archiveHeader as JSON; then one record for each key,
 //
 //	revision | k | created | flags | lock index | session | key | value
 //
@@ -106,7 +106,7 @@ func archived(key string) bool {
 func (s *State) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
 	return s.holdForStream(ctx, func(hold *streamHold) error {
 		snap := s.current.Load()
-		a := &archiver{ctx: ctx, revision: snap.meta.Revision, source: copySource{view: s.view, origin: snap.file.origin}}
+		a := &archiver{ctx: ctx, revision: snap.meta.Revision, source: copySource{view: s.view, origin: snap.file.origin}, withTimes: true}
 		if err := a.write(&snap.meta, func(revision uint64) io.Writer { return hold.writer(begin(revision)) }); err != nil {
 			return fmt.Errorf("archive revision %d: %w", a.revision, err)
 		}
@@ -122,6 +122,12 @@ type archiver struct {
 	// replaced are the changes that later ones up to the revision followed, in order.
 	replaced []position
 	item     []byte
+
+	// withTimes adds the records' write times to the header.
+	withTimes bool
+	// wall is the time of revision wallOf, the last one whose first change walk has seen.
+	wall   int64
+	wallOf uint64
 }
 
 func (a *archiver) write(m *meta, begin func(revision uint64) io.Writer) error {
@@ -129,12 +135,33 @@ func (a *archiver) write(m *meta, begin func(revision uint64) io.Writer) error {
 		return err
 	}
 	wall := time.Unix(0, m.Wall).UTC()
-	return a.writeAll(ArchiveInfo{
+	t := archiveTally{info: ArchiveInfo{
 		Format: archiveFormat, Cluster: m.Cluster.ID, Datacenter: m.Cluster.Datacenter, Revision: m.Revision, Wall: wall,
-	}, raft.SnapshotMeta{
+	}}
+	if err := a.liveChanges(func(c *change) error {
+		if a.withTimes {
+			t.times.add(a.firstWritten(c))
+		}
+		return t.add(c.at, &c.rec)
+	}); err != nil {
+		return err
+	}
+	return a.writeCounted(t, raft.SnapshotMeta{
 		Version: 1, ID: fmt.Sprintf("%d-%d-%d", m.RaftTerm, m.RaftIndex, wall.UnixMilli()), Index: m.RaftIndex, Term: m.RaftTerm,
 		Configuration: m.configuration(), ConfigurationIndex: m.ConfIndex,
-	}, begin, a.live)
+	}, begin(m.Revision), a.live)
+}
+
+// firstWritten returns the Unix time at which the change that walk is visiting was first made, in this cluster or in
+// the one that sent it. It returns 0 if history no longer has the time.
+func (a *archiver) firstWritten(c *change) int64 {
+	if author := command.DecodeAuthor(c.author()); author != nil && !author.Written.IsZero() {
+		return author.Written.Unix()
+	}
+	if c.at.rev != a.wallOf {
+		return 0
+	}
+	return time.Unix(0, a.wall).Unix()
 }
 
 // writeAll writes an archive of the records that live gives, in the order of their changes;
@@ -149,8 +176,9 @@ func (a *archiver) writeAll(info ArchiveInfo, meta raft.SnapshotMeta, begin func
 
 // archiveTally is what an archive says of its records before they come.
 type archiveTally struct {
-	info ArchiveInfo
-	size int // of their items
+	info  ArchiveInfo
+	size  int // of their items
+	times writeTimesEncoder
 }
 
 func (t *archiveTally) add(at position, rec *command.Record) error {
@@ -177,7 +205,7 @@ func (a *archiver) writeCounted(t archiveTally, meta raft.SnapshotMeta, w io.Wri
 // writeFiles writes the tar file of an archive.
 func (a *archiver) writeFiles(t archiveTally, meta raft.SnapshotMeta, w io.Writer, live func(fn func(position, *command.Record) error) error) error {
 	info := t.info
-	header := appendItem(nil, itemHeader, mustJSON(&info))
+	header := appendItem(nil, itemHeader, mustJSON(&archiveHeader{info, t.times.flush()}))
 	end := appendItem(nil, itemEnd, binary.AppendUvarint(nil, info.records()))
 	size := len(archiveMagic) + len(header) + t.size + len(end)
 	meta.Size = int64(size)
@@ -217,6 +245,9 @@ func (a *archiver) walk(fn func(c *change) error) error {
 			if err := c.decode(at, enc, ""); err != nil {
 				return err
 			}
+			if at.k == 0 {
+				a.wall, a.wallOf = c.header().wall, at.rev
+			}
 			if c.table != tableKV || !archived(c.rec.Key) {
 				return nil
 			}
@@ -244,6 +275,11 @@ func (a *archiver) findReplaced() error {
 // live calls fn for each record that holds at the revision, in the order of their
 // changes.
 func (a *archiver) live(fn func(at position, rec *command.Record) error) error {
+	return a.liveChanges(func(c *change) error { return fn(c.at, &c.rec) })
+}
+
+// liveChanges is like live, but passes the change that made each record.
+func (a *archiver) liveChanges(fn func(*change) error) error {
 	replaced := a.replaced
 	return a.walk(func(c *change) error {
 		for len(replaced) > 0 && replaced[0].less(c.at) {
@@ -252,7 +288,7 @@ func (a *archiver) live(fn func(at position, rec *command.Record) error) error {
 		if c.deleted || len(replaced) > 0 && replaced[0] == c.at {
 			return nil
 		}
-		return fn(c.at, &c.rec)
+		return fn(c)
 	})
 }
 

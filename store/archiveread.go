@@ -139,6 +139,8 @@ type archiveTaker struct {
 	begin func(*ArchiveInfo) error
 	// record takes the next record; it is valid during the call.
 	record func(at position, rec *command.Record) error
+	// times, if set, receives archiveHeader.WriteTimes before the first record.
+	times func(encoded []byte)
 }
 
 // archiveReader reads one archive.
@@ -172,6 +174,7 @@ func readArchive(r io.Reader, to archiveTaker) (*archiveReader, error) {
 	a := &archiveReader{}
 	var taker error
 	a.to = archiveTaker{
+		times: to.times,
 		begin: func(i *ArchiveInfo) error { taker = to.begin(i); return taker },
 		record: func(at position, rec *command.Record) error {
 			taker = to.record(at, rec)
@@ -302,8 +305,13 @@ func (a *archiveReader) readState(file io.Reader, size int64) error {
 	if kind != itemHeader {
 		return command.ErrArchive.With("it begins with item %q", kind)
 	}
-	if err := json.Unmarshal(body, &a.info); err != nil {
+	var head archiveHeader
+	if err := json.Unmarshal(body, &head); err != nil {
 		return command.ErrArchive.With("header: %v", err)
+	}
+	a.info = head.ArchiveInfo
+	if a.to.times != nil {
+		a.to.times(head.WriteTimes)
 	}
 	if a.info.Format != archiveFormat {
 		return command.ErrArchive.With("its format is %d, this build knows %d", a.info.Format, archiveFormat)

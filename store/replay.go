@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -45,6 +46,27 @@ func ReplayArchive(r io.Reader, fn func(*command.Change) error) (ArchiveInfo, er
 // ReadArchive is ReplayArchive for the keys of users, which come in the order of their last changes.
 func ReadArchive(r io.Reader, fn func(command.Record) error) (ArchiveInfo, error) {
 	return ReplayArchive(r, Under(new(""), func(c *command.Change) error { return fn(c.Record) }))
+}
+
+// ReadArchiveWithTimes is like ReadArchive, and also passes the second at which each key was first written. The time
+// is zero if the file does not record it.
+func ReadArchiveWithTimes(r io.Reader, fn func(rec command.Record, written time.Time) error) (ArchiveInfo, error) {
+	var times writeTimesDecoder
+	a, err := readArchive(r, archiveTaker{
+		begin: func(*ArchiveInfo) error { return nil },
+		times: func(encoded []byte) { times.runs.Left = encoded },
+		record: func(_ position, rec *command.Record) error {
+			var written time.Time
+			if unix := times.next(); unix != 0 {
+				written = time.Unix(unix, 0)
+			}
+			if isSystem(rec.Key) {
+				return nil
+			}
+			return fn(*rec, written)
+		},
+	})
+	return a.info, err
 }
 
 // WriteArchive writes an archive of the state that changes lead to, in bounded memory. Of info, which replay may still fill

@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -55,11 +56,15 @@ func readKeys(f *os.File, names foreign.Names, add func(move.Item) error) (leftB
 	case foreign.IsConsulSnapshot(whole()):
 		return foreign.ReadConsulSnapshot(whole(), names.Adding(add))
 	case string(magic[:]) == "\x1f\x8b": // gzip
-		_, err := store.ReadArchive(whole(), func(r command.Record) error {
+		_, err := store.ReadArchiveWithTimes(whole(), func(r command.Record, written time.Time) error {
 			if !names.Contains(r.Key) {
 				return nil
 			}
-			return add(move.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision})
+			it := move.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision}
+			if !written.IsZero() {
+				it.Written = written.UnixNano()
+			}
+			return add(it)
 		})
 		return nil, err
 	}

@@ -1,0 +1,68 @@
+package store
+
+import (
+	"encoding/binary"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// maxWriteTimes limits the write times in a snapshot file's header, in bytes. It is enough for about three million
+// distinct seconds. Records beyond the limit have no time.
+const maxWriteTimes = 8 << 20
+
+// archiveHeader is the first item of state.bin.
+type archiveHeader struct {
+	ArchiveInfo
+	// WriteTimes holds the second at which each record was first written. It is optional, and it is in the header
+	// because older releases ignore unknown header fields but reject unknown items.
+	//
+	// It is a list of runs, in record order. A run is a number of records (uvarint) and the difference between
+	// their Unix time and that of the previous run (varint). The Unix time 0 means unknown.
+	WriteTimes []byte `json:",omitempty"`
+}
+
+// writeTimesEncoder builds archiveHeader.WriteTimes.
+type writeTimesEncoder struct {
+	encoded  []byte
+	previous int64  // the time of the last encoded run
+	current  int64  // the time of the open run
+	records  uint64 // the length of the open run
+}
+
+// add appends the Unix time of the next record.
+func (e *writeTimesEncoder) add(unix int64) {
+	if unix != e.current {
+		e.flush()
+	}
+	e.current = unix
+	e.records++
+}
+
+// flush ends the open run and returns all runs.
+func (e *writeTimesEncoder) flush() []byte {
+	if e.records > 0 && len(e.encoded) < maxWriteTimes {
+		e.encoded = binary.AppendVarint(binary.AppendUvarint(e.encoded, e.records), e.current-e.previous)
+	}
+	e.previous, e.records = e.current, 0
+	return e.encoded
+}
+
+// writeTimesDecoder reads archiveHeader.WriteTimes.
+type writeTimesDecoder struct {
+	runs    command.Fields
+	current int64
+	records uint64 // left in the current run
+}
+
+// next returns the Unix time of the next record, or 0 if it is unknown.
+func (d *writeTimesDecoder) next() int64 {
+	if d.records == 0 && len(d.runs.Left) > 0 {
+		d.records = d.runs.Uvarint()
+		d.current += d.runs.Varint()
+	}
+	if d.records == 0 || d.runs.Failed() {
+		return 0
+	}
+	d.records--
+	return d.current
+}
