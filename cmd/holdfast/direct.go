@@ -64,7 +64,11 @@ func (d *direct) open(e command.Endpoint, under string, own bool) (move.Store, e
 	if d.closers = append(d.closers, link.Close); e.System == "" {
 		return &move.Cluster{Scope: scope, Call: link.Call, Stale: d.stale}, nil
 	}
-	return foreign.Open(link, foreign.Names{Scope: scope, Under: under}, "")
+	store, err := foreign.Open(link, foreign.Names{Scope: scope, Under: under}, "")
+	if err == nil {
+		d.closers = append(d.closers, store.Close)
+	}
+	return store, err
 }
 
 // lend gives an endpoint what it lacks of addresses, token and TLS.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -207,7 +208,10 @@ func (r *run) stuck() (time.Time, error) {
 	return r.since, r.problem
 }
 
-var errIncomplete = errors.New("the target refuses some keys, which holdfast jobs show names; they are tried again every minute")
+var (
+	errIncomplete = errors.New("the target refuses some keys, which holdfast jobs show names; they are tried again every minute")
+	errStalled    = fmt.Errorf("the mirror is stalled: it has made no confirmed progress for %v or more; check that the source and the target respond", move.StallTimeout)
+)
 
 func (r *run) progress() command.JobProgress {
 	r.mu.Lock()
@@ -226,7 +230,10 @@ func (r *run) progress() command.JobProgress {
 		} else if r.mirror.Following() {
 			p.State = command.JobFollowing
 		}
-		if p.Counts.Refused > 0 {
+		if r.mirror.Stalled() {
+			problem = cmp.Or(problem, errStalled)
+		}
+		if p.Counts.Refused > 0 || r.mirror.Incomplete() {
 			problem = cmp.Or(problem, errIncomplete)
 		}
 	}

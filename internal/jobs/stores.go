@@ -15,12 +15,12 @@ import (
 // task is a job with its stores open.
 type task struct {
 	move.Task
-	links []*move.Link
+	closers []func()
 }
 
 func (t *task) close() {
-	for _, l := range t.links {
-		l.Close()
+	for _, release := range slices.Backward(t.closers) {
+		release()
 	}
 }
 
@@ -44,13 +44,16 @@ func (m *Manager) open(ctx context.Context, r *record, tally *move.Tally) (*task
 		if err != nil {
 			return nil, err
 		}
-		var store move.Store = &move.Cluster{Scope: scope, Call: link.Call}
-		if e.System != "" {
-			if store, err = foreign.Open(link, foreign.Names{Scope: scope, Under: local(&r.Spec).Prefix}, m.Dir); err != nil {
-				return nil, err
-			}
+		t.closers = append(t.closers, link.Close)
+		if e.System == "" {
+			stores = append(stores, &move.Cluster{Scope: scope, Call: link.Call})
+			continue
 		}
-		stores, t.links = append(stores, store), append(t.links, link)
+		store, err := foreign.Open(link, foreign.Names{Scope: scope, Under: local(&r.Spec).Prefix}, m.Dir)
+		if err != nil {
+			return nil, err
+		}
+		stores, t.closers = append(stores, store), append(t.closers, store.Close)
 	}
 	t.From, t.To = stores[0], stores[1:]
 	return t, nil

@@ -32,6 +32,10 @@ type Changes struct {
 	// Reached is where the stretch ends, and More whether history goes on behind that.
 	Reached Position
 	More    bool
+	// Unconfirmed means that the source could not confirm that Reached is its newest change. AsOf is then the last time
+	// at which that was known to be true, or zero.
+	Unconfirmed bool      `json:"-"`
+	AsOf        time.Time `json:"-"`
 
 	bytes uint64
 }

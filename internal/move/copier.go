@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -25,19 +26,22 @@ type copier struct {
 	next  Batch
 	bytes uint64
 
-	flight *errgroup.Group
+	flight    *errgroup.Group
+	deletions deletionCheck
 }
 
 // run has compare use a differ on the target as it is now, and returns when all that it found is written.
-func (c *copier) run(ctx context.Context, noFlags bool, compare func(context.Context, *differ) error) error {
+func (c *copier) run(ctx context.Context, rules equality, compare func(context.Context, *differ) error) error {
 	target, err := c.to.Snapshot(ctx, Look{Live: true})
 	if err != nil {
 		return err
 	}
 	defer target.Close()
+	c.deletions = deletionCheck{source: c.from}
+	defer c.deletions.close()
 	return c.batching(ctx, func(ctx context.Context) error {
 		return compare(ctx, &differ{
-			from: c.from, to: target, noFlags: noFlags, values: true, tally: c.to.tally,
+			from: c.from, to: target, equality: rules, values: true, tally: c.to.tally,
 			found: func(pairs []pair) error { return c.settle(ctx, pairs) },
 		})
 	})
@@ -60,13 +64,14 @@ func (c *copier) batching(ctx context.Context, fill func(context.Context) error)
 // settle does what the mode wants about some differences.
 func (c *copier) settle(ctx context.Context, pairs []pair) error {
 	var (
-		keys []string // whose values are still to be read
-		seen []*Item  // what the target has of these
+		keys   []string // whose values are still to be read
+		seen   []*Item  // what the target has of these
+		absent []pair   // the keys that the source did not list
 	)
 	for _, p := range pairs {
 		switch {
 		case p.from == nil && c.mode == command.ModeRepair:
-			c.add(ctx, Item{Key: p.to.Key, Deleted: true}, p.to)
+			absent = append(absent, p)
 		case p.from == nil: // the target's own
 		case p.to != nil && (c.mode == command.ModeKeep || c.mode == command.ModeMove):
 			c.to.tally.add(p.result(c.to.index, command.OutcomeConflict), 0)
@@ -76,7 +81,7 @@ func (c *copier) settle(ctx context.Context, pairs []pair) error {
 			keys, seen = append(keys, p.from.Key), append(seen, p.to)
 		}
 	}
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), c.deleteConfirmed(ctx, absent)); err != nil {
 		return err
 	}
 	return c.from.lookUp(ctx, keys, true, func(items []Item) error {
@@ -89,6 +94,29 @@ func (c *copier) settle(ctx context.Context, pairs []pair) error {
 		seen = seen[len(items):]
 		return ctx.Err()
 	})
+}
+
+// deleteConfirmed deletes those of the target's keys that a second read of the source does not find either. The others
+// are conflicts.
+func (c *copier) deleteConfirmed(ctx context.Context, absent []pair) error {
+	keys := make([]string, len(absent))
+	for i, p := range absent {
+		keys[i] = p.key()
+	}
+	confirmed, err := c.deletions.confirm(ctx, keys)
+	if err != nil {
+		return err
+	}
+	for i, p := range absent {
+		if confirmed[i] {
+			c.add(ctx, Item{Key: p.key(), Deleted: true}, p.to)
+		} else {
+			c.to.tally.add(command.KeyResult{
+				Key: p.key(), Target: c.to.index, Outcome: command.OutcomeConflict, Detail: "not deleted: two reads of the source disagree",
+			}, 0)
+		}
+	}
+	return nil
 }
 
 // add writes an item in the place of what the target was seen to have.

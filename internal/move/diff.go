@@ -1,7 +1,9 @@
 package move
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -32,10 +34,26 @@ func present(it *Item) *Item {
 	return it
 }
 
+// equality says which differences between two stores do not count, because one of them cannot represent them.
+type equality struct {
+	noFlags bool
+	// noFolderMarker is set if one side is the root of a store, which cannot hold the key of the prefix itself.
+	noFolderMarker bool
+}
+
+func equalityOf(from, to *Info) equality {
+	return equality{noFlags: from.NoFlags || to.NoFlags, noFolderMarker: from.isRoot() || to.isRoot()}
+}
+
+// skips reports whether the pair is a folder marker that only one side can hold.
+func (e equality) skips(p pair) bool {
+	return e.noFolderMarker && (p.from == nil || p.to == nil) && cmp.Or(p.from, p.to).isFolderMarker()
+}
+
 // differ finds the keys in which two snapshots differ, holding a page of each at most.
 type differ struct {
 	from, to *Snapshot
-	noFlags  bool
+	equality
 	// values: found will want the source's values, so they are read at once where the target has nothing.
 	values bool
 	tally  *Tally
@@ -121,6 +139,7 @@ func (d *differ) merge(ctx context.Context, from, to *listing) error {
 
 // judge counts the pairs that agree, and passes the others on.
 func (d *differ) judge(pairs []pair) error {
+	pairs = slices.DeleteFunc(pairs, d.skips)
 	different := pairs[:0]
 	for _, p := range pairs {
 		if !p.same(d.noFlags) {

@@ -110,11 +110,7 @@ func (l *Link) Do(ctx context.Context, method, path string, header map[string]st
 		if bad != nil {
 			return nil, l.Failed(bad)
 		}
-		for name, value := range header {
-			if value != "" {
-				req.Header.Set(name, value)
-			}
-		}
+		setHeaders(req, header)
 		answer, failed := l.client.Do(req)
 		if failed != nil {
 			if ctx.Err() != nil {
@@ -141,6 +137,31 @@ func (l *Link) Do(ctx context.Context, method, path string, header map[string]st
 	return nil, err
 }
 
+// Stream sends a POST request whose body may still be written while the response is read. It goes to one address, and is
+// not repeated.
+func (l *Link) Stream(ctx context.Context, address, path string, header map[string]string, body io.Reader) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address+path, body)
+	if err != nil {
+		return nil, l.Failed(err)
+	}
+	setHeaders(req, header)
+	// A Go server waits for the end of the request body before it responds, unless the connection is not to be reused.
+	req.Close = true
+	res, err := l.client.Do(req)
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), l.Failed(errors.Unwrap(err)))
+	}
+	return res, nil
+}
+
+func setHeaders(req *http.Request, header map[string]string) {
+	for name, value := range header {
+		if value != "" {
+			req.Header.Set(name, value)
+		}
+	}
+}
+
 // Call sends a request to a cluster of Holdfast.
 func (l *Link) Call(ctx context.Context, r *Request) (*Reply, error) {
 	res, err := l.Do(ctx, http.MethodPost, Path, map[string]string{
@@ -164,6 +185,14 @@ func (l *Link) Call(ctx context.Context, r *Request) (*Reply, error) {
 	return reply, nil
 }
 
+// ErrNoTransfers matches the error of a call to a release of Holdfast that has no transfer endpoint.
+var ErrNoTransfers = errors.New("its version does not support transfers: upgrade it, or name it as consul://")
+
+// unsupported is a command.ErrRemote that also matches ErrNoTransfers.
+type unsupported struct{ error }
+
+func (u unsupported) Unwrap() []error { return []error{u.error, ErrNoTransfers} }
+
 // Refusal is the error that a node of Holdfast has answered with. Only those that a job acts on keep their code: that
 // the other cluster has no leader must not pass for news of this one. Of other servers only the status is told.
 func (l *Link) Refusal(res *http.Response) error {
@@ -183,7 +212,7 @@ func (l *Link) Refusal(res *http.Response) error {
 	case command.ErrForbidden.Code:
 		return Forbidden("%s", detail(command.ErrForbidden))
 	case "unknown_path":
-		return l.Failed(errors.New("its version knows no transfers: upgrade it, or name it as consul://"))
+		return unsupported{l.Failed(ErrNoTransfers)}
 	}
 	return l.Failed(errors.New(said.Message))
 }

@@ -25,7 +25,14 @@ type meter struct {
 	counted Position
 	// measured is when counted was last the end of history, and levelled when applied was.
 	measured, levelled time.Time
-	note               string
+	// complete is like measured, but is not reset when a measurement fails.
+	complete time.Time
+	// incompleteSince is when the target first refused a key that it still lacks, or zero.
+	incompleteSince time.Time
+	// progressed is when applied or keysDone last grew.
+	progressed time.Time
+	keysDone   uint64
+	note       string
 }
 
 type stretch struct {
@@ -41,6 +48,9 @@ func (m *meter) reach(at Position) {
 	if at.Before(m.applied.Position) {
 		m.pending, m.counted, m.measured = nil, at, time.Time{}
 	}
+	if m.applied.Before(at.Position) {
+		m.progressed = time.Now()
+	}
 	if m.applied = at; m.counted.Before(at.Position) {
 		m.counted = at
 	}
@@ -53,7 +63,35 @@ func (m *meter) reach(at Position) {
 func (m *meter) level(at time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.levelled = at
+	m.levelled, m.complete, m.progressed = at, at, time.Now()
+}
+
+// setIncomplete notes whether the target lacks keys because it has refused them.
+func (m *meter) setIncomplete(incomplete bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !incomplete {
+		m.incompleteSince = time.Time{}
+	} else if m.incompleteSince.IsZero() {
+		m.incompleteSince = time.Now()
+	}
+}
+
+func (m *meter) isIncomplete() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.incompleteSince.IsZero()
+}
+
+// stalled reports whether the lag has reached StallTimeout, and neither the position nor keysDone, the number of keys
+// that the mirror has written or compared, has changed for as long.
+func (m *meter) stalled(keysDone uint64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if keysDone != m.keysDone {
+		m.keysDone, m.progressed = keysDone, time.Now()
+	}
+	return m.lagLocked().Seconds >= StallTimeout.Seconds() && time.Since(m.progressed) >= StallTimeout
 }
 
 func (m *meter) explain(note string) {
@@ -87,20 +125,37 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 	}
 	if m.counted.Before(c.Reached.Position) {
 		if m.counted = c.Reached; c.Count > 0 {
-			m.pending = append(m.pending, stretch{c.Reached.Position, c.Count, cmp.Or(c.First, asked)})
+			m.pending = append(m.pending, stretch{c.Reached.Position, c.Count, cmp.Or(c.First, m.complete, asked)})
 		}
 	}
-	if !c.More {
-		if m.measured = asked; len(m.pending) == 0 {
-			m.levelled = asked
-		}
+	if c.More {
+		return true
 	}
-	return c.More
+	asOf := asked
+	if m.measured = asked; c.Unconfirmed {
+		m.measured, asOf = time.Time{}, c.AsOf
+	}
+	if asOf.After(m.complete) {
+		m.complete = asOf
+	}
+	if len(m.pending) == 0 && asOf.After(m.levelled) {
+		m.levelled = asOf
+	}
+	return false
 }
 
 func (m *meter) status() (lag command.MirrorLag, note string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	lag = m.lagLocked()
+	if !m.incompleteSince.IsZero() {
+		lag.Changes, lag.Seconds = -1, max(lag.Seconds, time.Since(m.incompleteSince).Seconds())
+	}
+	return lag, m.note
+}
+
+// lagLocked returns the lag behind the source's history, without regard to refused keys.
+func (m *meter) lagLocked() (lag command.MirrorLag) {
 	lag.Revision = m.applied.Revision
 	switch {
 	case time.Since(m.measured) > measureLasts:
@@ -112,5 +167,5 @@ func (m *meter) status() (lag command.MirrorLag, note string) {
 		}
 	}
 	lag.Seconds = max(lag.Seconds, 0) // the source's clock may be ahead
-	return lag, m.note
+	return lag
 }

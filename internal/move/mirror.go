@@ -26,6 +26,11 @@ const (
 	incompleteEvery = time.Minute
 	// restartPause lies between two runs of follow, which may each compare all keys.
 	restartPause = 200 * time.Millisecond
+	// longestRestartPause limits the pause before a source without history is read again. The pause is as long as the
+	// last resync took, so that a busy source spends at most half of its time on the mirror's listings.
+	longestRestartPause = 10 * time.Second
+	// StallTimeout is how long a mirror may lag without making progress before it counts as stalled.
+	StallTimeout = 30 * time.Second
 )
 
 // Target is a store that a mirror can own keys of.
@@ -99,15 +104,20 @@ type Mirror struct {
 	fromInfo   Info
 	toInfo     Info
 	cursor     Cursor
-	stored     []byte    // cursor, as the target has it
-	written    time.Time // when this run last stored it
-	compared   time.Time // when this run last compared all keys
-	distrusted bool      // the cursor is of no use
+	stored     []byte        // cursor, as the target has it
+	written    time.Time     // when this run last stored it
+	compared   time.Time     // when this run last compared all keys
+	resyncTook time.Duration // the duration of the last resync
+	distrusted bool          // the cursor is of no use
 	following  atomic.Bool
 	meter      meter
 }
 
-var errReleased = command.ErrInvalidJob.With("the mirror was released at its target")
+var (
+	errReleased = command.ErrInvalidJob.With("the mirror was released at its target")
+	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
+	errSourceInconsistent = errors.New("two reads of the source disagree")
+)
 
 // Run mirrors until ctx ends, or it cannot go on.
 func (m *Mirror) Run(ctx context.Context) error {
@@ -120,10 +130,11 @@ func (m *Mirror) Run(ctx context.Context) error {
 	m.meter.reach(EndOf(m.Last.Revision))
 	measuring.Go(func() { m.meter.run(ctx, m.From) })
 	for {
+		pause := restartPause
 		switch err := m.follow(ctx); {
-		case errors.Is(err, errFenced):
+		case errors.Is(err, errFenced), errors.Is(err, errSourceInconsistent):
 		case errors.Is(err, ErrNoHistory):
-			m.distrusted = true
+			m.distrusted, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
 		case errors.Is(err, command.ErrCompacted):
 			m.distrust("the source's history does not lead on from what the target has (%v)", err)
 		case err == errReleased && m.Switch: // by a run that ended before it could say so
@@ -131,7 +142,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 		default:
 			return err
 		}
-		if err := Sleep(ctx, restartPause); err != nil {
+		if err := Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
@@ -139,6 +150,16 @@ func (m *Mirror) Run(ctx context.Context) error {
 
 // Status says how far the mirror is behind, and why it last had to compare all keys. It may be called at any time.
 func (m *Mirror) Status() (lag command.MirrorLag, note string) { return m.meter.status() }
+
+// Incomplete reports whether the target has refused keys. It may be called at any time.
+func (m *Mirror) Incomplete() bool { return m.meter.isIncomplete() }
+
+// Stalled reports whether the mirror has lagged for StallTimeout without applying or comparing any key. The first copy
+// is exempt, because listing a large source takes long. It may be called at any time.
+func (m *Mirror) Stalled() bool {
+	c := m.Tally.Counts()
+	return m.meter.stalled(c.Sent+c.Deleted+c.Equal) && m.Following()
+}
 
 // Following reports whether the first copy is complete. It may be called at any time.
 func (m *Mirror) Following() bool { return m.following.Load() }
@@ -206,6 +227,9 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 func (m *Mirror) adopt(stored []byte) {
 	m.stored, m.cursor = stored, decodeCursor(stored)
 	m.meter.reach(m.cursor.At)
+	if m.cursor.At.Revision != 0 { // during a resync, the result of the previous one stands
+		m.meter.setIncomplete(m.cursor.Incomplete)
+	}
 }
 
 func (m *Mirror) recipient() recipient {
@@ -225,9 +249,16 @@ func (m *Mirror) advance(ctx context.Context, items []Item, next Cursor) error {
 
 // step passes on the next changes; quiet says that there were none for a while.
 func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
-	changes, err := m.from.Changes(ctx, ChangeQuery{After: m.cursor.At, Wait: followWait})
+	wait := followWait
+	if !m.Switch {
+		wait = max(wait, m.fromInfo.MinWait)
+	}
+	changes, err := m.from.Changes(ctx, ChangeQuery{After: m.cursor.At, Wait: wait})
 	if err != nil {
 		return false, err
+	}
+	if m.toInfo.isRoot() {
+		changes.Items = slices.DeleteFunc(changes.Items, func(it Item) bool { return it.isFolderMarker() })
 	}
 	next := m.cursor
 	next.At = changes.Reached
@@ -236,7 +267,7 @@ func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 	}
 	m.cursor = next
 	m.meter.reach(next.At)
-	return !changes.More, nil
+	return !changes.More && !changes.Unconfirmed, nil
 }
 
 // resync makes the target equal to the source's present state. The cursor is cleared before that state is chosen: so it
@@ -253,11 +284,16 @@ func (m *Mirror) resync(ctx context.Context) error {
 	}
 	defer from.Close()
 	m.Tally.anew()
+	rules := equality{noFlags: m.toInfo.NoFlags, noFolderMarker: m.toInfo.isRoot()}
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
-	if err := c.run(ctx, m.toInfo.NoFlags, func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
+	if err := c.run(ctx, rules, func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
 		return err
 	}
-	m.compared = time.Now()
+	if n := m.Tally.Counts().Conflicts; n > 0 {
+		m.distrust("two reads of the source disagreed about %d keys", n)
+		return errSourceInconsistent
+	}
+	m.compared, m.resyncTook = time.Now(), time.Since(began)
 	m.meter.level(began)
 	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Tally.Counts().Refused > 0})
 }

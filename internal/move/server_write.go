@@ -66,7 +66,7 @@ func (c *call) objection(key string, it *Item) string {
 	case err != nil:
 		return err.Error()
 	case key == "":
-		return "the key would have no name"
+		return "the key of the prefix itself would have no name at the target; delete it or empty its value at the source"
 	case c.scope.Excepts(it.Key):
 		return "the key is among those left out"
 	case it.Size > c.MaxValue || !it.loaded():

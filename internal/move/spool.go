@@ -190,8 +190,11 @@ func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
 	return q.answer(s)
 }
 
-// As returns the spool as another store's state at a position. To close that closes the spool.
-func (s *Spool) As(at Position) *Snapshot { return &Snapshot{At: at, read: s.read, close: s.Close} }
+// As returns the spool as another store's state at a position. Closing the snapshot closes the spool. relist reads the
+// store's keys a second time; it is called before a key is deleted elsewhere because the spool lacks it.
+func (s *Spool) As(at Position, relist func(context.Context) (*Spool, error)) *Snapshot {
+	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist}
+}
 
 // Info implements Store.
 func (s *Spool) Info(context.Context) (Info, error) { return Info{NoFlags: s.NoFlags}, nil }

@@ -47,6 +47,10 @@ type Item struct {
 
 func (it *Item) loaded() bool { return uint64(len(it.Value)) == it.Size }
 
+// isFolderMarker reports whether the item is the key of the prefix itself and holds no data. Consul's web UI creates such
+// keys for folders.
+func (it *Item) isFolderMarker() bool { return it.Key == "" && it.Size == 0 && it.Flags == 0 }
+
 // bytes is the size of key and value.
 func (it *Item) bytes() uint64 { return uint64(len(it.Key)) + it.Size }
 
@@ -84,7 +88,12 @@ type Info struct {
 	NoFlags bool `json:",omitempty"`
 	// Mirrors are those that own keys of the scope.
 	Mirrors []Owned `json:",omitempty"`
+	// MinWait is the shortest ChangeQuery.Wait with which to follow the store, if each query is expensive for it.
+	MinWait time.Duration `json:"-"`
 }
+
+// isRoot reports whether the scope is a whole store, in which the key of the prefix itself would have no name.
+func (i *Info) isRoot() bool { return i.Cluster != "" && i.Scope.Prefix == "" }
 
 // Owned is a mirror at its target.
 type Owned struct {
@@ -109,6 +118,8 @@ type Snapshot struct {
 	At    Position
 	read  func(context.Context, Query) (Page, error)
 	close func()
+	// relist is set if the snapshot is a copy of a single listing. It lists the keys again, without values.
+	relist func(context.Context) (*Spool, error)
 }
 
 // Close gives back what the snapshot holds.
@@ -177,7 +188,14 @@ func (r retrying) Snapshot(ctx context.Context, look Look) (*Snapshot, error) {
 		return nil, err
 	}
 	read := func(ctx context.Context, q Query) (Page, error) { return retried(ctx, r.retry, s.read, q) }
-	return &Snapshot{At: s.At, read: read, close: s.close}, nil
+	wrapped := &Snapshot{At: s.At, read: read, close: s.close}
+	if s.relist != nil {
+		wrapped.relist = func(ctx context.Context) (keys *Spool, err error) {
+			err = r.retry(ctx, func() error { keys, err = s.relist(ctx); return err })
+			return keys, err
+		}
+	}
+	return wrapped, nil
 }
 
 func (r retrying) Changes(ctx context.Context, q ChangeQuery) (Changes, error) {

@@ -54,9 +54,21 @@ func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
 	return from, to, t.Known.check(from, to...)
 }
 
+// compareAttempts is how often a comparison starts before a compaction of the state that it reads is an error.
+const compareAttempts = 5
+
 // Compare names each key in which the source and the first target differ. Two nodes of one cluster are read at one
-// revision, unless look allows each its own.
+// revision, unless look allows each its own. If a store compacts that revision, the comparison restarts at the newest.
 func (t *Task) Compare(ctx context.Context, look Look) error {
+	for attempt := 1; ; attempt++ {
+		err := t.compareOnce(ctx, look)
+		if !errors.Is(err, command.ErrCompacted) || look.Revision != 0 || attempt == compareAttempts {
+			return err
+		}
+	}
+}
+
+func (t *Task) compareOnce(ctx context.Context, look Look) error {
 	fromInfo, toInfo, err := t.Check(ctx)
 	if err != nil {
 		return err
@@ -75,7 +87,7 @@ func (t *Task) Compare(ctx context.Context, look Look) error {
 	}
 	defer to.Close()
 	t.Tally.anew()
-	d := differ{from: from, to: to, noFlags: fromInfo.NoFlags || toInfo[0].NoFlags, tally: t.Tally, found: func(pairs []pair) error {
+	d := differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[0]), tally: t.Tally, found: func(pairs []pair) error {
 		for _, p := range pairs {
 			t.Tally.add(p.result(0, command.OutcomeDifferent), 0)
 		}
@@ -109,26 +121,32 @@ func (t *Task) sendOnce(ctx context.Context) error {
 	if first := t.Spec.FirstRevision; first > from.At.Revision+1 {
 		return command.ErrInvalidJob.With("revision %d was never given by the source, which is at %d", first, from.At.Revision)
 	}
-	mode := t.Spec.Mode
+	mode := t.effectiveMode()
 	if mode == command.ModeMove { // secure needs the targets' revisions as they are now
 		if _, toInfo, err = t.Check(ctx); err != nil {
 			return err
 		}
 	}
-	if mode == command.ModeOverwrite && t.Spec.FirstRevision != 0 {
-		mode = command.ModeRepair // the deletes among the changes count, too
-	}
 	targets, sending := errgroup.WithContext(ctx)
 	for i, target := range t.To {
 		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, noFlags: toInfo[i].NoFlags, tally: t.Tally}}
 		targets.Go(func() error {
-			return c.run(sending, fromInfo.NoFlags || toInfo[i].NoFlags, func(ctx context.Context, d *differ) error { return t.compareChosen(ctx, d, i) })
+			return c.run(sending, equalityOf(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareChosen(ctx, d, i) })
 		})
 	}
 	if err := targets.Wait(); err != nil || mode != command.ModeMove {
 		return err
 	}
 	return t.deleteArrived(ctx, from, toInfo)
+}
+
+// effectiveMode returns the mode in which differences are settled. An overwrite of a range of revisions includes the
+// deletes in that range.
+func (t *Task) effectiveMode() command.SendMode {
+	if t.Spec.Mode == command.ModeOverwrite && t.Spec.FirstRevision != 0 {
+		return command.ModeRepair
+	}
+	return t.Spec.Mode
 }
 
 // compareChosen compares the keys that the job is about with one target.

@@ -32,7 +32,18 @@ type consul struct {
 	dir   string
 	// counted is when a count of all keys last agreed with a position.
 	counted atomic.Pointer[time.Time]
+	// confirmed is the last position that a query found unchanged.
+	confirmed atomic.Pointer[confirmation]
 }
+
+// confirmation records that a revision was the newest at some time.
+type confirmation struct {
+	revision uint64
+	at       time.Time
+}
+
+// consulWait is the duration of a mirror's blocking queries. Each query makes Consul's leader load the whole prefix.
+const consulWait = 10 * time.Second
 
 // The index of a prefix can hide deletes: it falls back when Consul drops their tombstones, after 15 minutes, and the
 // delete of a folder above leaves none under the prefix. So a position has the number of keys as its lineage, and
@@ -46,6 +57,8 @@ type consulEntry struct {
 	Key, Session       string
 	Value              []byte
 	Flags, ModifyIndex uint64
+	// Namespace and Partition are set by Consul Enterprise.
+	Namespace, Partition string
 }
 
 func (e *consulEntry) item() move.Item {
@@ -76,6 +89,11 @@ func (c *consul) failure(res *http.Response, text string) error {
 	return c.link.Failed(fmt.Errorf("%s: %s", res.Status, text))
 }
 
+// isFiltered reports whether Consul has left out results that the token may not read.
+func isFiltered(res *http.Response) bool {
+	return res.Header.Get("X-Consul-Results-Filtered-By-Acls") == "true"
+}
+
 // read asks the leader for a key or prefix, and has use, if set, read what there is.
 func (c *consul) read(ctx context.Context, key, query string, use func(*json.Decoder) error) (at move.Position, h http.Header, err error) {
 	res, err := c.do(ctx, http.MethodGet, escapedPath("/v1/kv/"+key)+"?consistent"+query, nil)
@@ -89,7 +107,7 @@ func (c *consul) read(ctx context.Context, key, query string, use func(*json.Dec
 		err = c.failure(res, said(res))
 	case noIndex != nil: // a proxy's 404 must not pass for an empty store
 		err = c.link.Failed(errors.New("it answers " + res.Status + ", and not as Consul would"))
-	case res.Header.Get("X-Consul-Results-Filtered-By-Acls") == "true":
+	case isFiltered(res):
 		err = move.Forbidden("at %v: Consul hides some of the keys from the token", c.link.Endpoint)
 	case res.StatusCode == http.StatusOK && use != nil:
 		err = use(json.NewDecoder(res.Body))
@@ -104,7 +122,7 @@ const topLevel = "&keys&separator=/"
 
 // Info implements move.Store. Consul names no cluster, so its address stands for it.
 func (c *consul) Info(ctx context.Context) (move.Info, error) {
-	info := move.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope}
+	info := move.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
 	if !fitsPath(c.names.Prefix) {
 		return info, command.ErrInvalidJob.With("the prefix %q cannot be asked of Consul: it has an empty segment, or one of dots", c.names.Prefix)
 	}
@@ -123,6 +141,11 @@ func (c *consul) Info(ctx context.Context) (move.Info, error) {
 		return info, c.failure(res, said(res))
 	}
 	info.Cluster = cmp.Or(res.Header.Get("X-Holdfast-Cluster"), info.Cluster)
+	// Holdfast filters Consul-style listings without saying so. Its transfer endpoint rejects a token that cannot read the
+	// whole scope. Releases without that endpoint cannot be checked.
+	if _, err := c.link.Call(ctx, &move.Request{Scope: c.names.Scope}); err != nil && !errors.Is(err, move.ErrNoTransfers) {
+		return info, err
+	}
 	return info, nil
 }
 
@@ -143,8 +166,26 @@ func (c *consul) Snapshot(ctx context.Context, _ move.Look) (*move.Snapshot, err
 		return nil, err
 	}
 	at.Lineage = lineageOf(keys)
-	return spool.As(at), nil
+	c.counted.Store(nil) // so that the next query for changes checks the listing's length
+	return spool.As(at, c.listKeys), nil
 }
+
+// listKeys lists the keys without their values, after checking again that the token may read them.
+func (c *consul) listKeys(ctx context.Context) (*move.Spool, error) {
+	if _, err := c.Info(ctx); err != nil {
+		return nil, err
+	}
+	return move.NewSpool(c.dir, func(add func(move.Item) error) error {
+		add = c.names.Adding(add)
+		_, _, err := c.read(ctx, c.names.Prefix, "&keys", func(d *json.Decoder) error {
+			return eachListed(c.link, d, func(key string) error { return add(move.Item{Key: key}) })
+		})
+		return err
+	})
+}
+
+// Close implements Store.
+func (*consul) Close() {}
 
 // distinct refuses keys that have become one: Consul's JSON has U+FFFD for each byte that is not UTF-8.
 func distinct(add func(move.Item) error) func(move.Item) error {
@@ -162,8 +203,10 @@ func distinct(add func(move.Item) error) func(move.Item) error {
 
 // eachListed reads a listing entry by entry, to its end.
 func eachListed[E any](link *move.Link, d *json.Decoder, fn func(E) error) error {
-	if _, err := d.Token(); err != nil {
+	if first, err := d.Token(); err != nil {
 		return link.Failed(err)
+	} else if first != json.Delim('[') {
+		return link.Failed(errors.New("the listing is not a JSON array"))
 	}
 	for d.More() {
 		var e E
@@ -180,14 +223,22 @@ func eachListed[E any](link *move.Link, d *json.Decoder, fn func(E) error) error
 	return nil
 }
 
-// Changes implements move.Store.
+// Changes implements move.Store. A query that only counts is answered from the result of the last other one, so that
+// measuring the lag puts no load on Consul.
 func (c *consul) Changes(ctx context.Context, q move.ChangeQuery) (move.Changes, error) {
+	if q.CountOnly {
+		changes := move.Changes{Reached: q.After, Unconfirmed: true}
+		if last := c.confirmed.Load(); last != nil && last.revision == q.After.Revision {
+			changes.AsOf = last.at
+		}
+		return changes, nil
+	}
 	query, now, last := topLevel, time.Now(), c.counted.Load()
 	recount := last == nil || now.Sub(*last) >= recountEvery
 	if recount {
 		query = "&keys"
 	}
-	if q.Wait > 0 {
+	if q.Wait > 0 && !recount {
 		query += fmt.Sprintf("&index=%d&wait=%dms", q.After.Revision, q.Wait/time.Millisecond)
 	}
 	var keys uint64
@@ -200,6 +251,9 @@ func (c *consul) Changes(ctx context.Context, q move.ChangeQuery) (move.Changes,
 		err = move.ErrNoHistory
 	case recount:
 		c.counted.Store(&now)
+	}
+	if err == nil {
+		c.confirmed.Store(&confirmation{at.Revision, time.Now()})
 	}
 	return move.Changes{Reached: q.After}, err
 }
@@ -319,6 +373,9 @@ func (c *consul) list(ctx context.Context, path string, into any) error {
 	defer res.Body.Close()
 	switch res.StatusCode {
 	case http.StatusOK:
+		if isFiltered(res) {
+			return errors.New("the token may not read all of them")
+		}
 		return json.NewDecoder(res.Body).Decode(into)
 	case http.StatusNotFound, http.StatusUnauthorized:
 		return nil

@@ -3,6 +3,7 @@ package foreign
 import (
 	"archive/tar"
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"errors"
@@ -23,6 +24,9 @@ const (
 
 	consulRegistration = 0
 	consulKey          = 2
+
+	// consulDefault is the name of the default namespace and partition in Consul Enterprise.
+	consulDefault = "default"
 )
 
 // consulKinds are the other records that people have made. The rest is Consul's bookkeeping.
@@ -55,7 +59,8 @@ func seek(files *tar.Reader, name string) error {
 	}
 }
 
-// ReadConsulSnapshot calls add for each key of a snapshot, and lists what else it has. Nothing is known to be right
+// ReadConsulSnapshot calls add for each key in a snapshot's default namespace, and lists what else it has.
+// Nothing is known to be right
 // before it returns: the checksum comes last.
 func ReadConsulSnapshot(r io.Reader, add func(move.Item) error) (leftBehind []string, err error) {
 	z, err := gzip.NewReader(r)
@@ -94,7 +99,12 @@ func readConsulState(r *bufio.Reader, add func(move.Item) error, left leftovers)
 		case err != nil:
 		case kind == consulKey:
 			var e consulEntry
-			if err = d.Decode(&e); err == nil {
+			if err = d.Decode(&e); err != nil {
+				break
+			}
+			if partition, namespace := cmp.Or(e.Partition, consulDefault), cmp.Or(e.Namespace, consulDefault); partition != consulDefault || namespace != consulDefault {
+				left.add("keys in other namespaces", partition+"/"+namespace+"/"+e.Key)
+			} else {
 				err = add(e.item())
 			}
 		case kind == consulRegistration:

@@ -27,6 +27,7 @@ func TestOnlyAWholeListingCounts(t *testing.T) {
 		"empty":         {404, "5", "", "", nil},
 		"a proxy's 404": {404, "", "", "", command.ErrRemote},
 		"cut off":       {200, "5", "", `[{"Key":"a"}`, command.ErrRemote},
+		"not a list":    {200, "5", "", `{}`, command.ErrRemote},
 		"filtered":      {200, "5", "true", `[{"Key":"a"}]`, command.ErrForbidden},
 		"token ended":   {403, "", "", "ACL not found", command.ErrForbidden},
 		"no leader":     {500, "5", "", "No cluster leader", command.ErrRemote},
@@ -116,7 +117,7 @@ func TestDeletesThatConsulsIndexHidesAreFound(t *testing.T) {
 	}
 	set("b", "left out")
 	resumed := &consul{link: c.link, names: c.names}
-	for range 2 { // the meter may ask before the mirror does
+	for range 2 { // the mismatch is reported until the next snapshot
 		if _, err := resumed.Changes(t.Context(), q); !errors.Is(err, move.ErrNoHistory) {
 			t.Errorf("after a tombstone was dropped: %v", err)
 		}

@@ -4,11 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/move"
@@ -18,8 +17,8 @@ const (
 	// etcd bounds a page by keys alone, so their number follows the size of the page before.
 	etcdPageBytes               = 4 << 20
 	etcdLeastKeys, etcdMostKeys = 16, 4096
-	// etcdCatchUp is how long a watch is given for changes that are there already: etcd looks every 100 ms.
-	etcdCatchUp = 500 * time.Millisecond
+	// etcdListAttempts is how often a listing starts before it reports that compactions keep interrupting it.
+	etcdListAttempts = 3
 )
 
 // etcd is a prefix of etcd's keys.
@@ -27,9 +26,13 @@ type etcd struct {
 	link  *move.Link
 	names Names
 	dir   string
-	token atomic.Value // string
+	// token is the result of the last login: nil before the first, and empty if authentication is disabled.
+	token atomic.Pointer[string]
 	// cluster is the ID of the one that answered first.
 	cluster atomic.Uint64
+
+	mu    sync.Mutex
+	watch *etcdWatch // nil unless a mirror follows the store
 }
 
 // under completes a request for the keys of the prefix from one on.
@@ -47,15 +50,26 @@ func (e *etcd) under(from string, request object) object {
 // header is that of the newest state. It fails when a revision other than 0 cannot be read, and when the address
 // has come to lead to another cluster.
 func (e *etcd) header(ctx context.Context, revision uint64) (etcdHeader, error) {
-	var r etcdRange
-	err := e.call(ctx, "/v3/kv/range", object{"key": []byte(e.names.Prefix + "-"), "count_only": true, "revision": revision}, &r)
-	if err == nil && r.Header.Revision == 0 {
-		err = e.link.Failed(errors.New("it does not answer as etcd would"))
-	}
-	if id := r.Header.Cluster; err == nil && !e.cluster.CompareAndSwap(0, id) && e.cluster.Load() != id {
-		err = command.ErrInvalidJob.With("another cluster answers than at first: etcd %x, not %x", id, e.cluster.Load())
-	}
+	r, err := e.readRange(ctx, object{"key": []byte(e.names.Prefix + "-"), "count_only": true, "revision": revision})
 	return r.Header, err
+}
+
+// readRange sends a range request, and checks that the response comes from the same etcd cluster as earlier ones.
+func (e *etcd) readRange(ctx context.Context, request object) (r etcdRange, err error) {
+	if err := e.call(ctx, "/v3/kv/range", request, &r); err != nil {
+		return r, err
+	}
+	return r, e.checkHeader(r.Header)
+}
+
+func (e *etcd) checkHeader(h etcdHeader) error {
+	if h.Revision == 0 {
+		return e.link.Failed(errors.New("the response has no revision, so it does not come from etcd"))
+	}
+	if !e.cluster.CompareAndSwap(0, h.Cluster) && e.cluster.Load() != h.Cluster {
+		return command.ErrInvalidJob.With("another cluster answers than at first: etcd %x, not %x", h.Cluster, e.cluster.Load())
+	}
+	return nil
 }
 
 // Info implements move.Store.
@@ -64,119 +78,56 @@ func (e *etcd) Info(ctx context.Context) (move.Info, error) {
 	return move.Info{Cluster: fmt.Sprintf("etcd %x", h.Cluster), Scope: e.names.Scope, Revision: h.Revision, NoFlags: true}, err
 }
 
-// Snapshot implements move.Store.
+// Snapshot implements move.Store. If etcd compacts the revision while it is read, the listing restarts at the newest one.
 func (e *etcd) Snapshot(ctx context.Context, look move.Look) (*move.Snapshot, error) {
-	h, err := e.header(ctx, 0)
-	if err != nil {
-		return nil, err
-	}
-	revision := cmp.Or(look.Revision, h.Revision)
-	spool, err := move.NewSpool(e.dir, func(add func(move.Item) error) error { return e.each(ctx, revision, e.names.Adding(add)) })
-	if err != nil {
-		return nil, err
-	}
-	return spool.As(move.EndOf(revision)), nil
-}
-
-func (e *etcd) each(ctx context.Context, revision uint64, add func(move.Item) error) error {
-	for from, limit := e.names.Prefix, etcdLeastKeys; ; {
-		var page etcdRange
-		if err := e.call(ctx, "/v3/kv/range", e.under(from, object{"limit": limit, "revision": revision}), &page); err != nil {
-			return err
+	for attempt := 1; ; attempt++ {
+		h, err := e.header(ctx, 0)
+		if err != nil {
+			return nil, err
 		}
-		size := 1
-		for _, kv := range page.KVs {
-			if err := add(kv.item()); err != nil {
-				return err
-			}
-			from, size = string(kv.Key)+"\x00", size+len(kv.Key)+len(kv.Value)
+		revision := cmp.Or(look.Revision, h.Revision)
+		spool, err := e.list(ctx, object{"revision": revision}, revision)
+		switch {
+		case err == nil:
+			return spool.As(move.EndOf(revision), func(ctx context.Context) (*move.Spool, error) {
+				return e.list(ctx, object{"keys_only": true}, revision) // at the newest revision, which cannot be compacted
+			}), nil
+		case !errors.Is(err, command.ErrCompacted) || look.Revision != 0:
+			return nil, err
+		case attempt == etcdListAttempts:
+			return nil, e.link.Failed(errors.New("etcd keeps compacting its history before the prefix is read; keep more history, or use a longer prefix"))
 		}
-		if !page.More {
-			return nil
-		}
-		limit = min(max(etcdPageBytes/(size/limit+1), etcdLeastKeys), 2*limit, etcdMostKeys)
 	}
 }
 
-// Changes implements move.Store, by a watch that ends with its first events. etcd never splits a revision among them.
-func (e *etcd) Changes(ctx context.Context, q move.ChangeQuery) (move.Changes, error) {
-	c := move.Changes{Reached: q.After}
-	h, err := e.header(ctx, 0)
-	if err != nil {
-		return c, err
-	}
-	if h.Revision < q.After.Revision {
-		return c, command.ErrCompacted.With("etcd has gone back from revision %d to %d", q.After.Revision, h.Revision)
-	}
-	start := q.After.Revision
-	if q.After.IsEnd() {
-		start++
-	}
-	if start > h.Revision && q.Wait == 0 {
-		return c, nil
-	}
-	watching, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	request := object{"create_request": e.under(e.names.Prefix, object{"start_revision": start})}
-	err = e.stream(watching, "/v3/watch", request, func(d *json.Decoder) error {
-		for {
-			if done, err := e.takeEvents(d, &q, &c); done || err != nil {
+// list reads the prefix page by page with the given range options. It leaves out keys that were created after a revision.
+func (e *etcd) list(ctx context.Context, options object, createdBy uint64) (*move.Spool, error) {
+	return move.NewSpool(e.dir, func(add func(move.Item) error) error {
+		add = e.names.Adding(add)
+		for from, limit := e.names.Prefix, etcdLeastKeys; ; {
+			options["limit"] = limit
+			page, err := e.readRange(ctx, e.under(from, options))
+			if err != nil {
 				return err
 			}
-			// Only silence ends the wait: events that have begun to arrive may take their time.
-			silence := time.AfterFunc(max(q.Wait, etcdCatchUp), func() { cancel(errSilence) })
-			d.More()
-			silence.Stop()
+			if n := uint64(len(page.KVs)); page.More && n == 0 || !page.More && n < page.Count {
+				return e.link.Failed(fmt.Errorf("the range response is incomplete: it has %d of %d keys", n, page.Count))
+			}
+			size := 1
+			for _, kv := range page.KVs {
+				if kv.Created <= createdBy {
+					if err := add(kv.item()); err != nil {
+						return err
+					}
+				}
+				from, size = string(kv.Key)+"\x00", size+len(kv.Key)+len(kv.Value)
+			}
+			if !page.More {
+				return nil
+			}
+			limit = min(max(etcdPageBytes/(size/limit+1), etcdLeastKeys), 2*limit, etcdMostKeys)
 		}
 	})
-	if err != nil && context.Cause(watching) != errSilence {
-		return c, err
-	}
-	c.More = c.More || err == nil && c.Reached.Revision < h.Revision
-	// A watch from the very revision that was compacted is not refused, and may lack its deletes.
-	_, err = e.header(ctx, start-1)
-	return c, err
-}
-
-var errSilence = errors.New("nothing has changed")
-
-// takeEvents reads one answer of a watch, and reports whether it had events.
-func (e *etcd) takeEvents(d *json.Decoder, q *move.ChangeQuery, c *move.Changes) (bool, error) {
-	var answer struct {
-		Error  struct{ Message string }
-		Result struct {
-			Canceled  bool
-			Reason    string `json:"cancel_reason"`
-			Compacted uint64 `json:"compact_revision,string"`
-			Events    []struct {
-				Type string
-				KV   etcdKV
-			}
-		}
-	}
-	switch err := e.decode(d, &answer); {
-	case err != nil:
-		return false, err
-	case answer.Result.Compacted != 0:
-		return false, command.ErrCompacted.With("etcd keeps revisions from %d on", answer.Result.Compacted)
-	case answer.Result.Canceled || answer.Error.Message != "":
-		return false, e.failure(answer.Result.Reason + answer.Error.Message)
-	}
-	var at command.Position
-	for _, event := range answer.Result.Events {
-		if at.K++; event.KV.Revision != at.Revision {
-			at = command.Position{Revision: event.KV.Revision}
-		}
-		it, ours := event.KV.item(), false
-		it.Deleted = event.Type == "DELETE"
-		if it.Key, ours = e.names.ours(it.Key); ours && q.After.Before(at) && !c.Add(q, at, it) {
-			return true, nil
-		}
-	}
-	if at.Revision != 0 {
-		c.Reached = move.EndOf(at.Revision)
-	}
-	return at.Revision != 0, nil
 }
 
 // Apply implements move.Store.
@@ -215,8 +166,8 @@ func (e *etcd) Apply(ctx context.Context, b move.Batch) (move.Applied, error) {
 
 // unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
 func (e *etcd) unlessThere(ctx context.Context, it *move.Item) error {
-	var now etcdRange
-	if err := e.call(ctx, "/v3/kv/range", object{"key": []byte(e.names.theirs(it.Key))}, &now); err != nil {
+	now, err := e.readRange(ctx, object{"key": []byte(e.names.theirs(it.Key))})
+	if err != nil {
 		return err
 	}
 	if it.Deleted && len(now.KVs) == 0 || !it.Deleted && len(now.KVs) == 1 && bytes.Equal(now.KVs[0].Value, it.Value) {

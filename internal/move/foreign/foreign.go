@@ -21,6 +21,8 @@ type Store interface {
 	move.Store
 	// LeftBehind lists, for people, what the system has beside keys.
 	LeftBehind(ctx context.Context) []string
+	// Close stops the store's background work. It does not close the link.
+	Close()
 }
 
 // Open returns the store that a link leads to. Its snapshots lie in dir.

@@ -47,7 +47,9 @@ func consulSnapshot(t *testing.T, spoil func([]byte) []byte) []byte {
 		{0, object{"Node": "n", "Service": nil}}, {0, object{"Node": "n", "Service": object{"ID": "web", "Tags": []string{"a"}}}},
 		{6, []object{{"Vec": []float64{0.5}}}}, {17, object{"CreateTime": time.Now()}}, {42, []byte{1, 2}}, {29, nil},
 		{2, object{"Key": "a", "Value": []byte{0, 0xff}, "Flags": uint64(1<<64 - 1), "LockIndex": 1, "Session": "s", "ModifyIndex": 5}},
-		{2, object{"Key": "folder/", "Value": nil}}, {5, object{"Key": "deleted"}},
+		{2, object{"Key": "a", "Value": []byte("other"), "Namespace": "staging", "Partition": "default"}},
+		{2, object{"Key": "a", "Value": []byte("other"), "Namespace": "default", "Partition": "eu"}},
+		{2, object{"Key": "folder/", "Namespace": "default", "Value": nil}}, {5, object{"Key": "deleted"}},
 	} {
 		bin.WriteByte(record.kind)
 		must(t, e.Encode(record.value))
@@ -67,7 +69,8 @@ func consulSnapshot(t *testing.T, spoil func([]byte) []byte) []byte {
 func TestASnapshotOfConsul(t *testing.T) {
 	whole, keys := consulSnapshot(t, bytes.Clone), state{}
 	left, err := ReadConsulSnapshot(bytes.NewReader(whole), keys.add)
-	const want = `map[a:"\x00\xff" 18446744073709551615 true folder/:"" 0 false] [ACL tokens stay behind: 1 services stay behind: 1 (web)] <nil>`
+	const want = `map[a:"\x00\xff" 18446744073709551615 true folder/:"" 0 false] [ACL tokens stay behind: 1 ` +
+		`keys in other namespaces stay behind: 2 (default/staging/a, eu/default/a) services stay behind: 1 (web)] <nil>`
 	if got := fmt.Sprint(keys, left, err); got != want || !IsConsulSnapshot(bytes.NewReader(whole)) {
 		t.Error(got)
 	}
