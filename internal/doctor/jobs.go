@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -18,7 +19,14 @@ type Job struct {
 	ID    string
 	Kind  command.JobKind
 	State command.JobState
+	// Troubled is set if the job reports a problem, such as refused keys or a stall.
+	Troubled bool `json:",omitempty"`
+	// LagSeconds is how far a mirror's target is behind.
+	LagSeconds float64 `json:",omitempty"`
 }
+
+// mirrorLagLimit is the lag above which a mirror is reported. The alerting rules use the same limit.
+const mirrorLagLimit = 5 * time.Minute
 
 func (j *Jobs) ask(ctx context.Context, dial Dial, address string) error {
 	c, err := dial(address)
@@ -28,7 +36,11 @@ func (j *Jobs) ask(ctx context.Context, dial Dial, address string) error {
 	defer c.Close()
 	jobs, err := c.Jobs(ctx)
 	for _, job := range jobs {
-		j.All = append(j.All, Job{job.ID, job.Kind, job.State})
+		summary := Job{ID: job.ID, Kind: job.Kind, State: job.State, Troubled: job.Problem != ""}
+		if job.Lag != nil {
+			summary.LagSeconds = job.Lag.Seconds
+		}
+		j.All = append(j.All, summary)
 	}
 	return err
 }
@@ -38,11 +50,17 @@ func (j Jobs) diagnose(r reporter) {
 		r.add(Note, "jobs", "ask with a --token that may read the operator's", "jobs are not examined: %s", j.Unexamined)
 	}
 	for _, job := range j.All {
-		switch job.State {
-		case command.JobFailed:
-			r.add(Warning, "jobs", "mend what holdfast jobs names and resume it, or remove it", "the %s job %s has failed", job.Kind, job.ID)
-		case command.JobWaiting:
-			r.add(Warning, "jobs", "mend what holdfast jobs names", "the %s job %s cannot go on", job.Kind, job.ID)
+		switch lag := time.Duration(job.LagSeconds) * time.Second; {
+		case job.State == command.JobFailed:
+			r.add(Warning, "jobs", "fix the problem that holdfast jobs shows and resume the job, or end it", "the %s job %s has failed", job.Kind, job.ID)
+		case job.State == command.JobWaiting:
+			r.add(Warning, "jobs", "fix the problem that holdfast jobs shows", "the %s job %s cannot continue", job.Kind, job.ID)
+		case job.Troubled:
+			r.add(Warning, "jobs", "run holdfast jobs show "+job.ID, "the %s job %s is stalled, or its target refuses keys", job.Kind, job.ID)
+		case lag > mirrorLagLimit:
+			r.add(Warning, "jobs", "run holdfast jobs show "+job.ID, "the target of mirror %s is up to %v behind", job.ID, lag)
+		case job.State == command.JobPaused && job.Kind == command.JobMirror:
+			r.add(Note, "jobs", "run holdfast jobs resume "+job.ID, "mirror %s is paused, so its target receives no changes", job.ID)
 		}
 	}
 }
