@@ -52,6 +52,11 @@ func (c *Client) ResumeJob(ctx context.Context, id string, renewed ...command.Cr
 	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
 }
 
+// RenewJob is like ResumeJob, and can also replace the CAs and TLS server names of the other stores.
+func (c *Client) RenewJob(ctx context.Context, id string, renewed ...command.JobRenewal) (command.Job, error) {
+	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
+}
+
 // SwitchJob has a mirror end, and make its target writable, as soon as a comparison finds both sides equal.
 func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) {
 	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/switch", nil)

@@ -77,3 +77,27 @@ func TestTheCommandLineSendsComparesAndMirrors(t *testing.T) {
 	a.says(0, "jobs end m")
 	a.says(1, "jobs show m", "no such job")
 }
+
+func TestJobsResume_ReplacesCAs(t *testing.T) {
+	t.Parallel()
+	target, owner, https := startCluster(t, voters[:1]), newCluster(t, voters[:1]), freePort(t)
+	n, secret := owner.nodes[0], owner.newSecret()
+	n.args = append(n.args, "--https", https, "--tls", "auto", "--tls-secret-file", secret)
+	owner.start(n)
+	owner.waitReady(n)
+	caFile := func() string { return owner.fileWith("ca", owner.operator("ca", "--tls-secret-file", secret)) }
+	target.says(0, "mirror app/ --id m --forward --from https://"+https+" --from-ca-file "+caFile())
+
+	owner.must(n.stop())
+	owner.must(os.WriteFile(secret, []byte(owner.operator("tls-secret")), 0o600))
+	owner.start(n)
+	owner.waitReady(n)
+	target.says(1, "jobs resume m --remote-ca-file "+secret, "PEM")
+	target.says(0, "jobs resume m --remote-ca-file "+caFile())
+
+	target.says(0, "kv put app/k forwarded")
+	target.wait(time.Minute, "the mirror has brought the write back", func() bool {
+		_, body, err := get(t.Context(), target.nodes[0], "/v1/kv/app/k?raw")
+		return err == nil && string(body) == "forwarded"
+	})
+}

@@ -37,6 +37,16 @@ type Credentials struct {
 	Key         string `json:",omitempty"`
 }
 
+// JobRenewal replaces what a job uses to reach another store. Empty fields keep their values.
+type JobRenewal struct {
+	Credentials
+	// CA and ServerName replace those of the store's Endpoint.
+	CA         string `json:",omitempty"`
+	ServerName string `json:",omitempty"`
+	// OwnerCA replaces the CA of a forwarding mirror's Owner.
+	OwnerCA string `json:",omitempty"`
+}
+
 // Local reports whether the endpoint is the cluster that runs the job.
 func (e Endpoint) Local() bool { return len(e.Addresses) == 0 }
 
@@ -82,7 +92,9 @@ type JobSpec struct {
 	// ID names the job; the cluster draws one when it is empty.
 	ID   string
 	Kind JobKind
-	Mode SendMode `json:",omitempty"` // of a send; ModeKeep by default
+	// Mode is that of a send, ModeKeep by default. A comparison with a mode previews such a send: it takes the fields of
+	// a send, and reports each change that the send would make as OutcomeDifferent.
+	Mode SendMode `json:",omitempty"`
 	From Endpoint
 	To   []Endpoint // only a send may have several
 	// Except are prefixes that the job leaves alone, on both sides.
@@ -106,6 +118,9 @@ type JobSpec struct {
 	// Reason is kept in history with what the job changes.
 	Reason string `json:",omitempty"`
 }
+
+// IsPreview reports whether the job is a comparison that previews a send.
+func (s *JobSpec) IsPreview() bool { return s.Kind == JobCompare && s.Mode != "" }
 
 // JobState says how far a job is.
 type JobState string

@@ -20,7 +20,7 @@ type Jobs interface {
 	Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error)
 	Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error)
 	Pause(ctx context.Context, id string) (command.Job, error)
-	Resume(ctx context.Context, by command.Author, id string, renewed []command.Credentials) (command.Job, error)
+	Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error)
 	Switch(ctx context.Context, id string) (command.Job, error)
 	End(ctx context.Context, by command.Author, id string, abandon bool) error
 }
@@ -99,7 +99,7 @@ func (r *jobRequest) create() (any, error) {
 }
 
 func (r *jobRequest) resume() (any, error) {
-	var renewed []command.Credentials
+	var renewed []command.JobRenewal
 	if err := r.decode(&renewed); err != nil {
 		return nil, err
 	}

@@ -301,3 +301,16 @@ func TestPairTokensAreJudgedOnBothSidesAndEnd(t *testing.T) {
 		b.awaitKeys("m/k=2 s/k=1")
 	})
 }
+
+func TestPairSend_LimitsRateWithinOneCluster(t *testing.T) {
+	const rate = 32 << 10
+	withPair(t, plan{}, plan{}, func(t *testing.T, a, _ *side) {
+		a.fill("a/", 64)
+		began := time.Now()
+		a.begin(command.JobSpec{ID: "s", Kind: command.JobSend, From: command.Endpoint{Prefix: "a/"}, To: []command.Endpoint{{Prefix: "b/"}}, Rate: rate})
+		keys := len(a.results("s", false))
+		if got := 64 * 16 << 10 / time.Since(began).Seconds(); keys != 64 || got > 1.05*rate || got < 0.8*rate { // in virtual time
+			t.Errorf("%d keys at %.0f bytes a second", keys, got)
+		}
+	})
+}

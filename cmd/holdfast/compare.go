@@ -13,10 +13,11 @@ import (
 
 // compared is one side of a comparison.
 type compared struct {
-	flags    sideFlags
-	endpoint command.Endpoint
-	file     string
-	store    move.Store
+	flags     sideFlags
+	endpoint  command.Endpoint
+	hasPrefix bool // the argument names its own prefix
+	file      string
+	store     move.Store
 }
 
 func newCompare() *cobra.Command {
@@ -41,7 +42,10 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
   holdfast compare monday.snap here --prefix app/ --repair a-to-b`,
 		Args: exactArgs(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := cmp.Or(a.parse(args[0], prefix), b.parse(args[1], prefix)); err != nil {
+			if err := cmp.Or(a.parse(cmd, args[0], prefix), b.parse(cmd, args[1], prefix)); err != nil {
+				return err
+			}
+			if err := rejectUnusedCompareFlags(cmd, &a, &b, repair != ""); err != nil {
 				return err
 			}
 			f.spec.Kind, f.spec.From.Prefix = command.JobCompare, a.endpoint.Prefix
@@ -66,10 +70,14 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 			d := f.direct(cmd)
 			defer d.close()
 			d.stale, d.report.sides = stale, [2]string{"A", "B"}
+			if from == &b {
+				d.report.sides = [2]string{"B", "A"}
+			}
 			if err := cmp.Or(a.open(cmd, d, &b), b.open(cmd, d, &a)); err != nil {
 				return err
 			}
 			d.From, d.To, d.notes = from.store, []move.Store{to.store}, nil
+			d.Spec.To = []command.Endpoint{to.endpoint}
 			return d.run(cmd.Context())
 		},
 	}
@@ -82,16 +90,38 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 	return cmd
 }
 
-func (c *compared) parse(text, prefix string) (err error) {
-	switch c.endpoint.Prefix = prefix; {
-	case namesFile(text):
-		c.file = text
-	default:
-		if c.endpoint, err = parseEndpoint(text, prefix); err != nil {
-			return err
-		}
+// rejectUnusedCompareFlags rejects the flags that have no effect on the two sides.
+func rejectUnusedCompareFlags(cmd *cobra.Command, a, b *compared, repair bool) (err error) {
+	if !repair {
+		err = rejectGiven(cmd, "without --repair", "reason", "dry-run")
 	}
-	return c.flags.fill(&c.endpoint, 0, 1)
+	if a.hasPrefix && b.hasPrefix {
+		err = cmp.Or(err, rejectGiven(cmd, "when both sides include a prefix", "prefix"))
+	}
+	if a.file != "" && b.file != "" {
+		err = cmp.Or(err, rejectGiven(cmd, "on two files", "rate"))
+	}
+	if !a.isHoldfast() && !b.isHoldfast() {
+		err = cmp.Or(err, rejectGiven(cmd, "unless a side is a Holdfast cluster", "stale"))
+	}
+	return err
+}
+
+func (c *compared) isHoldfast() bool { return c.file == "" && c.endpoint.System == "" }
+
+func (c *compared) parse(cmd *cobra.Command, text, prefix string) (err error) {
+	if c.endpoint.Prefix = prefix; namesFile(text) {
+		c.file = text
+		return c.flags.rejectAll(cmd, "on a file")
+	}
+	if c.endpoint, err = parseEndpoint(text, prefix); err != nil {
+		return err
+	}
+	// The command connects to this cluster itself, so there the side's flags apply too.
+	if c.hasPrefix = namesPrefix(text); !c.endpoint.Local() {
+		err = c.flags.rejectUnused(cmd, c.endpoint)
+	}
+	return cmp.Or(err, c.flags.fill(&c.endpoint, 0, 1))
 }
 
 func (c *compared) open(cmd *cobra.Command, d *direct, other *compared) (err error) {

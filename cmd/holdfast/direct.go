@@ -97,23 +97,37 @@ func (f connectFlags) lend(e *command.Endpoint, n *move.Network) (err error) {
 	return err
 }
 
-// run does the task, and prints its summary.
+// run performs the task, after asking for confirmation if it needs any.
 func (d *direct) run(ctx context.Context) error {
 	if _, _, err := d.Check(ctx); err != nil { // without patience: a wrong address is said at once
 		return err
 	}
 	d.UseRetry(d.patiently)
-	var err error
-	if d.Spec.Kind == command.JobCompare {
-		err = d.Compare(ctx, move.Look{Stale: d.stale})
+	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
+		r.sides = d.report.sides
+		preview := move.Task{Spec: *r.spec, From: d.From, To: d.To, Tally: &move.Tally{Each: func(k command.KeyResult) { _ = r.result(k) }}}
+		return d.perform(ctx, &preview, r)
+	})
+	if !proceed {
+		return err
+	}
+	return d.perform(ctx, &d.Task, d.report)
+}
+
+// perform runs a task, and prints its summary.
+func (d *direct) perform(ctx context.Context, t *move.Task, r *jobReport) (err error) {
+	if t.Spec.Kind == command.JobCompare {
+		err = t.Compare(ctx, move.Look{Stale: d.stale})
 	} else {
-		err = d.Send(ctx)
+		err = t.Send(ctx)
 	}
 	if err != nil {
-		return cmp.Or(d.report.out.Flush(), err)
+		return cmp.Or(r.out.Flush(), err)
 	}
-	return d.report.summary(command.Job{JobSpec: command.JobSpec{Kind: d.Spec.Kind, Mode: d.Spec.Mode}, Created: d.began, JobProgress: command.JobProgress{
-		State: command.JobDone, Counts: d.Tally.Counts(), Seconds: time.Since(d.began).Seconds(), Notes: d.notes,
+	counts := t.Tally.Counts()
+	counts.WireBytes = d.Tally.Counts().WireBytes
+	return r.summary(command.Job{JobSpec: command.JobSpec{Kind: t.Spec.Kind, Mode: t.Spec.Mode}, Created: d.began, JobProgress: command.JobProgress{
+		State: command.JobDone, Counts: counts, Seconds: time.Since(d.began).Seconds(), Notes: d.notes,
 	}})
 }
 

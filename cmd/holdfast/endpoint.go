@@ -51,15 +51,33 @@ func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 	if e.Prefix, err = url.PathUnescape(path); err != nil || scheme != "http" && scheme != "https" {
 		return e, wrong
 	}
-	switch {
-	case path == "":
+	switch path {
+	case "":
 		e.Prefix = same
-	case path == ".":
+	case ".":
 		e.Prefix = ""
-	case isFolder(same) && !isFolder(e.Prefix):
-		e.Prefix += "/"
+	default:
+		e.Prefix = renamedPrefix(same, e.Prefix)
 	}
 	return e, nil
+}
+
+// renamedPrefix returns the prefix that replaces another. It ends with a slash if the other does, so that the last segment
+// is not joined to the names of the keys.
+func renamedPrefix(old, replacement string) string {
+	if isFolder(old) && !isFolder(replacement) {
+		return replacement + "/"
+	}
+	return replacement
+}
+
+// namesPrefix reports whether the address of a store includes a prefix.
+func namesPrefix(text string) bool {
+	if _, rest, ok := strings.Cut(text, "://"); ok {
+		text = rest
+	}
+	_, path, _ := strings.Cut(strings.TrimSpace(text), "/")
+	return path != ""
 }
 
 func isFolder(prefix string) bool { return prefix == "" || strings.HasSuffix(prefix, "/") }
@@ -72,14 +90,10 @@ type sideFlags struct {
 
 // add adds the flags, whose names begin with side.
 func (f *sideFlags) add(cmd *cobra.Command, side string) {
-	f.addCredentials(cmd, side)
-	cmd.Flags().StringArrayVar(&f.ca, side+"-ca-file", nil, "`file` with the authorities of that store's servers")
-	cmd.Flags().StringArrayVar(&f.serverName, side+"-tls-server-name", nil, "`name` that their certificates must have, if not the host of the address")
-}
-
-func (f *sideFlags) addCredentials(cmd *cobra.Command, side string) {
 	f.side = side
 	fs := cmd.Flags()
+	fs.StringArrayVar(&f.ca, side+"-ca-file", nil, "`file` with the CA certificates of that store's servers")
+	fs.StringArrayVar(&f.serverName, side+"-tls-server-name", nil, "`name` that the certificates of that store's servers must have, if not the host of the address")
 	fs.StringArrayVar(&f.token, side+"-token", nil, "`secret` of a token of that store; for etcd USER:PASSWORD")
 	fs.StringArrayVar(&f.tokenFile, side+"-token-file", nil, "`file` with that secret")
 	fs.StringArrayVar(&f.certificate, side+"-client-cert", nil, "`file` with a client certificate for that store")
@@ -106,6 +120,9 @@ func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint,
 
 // fill gives the i-th of n endpoints what the flags say of it.
 func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
+	if len(f.token) > 0 && len(f.tokenFile) > 0 {
+		return refuse("give only one of them", "--%[1]s-token would override --%[1]s-token-file", f.side)
+	}
 	for _, flag := range []struct {
 		name   string
 		values []string
@@ -129,7 +146,10 @@ func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
 				return err
 			}
 		}
-		*flag.into = asTyped(value)
+		if value = asTyped(value); value == "" && flag.values[i%len(flag.values)] != "" {
+			return refuse("check the file or value", "--%s-%s is blank", f.side, flag.name)
+		}
+		*flag.into = value
 	}
 	if strings.ContainsFunc(e.Credentials.Token, unicode.IsControl) {
 		return refuse("give the secret alone", "the token has several lines, or control characters")

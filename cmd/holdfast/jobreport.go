@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/move"
 	"github.com/holdfast-db/holdfast/internal/units"
 )
 
@@ -25,6 +26,8 @@ type jobReport struct {
 	spec          *command.JobSpec
 	sides         [2]string
 	heading       string // of the summary
+	// temporary is set if the command removes the job before it exits.
+	temporary bool
 }
 
 func newJobReport(cmd *cobra.Command, conn *connectFlags, spec *command.JobSpec, quiet bool) *jobReport {
@@ -46,7 +49,7 @@ func (r *jobReport) result(k command.KeyResult) error {
 		return json.NewEncoder(r.out).Encode(k)
 	}
 	line := fmt.Sprintf("%-9s %s", k.Outcome, k.Key)
-	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved {
+	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved && k.Detail != move.WouldMove {
 		line += "  at " + r.spec.To[k.Target].String()
 	}
 	if k.Detail != "" {
@@ -120,6 +123,8 @@ func (r *jobReport) summary(job command.Job) error {
 	switch err := r.out.Flush(); {
 	case err != nil:
 		return err
+	case job.State == command.JobFailed && r.temporary:
+		return refuse("fix that, and run the command again", "%s", job.Problem)
 	case job.State == command.JobFailed:
 		return refuse("holdfast jobs resume "+job.ID+" tries again, holdfast jobs end "+job.ID+" forgets it", "%s", job.Problem)
 	case job.Counts.Unsettled() > 0:
@@ -151,7 +156,7 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 		f.Result = r.result
 	}
 	job, err := c.FollowJob(r.cmd.Context(), id, f)
-	if r.cmd.Context().Err() != nil {
+	if r.cmd.Context().Err() != nil && !r.temporary {
 		r.remark("the job goes on: holdfast jobs follow %[1]s shows it, holdfast jobs end %[1]s stops it", id)
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -128,30 +129,53 @@ func switchJob(j *namedJob) error {
 }
 
 func newJobsResume() *cobra.Command {
-	var side sideFlags
-	cmd := jobCommand("resume", "Run a job again, with your token and maybe new credentials for the other store", func(j *namedJob) error {
-		renewed := make([]command.Credentials, max(len(side.token), len(side.tokenFile), len(side.certificate), len(side.key)))
+	var (
+		side    sideFlags
+		ownerCA string
+	)
+	cmd := jobCommand("resume", "Restart a job with your token, and optionally with new credentials or CAs for the other store", func(j *namedJob) (err error) {
+		if err := side.rejectUnused(j.cmd, append([]command.Endpoint{j.From}, j.To...)...); err != nil {
+			return err
+		}
+		renewed := make([]command.JobRenewal, max(1, len(side.token), len(side.tokenFile), len(side.certificate), len(side.key), len(side.ca), len(side.serverName)))
 		for i := range renewed {
 			var e command.Endpoint
 			if err := side.fill(&e, i, len(renewed)); err != nil {
 				return err
 			}
-			renewed[i] = e.Credentials
+			renewed[i] = command.JobRenewal{Credentials: e.Credentials, CA: e.CA, ServerName: e.ServerName}
 		}
-		return j.tell(j.c.ResumeJob(j.cmd.Context(), j.ID, renewed...))
+		if ownerCA != "" {
+			if renewed[0].OwnerCA, err = textOfFile(ownerCA); err != nil {
+				return err
+			}
+		}
+		return j.tell(j.c.RenewJob(j.cmd.Context(), j.ID, renewed...))
 	})
-	side.addCredentials(cmd, "remote")
+	cmd.PreRunE = rejectEmptyJobFlags
+	side.add(cmd, "remote")
+	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the owner's new CA certificates, for a mirror that forwards writes")
 	return cmd
 }
 
 func newJobsEnd() *cobra.Command {
-	var force bool
+	var force, yes bool
 	cmd := jobCommand("end", "Stop a job and forget it; the target of a mirror becomes writable as it is", func(j *namedJob) error {
+		if j.Kind == command.JobMirror && j.State != command.JobDone && mustConfirmJob(j.cmd, yes) {
+			effect := "make %v writable as it is"
+			if force {
+				effect = "leave %v read-only"
+			}
+			if err := agree(j.cmd, false, printable(fmt.Sprintf("end mirror %s and "+effect, j.ID, j.To[0]))); err != nil {
+				return err
+			}
+		}
 		if err := j.c.EndJob(j.cmd.Context(), j.ID, force); err != nil {
 			return err
 		}
 		return j.conn.line(j.cmd, struct{ OK bool }{true}, "ended %s", j.ID)
 	})
 	cmd.Flags().BoolVar(&force, "force", false, "do not ask the target of a mirror, which stays read-only")
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	return cmd
 }

@@ -52,14 +52,12 @@ read once, by this command.
 			if from == "" {
 				return refuse("name a store or a file, as in --from consul://host:8500", "--from is missing")
 			}
-			if f.spec.From.Prefix = fromPrefix; !namesFile(from) {
-				source, err := f.side.endpoints(fromPrefix, from)
-				if err != nil {
-					return err
-				}
-				f.spec.From = source[0]
+			if err := f.setSource(cmd, from, fromPrefix); err != nil {
+				return err
 			}
-			if !cmd.Flags().Changed("prefix") {
+			if cmd.Flags().Changed("prefix") {
+				prefix = renamedPrefix(f.spec.From.Prefix, prefix)
+			} else {
 				prefix = strings.TrimLeft(f.spec.From.Prefix, "/")
 			}
 			f.spec.Kind, f.spec.To = command.JobSend, []command.Endpoint{{Prefix: prefix}}
@@ -79,6 +77,22 @@ read once, by this command.
 	return cmd
 }
 
+// setSource sets the store or file that an import reads.
+func (f *migrateFlags) setSource(cmd *cobra.Command, from, prefix string) error {
+	if namesFile(from) {
+		f.spec.From.Prefix = prefix
+		return cmp.Or(f.side.rejectAll(cmd, "on a file"), rejectGiven(cmd, "on a file, which is copied by --mode", "replace"))
+	}
+	source, err := f.side.endpoints(prefix, from)
+	if err != nil {
+		return err
+	}
+	if f.spec.From = source[0]; namesPrefix(from) {
+		err = rejectGiven(cmd, "when --from includes a prefix", "from-prefix")
+	}
+	return cmp.Or(err, f.side.rejectUnused(cmd, source...))
+}
+
 func newExport() *cobra.Command {
 	var (
 		f  migrateFlags
@@ -96,7 +110,7 @@ func newExport() *cobra.Command {
 			}
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, strings.Join(args, "")
 			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, to...)
-			if err := cmp.Or(err, f.complete()); err != nil {
+			if err := cmp.Or(err, f.side.rejectUnused(cmd, f.spec.To...), f.complete()); err != nil {
 				return err
 			}
 			return f.migrate(cmd)
@@ -113,8 +127,10 @@ func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {
 			return refuse("add --once, or use --replace", "--mode is for a copy that does not follow changes")
 		}
+	} else if f.spec.Replace {
+		return rejectGiven(cmd, "with --once, which copies by --mode", "replace")
 	}
-	if f.detach {
+	if f.detach || f.dryRun {
 		return f.start(cmd)
 	}
 	if err := f.compareSides(cmd, "before"); err != nil {
@@ -133,14 +149,8 @@ func (f *migrateFlags) compareSides(cmd *cobra.Command, when string) error {
 	if err != nil {
 		return err
 	}
-	job, err := c.StartJob(cmd.Context(), command.JobSpec{Kind: command.JobCompare, From: f.spec.From, To: f.spec.To, Except: f.spec.Except, Rate: f.spec.Rate})
-	if err != nil {
-		return err
-	}
-	r := newJobReport(cmd, &f.conn, &job.JobSpec, true)
+	spec := command.JobSpec{Kind: command.JobCompare, From: f.spec.From, To: f.spec.To, Except: f.spec.Except, Rate: f.spec.Rate}
+	r := newJobReport(cmd, &f.conn, &spec, true)
 	r.silent, r.heading = true, when
-	if err := r.follow(c, job.ID, nil); err != nil && err != errNo {
-		return err
-	}
-	return c.EndJob(cmd.Context(), job.ID, false)
+	return runComparison(c, r)
 }

@@ -1,12 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -35,13 +38,17 @@ the first copy is complete; holdfast jobs shows the lag.
 			switch f.spec.Kind, f.spec.To = command.JobMirror, here; {
 			case len(to)+len(from) != 1:
 				return refuse("give either --to or --from, once", "a mirror has one other store")
+			case ownerCA != "" && !f.spec.Forward:
+				return rejectGiven(cmd, "without --forward", "owner-ca-file")
 			case len(to) > 0:
 				f.spec.To, err = toSide.endpoints(args[0], to...)
+				err = cmp.Or(err, fromSide.rejectAll(cmd, "with --to"), toSide.rejectUnused(cmd, f.spec.To...))
 			default:
 				source, err = fromSide.endpoints(args[0], from...)
+				err = cmp.Or(err, toSide.rejectAll(cmd, "with --from"), fromSide.rejectUnused(cmd, source...))
 			}
 			if err == nil && owner != "" {
-				f.spec.Owner, err = parseEndpoint(owner, "")
+				f.spec.Owner, err = parseOwner(owner)
 			}
 			if err == nil && ownerCA != "" {
 				f.spec.Owner.CA, err = textOfFile(ownerCA)
@@ -67,6 +74,15 @@ the first copy is complete; holdfast jobs shows the lag.
 	fs.StringVar(&owner, "owner", "", "where the target and its clients reach the owner (default: --from, or what the voters advertise)")
 	fs.StringVar(&ownerCA, "owner-ca-file", "", "file with the owner's authorities, for --forward")
 	return cmd
+}
+
+// parseOwner reads --owner, of which a job uses only the addresses.
+func parseOwner(text string) (command.Endpoint, error) {
+	e, err := parseEndpoint(text, "")
+	if err == nil && (e.Local() || namesPrefix(text)) {
+		err = refuse("write it as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
+	}
+	return e, err
 }
 
 func newMirrors() *cobra.Command {
@@ -113,7 +129,10 @@ func mirrorRow(m *command.MirrorStatus) []string {
 }
 
 func newMirrorsRelease() *cobra.Command {
-	var conn connectFlags
+	var (
+		conn connectFlags
+		yes  bool
+	)
 	cmd := &cobra.Command{
 		Use:   "release ID",
 		Short: "Make a mirror's keys this cluster's own, when their owner is lost",
@@ -122,6 +141,9 @@ Should the owner come back, its job fails and writes nothing more.`,
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := conn.open()
+			if err == nil && mustConfirmJob(cmd, yes) {
+				err = confirmRelease(cmd, c, args[0])
+			}
 			if err == nil {
 				err = c.ReleaseMirror(cmd.Context(), args[0])
 			}
@@ -132,5 +154,18 @@ Should the owner come back, its job fails and writes nothing more.`,
 		},
 	}
 	conn.add(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	return cmd
+}
+
+func confirmRelease(cmd *cobra.Command, c *client.Client, id string) error {
+	mirrors, err := c.Mirrors(cmd.Context())
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(mirrors, func(m command.MirrorStatus) bool { return m.ID == id })
+	if i < 0 {
+		return command.ErrJobNotFound.With("%q", id)
+	}
+	return agree(cmd, false, printable(fmt.Sprintf("stop the mirror from %v for good and make %q writable as it is", mirrors[i].Owner, mirrors[i].Prefix)))
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -17,6 +18,7 @@ type jobFlags struct {
 	except        []string
 	rate          byteSize
 	detach, quiet bool
+	yes, dryRun   bool
 }
 
 func (f *jobFlags) add(cmd *cobra.Command) {
@@ -29,6 +31,9 @@ func (f *jobFlags) add(cmd *cobra.Command) {
 func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	f.conn.add(cmd)
 	f.conn.addReason(cmd)
+	cmd.PreRunE = rejectEmptyJobFlags
+	cmd.Flags().BoolVar(&f.yes, "yes", false, yesHelp)
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, and change nothing")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "leave the keys under this `prefix` alone; may be repeated")
 	cmd.Flags().Var(&f.rate, "rate", "bytes per second, such as 10MiB (0: no limit)")
 	cmd.Flags().BoolVarP(&f.quiet, "quiet", "q", false, "name only keys about which there is something to say")
@@ -44,6 +49,9 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 
 // complete puts into the job what the flags say, once its source is known.
 func (f *jobFlags) complete() (err error) {
+	if f.dryRun && f.detach {
+		return refuse("leave one of them out", "--dry-run starts no job, so --detach has no effect")
+	}
 	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.reason
 	for _, prefix := range f.except {
 		if strings.HasSuffix(prefix, "*") { // it would leave nothing out
@@ -58,6 +66,9 @@ func (f *jobFlags) complete() (err error) {
 func (f *jobFlags) start(cmd *cobra.Command) error {
 	c, err := f.conn.open()
 	if err != nil {
+		return err
+	}
+	if proceed, err := f.confirm(cmd, &f.spec, func(r *jobReport) error { return runComparison(c, r) }); !proceed {
 		return err
 	}
 	job, err := c.StartJob(cmd.Context(), f.spec)
@@ -92,8 +103,9 @@ func newSend() *cobra.Command {
   repair     also deletes those that the source lacks
   move       as keep, then deletes here what all targets have
 
-The job goes on if this command ends; see holdfast jobs. The exit status is 1 when
-keys were in conflict, refused or missing.
+At a terminal, overwrite, repair and move list their changes and ask first. The job
+continues if this command ends; see holdfast jobs. The exit status is 1 when keys were
+in conflict, refused or missing.
 
 ` + endpointHelp,
 		Example: `  holdfast send app/ --to https://other:8501/new/ --to-token-file token --to-ca-file ca.pem
@@ -101,8 +113,19 @@ keys were in conflict, refused or missing.
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, args[0]
+			for name, revision := range map[string]uint64{"first-rev": f.spec.FirstRevision, "last-rev": f.spec.LastRevision} {
+				if revision == 0 && cmd.Flags().Changed(name) {
+					return refuse("give 1 or more, or leave it out", "--%s 0 is not a revision", name)
+				}
+			}
 			if f.spec.To, err = side.endpoints(args[0], to...); err != nil {
 				return err
+			}
+			// When this command sends a file itself, it uses the side's flags for this cluster too.
+			if file == "" || !slices.ContainsFunc(f.spec.To, command.Endpoint.Local) {
+				if err := side.rejectUnused(cmd, f.spec.To...); err != nil {
+					return err
+				}
 			}
 			if cmd.Flags().Changed("keys") {
 				if f.spec.Keys, err = readKeyList(cmd, list, args[0]); err != nil {

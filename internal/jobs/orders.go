@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -83,7 +84,25 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	} else {
 		err = m.change(ctx, r.ordering(command.JobProgress{})...)
 	}
+	if err == nil {
+		m.logJob("job created", r, move.AuthorFields(by)...)
+	}
 	return r.job(nil), err
+}
+
+// logJob logs an event in the life of a job that writes.
+func (m *Manager) logJob(message string, r *record, args ...any) {
+	s := &r.Spec
+	if s.Kind == command.JobCompare {
+		return
+	}
+	fields := []any{"job", s.ID, "kind", s.Kind, "from", s.From.String(), "to", fmt.Sprint(s.To)}
+	if s.Kind == command.JobSend {
+		fields = append(fields, "mode", s.Mode)
+	} else {
+		fields = append(fields, "replace", s.Replace)
+	}
+	m.Log.Info(message, append(fields, args...)...)
 }
 
 // admit makes room for a new job, and names its mirror.
@@ -133,7 +152,7 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 // owner is where the target of a mirror sends its clients.
 func (m *Manager) owner(ctx context.Context, s *command.JobSpec) (command.Endpoint, error) {
 	owner := s.From
-	owner.CA, owner.ServerName = cmp.Or(s.Owner.CA, owner.CA), cmp.Or(s.Owner.ServerName, owner.ServerName)
+	owner.CA, owner.ServerName = ownerTLS(s)
 	if !s.Owner.Local() {
 		owner.Addresses = s.Owner.Addresses
 	} else if owner.Local() {
@@ -187,35 +206,20 @@ func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
 	})
 }
 
-// Resume runs a job anew, with the rights of who asks. What is given of credentials replaces what the job has: one for
-// all other stores, or one for each.
-func (m *Manager) Resume(ctx context.Context, by command.Author, id string, renewed []command.Credentials) (command.Job, error) {
-	return m.order(ctx, id, func(r *record) (p command.JobProgress, err error) {
-		r.Author, r.Paused, r.Switch = by, false, false
-		if slices.ContainsFunc(renewed, given) {
+// Resume restarts a job with the caller's rights. renewed has one element for all other stores, or one for each.
+func (m *Manager) Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error) {
+	var resumed *record
+	job, err := m.order(ctx, id, func(r *record) (p command.JobProgress, err error) {
+		resumed, r.Author, r.Paused, r.Switch = r, by, false, false
+		if slices.ContainsFunc(renewed, func(n command.JobRenewal) bool { return n != command.JobRenewal{} }) {
 			err = m.renew(ctx, r, renewed)
 		}
 		return p, err
 	})
-}
-
-func (m *Manager) renew(ctx context.Context, r *record, renewed []command.Credentials) error {
-	credentials, _ := m.keys.open(ctx, r) // they may be renewed because they are lost
-	others := 0
-	for i, e := range endpoints(&r.Spec) {
-		if !e.Local() {
-			c, n := &credentials[i], renewed[others%len(renewed)]
-			*c = command.Credentials{Token: cmp.Or(n.Token, c.Token), Certificate: cmp.Or(n.Certificate, c.Certificate), Key: cmp.Or(n.Key, c.Key)}
-			others++
-			if _, err := move.NewLink(command.Endpoint{System: e.System, Addresses: e.Addresses, Credentials: *c}, move.Network{}); err != nil {
-				return err // and the job keeps those that it has
-			}
-		}
+	if err == nil {
+		m.logJob("job resumed", resumed, move.AuthorFields(by)...)
 	}
-	if len(renewed) != 1 && len(renewed) != others {
-		return command.ErrInvalidJob.With("%d credentials for %d other stores", len(renewed), others)
-	}
-	return m.keys.seal(r, credentials)
+	return job, err
 }
 
 // Switch has a mirror end, and release its target, as soon as a comparison finds both sides equal.
@@ -245,5 +249,9 @@ func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon
 			return command.ErrRemote.With("the target cannot be released, and --force would leave it read-only: %v", err)
 		}
 	}
-	return m.change(ctx, r.removal()...)
+	if err := m.change(ctx, r.removal()...); err != nil {
+		return err
+	}
+	m.logJob("job removed", r, append(move.AuthorFields(by), "force", abandon)...)
+	return nil
 }

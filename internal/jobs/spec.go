@@ -18,7 +18,7 @@ var (
 
 // Complete fills in the defaults of a job, and says what is wrong with it whatever the stores hold.
 func Complete(s *command.JobSpec) error {
-	send, mirror, ranged := s.Kind == command.JobSend, s.Kind == command.JobMirror, s.FirstRevision != 0 || s.LastRevision != 0
+	send, mirror, ranged := s.Kind == command.JobSend || s.IsPreview(), s.Kind == command.JobMirror, s.FirstRevision != 0 || s.LastRevision != 0
 	if s.ID = cmp.Or(s.ID, randomName()); send {
 		s.Mode = cmp.Or(s.Mode, command.ModeKeep)
 	}

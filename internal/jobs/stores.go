@@ -36,7 +36,11 @@ func (m *Manager) open(ctx context.Context, r *record, tally *move.Tally) (*task
 	for i, e := range endpoints(&r.Spec) {
 		e, scope := *e, command.Scope{Prefix: e.Prefix, Except: r.Spec.Except}
 		if e.Local() {
-			stores = append(stores, &move.Cluster{Scope: scope, Call: m.Server(author).Serve})
+			call := m.Server(author).Serve
+			if i > 0 && r.Spec.From.Local() { // no connection lies between the source and this target
+				call = move.Throttle(call, ownLimit)
+			}
+			stores = append(stores, &move.Cluster{Scope: scope, Call: call})
 			continue
 		}
 		e.Credentials = credentials[i]

@@ -86,3 +86,32 @@ func (c *shapedConn) Close() error {
 	c.end()
 	return c.Conn.Close()
 }
+
+// Throttle limits the keys and values that pass through call, in both directions. It is for a store that is reached
+// without a connection.
+func Throttle(call func(context.Context, *Request) (*Reply, error), limits []*rate.Limiter) func(context.Context, *Request) (*Reply, error) {
+	wait := func(ctx context.Context, items []Item) error {
+		bytes := 0
+		for i := range items {
+			bytes += len(items[i].Key) + len(items[i].Value)
+		}
+		for _, limit := range limits {
+			for left := bytes; left > 0; left -= limit.Burst() {
+				if err := limit.WaitN(ctx, min(left, limit.Burst())); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	return func(ctx context.Context, r *Request) (*Reply, error) {
+		if err := wait(ctx, r.Items); err != nil {
+			return nil, err
+		}
+		reply, err := call(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		return reply, wait(ctx, reply.Items)
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
 )
@@ -30,6 +32,8 @@ type Server struct {
 	CheckKey func(key string) error
 	// Slots has room for as many as may read pages at once.
 	Slots chan struct{}
+	// Log, if set, records destructive writes and changes of ownership.
+	Log hclog.Logger
 }
 
 // call is one request under way.

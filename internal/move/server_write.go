@@ -57,7 +57,53 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 			a.Rejected = append(a.Rejected, Rejection{Index: indexes[failed.Op]})
 		}
 	}
+	c.logDestructive(b, items, a.Rejected)
 	return a, false, nil
+}
+
+// logDestructive logs a batch that has deleted or overwritten keys. It leaves out the changes that a mirror replays from
+// its source's history, and a mirror's overwrites, which cannot be told from new keys.
+func (c *call) logDestructive(b *Batch, items []Item, rejected []Rejection) {
+	if b.Touch || b.Cursor != nil {
+		return
+	}
+	skip := map[int]bool{}
+	for _, r := range rejected {
+		skip[r.Index] = true
+	}
+	var deleted, overwritten int
+	for i := range items {
+		switch {
+		case skip[i]:
+		case items[i].Deleted:
+			deleted++
+		case items[i].Revision != 0:
+			overwritten++
+		}
+	}
+	if deleted+overwritten > 0 {
+		c.log("transfer deleted or overwrote keys", "deleted", deleted, "overwritten", overwritten)
+	}
+}
+
+func (c *call) log(message string, args ...any) {
+	if c.Log != nil {
+		c.Log.Info(message, slices.Concat([]any{"prefix", c.scope.Prefix}, args, AuthorFields(c.Author))...)
+	}
+}
+
+// AuthorFields returns the known parts of an author as key-value pairs for a log line.
+func AuthorFields(a command.Author) (fields []any) {
+	if accessor := a.Accessor.String(); accessor != "" {
+		fields = append(fields, "accessor", accessor)
+	}
+	if a.Address.IsValid() {
+		fields = append(fields, "client", a.Address.String())
+	}
+	if a.Reason != "" {
+		fields = append(fields, "reason", a.Reason)
+	}
+	return fields
 }
 
 // objection says why the node does not take an item; empty when it does.
@@ -105,6 +151,13 @@ func (c *call) setMirror(ctx context.Context, set command.MirrorSet) error {
 	if b, _ := json.Marshal(m); len(b) > maxMirror || command.Validate(&set) != nil || m.Forward && m.Owner.Local() {
 		return command.ErrInvalidJob.With("a mirror has an ID and an owner, in up to %d bytes with its authorities", maxMirror)
 	}
-	_, err := c.propose(ctx, &set)
-	return err
+	if _, err := c.propose(ctx, &set); err != nil {
+		return err
+	}
+	if set.Release {
+		c.log("mirror released, its keys are writable", "mirror", m.ID)
+	} else {
+		c.log("mirror took ownership, its keys are read-only", "mirror", m.ID, "owner", m.Owner.String())
+	}
+	return nil
 }

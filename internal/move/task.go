@@ -42,7 +42,7 @@ func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
 		switch to[i], err = target.Info(ctx); {
 		case err != nil:
 			return from, nil, err
-		case t.Spec.Kind != command.JobSend:
+		case t.Spec.Kind != command.JobSend && !t.Spec.IsPreview():
 		case to[i].overlaps(from):
 			return from, nil, command.ErrInvalidJob.With("source and target are the same cluster, and %q and %q overlap", from.Scope.Prefix, to[i].Scope.Prefix)
 		case slices.ContainsFunc(to[:i], to[i].overlaps):
@@ -59,9 +59,15 @@ const compareAttempts = 5
 
 // Compare names each key in which the source and the first target differ. Two nodes of one cluster are read at one
 // revision, unless look allows each its own. If a store compacts that revision, the comparison restarts at the newest.
+//
+// If the spec has a mode, Compare previews that send instead.
 func (t *Task) Compare(ctx context.Context, look Look) error {
+	compare := t.compareOnce
+	if t.Spec.IsPreview() {
+		compare, look = t.preview, Look{Revision: t.Spec.LastRevision}
+	}
 	for attempt := 1; ; attempt++ {
-		err := t.compareOnce(ctx, look)
+		err := compare(ctx, look)
 		if !errors.Is(err, command.ErrCompacted) || look.Revision != 0 || attempt == compareAttempts {
 			return err
 		}

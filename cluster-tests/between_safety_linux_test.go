@@ -1,0 +1,82 @@
+package clustertests
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// answering runs a command with a terminal as its standard input, types a line, and checks that the command succeeds or
+// fails as wanted and prints all parts.
+func (c *cluster) answering(typed string, succeeds bool, line string, parts ...string) {
+	c.t.Helper()
+	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		c.t.Skip("no pseudo-terminal:", err)
+	}
+	defer keyboard.Close()
+	c.must(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
+	number, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
+	c.must(err)
+	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	c.must(err)
+	defer terminal.Close()
+	_, err = keyboard.WriteString(typed + "\n")
+	c.must(err)
+
+	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, c.bin, append(strings.Fields(line), "--http-addr", c.nodes[0].http)...)
+	cmd.Stdin = terminal
+	out, err := cmd.CombinedOutput()
+	for _, part := range parts {
+		if (err == nil) != succeeds || !strings.Contains(string(out), part) {
+			c.t.Fatalf("holdfast %s: %v, want success %v and %q\n%s", line, err, succeeds, part, out)
+		}
+	}
+}
+
+func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, voters[:1])
+	for _, put := range []string{"a/new 1", "a/both 1", "b/both 2", "b/own 2"} {
+		c.says(0, "kv put "+put)
+	}
+	export := c.fileWith("export", c.says(0, "kv export a/"))
+	repair := []string{"a/new  would be created", "a/both  would be overwritten", "a/own  would be deleted at the target", "[y/N]", "nothing was changed"}
+	for _, line := range []string{
+		"send a/ --to here/b/ --mode repair -q",
+		"send a/ --to here/b/ --mode repair --file " + export,
+		"mirror a/ --to here/b/ --replace",
+		"compare here/a/ here/b/ --repair a-to-b",
+		"import --from " + export + " --from-prefix a/ --prefix b --mode repair",
+		"export a/ --to here/b/ --replace",
+	} {
+		c.answering("n", false, line, repair...)
+	}
+	c.answering("n", false, "send a/ --to here/b/ --mode move", "a/new  would be deleted at the source", "conflict  a/both")
+	c.says(0, "send a/ --to here/b/ --mode repair --dry-run", repair[:3]...)
+	c.says(1, "compare here/a/ here/b/", "3 different")
+	c.says(0, "jobs --json", "[]")
+
+	c.answering("y", true, "send a/ --to here/b/ --mode overwrite", "2 sent")
+	c.answering("", true, "send a/ --to here/c/", "2 sent")
+	c.answering("n", true, "send a/ --to here/c/ --mode move --yes", "2 moved")
+	c.awaitLog(c.nodes[0], "mode=move")
+	c.says(0, "compare here/c/ here/b/ --repair a-to-b", "1 deleted") // without a terminal
+	c.awaitLog(c.nodes[0], "prefix=b/ deleted=1")
+
+	c.says(0, "mirror c/ --to here/d/ --id m")
+	c.answering("n", false, "jobs end m", "here/d/", "nothing was changed")
+	id := strings.Fields(strings.Split(c.says(0, "mirrors"), "\n")[1])[0]
+	c.answering("n", false, "mirrors release "+id, `"d/"`, "nothing was changed")
+	c.says(1, "kv put d/k 1")
+	c.answering("y", true, "jobs end m", "ended m")
+	c.awaitLog(c.nodes[0], "mirror released")
+}

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+)
+
+// withoutNode runs a command line against an address at which nothing listens.
+func withoutNode(t *testing.T, args ...string) ran {
+	return cli(t, "", append(args, "--http-addr", "unix://"+t.TempDir()+"/none")...)
+}
+
+func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
+	for args, want := range map[string]string{
+		"send a/ --to here/b --to-token x":                             "--to-token",
+		"send a/ --to http://a.invalid:1 --to-tls-server-name x":       "--to-tls-server-name",
+		"send a/ --to here/b --to-token x --to-token-file f":           "--to-token-file",
+		"send a/ --to here/b --last-rev 0":                             "--last-rev",
+		"send a/ --to here/b --first-rev 0":                            "--first-rev",
+		"send a/ --to here/b --dry-run --detach":                       "--dry-run",
+		"mirror a/ --to here/b --from-token x":                         "--from-token",
+		"mirror a/ --from here/b --to-token x":                         "--to-token",
+		"mirror a/ --to here/b --owner-ca-file f":                      "--forward",
+		"mirror a/ --to here/b --owner a.invalid:1/other/":             "--owner",
+		"mirror a/ --to here/b --owner here":                           "--owner",
+		"import --from backup.snap --from-token x":                     "--from-token",
+		"import --from here/a/ --from-prefix b/":                       "--from-prefix",
+		"import --from here/a/ --once --replace":                       "--replace",
+		"compare here/a/ here/b/ --prefix c/":                          "--prefix",
+		"compare here here/b/ --reason why":                            "--reason",
+		"compare here here/b/ --dry-run":                               "--dry-run",
+		"compare here b.snap --b-token x":                              "--b-token",
+		"compare a.snap b.snap --rate 1MiB":                            "--rate",
+		"compare a.snap b.snap --stale":                                "--stale",
+		"compare here etcd://a.invalid:1 --b-tls-server-name a.server": "--b-tls-server-name",
+	} {
+		t.Run(args, func(t *testing.T) { withoutNode(t, strings.Fields(args)...).refusal(t, want) })
+	}
+}
+
+func TestTransferCommands_RejectEmptyFlags(t *testing.T) {
+	root := newRoot(nil)
+	for _, line := range []string{"send a/", "mirror a/", "compare here here/b", "import", "export", "jobs resume id"} {
+		args := strings.Fields(line)
+		cmd, _, err := root.Find(args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			// An empty prefix is the root, and --reason and the connection flags are the same for all commands.
+			if !strings.HasPrefix(f.Value.Type(), "string") || strings.HasSuffix(f.Name, "prefix") || f.Name == "reason" || root.Flags().Lookup(f.Name) != nil {
+				return
+			}
+			t.Run(line+" --"+f.Name, func(t *testing.T) {
+				withoutNode(t, append(args, "--"+f.Name+"=")...).refusal(t, "--"+f.Name+" is empty")
+			})
+		})
+	}
+}
+
+func TestRenamedPrefix_KeepsTheSlashOfAFolder(t *testing.T) {
+	for _, c := range [][3]string{{"shop/", "store", "store/"}, {"", "store", "store/"}, {"shop/", "", ""}, {"shop-", "store-", "store-"}} {
+		if got := renamedPrefix(c[0], c[1]); got != c[2] {
+			t.Errorf("%q renamed to %q is %q, want %q", c[0], c[1], got, c[2])
+		}
+	}
+}
