@@ -157,3 +157,17 @@ func TestMirror_ReportsStallWhileSourceIsUnconfirmed(t *testing.T) {
 		}
 	})
 }
+
+func TestClusterChanges_RejectsTruncatedResponse(t *testing.T) {
+	a := newNode(t, "a")
+	first := a.put("a=1 b=1")
+	whole := a.under("")
+	truncated := &Cluster{Call: func(ctx context.Context, r *Request) (*Reply, error) {
+		reply, err := whole.Call(ctx, r)
+		reply.Items = reply.Items[:1]
+		return reply, err
+	}}
+	if _, err := truncated.Changes(t.Context(), ChangeQuery{After: EndOf(first - 1)}); !errors.Is(err, command.ErrRemote) {
+		t.Errorf("got %v, want an error that is retried", err)
+	}
+}

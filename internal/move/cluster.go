@@ -62,6 +62,9 @@ func (c *Cluster) Snapshot(ctx context.Context, look Look) (*Snapshot, error) {
 // Changes implements Store.
 func (c *Cluster) Changes(ctx context.Context, q ChangeQuery) (Changes, error) {
 	r, err := c.call(ctx, Request{Changes: &q})
+	if err == nil && !q.CountOnly && len(r.Items) != r.Changes.Count { // a proxy may end a response early without an error
+		return Changes{}, errBadPage
+	}
 	r.Changes.Items = r.Items
 	return r.Changes, err
 }
