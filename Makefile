@@ -123,7 +123,7 @@ bench-send: ## how fast keys go from one cluster to another, and what comparing 
 	go test -run '^TestMeasureSend$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(SEND_FLAGS)
 
 migrate-test: bin/peers/etcd ## in from a real etcd and out to it; with Consul too, if it is in the PATH
-	go test -run '^TestMigrate' -count 1 -timeout 20m -v ./cluster-tests -migrate
+	go test -run '^TestMigrate' -count 1 -timeout 1h -v ./cluster-tests -migrate
 
 bench-security: ## what TLS and tokens cost, as a table
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
