@@ -17,9 +17,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/units"
 )
 
 func main() {
+	if zone, err := units.LocalZone(); err == nil { // otherwise warnAboutZone reports the error
+		time.Local = zone
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), endings()...)
 	// The first signal asks for a clean end, the second one enforces it.
 	context.AfterFunc(ctx, func() { time.AfterFunc(sameSignal, stop) })

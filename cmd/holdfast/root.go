@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/units"
 )
 
 func newRoot(run runner) *cobra.Command {
@@ -46,7 +48,22 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 	if err := inherit(cmd); err != nil {
 		return err
 	}
-	return applySettings(cmd)
+	if err := applySettings(cmd); err != nil {
+		return err
+	}
+	warnAboutZone(cmd)
+	return nil
+}
+
+// warnAboutZone tells the user that times are printed in UTC if the local time zone is invalid. JSON output and the
+// agent's log need no warning, because their times include the offset.
+func warnAboutZone(cmd *cobra.Command) {
+	if asJSON, _ := cmd.Flags().GetBool("json"); asJSON || cmd.Name() == "agent" {
+		return
+	}
+	if _, err := units.LocalZone(); err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v; times are shown in UTC\n", err)
+	}
 }
 
 // inherit gives a command the connection flags that stood before it, as in

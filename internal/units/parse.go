@@ -51,7 +51,8 @@ func ParseSpan(text string) (time.Duration, error) {
 var timePattern = regexp.MustCompile(`(?i)^(today|yesterday|\d{4}[-/]\d\d?[-/]\d\d?)?[- T_,]*(?:at )?(\d\d?(?::\d\d(?::\d\d(?:[.,]\d+)?)?)? ?[ap]m\b|\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?)? ?(.*)$`)
 
 // ParseTime reads a time as people write it: 2026-03-01 14:05, yesterday 2:05pm, 14:05 UTC, 10 minutes ago, or RFC 3339. Without
-// a zone it is in that of now, and without a date the last time that the clock showed it.
+// a zone, the time is in the zone of now; if that is time.Local, LocalZone is used. Without a date, it is the most recent
+// occurrence. A local time that occurred twice or never, because the clocks were changed, is rejected.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	wrong := fmt.Errorf("%q is no time such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'", text)
 	text = strings.Join(strings.Fields(text), " ")
@@ -74,24 +75,34 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if !ok {
 		return now, wrong
 	}
-	on := func(day time.Time) time.Time {
+	on := func(day time.Time, zone *time.Location) time.Time {
 		return time.Date(day.Year(), day.Month(), day.Day(), clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), zone)
 	}
-	day := now.In(zone)
+	day := on(now.In(zone), time.UTC) // a calendar date, to which no clock change applies
 	switch date := strings.ToLower(m[1]); {
-	case date == "yesterday", date == "" && on(day).After(now):
+	case date == "yesterday", date == "" && firstOccurrence(day, zone).After(now):
 		day = day.AddDate(0, 0, -1)
 	case date != "" && date != "today":
 		if day, ok = parseAny(date, "2006-1-2", "2006/1/2"); !ok {
 			return now, wrong
 		}
 	}
-	t := on(day)
-	shows := func(t time.Time) bool { return t.Hour() == clock.Hour() && t.Minute() == clock.Minute() }
-	if !shows(t) || shows(t.Add(time.Hour)) || shows(t.Add(-time.Hour)) {
-		return now, fmt.Errorf("clocks were changed around %q, and showed it twice or never: add the offset, such as %s", text, t.Format("-07:00"))
+	switch found := instantsOf(on(day, time.UTC), zone); len(found) {
+	case 0:
+		return now, fmt.Errorf("%q did not occur, because the clocks were put forward: add a UTC offset, such as %s", text, on(day, zone).Format("-07:00"))
+	case 1:
+		return found[0], nil
+	default:
+		return now, fmt.Errorf("%q occurred twice, because the clocks were put back: add %s for the first time or %s for the second", text, found[0].Format("-07:00"), found[1].Format("-07:00"))
 	}
-	return t, nil
+}
+
+// firstOccurrence returns when the clocks of a zone first showed wall, or approximately when they skipped it.
+func firstOccurrence(wall time.Time, zone *time.Location) time.Time {
+	if found := instantsOf(wall, zone); len(found) > 0 {
+		return found[0]
+	}
+	return time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 }
 
 func parseAny(text string, layouts ...string) (time.Time, bool) {
@@ -109,6 +120,14 @@ var offsetPattern = regexp.MustCompile(`^(?:UTC|GMT)?([-+](?:0?\d|1[0-2])|\+1[34
 // parseZone takes no abbreviation but those of the local zone: most mean several zones.
 func parseZone(text string, now time.Time) (*time.Location, error) {
 	upper := strings.ToUpper(text)
+	if now.Location() == time.Local {
+		local, err := LocalZone()
+		if err == nil {
+			now = now.In(local)
+		} else if text == "" {
+			return nil, fmt.Errorf("a time without a zone cannot be read, because %w", err)
+		}
+	}
 	switch upper {
 	case "":
 		return now.Location(), nil
