@@ -40,6 +40,8 @@ type ImportOptions struct {
 	BatchRecords int
 	// Patience is how long an import goes on trying without any progress.
 	Patience time.Duration
+	// WaitFor holds Journaled and Await options, which apply to each request.
+	WaitFor []WriteOption
 	// Progress, when set, is called after each step, never concurrently.
 	Progress func(ImportResult)
 	// Retrying, when set, is called before each pause that a failure causes.
@@ -56,6 +58,8 @@ type ImportResult struct {
 	Index uint64
 	// Retries counts failed tries that were made good.
 	Retries int
+	// Awaited is the outcome of ImportOptions.WaitFor. Its Await is command.AwaitDone only if all records were confirmed.
+	command.Awaited
 }
 
 // ImportError says which record an import ended at.
@@ -103,7 +107,11 @@ func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o Imp
 	if o.Patience <= 0 {
 		o.Patience = DefaultImportPatience
 	}
-	m := &importer{c: c, path: path, o: o}
+	waits, err := onlyWaits(o.WaitFor)
+	if err != nil {
+		return ImportResult{}, err
+	}
+	m := &importer{c: c, path: path, o: o, waits: waits}
 	var b batch
 	for p, err := range pairs {
 		if err != nil {
@@ -164,10 +172,11 @@ func (b *batch) from(n int) []byte {
 
 // importer is one running Import.
 type importer struct {
-	c    *Client
-	path string
-	o    ImportOptions
-	done ImportResult
+	c     *Client
+	path  string
+	o     ImportOptions
+	waits writeOptions
+	done  ImportResult
 }
 
 // send gets the batch acknowledged, whatever number of tries it takes, and
@@ -196,7 +205,7 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if err == nil && acked < len(b.ends) {
 			err = fmt.Errorf("the server acknowledged %d of %d records and named no error", acked-before, len(b.ends)-before)
 		}
-		if err == nil {
+		if err == nil || acked == len(b.ends) { // only the last line may be missing, which leaves Awaited empty
 			break
 		}
 		if acked > before {
@@ -233,20 +242,22 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 // updates *acked, with the number of records of the batch that are acknowledged.
 func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge func(n int, index uint64)) error {
 	r := request{
-		method: http.MethodPut, path: m.path, write: true,
+		method: http.MethodPut, path: m.path, query: m.waits.query, write: true,
 		kind: "application/x-ndjson", accept: "application/x-ndjson, application/json",
 	}
 	return m.c.each(ctx, r, func(s server) (bool, error) {
 		skipped := *acked
 		r.body = b.from(skipped)
-		ctx, dog := watch(ctx, m.c.timeout)
+		ctx, dog := watch(ctx, m.c.timeout+m.waits.wait)
 		defer dog.stop()
 		res, sent, err := m.c.send(ctx, s, r, dog)
 		if err != nil {
 			return sent, dog.cause(err)
 		}
 		defer func() { _ = res.Body.Close() }()
-		err = readProgress(s, res, watchedReader{res.Body, dog}, func(n int, index uint64) {
+		// Journals and sites receive revisions in order, so the last request speaks for all earlier ones.
+		m.done.Awaited = command.Awaited{}
+		err = readProgress(s, res, watchedReader{res.Body, dog}, &m.done.Awaited, func(n int, index uint64) {
 			m.c.seen.note(index)
 			acknowledge(skipped+n, index)
 		})
@@ -256,13 +267,14 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 
 // readProgress reads the lines a server answers an import with. Only the last
 // one has Errors.
-func readProgress(s server, res *http.Response, r io.Reader, acknowledge func(n int, index uint64)) error {
+func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Awaited, acknowledge func(n int, index uint64)) error {
 	d := json.NewDecoder(r)
 	for first := true; ; first = false {
 		var line struct {
 			Done   *uint64
 			Index  uint64
 			Errors json.RawMessage
+			command.Awaited
 		}
 		err := d.Decode(&line)
 		if first && (notOurJSON(err) || err == nil && line.Done == nil) {
@@ -278,6 +290,7 @@ func readProgress(s server, res *http.Response, r io.Reader, acknowledge func(n 
 			acknowledge(int(*line.Done), line.Index)
 		}
 		if line.Errors != nil {
+			*awaited = line.Awaited
 			return bulkError(s, line.Errors)
 		}
 	}

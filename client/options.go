@@ -2,6 +2,7 @@ package client
 
 import (
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -165,6 +166,19 @@ func write(opts []WriteOption) writeOptions {
 		opt(&o)
 	}
 	return o
+}
+
+// onlyWaits is write for an operation of many writes, to which only Journaled and Await apply.
+func onlyWaits(opts []WriteOption) (writeOptions, error) {
+	o := write(opts)
+	others := o.query
+	for _, name := range []string{"await", "journaled", "wait"} {
+		others.Del(name)
+	}
+	if others != "" || o.once != "" {
+		return o, errors.New("WaitFor accepts only the options Journaled and Await")
+	}
+	return o, nil
 }
 
 // request is a write with these options and a body.

@@ -64,9 +64,15 @@ func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOpti
 // DestroySession ends a session: its keys are released or deleted, and cannot be
 // locked for its lock-delay. Ending an unknown one succeeds.
 func (c *Client) DestroySession(ctx context.Context, id string) (Meta, error) {
+	return c.DestroySessionWith(ctx, id)
+}
+
+// DestroySessionWith is DestroySession with options, such as Journaled or Await.
+func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
 	var done bool
+	o := write(opts)
 	// A second try changes nothing, so it is sent like a read.
-	return c.ask(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id}, &done)
+	return c.ask(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id, query: o.query, wait: o.wait}, &done)
 }
 
 // RenewSession starts a session's TTL anew and returns it;

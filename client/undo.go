@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -20,7 +21,7 @@ func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption
 	return found, err
 }
 
-// UndoOptions say what a folder goes back to. Exactly one of the first four is set.
+// UndoOptions say what an undo reverts. Set one of Time, Revision, Change and Archive, or select changes by range or author.
 type UndoOptions struct {
 	// Time and Revision name a moment, and Change one revision that is undone alone. The cluster reads them from history, or
 	// else from its backup.
@@ -28,6 +29,24 @@ type UndoOptions struct {
 	Revision, Change uint64
 	// Archive holds the past.
 	Archive io.ReadSeeker
+
+	// FirstRevision and LastRevision select a range of revisions, both included. Since and Until do so by time: they select
+	// the changes made after Since and up to Until. Without an end, the range extends to the current revision.
+	FirstRevision, LastRevision uint64
+	Since, Until                time.Time
+	// Author selects the changes of one author: a token's description or accessor ID, a client's IP address, or "reason:"
+	// followed by a reason. It can be combined with a range, Time, Revision or Change. Alone, it selects from all of history.
+	//
+	// A selection that matches no change fails with command.ErrKeyNotFound. A node that is too old to select changes
+	// rejects the request and changes nothing.
+	Author string
+	// Changes supplies the changes to select from, in place of the cluster's history: one command.UndoChange in JSON per
+	// line, those of one key the oldest first, beginning with its state before the range. It needs FirstRevision and
+	// LastRevision.
+	Changes io.ReadSeeker
+
+	// WaitFor holds Journaled and Await options. The summary's Await is command.AwaitDone only if they were satisfied.
+	WaitFor []WriteOption
 
 	// DryRun only finds the difference.
 	DryRun bool
@@ -46,7 +65,11 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 	if strings.HasPrefix(prefix, "/") {
 		return plan, sum, leadingSlash("prefix", prefix)
 	}
-	err = c.long(ctx, o.request(prefix), func(s server, res *http.Response) error {
+	r, err := o.request(prefix)
+	if err != nil {
+		return plan, sum, err
+	}
+	err = c.long(ctx, r, func(s server, res *http.Response) error {
 		for lines := json.NewDecoder(res.Body); ; {
 			var line struct {
 				command.UndoStep
@@ -74,27 +97,79 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			}
 		}
 	})
+	if old := new(Error); o.selects() && errors.As(err, &old) && (old.Message == selectionUnknown || old.Code == command.ErrArchive.Code) {
+		old.Message, old.Hint = "this node is too old to select changes by author or range", "upgrade it, or use a node that is upgraded"
+	}
 	return plan, sum, err
 }
 
-func (o *UndoOptions) request(prefix string) request {
-	r := request{method: http.MethodGet, path: "/v1/undo/" + prefix}
-	if o.Archive != nil {
+// selectionUnknown is the response of a node that ignores the parameters of a selection, and so finds none that it knows.
+const selectionUnknown = "Give one of at, rev and change"
+
+func (o *UndoOptions) selects() bool {
+	return o.Author != "" || o.FirstRevision > 0 || o.LastRevision > 0 || !o.Since.IsZero() || !o.Until.IsZero()
+}
+
+// asRange expresses Time, Revision and Change as a range. A selection must not be sent with the parameters at, rev or
+// change, or with a snapshot file: an older node would act on those alone, and undo everybody's changes.
+func (o UndoOptions) asRange() (UndoOptions, error) {
+	starts := 0
+	for _, given := range []bool{!o.Time.IsZero(), o.Revision > 0, o.Change > 0, o.FirstRevision > 0, !o.Since.IsZero()} {
+		if given {
+			starts++
+		}
+	}
+	switch {
+	case o.Archive != nil:
+		return o, errors.New("changes cannot be selected from a snapshot file")
+	case starts > 1, o.Change > 0 && (o.LastRevision > 0 || !o.Until.IsZero()):
+		return o, errors.New("the range of changes is given twice")
+	case !o.Time.IsZero():
+		o.Since = o.Time
+	case o.Revision > 0:
+		o.FirstRevision = o.Revision + 1
+	case o.Change > 0:
+		o.FirstRevision, o.LastRevision = o.Change, o.Change
+	}
+	o.Time, o.Revision, o.Change = time.Time{}, 0, 0
+	return o, nil
+}
+
+func (o UndoOptions) request(prefix string) (r request, err error) {
+	if o.selects() || o.Changes != nil {
+		if o, err = o.asRange(); err != nil {
+			return r, err
+		}
+	}
+	waits, err := onlyWaits(o.WaitFor)
+	if err != nil {
+		return r, err
+	}
+	r = request{method: http.MethodGet, path: "/v1/undo/" + prefix, query: waits.query}
+	switch {
+	case o.Archive != nil:
 		r.method, r.path, r.stream, r.kind = http.MethodPost, "/v1/restore/"+prefix, o.Archive, "application/x-gzip"
+	case o.Changes != nil:
+		r.method, r.path, r.stream, r.kind = http.MethodPost, "/v1/restore/"+prefix, o.Changes, "application/x-ndjson"
 	}
 	if !o.DryRun {
 		r.method, r.write = http.MethodPut, true
 	}
-	for name, n := range map[string]uint64{"rev": o.Revision, "change": o.Change, "index": o.Index} {
+	for name, n := range map[string]uint64{"rev": o.Revision, "change": o.Change, "index": o.Index, "first_rev": o.FirstRevision, "last_rev": o.LastRevision} {
 		if n > 0 {
 			r.query.Set(name, strconv.FormatUint(n, 10))
 		}
 	}
-	if !o.Time.IsZero() {
-		r.query.Set("at", o.Time.UTC().Format(time.RFC3339Nano))
+	for name, t := range map[string]time.Time{"at": o.Time, "since": o.Since, "until": o.Until} {
+		if !t.IsZero() {
+			r.query.Set(name, t.UTC().Format(time.RFC3339Nano))
+		}
+	}
+	if o.Author != "" {
+		r.query.Set("author", o.Author)
 	}
 	if o.Force {
 		r.query.Set("force", "")
 	}
-	return r
+	return r, nil
 }

@@ -34,7 +34,7 @@ const maxACLBody = 2*acl.Largest + 64<<10
 // aclRoutes are those of tokens, policies and roles. What they want is judged in them, since a token may see itself.
 func aclRoutes(everywhere, reads, writes params) []route {
 	const get, put, post, del = nethttp.MethodGet, nethttp.MethodPut, nethttp.MethodPost, nethttp.MethodDelete
-	writes = writes&^set(paramWait) | set(paramCAS)
+	writes |= set(paramCAS)
 	all := []route{
 		{method: put, path: bootstrapPath, params: writes &^ set(paramCAS), handle: (*Server).bootstrapACL, rule: ruleOpen},
 		{method: get, path: "/v1/acl/replication", params: everywhere, handle: (*Server).getACLReplication, rule: ruleOpen},
@@ -189,6 +189,9 @@ func everyoneKnows(v command.View) error {
 // replyACL reads from the state what find gives, and sends it.
 func (x *exchange) replyACL(find func(v command.View) (any, error)) {
 	opts, err := x.readOptions()
+	if err == nil {
+		err = x.awaitIndex(command.Target{Kind: command.TargetSettings}, opts)
+	}
 	if err != nil {
 		x.fail(err)
 		return

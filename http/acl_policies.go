@@ -147,6 +147,8 @@ func (s *Server) putPolicy(x *exchange) {
 				return nil, err
 			}
 			p.Revisions = old.Revisions
+		} else if err := x.asKnown(0); err != nil {
+			return nil, err
 		}
 		if other, err := acl.PolicyByName(v, p.Name); err == nil && other.ID != p.ID {
 			return nil, badRequest(fmt.Sprintf("Invalid Policy: A Policy with Name %q already exists", p.Name))
@@ -269,6 +271,8 @@ func (s *Server) putRole(x *exchange) {
 				return nil, err
 			}
 			role.Revisions = old.Revisions
+		} else if err := x.asKnown(0); err != nil {
+			return nil, err
 		}
 		if other, err := acl.RoleByName(v, role.Name); err == nil && other.ID != role.ID {
 			return nil, badRequest(fmt.Sprintf("Invalid Role: A Role with Name %q already exists", role.Name))

@@ -361,6 +361,8 @@ func (s *Server) putToken(x *exchange) {
 			if err = x.asKnown(old.Modify); err != nil {
 				return nil, err
 			}
+		} else if err = x.asKnown(0); err != nil {
+			return nil, err
 		}
 		switch {
 		case clone:

@@ -2,6 +2,7 @@ package http
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	nethttp "net/http"
@@ -35,6 +36,12 @@ func (s *Server) putBulk(x *exchange) {
 		x.fail(err)
 		return
 	}
+	waits, err := x.parseWaits()
+	if err != nil {
+		x.discardBody()
+		x.fail(err)
+		return
+	}
 	if err := x.waitFor(s.admission.uploads, 1, errNoUploadSlot); err != nil {
 		x.discardBody()
 		x.fail(err)
@@ -47,7 +54,7 @@ func (s *Server) putBulk(x *exchange) {
 	// hide the cause, and cut off writes that have what they need.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(x.r.Context()))
 	release := context.AfterFunc(s.requests, cancel)
-	up := &upload{x: x, ctx: ctx, cancel: cancel, groups: make(chan []command.KV), ended: make(chan struct{})}
+	up := &upload{x: x, waits: waits, ctx: ctx, cancel: cancel, groups: make(chan []command.KV), ended: make(chan struct{})}
 	var unread error // the reading side's failure, valid once groups is closed
 	whole := false   // the body was read to its end, valid once read is closed
 	read := make(chan struct{})
@@ -72,7 +79,7 @@ func (s *Server) putBulk(x *exchange) {
 			panic(nethttp.ErrAbortHandler)
 		}
 	}()
-	err := up.run(&unread)
+	err = up.run(&unread)
 	up.finish(err)
 	if err != nil {
 		x.extendReadDeadline(drainPause) // what is left of the body need not arrive at leisure
@@ -82,6 +89,7 @@ func (s *Server) putBulk(x *exchange) {
 // upload is one PUT /v1/bulk under way.
 type upload struct {
 	x      *exchange
+	waits  waits
 	ctx    context.Context // of the writes
 	cancel context.CancelFunc
 
@@ -374,8 +382,15 @@ func (up *upload) finish(failure error) {
 		_ = nethttp.NewResponseController(up.x.w).Flush()
 		return
 	}
-	_ = up.x.node.AwaitWrite(up.ctx, up.newest) // so that who reads here next sees it
-	b := append(up.line(), `,"Errors":[`...)
+	if !up.waits.sites.none {
+		_ = up.x.node.AwaitWrite(up.ctx, up.newest) // so that who reads here next sees it
+	}
+	b := up.line()
+	if failure == nil && up.waits.wanted() {
+		fields, _ := json.Marshal(up.x.await(up.waits, up.newest.Revision)) // a plain struct
+		b = append(append(b, ','), fields[1:len(fields)-1]...)
+	}
+	b = append(b, `,"Errors":[`...)
 	if failure != nil {
 		p, known := explain(failure)
 		if !known {
@@ -398,6 +413,9 @@ func (s *Server) getBulk(x *exchange) {
 	var past uint64
 	if err == nil {
 		past, err = x.pastRevision(&opts)
+	}
+	if err == nil {
+		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
 		x.fail(err)

@@ -124,7 +124,7 @@ func (s *Server) getHistory(x *exchange) {
 		known bool   // the key has a history
 		index uint64 // of its newest change
 	)
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.block(command.Target{Kind: command.TargetKey, Key: key}, opts, func(v command.View) error {
 		c.begin()
 		known, index = false, v.KVRevision()
 		err := v.KeyHistory(key, func(ch command.Change) bool {
@@ -151,7 +151,7 @@ func (s *Server) getHistory(x *exchange) {
 		}
 		x.out = append(x.out, ']')
 		return err
-	})
+	}, &index)
 	if err != nil {
 		x.failRead(&info, err)
 		return
@@ -185,8 +185,14 @@ func (s *Server) getChanges(x *exchange) {
 	if err == nil {
 		c, err = x.readChanges(changesLimit)
 	}
+	if err == nil && x.q.has(paramInit) {
+		err = badRequest("Invalid init: it only applies to a stream").advise("add stream, or remove init")
+	}
 	if err == nil && c.from == 0 {
 		err = badRequest("Invalid from: say at which index to begin, from 1 on")
+	}
+	if err == nil {
+		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
 		x.fail(err)

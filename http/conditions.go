@@ -42,8 +42,17 @@ func (x *exchange) precondition() (index uint64, given bool, err error) {
 
 // has reports whether the client has what it asks for already: an answer of this
 // entity tag.
-func (x *exchange) has(tag string) bool {
-	for _, list := range x.r.Header[ifNoneMatch] {
+func (x *exchange) has(tag string) bool { return listsTag(x.r.Header[ifNoneMatch], tag) }
+
+// satisfiesIfMatch reports whether a read of one key has no If-Match header, or found a key that the header lists.
+func (x *exchange) satisfiesIfMatch(tag string, found bool) bool {
+	lists := x.r.Header[ifMatch]
+	return lists == nil || found && listsTag(lists, tag)
+}
+
+// listsTag reports whether the values of a conditional header include an entity tag.
+func listsTag(lists []string, tag string) bool {
+	for _, list := range lists {
 		for known := range strings.SplitSeq(list, ",") {
 			if known = strings.TrimPrefix(strings.TrimSpace(known), "W/"); known == tag || known == "*" {
 				return true

@@ -171,6 +171,16 @@ func (x *exchange) serve(rt route) {
 	} else if headerValue(x.r.Header, headerReason) != "" {
 		x.node = &reasoned{x.s.node, x}
 	}
+	if rt.scoped() {
+		err := x.checkOptions(&rt)
+		if err == nil && rt.readBarrier {
+			err = x.readBarrier()
+		}
+		if err != nil {
+			x.fail(err)
+			return
+		}
+	}
 	rt.handle(x.s, x)
 }
 

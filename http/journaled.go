@@ -2,7 +2,6 @@ package http
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,9 +23,6 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 	if !x.q.has(paramJournaled) {
 		return a, nil
 	}
-	if len(x.r.URL.Query()["journaled"]) > 1 { // the first alone would pass for all
-		return a, badRequest("Invalid journaled: it is given more than once").advise("write journaled=vault,offsite for both")
-	}
 	if x.s.cfg.Backups == nil {
 		return a, command.ErrUnknownJournal
 	}
@@ -47,17 +43,10 @@ func (x *exchange) parseJournaled() (a awaitedJournals, err error) {
 	return a, x.knowsJournals(a.names)
 }
 
-// awaitJournals waits for the journals, and says in headers which have the revision. The write was decided, so nothing that
-// goes wrong here is an error of it.
-func (x *exchange) awaitJournals(a awaitedJournals, revision uint64) {
+// awaitJournals waits for the journals, and returns the names of those that have the revision on disk.
+func (x *exchange) awaitJournals(a awaitedJournals, revision uint64) []string {
 	ctx, cancel := context.WithCancel(x.r.Context())
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
-	have := x.s.cfg.Backups.AwaitJournals(ctx, a.names, a.need, revision, a.wait)
-	h := x.w.Header()
-	h["X-Holdfast-Journaled"] = []string{strings.Join(have, ",")}
-	if len(have) < a.need {
-		h["X-Holdfast-Await"] = []string{"timeout"}
-		h["X-Holdfast-Journal-Timeout"] = []string{fmt.Sprintf("%v; the write is committed, and on the disks of %d of the %d journals needed", a.wait, len(have), a.need)}
-	}
+	return x.s.cfg.Backups.AwaitJournals(ctx, a.names, a.need, revision, a.wait)
 }

@@ -82,6 +82,9 @@ func (s *Server) getKey(x *exchange) {
 	}
 	opts, err := x.readOptions()
 	if err == nil {
+		err = x.checkKeyRead(listing, counting)
+	}
+	if err == nil {
 		x.read.past, err = x.pastRevision(&opts)
 	}
 	target, evaluate := command.Target{Kind: command.TargetKey, Key: key}, x.read.one
@@ -126,6 +129,8 @@ func (s *Server) getKey(x *exchange) {
 		return
 	}
 	switch {
+	case !x.satisfiesIfMatch(tag, x.read.found):
+		x.replyEmpty(nethttp.StatusPreconditionFailed)
 	case !x.read.found:
 		x.replyEmpty(nethttp.StatusNotFound)
 	case !listing && x.has(tag):
@@ -137,6 +142,17 @@ func (s *Server) getKey(x *exchange) {
 	default:
 		x.replyJSON(nethttp.StatusOK)
 	}
+}
+
+// checkKeyRead rejects the options of GET /v1/kv that do not apply to this kind of read.
+func (x *exchange) checkKeyRead(listing, counting bool) error {
+	switch {
+	case counting && (x.q.has(paramAfter) || x.q.has(paramLimit)):
+		return badRequest("Conflicting flags: count covers the whole prefix, and cannot be combined with after or limit")
+	case listing && x.r.Header[ifMatch] != nil:
+		return badRequest("Invalid If-Match: it only applies to a single key")
+	}
+	return nil
 }
 
 // readOne evaluates a read of one key.

@@ -157,7 +157,7 @@ func TestModesReachTheNode(t *testing.T) {
 		{"?min_index=7&wait=100h", "", command.ReadOptions{MinRevision: 7, Wait: 10 * time.Minute}},
 		{"?min_index=7&wait=-1s", "", command.ReadOptions{MinRevision: 7}},
 		{"?stale", "9", command.ReadOptions{Mode: command.ReadStale, MinRevision: 9}},
-		{"?min_index=8", "9", command.ReadOptions{MinRevision: 8}},
+		{"?min_index=8", "9", command.ReadOptions{MinRevision: 9}},
 		{"?index=0&wait=10s", "", command.ReadOptions{Wait: 10 * time.Second}},
 	} {
 		n := newFakeNode()

@@ -24,7 +24,10 @@ type heldLock struct {
 func (s *Server) getLocks(x *exchange) {
 	prefix := x.named()
 	opts, err := x.readOptions()
-	if err = cmp.Or(err, checkKey(prefix)); err != nil {
+	if err = cmp.Or(err, checkKey(prefix)); err == nil {
+		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
+	}
+	if err != nil {
 		x.fail(err)
 		return
 	}

@@ -13,7 +13,7 @@ import (
 // anything that differs from node to node or from try to try: its encoding is what
 // tells a repeat from another request. It may be completed afterwards.
 func (x *exchange) idempotent(c command.Command) (command.Command, error) {
-	keys := x.r.Header["Idempotency-Key"]
+	keys := x.r.Header[headerIdempotencyKey]
 	if len(keys) == 0 {
 		return c, nil
 	}

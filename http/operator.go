@@ -77,7 +77,9 @@ func (s *Server) promoteSite(x *exchange) {
 		x.fail(badRequest("Must specify ?site with the site that is to become home"))
 		return
 	}
-	plan, err := x.node.PromoteSite(x.r.Context(), site, x.q.get(paramConfirm), x.q.has(paramForce))
+	force, err := x.q.boolean(paramForce)
+	force = force || err != nil // any value that does not mean false counts
+	plan, err := x.node.PromoteSite(x.r.Context(), site, x.q.get(paramConfirm), force)
 	if err != nil {
 		x.fail(err)
 		return

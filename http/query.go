@@ -11,8 +11,8 @@ import (
 // param is one query parameter some route reads.
 type param uint8
 
-// The parameters. A route sees only those it declares; all others are ignored,
-// since clients send parameters everywhere.
+// The parameters. A route sees only those that it declares; options.go says which of the others it rejects. Names that
+// are not listed here are ignored.
 const (
 	paramDatacenter param = iota
 	paramDC
@@ -61,6 +61,14 @@ const (
 	paramRole
 	paramServiceName
 	paramAuthMethod
+	paramAuthor
+	paramFirstRev
+	paramLastRev
+	paramSince
+	paramUntil
+	paramTTL
+	paramRate
+	paramDryRun
 	howManyParams
 )
 
@@ -114,11 +122,21 @@ var paramNames = [howManyParams]string{
 	paramRole:        "role",
 	paramServiceName: "servicename",
 	paramAuthMethod:  "authmethod",
+
+	paramAuthor:   "author",
+	paramFirstRev: "first_rev",
+	paramLastRev:  "last_rev",
+	paramSince:    "since",
+	paramUntil:    "until",
+
+	paramTTL:    "ttl",
+	paramRate:   "rate",
+	paramDryRun: "dry_run",
 }
 
 // paramsByName finds a parameter by its name.
 var paramsByName = func() map[string]param {
-	m := map[string]param{"seperator": paramSeparator} // as some clients write it
+	m := map[string]param{"seperator": paramSeparator, "dry-run": paramDryRun} // as some clients write them
 	for p, name := range paramNames {
 		m[name] = param(p)
 	}
@@ -149,6 +167,8 @@ var (
 type query struct {
 	given  params
 	values [howManyParams]string
+	// undeclared are the parameters that the request has and the route does not declare.
+	undeclared params
 }
 
 func (q *query) has(p param) bool { return q.given.has(p) }
@@ -162,9 +182,10 @@ func (q *query) get(p param) string {
 }
 
 // parse reads raw, keeping what allowed names. A broken escape in one of those
-// is refused rather than dropped: a write must not lose its condition.
+// is refused rather than dropped: a write must not lose its condition. For the
+// same reason, a condition or selection may not be repeated with another value.
 func (q *query) parse(raw string, allowed params) error {
-	q.given = 0
+	q.given, q.undeclared = 0, 0
 	for raw != "" {
 		var pair string
 		pair, raw, _ = strings.Cut(raw, "&")
@@ -174,11 +195,21 @@ func (q *query) parse(raw string, allowed params) error {
 			continue // whatever it names, we do not know it
 		}
 		p, known := paramsByName[name]
-		if !known || !allowed.has(p) || q.given.has(p) {
+		if !known {
+			continue
+		}
+		if !allowed.has(p) {
+			q.undeclared |= set(p)
+			continue
+		}
+		if q.has(p) && !paramsAlwaysChecked.has(p) {
 			continue
 		}
 		if value, err = unescape(value); err != nil {
 			return badRequest("Invalid " + name + ": " + err.Error())
+		}
+		if q.has(p) && value != q.values[p] {
+			return badRequest("Invalid " + name + ": it is given more than once, with different values").advise("give it once")
 		}
 		q.given |= 1 << p
 		q.values[p] = value

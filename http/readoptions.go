@@ -29,14 +29,15 @@ func (x *exchange) readOptions() (o command.ReadOptions, err error) {
 	case consistent:
 		o.Mode = command.ReadConsistent
 	}
-	wanted := x.q.get(paramMinIndex)
-	if wanted == "" {
-		wanted = headerValue(x.r.Header, "X-Holdfast-Min-Index")
-	}
-	if wanted != "" {
-		if o.MinRevision, err = strconv.ParseUint(wanted, 10, 64); err != nil {
+	for _, wanted := range [...]string{x.q.get(paramMinIndex), headerValue(x.r.Header, headerMinIndex)} {
+		if wanted == "" {
+			continue
+		}
+		revision, err := strconv.ParseUint(wanted, 10, 64)
+		if err != nil {
 			return o, badRequest("Invalid min_index: " + strconv.Quote(wanted) + " is not a number from 0 to 2^64-1")
 		}
+		o.MinRevision = max(o.MinRevision, revision)
 	}
 	return o, nil
 }

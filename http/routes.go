@@ -19,6 +19,9 @@ type route struct {
 	method, path string
 	// params are the query parameters the handler may see.
 	params params
+	// rejected are the parameters that it would ignore although they promise something. withOptions sets it and options.
+	rejected params
+	options
 	handle func(*Server, *exchange)
 	// rule is what the route wants of a token.
 	rule rule
@@ -49,14 +52,15 @@ func routes() []route {
 	blocking := everywhere | set(paramIndex, paramWait)
 	getKey := reads | set(paramRecurse, paramKeys, paramCount, paramSeparator, paramRaw, paramRev, paramLimit, paramAfter, paramSession)
 	search := reads | set(paramQ, paramIn, paramMatch, paramSeparator, paramRev, paramLimit, paramAfter)
-	writes := everywhere | set(paramAwait, paramJournaled, paramWait)
+	writes := everywhere | paramsOfWaits
 	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict)
 	deleteKey := writes | set(paramCAS, paramRecurse, paramStrict)
 	txn := reads&^set(paramIndex) | set(paramAwait, paramJournaled) // it does not block
 	exports := reads | set(paramRev)
 	changes := reads | set(paramFrom, paramTo, paramLimit)
 	feed := changes | set(paramStream, paramInit)
-	return slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), jobRoutes(everywhere), []route{
+	current := everywhere | paramsOfConsistency
+	return withOptions(slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), jobRoutes(everywhere), []route{
 		{method: get, path: keyPath + "*key", params: getKey, handle: (*Server).getKey, rule: ruleData, fast: true},
 		{method: put, path: keyPath + "*key", params: putKey, handle: (*Server).putKey, rule: ruleData, fast: true},
 		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, fast: true},
@@ -75,7 +79,7 @@ func routes() []route {
 		{method: get, path: "/v1/session/node/*name", params: reads, handle: (*Server).getNodeSessions, rule: ruleData},
 
 		{method: get, path: "/v1/bulk/*prefix", params: exports, handle: (*Server).getBulk, rule: ruleData},
-		{method: put, path: "/v1/bulk/*prefix", params: everywhere, handle: (*Server).putBulk, rule: ruleData},
+		{method: put, path: "/v1/bulk/*prefix", params: writes, handle: (*Server).putBulk, rule: ruleData},
 
 		{method: get, path: "/v1/history/*key", params: changes, handle: (*Server).getHistory, rule: ruleData},
 		{method: get, path: "/v1/changes/*prefix", params: feed, handle: (*Server).getChanges, rule: ruleData},
@@ -93,9 +97,9 @@ func routes() []route {
 		{method: put, path: "/v1/operator/autopilot/configuration", params: everywhere | set(paramCAS), handle: (*Server).putAutopilot, rule: ruleOperatorWrite},
 		{method: get, path: "/v1/operator/autopilot/health", params: everywhere, handle: (*Server).getAutopilotHealth, rule: ruleOperatorRead},
 		{method: get, path: "/v1/operator/autopilot/state", params: everywhere, handle: (*Server).getAutopilotState, rule: ruleOperatorRead},
-		{method: get, path: "/v1/operator/tls", params: reads, handle: (*Server).getTLS, rule: ruleOperatorRead},
+		{method: get, path: "/v1/operator/tls", params: current, handle: (*Server).getTLS, rule: ruleOperatorRead},
 		{method: put, path: "/v1/operator/tls", params: everywhere, handle: (*Server).putTLS, rule: ruleOperatorWrite},
-		{method: get, path: "/v1/snapshot", params: everywhere | set(paramStale), handle: (*Server).getSnapshot, rule: ruleACLWrite},
+		{method: get, path: "/v1/snapshot", params: current, handle: (*Server).getSnapshot, rule: ruleACLWrite},
 		{method: put, path: "/v1/snapshot", params: everywhere, handle: (*Server).putSnapshot, rule: ruleACLWrite},
 		{method: get, path: "/v1/sites", params: blocking, handle: (*Server).getSites, rule: ruleToken},
 		{method: get, path: "/v1/sites/:name/applied", params: blocking, handle: (*Server).getApplied, rule: ruleToken},
@@ -113,7 +117,7 @@ func routes() []route {
 
 		{method: get, path: "/", handle: (*Server).getRoot, rule: ruleOpen},
 		{method: get, path: "/ui/*file", handle: (*Server).getUI, rule: ruleOpen},
-	})
+	}))
 }
 
 // newEngine puts the routes into gin, and those that need no net/http into fast, by method.

@@ -84,8 +84,12 @@ func tryTokens(t *testing.T, method, path string) {
 	}[path]
 	target := strings.NewReplacer("{key}", "planted", "{prefix}", "", "{id}", id, "{name}", "n1").Replace(path)
 	area := strings.Split(path+"/", "/")[2]
+	query := "?token="
+	if area == "changes" {
+		query = "?from=1&token="
+	}
 	served := func(who, secret string, want bool) {
-		w := ask(t, s, method, target+"?from=1&token="+secret, cmp.Or(body, "{}"))
+		w := ask(t, s, method, target+query+secret, cmp.Or(body, "{}"))
 		got := !strings.Contains(w.Body.String(), "Permission denied") && !strings.Contains(w.Body.String(), `"Allow":false`)
 		if method == "GET" && slices.Contains([]string{"kv", "search", "locks", "session", "bulk", "changes"}, area) {
 			got = got && strings.Contains(w.Body.String(), "planted") // lists leave out instead of refusing

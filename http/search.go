@@ -69,7 +69,10 @@ func (s *Server) getSearch(x *exchange) {
 	opts, err := x.readOptions()
 	revision, badRevision := x.pastRevision(&opts)
 	wanted, badSearch := x.readSearch()
-	if err = cmp.Or(err, badRevision, badSearch); err != nil {
+	if err = cmp.Or(err, badRevision, badSearch); err == nil {
+		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.named()}, opts)
+	}
+	if err != nil {
 		x.fail(err)
 		return
 	}

@@ -153,6 +153,8 @@ type Config struct {
 
 	// Backups serves journals, the backup and undo; with nil their paths do not exist.
 	Backups Backups
+	// Changes provides the changes that an undo selects from. It must be set if Backups is.
+	Changes ChangeSource
 
 	// Audit gets a line of JSON for each request that is refused, or changes how the cluster works or who may do what.
 	// Each is one call of Write.
@@ -332,7 +334,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		Handlers: handlers,
 		Prepare:  s.joinBarrier,
 		Prefix:   keyPath,
-		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, "Idempotency-Key", "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", headerReason, headerRequestID, "X-Holdfast-Min-Index"},
+		Fields:   []string{"Accept", "Authorization", ifMatch, ifNoneMatch, ifUnmodifiedSince, headerIdempotencyKey, "X-Consul-Namespace", "X-Consul-Partition", "X-Consul-Token", "X-Forwarded-For", headerReason, headerRequestID, headerMinIndex},
 
 		ReadHeaderTimeout: s.cfg.ReadHeaderTimeout, WriteTimeout: s.cfg.WriteTimeout, IdleTimeout: s.cfg.IdleTimeout,
 		BaseContext: s.requests, ConnContext: withConn, Foreign: otherProtocol,

@@ -13,9 +13,13 @@ var kindGzip = []string{"application/x-gzip"}
 // this node, after the leader has confirmed how far that must have come; with stale,
 // of whatever is here.
 func (s *Server) getSnapshot(x *exchange) {
-	o := command.ReadOptions{Mode: command.ReadConsistent}
-	if x.q.has(paramStale) {
-		o.Mode = command.ReadStale
+	o, err := x.readOptions()
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	if o.Mode == command.ReadDefault {
+		o.Mode = command.ReadConsistent
 	}
 	info, err := x.node.Read(x.r.Context(), o, func(command.View) error { return nil })
 	if err != nil {

@@ -220,6 +220,10 @@ func (t *txn) reserve() (release func(), err error) {
 func (t *txn) read() {
 	x := t.x
 	opts, err := x.readOptions()
+	var w waits
+	if err == nil {
+		w, err = x.parseWaits()
+	}
 	if err != nil {
 		x.fail(err)
 		return
@@ -238,6 +242,7 @@ func (t *txn) read() {
 		return
 	}
 	x.readHeaders(&info, 0)
+	x.awaitInHeaders(w, revision) // for the state that it has read
 	if len(t.errors) > 0 {
 		t.appendErrors()
 		return

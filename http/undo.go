@@ -1,14 +1,18 @@
 package http
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"math"
 	nethttp "net/http"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -16,18 +20,24 @@ import (
 	"github.com/holdfast-db/holdfast/internal/undo"
 )
 
-// parseAt reads the parameter at. A plus that was not escaped has become a space.
-func (x *exchange) parseAt() (time.Time, error) {
-	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(x.q.get(paramAt), " ", "+"))
+// ChangeSource provides the changes that an undo selects from; package backup documents the methods.
+type ChangeSource interface {
+	ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error
+	SortChanges(ctx context.Context, log undo.Log) undo.Past
+}
+
+// parseTime reads a parameter that is a time. A plus that was not escaped has become a space.
+func (x *exchange) parseTime(p param) (time.Time, error) {
+	at, err := time.Parse(time.RFC3339, strings.ReplaceAll(x.q.get(p), " ", "+"))
 	if err != nil {
-		return at, badRequest("Invalid at: " + strconv.Quote(x.q.get(paramAt)) + " is not a time like 2026-03-01T14:05:00Z")
+		return at, badRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(x.q.get(p)) + " is not a time like 2026-03-01T14:05:00Z")
 	}
 	return at, nil
 }
 
 // getRevision is GET /v1/revision?at=TIME: where in history the cluster stood then.
 func (s *Server) getRevision(x *exchange) {
-	at, wrong := x.parseAt()
+	at, wrong := x.parseTime(paramAt)
 	o, err := x.readOptions()
 	if err = cmp.Or(wrong, err); err != nil {
 		x.fail(err)
@@ -54,20 +64,24 @@ func publicMoment(f command.Found) command.Found {
 
 // undoing is an undo and its answer: a line with the plan, one for each key, and a last one with the summary.
 type undoing struct {
-	x    *exchange
-	req  undo.Request
-	plan command.UndoPlan
-	sum  command.UndoSummary
+	x     *exchange
+	req   undo.Request
+	plan  command.UndoPlan
+	sum   command.UndoSummary
+	waits waits
+	// oldest is the oldest revision in this node's history.
+	oldest uint64
 }
 
 // begin reads what all kinds of undo have, and settles the present.
 func (u *undoing) begin() (err error) {
 	x := u.x
 	u.req = undo.Request{Prefix: x.named(), Apply: x.r.Method == nethttp.MethodPut}
-	if x.q.has(paramForce) {
-		if u.req.Force, err = strconv.ParseBool(cmp.Or(x.q.get(paramForce), "true")); err != nil {
-			return badRequest("Invalid force: it is neither true nor false")
-		}
+	if u.req.Force, err = x.q.boolean(paramForce); err != nil {
+		return err
+	}
+	if u.req.Author = x.q.get(paramAuthor); u.req.Author == "" && x.q.has(paramAuthor) {
+		return badRequest("Invalid author: it is empty").advise("give a token's description or accessor ID, an IP address, or reason:TEXT")
 	}
 	index, err := x.q.index()
 	if err = cmp.Or(err, checkKey(u.req.Prefix)); err != nil {
@@ -87,86 +101,189 @@ func (u *undoing) begin() (err error) {
 			u.req.Who = g.who().ID
 		}
 	}
+	if u.waits, err = x.parseWaits(); err != nil {
+		return err
+	}
 	if index > 0 { // which is the same at every node, also one that is cut off
 		o.Mode = command.ReadStale
 	}
 	info, err := x.node.Read(x.r.Context(), o, func(command.View) error { return nil })
-	u.req.Index = cmp.Or(index, info.Revision)
+	u.req.Index, u.oldest = cmp.Or(index, info.Revision), info.Oldest
 	return err
 }
 
-// undo is GET /v1/undo/PREFIX, which shows the difference to a moment, and PUT, which also undoes it.
+// undo is GET /v1/undo/PREFIX, which shows the plan, and PUT, which also carries it out.
 func (s *Server) undo(x *exchange) {
 	u := &undoing{x: x}
-	u.end(u.toMoment(x.r.Context()))
+	u.end(u.fromCluster(x.r.Context()))
 }
 
-func (u *undoing) toMoment(ctx context.Context) error {
-	x, r := u.x, &u.req
+// fromCluster runs an undo whose past is in history, or else in the backup.
+func (u *undoing) fromCluster(ctx context.Context) error {
+	x := u.x
 	if err := u.begin(); err != nil {
 		return err
 	}
-	revision, at, err := u.parseMoment()
+	parse := u.parsePoint
+	if u.selects() {
+		parse = u.parseSelection
+	}
+	revision, at, err := parse()
+	if err == nil && x.q.has(paramUntil) {
+		err = u.findUntil(ctx)
+	}
 	if err != nil {
 		return err
 	}
 	found, err := x.s.cfg.Backups.FindInHistory(revision, at)
-	if errors.Is(err, command.ErrCompacted) {
-		root := x.root()
-		return x.s.cfg.Backups.PastOfBackup(ctx, revision, at, root+r.Prefix, r.Change, func(found command.Found, past undo.Past) error {
-			u.plan, r.To = command.UndoPlan{To: found, Source: "backup"}, found.Revision
-			r.Past = func(fn func(command.Change) error) error {
-				return past(func(ch command.Change) error {
-					ch.Record.Key = ch.Record.Key[len(root):]
-					return fn(ch)
-				})
-			}
-			return u.run(ctx)
-		})
+	if err == nil {
+		err = u.fromHistory(ctx, found)
 	}
-	if err != nil {
-		return err
+	if errors.Is(err, command.ErrCompacted) && !x.w.Written() { // history may have been trimmed just now
+		return u.fromBackup(ctx, revision, at)
 	}
-	u.plan, r.To = command.UndoPlan{To: found, Source: "history"}, found.Revision
-	r.Past = undo.History(ctx, x.node, r.Prefix, r.To, r.Change)
-	if !r.Change && !r.Force {
+	return err
+}
+
+// selects reports whether the request selects changes by author or range.
+func (u *undoing) selects() bool { return u.x.q.given&paramsOfSelection != 0 }
+
+func (u *undoing) fromHistory(ctx context.Context, found command.Found) (err error) {
+	x, r := u.x, &u.req
+	if found.Revision > r.Index && x.q.get(paramIndex) != "" {
+		return command.ErrNoMoment.With("that time is at revision %d, after the plan's index %d", found.Revision, r.Index)
+	}
+	u.plan, r.To, r.Index = command.UndoPlan{To: found, Source: "history"}, found.Revision, max(r.Index, found.Revision)
+	if r.Last == 0 && !r.Force {
 		if r.Mistake, err = undo.OnlyChange(ctx, x.node, r.Prefix, r.To, r.Index); err != nil {
 			return err
 		}
 	}
+	// History can be trimmed at any time, not least because of the undo's own writes, so the past is copied first.
+	log := undo.HistoryLog(ctx, x.node, r.Prefix, r.To, r.Index, undo.BaseOnly)
+	if r.Last > 0 {
+		log = undo.HistoryLog(ctx, x.node, r.Prefix, r.To, r.Last, undo.ChangesAndBase)
+	}
+	past, copied := x.s.cfg.Changes.SortChanges(ctx, log), false
+	r.Sparse, r.Past = true, func(fn func(command.Change) error) error {
+		return past(func(ch command.Change) error { copied = true; return fn(ch) })
+	}
+	err = u.run(ctx)
+	if full := errors.Is(err, command.ErrDiskFull) || errors.Is(err, syscall.ENOSPC); !full || copied || u.selects() {
+		return err
+	}
+	// There is no room for the copy, but without a selection history can also be read in the order of keys.
+	r.Sparse, r.Past = false, undo.History(ctx, x.node, r.Prefix, r.To, r.Last > 0)
 	return u.run(ctx)
 }
 
-// parseMoment reads which revision, or else which time, is to be gone back to.
-func (u *undoing) parseMoment() (revision uint64, at time.Time, err error) {
+func (u *undoing) fromBackup(ctx context.Context, revision uint64, at time.Time) error {
+	r, root := &u.req, u.x.root()
+	r.Sparse = false // an attempt from history may have set it
+	return u.x.s.cfg.Changes.ChangesOfBackup(ctx, revision, at, root+r.Prefix, r.Last, func(found command.Found, past undo.Past) error {
+		u.plan, r.To = command.UndoPlan{To: found, Source: "backup"}, found.Revision
+		r.Past = func(fn func(command.Change) error) error {
+			return past(func(ch command.Change) error {
+				if ch.Record.Key = ch.Record.Key[len(root):]; ch.Record.Key == "" {
+					return nil // the root itself, which its token cannot see
+				}
+				return fn(ch)
+			})
+		}
+		return u.run(ctx)
+	})
+}
+
+// parsePoint reads at, rev or change, and returns the revision, or else the time, to go back to.
+func (u *undoing) parsePoint() (revision uint64, at time.Time, err error) {
 	switch q := &u.x.q; q.given & set(paramAt, paramRev, paramChange) {
 	case set(paramAt):
-		at, err = u.x.parseAt()
+		at, err = u.x.parseTime(paramAt)
 	case set(paramRev):
-		revision, err = q.countedNumber(paramRev)
+		revision, err = u.parseRevision(paramRev)
 	case set(paramChange):
-		revision, err = q.countedNumber(paramChange)
-		u.req.Change = true
+		if u.req.Last, err = u.parseRevision(paramChange); u.req.Last == 1 {
+			err = command.ErrNoMoment.With("nothing was before revision 1")
+		}
+		revision = u.req.Last - 1
 	default:
-		err = badRequest("Give one of at, rev and change").advise("at=2026-03-01T14:05:00Z or rev=N goes back to then; change=N undoes that revision")
-	}
-	switch {
-	case err != nil:
-	case revision > u.req.Index:
-		err = command.ErrNoMoment.With("revision %d is still to come: the cluster is at %d", revision, u.req.Index)
-	case u.req.Change && revision == 1:
-		err = command.ErrNoMoment.With("nothing was before revision 1")
-	case u.req.Change:
-		revision--
+		err = badRequest("Give one of at, rev and change, or select changes with first_rev, since or author").
+			advise("at=2026-03-01T14:05:00Z or rev=N goes back to then; change=N undoes that revision")
 	}
 	return revision, at, err
 }
 
-// restoreFolder is undo with the past in an archive that the client sends: POST shows the difference, PUT undoes it.
+// parseRevision reads a revision that the cluster has reached. It returns 0 if the parameter is absent.
+func (u *undoing) parseRevision(p param) (uint64, error) {
+	revision, err := u.x.q.countedNumber(p)
+	if err == nil && revision > u.req.Index {
+		return 0, command.ErrNoMoment.With("revision %d is still to come: the cluster is at %d", revision, u.req.Index)
+	}
+	return revision, err
+}
+
+// parseSelection is parsePoint for an undo that selects changes.
+//
+// A selection is never combined with at, rev or change. A node that predates selections ignores their parameters, and
+// would undo everybody's changes. Without those three it rejects the request.
+func (u *undoing) parseSelection() (revision uint64, since time.Time, err error) {
+	q := &u.x.q
+	first, badFirst := u.parseRevision(paramFirstRev)
+	last, badLast := u.parseRevision(paramLastRev)
+	u.req.Last = cmp.Or(last, u.req.Index)
+	switch err = cmp.Or(badFirst, badLast); {
+	case err != nil:
+	case q.given&set(paramAt, paramRev, paramChange) != 0:
+		err = badRequest("Conflicting flags: at, rev and change cannot be combined with author, first_rev, last_rev, since or until").
+			advise("use since instead of at, and first_rev and last_rev instead of rev or change")
+	case q.has(paramFirstRev) && q.has(paramSince), q.has(paramLastRev) && q.has(paramUntil):
+		err = badRequest("Conflicting flags: give only one of first_rev and since, and only one of last_rev and until")
+	case first > u.req.Last:
+		err = badRequest("Invalid last_rev: it is below first_rev")
+	case q.has(paramSince):
+		if since, err = u.x.parseTime(paramSince); err != nil {
+			break
+		}
+		if birth, gone := u.x.s.cfg.Backups.FindInHistory(1, time.Time{}); gone == nil && since.Before(birth.Time) {
+			revision = 1 // the cluster is younger than that, and history is complete
+		}
+	case first > 0:
+		revision = max(first-1, 1) // revision 1 creates the cluster, and changes no key
+	case !q.has(paramAuthor):
+		err = badRequest("Missing start of the range: give first_rev or since")
+	case q.get(paramIndex) != "": // another node may have a longer history, and would undo more than the plan showed
+		err = badRequest("Missing start of the range: with index, give the plan's Selection.First as first_rev")
+	default:
+		revision = max(u.oldest, 1)
+	}
+	return revision, since, err
+}
+
+// findUntil ends the selection at the last revision that was made at or before the time in until.
+func (u *undoing) findUntil(ctx context.Context) error {
+	until, err := u.x.parseTime(paramUntil)
+	if err != nil {
+		return err
+	}
+	backups := u.x.s.cfg.Backups
+	found, err := backups.FindInHistory(0, until)
+	if errors.Is(err, command.ErrCompacted) {
+		err = backups.PastOfBackup(ctx, 0, until, "", false, func(f command.Found, _ undo.Past) error { found = f; return nil })
+	}
+	u.req.Last = min(found.Revision, u.req.Index)
+	return err
+}
+
+// restoreFolder is undo with a past that the client sends: POST shows the plan, and PUT carries it out. The body is a
+// snapshot file or, with a selection, a list of changes. A node that predates selections rejects that list.
 func (s *Server) restoreFolder(x *exchange) {
 	u, body := &undoing{x: x, plan: command.UndoPlan{Source: "archive"}}, &archiveBody{x: x}
 	err := u.begin()
-	if err == nil {
+	switch {
+	case err != nil:
+	case u.selects():
+		err = u.fromUpload(x.r.Context(), body)
+	default:
 		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfArchive(x.r.Context(), body, u.req.Prefix, &u.plan.To.Moment)
 		err = u.run(x.r.Context())
 	}
@@ -176,7 +293,56 @@ func (s *Server) restoreFolder(x *exchange) {
 	u.end(err)
 }
 
+// fromUpload runs an undo that selects from the changes in the request's body.
+func (u *undoing) fromUpload(ctx context.Context, body io.Reader) error {
+	x, r := u.x, &u.req
+	first, badFirst := x.q.countedNumber(paramFirstRev)
+	last, badLast := x.q.countedNumber(paramLastRev)
+	if err := cmp.Or(badFirst, badLast); err != nil {
+		return err
+	}
+	if first == 0 || last < first {
+		return badRequest("Invalid range: a list of changes needs first_rev, and a last_rev that is not below it")
+	}
+	r.To, r.Last, r.Sparse = first-1, last, true
+	u.plan.Source, u.plan.To.Revision = "journal", r.To
+	r.Past = x.s.cfg.Changes.SortChanges(ctx, uploadedChanges(body, r.Prefix, &x.s.cfg))
+	return u.run(ctx)
+}
+
+// uploadedChanges reads one command.UndoChange per line, and skips those that are not under the prefix.
+func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
+	return func(fn func(*command.Change) error) error {
+		lines := bufio.NewScanner(body)
+		lines.Buffer(nil, int(cfg.MaxRecord))
+		for n := 1; lines.Scan(); n++ {
+			var line command.UndoChange
+			err := decodeStrictly(lines.Bytes(), &line)
+			ch := line.Change()
+			if err == nil && (ch.Record.Key == "" || line.Index == 0) {
+				err = errors.New("Key and Index are required")
+			}
+			if err = cmp.Or(err, checkPair(&pair{Key: ch.Record.Key, Value: line.Value}, cfg.MaxValue)); err != nil {
+				return cmp.Or[error](lines.Err(), badRequest(fmt.Sprintf("Invalid change in line %d: %v", n, err)))
+			}
+			if !strings.HasPrefix(ch.Record.Key, prefix) {
+				continue
+			}
+			if err := fn(&ch); err != nil {
+				return err
+			}
+		}
+		if errors.Is(lines.Err(), bufio.ErrTooLong) {
+			return tooLarge("A change is too large", "raise --max-value")
+		}
+		return lines.Err()
+	}
+}
+
 func (u *undoing) run(ctx context.Context) (err error) {
+	if u.selects() {
+		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
+	}
 	u.sum, err = undo.Run(ctx, u.x.node, u.req, func(steps []command.UndoStep) error {
 		u.open()
 		for i := range steps {
@@ -187,7 +353,50 @@ func (u *undoing) run(ctx context.Context) (err error) {
 		}
 		return command.ErrStopping
 	})
+	if none := new(undo.NoMatchError); errors.As(err, &none) {
+		return &problem{
+			status: nethttp.StatusNotFound, code: command.ErrKeyNotFound.Code,
+			text: "Nothing to undo: " + none.Error(), hint: "check the prefix and the selection against the history of a key",
+		}
+	}
 	return err
+}
+
+// awaitCopies waits for the sites and journals that the request names. It waits for the current revision rather than for
+// this run's last write, because an earlier run may have made all the writes.
+func (u *undoing) awaitCopies() error {
+	info, err := u.x.node.Read(u.x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	if err == nil {
+		u.sum.Awaited = u.x.await(u.waits, max(info.Revision, u.sum.Index))
+	}
+	return err
+}
+
+// log records an undo that was carried out, in full or in part.
+func (u *undoing) log(failure error) {
+	x, r := u.x, &u.req
+	selection := fmt.Sprintf("back to revision %d", u.plan.To.Revision)
+	if r.Last > 0 {
+		selection = fmt.Sprintf("revisions %d to %d", r.To+1, r.Last)
+	}
+	if r.Author != "" {
+		selection += " by " + r.Author
+	}
+	var who *acl.Identity
+	if x.guard != nil {
+		who = x.guard.who()
+	}
+	author, _ := x.author(who) // an invalid reason has already failed the writes
+	fields := []any{
+		"prefix", x.root() + r.Prefix, "selection", selection, "source", u.plan.Source, "force", r.Force,
+		"author", strings.Join(author.Names(), ", "),
+		"created", u.sum.Created, "reverted", u.sum.Reverted, "deleted", u.sum.Deleted, "conflicts", u.sum.Conflicts, "index", u.sum.Index,
+	}
+	if failure != nil {
+		x.log().Info("undo interrupted", append(fields, "error", failure)...)
+		return
+	}
+	x.log().Info("undo completed", fields...)
 }
 
 // open begins the answer, once. Until then a failure has its own status.
@@ -212,7 +421,14 @@ func (u *undoing) send() error {
 	return cmp.Or(u.x.write(u.x.out), nethttp.NewResponseController(u.x.w).Flush())
 }
 
+// end waits for sites and journals, logs the undo, and completes the response.
 func (u *undoing) end(err error) {
+	if u.req.Apply && (err == nil || u.x.w.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)) {
+		u.log(err)
+	}
+	if u.req.Apply && err == nil && u.waits.wanted() && u.awaitCopies() != nil {
+		u.sum.Await = command.AwaitTimeout
+	}
 	if err != nil && !u.x.w.Written() {
 		u.x.fail(err)
 		return

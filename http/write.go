@@ -2,8 +2,10 @@ package http
 
 import (
 	"errors"
+	"fmt"
 	nethttp "net/http"
 	"strconv"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -62,33 +64,73 @@ func (x *exchange) statusOf(happened bool) int {
 // show the write, unless the request says otherwise, and until the sites and journals that the
 // request names have it.
 func (x *exchange) propose(c command.Command) (command.Result, error) {
-	sites, err := x.parseAwait()
-	if err != nil {
-		return command.Result{}, err
-	}
-	journals, err := x.parseJournaled()
+	w, err := x.parseWaits()
 	if err != nil {
 		return command.Result{}, err
 	}
 	res, err := x.node.Propose(x.r.Context(), c)
-	if sites.wanted || journals.need > 0 {
+	if w.wanted() {
 		x.releaseBody() // the wait may take minutes, and does not need the body
 	}
 	if err != nil {
 		return res, err
 	}
-	if !sites.none && !x.node.AwaitWrite(x.r.Context(), res) {
+	if !w.sites.none && !x.node.AwaitWrite(x.r.Context(), res) {
 		x.setHeader("X-Holdfast-Await", "behind")
 	}
 	if res.Err != nil {
 		return res, res.Err
 	}
 	x.indexHeader(res.Revision)
-	if journals.need > 0 {
-		x.awaitJournals(journals, res.Revision)
-	}
-	if sites.wanted && !x.s.awaitSites(x.r.Context(), sites, res.Revision) {
-		x.setHeader("X-Holdfast-Await", "timeout")
-	}
+	x.awaitInHeaders(w, res.Revision)
 	return res, nil
+}
+
+// waits are the sites and journals that must have a write before the node responds.
+type waits struct {
+	sites    awaitedSites
+	journals awaitedJournals
+}
+
+func (w waits) wanted() bool { return w.sites.wanted || w.journals.need > 0 }
+
+// parseWaits reads await and journaled. It fails for an unknown site or journal, so call it before writing anything.
+func (x *exchange) parseWaits() (w waits, err error) {
+	if w.sites, err = x.parseAwait(); err == nil {
+		w.journals, err = x.parseJournaled()
+	}
+	return w, err
+}
+
+// await waits until the sites and journals have a revision. The write is already committed, so a timeout is not an error.
+func (x *exchange) await(w waits, revision uint64) (a command.Awaited) {
+	if !w.wanted() {
+		return a
+	}
+	a.Await = command.AwaitDone
+	if w.journals.need > 0 {
+		have := x.awaitJournals(w.journals, revision)
+		if a.Journaled = strings.Join(have, ","); len(have) < w.journals.need {
+			a.Await = command.AwaitTimeout
+		}
+	}
+	if w.sites.wanted && !x.s.awaitSites(x.r.Context(), w.sites, revision) {
+		a.Await = command.AwaitTimeout
+	}
+	return a
+}
+
+// awaitInHeaders is await for a response that has not begun, and reports the outcome in its headers.
+func (x *exchange) awaitInHeaders(w waits, revision uint64) {
+	a := x.await(w, revision)
+	if a.Await == command.AwaitTimeout {
+		x.setHeader("X-Holdfast-Await", command.AwaitTimeout)
+	}
+	if j := w.journals; j.need > 0 {
+		h := x.w.Header()
+		h["X-Holdfast-Journaled"] = []string{a.Journaled}
+		if have := len(strings.FieldsFunc(a.Journaled, func(r rune) bool { return r == ',' })); have < j.need {
+			h["X-Holdfast-Journal-Timeout"] = []string{fmt.Sprintf("%v; the write is committed, and on the disks of %d of the %d journals needed", j.wait, have, j.need)}
+		}
+	}
 }

@@ -24,6 +24,15 @@ func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Fo
 // PastOfBackup is FindInHistory in the backup, and calls use with the past of a folder then; with change, for the undo of the
 // next revision. It fails with command.ErrNoMoment when there is no backup.
 func (s *Service) PastOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, change bool, use func(command.Found, undo.Past) error) error {
+	if change {
+		return s.ChangesOfBackup(ctx, revision, at, prefix, revision+1, use)
+	}
+	return s.ChangesOfBackup(ctx, revision, at, prefix, 0, use)
+}
+
+// ChangesOfBackup is PastOfBackup with all changes up to and including the revision selected. If the backup ends before
+// that revision, history must continue it.
+func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error {
 	r, err := s.openBackup(ctx)
 	if err != nil {
 		return err
@@ -42,21 +51,37 @@ func (s *Service) PastOfBackup(ctx context.Context, revision uint64, at time.Tim
 	switch {
 	case p.Cluster != command.ShortID(s.state.Head().Cluster.ID):
 		return command.ErrJournal.With("it is of cluster %s", p.Cluster)
+	case selected > last.Revision && !s.historyContinues(last):
+		return command.ErrNoMoment.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
 	case p.Revision < last.Revision:
-	case change, revision == 0 && p.Span == &r.Spans[len(r.Spans)-1] && last.Revision+1 < s.state.OldestRevision():
+	case revision == 0 && p.Span == &r.Spans[len(r.Spans)-1] && last.Revision+1 < s.state.OldestRevision():
 		return command.ErrNoMoment.With("the backup does not go on from %s, revision %d", last.Time.Format(time.RFC3339), last.Revision)
 	}
 	// History says who has deleted a key, from where it begins.
-	through := min(last.Revision, max(p.Revision+1, s.state.OldestRevision()))
+	through := min(last.Revision, max(p.Revision+1, selected, s.state.OldestRevision()))
 	return use(p.Found, s.sorted(ctx, func(fn func(*command.Change) error) error {
 		_, err := r.Replay(ctx, p, through, &prefix, func(c *command.Change) error {
-			if c.At.Revision > p.Revision+1 && !c.Deleted {
+			if c.At.Revision > max(p.Revision+1, selected) && !c.Deleted {
 				return nil
 			}
 			return fn(c)
 		})
-		return unreadable(err)
+		if err != nil {
+			return unreadable(err)
+		}
+		return undo.HistoryLog(ctx, s, prefix, through, selected, undo.ChangesOnly)(fn)
 	}))
+}
+
+// historyContinues reports whether this node's history has the changes that follow a point of the backup.
+func (s *Service) historyContinues(m command.Moment) bool {
+	own, err := s.state.Moment(m.Revision)
+	return err == nil && own.Lineage == m.Lineage
+}
+
+// SortChanges sorts a log by key in temporary files. The log is read to its end before the first change is passed on.
+func (s *Service) SortChanges(ctx context.Context, log undo.Log) undo.Past {
+	return s.sorted(ctx, store.Replay(log))
 }
 
 func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {

@@ -14,9 +14,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+// Reader reads a node's state.
+type Reader interface {
+	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+}
+
 // Cluster is a node as the one who asks may use it.
 type Cluster interface {
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+	Reader
 	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 }
@@ -25,10 +30,15 @@ type Cluster interface {
 type Request struct {
 	Prefix string
 	Past   Past
+	// Sparse says that Past omits keys that have not changed since To. Otherwise a key that it omits did not exist then.
+	Sparse bool
 	// To is the revision to go back to, and Index that of the present which it is compared with.
 	To, Index uint64
-	// Change undoes only what the revision after To has done.
-	Change bool
+	// Last, unless zero, selects the changes after To up to and including this revision, and Author, unless empty, only
+	// those by that author. Each key goes back to its state before its first selected change. It is a conflict if the key
+	// has had any change since then that is not selected.
+	Last   uint64
+	Author string
 	// Values are overwritten only with Force, or if Who (zero without a token) or the revision Mistake has written them.
 	Force   bool
 	Who     command.UUID
@@ -47,8 +57,14 @@ const (
 type item struct {
 	step      command.UndoStep
 	then, now *command.Record
-	// touched and removed say what the revision after Request.To has done to it.
-	touched, removed bool
+	// last is the key's last selected change, or nil if it has none.
+	last *command.Change
+	// followed says that a change that is not selected came after a selected one.
+	followed bool
+	// intact says that no such change is known, and that the key has the value that last gave it.
+	intact bool
+	// current says that now was read from the current state, because Request.Index is no longer in history.
+	current bool
 }
 
 type run struct {
@@ -58,21 +74,28 @@ type run struct {
 	sum     command.UndoSummary
 	piece   []item
 	bytes   int
+	present *present
+	matched bool      // some change was selected
+	others  authorSet // of the changes in the range that were not
 }
 
-// Run finds the difference, and calls report for each piece of it: with Apply, once that is committed.
+// Run finds the difference, and calls report for each piece of it: with Apply, once that is committed. It returns a
+// *NoMatchError if the request has a selection that matches no change.
 func Run(ctx context.Context, c Cluster, req Request, report func([]command.UndoStep) error) (command.UndoSummary, error) {
-	r := &run{Request: req, cluster: c, report: report}
-	present := export(ctx, c, req.Prefix, req.Index)
-	defer present.stop()
+	r := &run{Request: req, cluster: c, report: report, present: readPresent(ctx, c, req.Prefix, req.Index)}
+	defer r.present.stop()
 	made := func(rec command.Record) error {
+		if r.Sparse || r.Last > 0 || rec.CreateRevision > r.Index {
+			return nil
+		}
 		return r.add(ctx, item{step: command.UndoStep{Key: rec.Key}, now: &rec})
 	}
 	var it item
 	endKey := func() (err error) {
-		if it.now, err = present.seek(it.step.Key, made); err != nil {
+		if it.now, err = r.present.seek(it.step.Key, made); err != nil {
 			return err
 		}
+		it.current = r.present.compacted
 		return r.add(ctx, it)
 	}
 	err := req.Past(func(ch command.Change) error {
@@ -82,27 +105,48 @@ func Run(ctx context.Context, c Cluster, req Request, report func([]command.Undo
 			}
 			it = item{step: command.UndoStep{Key: ch.Record.Key}}
 		}
-		it.learn(ch, req.To)
+		r.learn(&it, &ch)
 		return nil
 	})
 	if err == nil {
 		err = endKey()
 	}
-	if err == nil {
-		err = present.rest(made)
+	if err == nil && !r.Sparse && r.Last == 0 {
+		err = r.present.rest(made)
 	}
 	if err == nil {
 		err = r.flush(ctx)
 	}
+	if err == nil && r.Last > 0 && !r.matched {
+		err = &NoMatchError{req: req, others: r.others}
+	}
 	return r.sum, err
 }
 
-func (it *item) learn(ch command.Change, to uint64) {
+// learn applies one change of the past to its key's item.
+func (r *run) learn(it *item, ch *command.Change) {
+	revision := ch.At.Revision
 	switch {
-	case ch.At.Revision > to:
-		if it.blame(&ch); ch.At.Revision == to+1 {
-			it.touched, it.removed = true, ch.Deleted
-		}
+	case revision <= r.To && it.step.Index > r.To: // the state at To, repeated for a key that was recreated
+		return
+	case revision <= r.To:
+	case revision > max(r.Index, r.Last): // made after the plan, perhaps by an earlier run of this undo
+		return
+	default:
+		it.blame(ch)
+	}
+	inRange := r.To < revision && revision <= r.Last
+	if inRange && (r.Author == "" || it.step.Author.Matches(r.Author)) {
+		it.last, r.matched = ch, true
+		return
+	}
+	if inRange && !r.matched {
+		r.others.add(it.step.Author)
+	}
+	switch {
+	case it.last != nil:
+		it.followed = true
+	case revision > r.To && !inRange:
 	case ch.Deleted:
 		it.then = nil
 	default:
@@ -129,8 +173,12 @@ func describe(rec *command.Record) *command.UndoValue {
 }
 
 func (r *run) add(ctx context.Context, it item) error {
-	if same(it.then, it.now) || r.Change && !it.touched {
+	if same(it.then, it.now) || r.Last > 0 && it.last == nil {
 		return nil
+	}
+	if it.last != nil {
+		it.intact = !it.followed && (it.last.Deleted && it.now == nil || !it.last.Deleted && same(&it.last.Record, it.now))
+		it.last = &command.Change{At: it.last.At} // without the value, as below
 	}
 	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), command.UndoRevert
 	size := len(it.step.Key)
@@ -193,9 +241,12 @@ func (r *run) judge(v command.View, it *item) error {
 	if it.now != nil && it.now.ModifyRevision != s.Index {
 		s.Index, s.Time, s.Author = it.now.ModifyRevision, time.Time{}, nil
 	}
+	changedSince := it.now != nil && it.now.ModifyRevision > r.Index
 	err := v.KeyHistory(s.Key, func(ch command.Change) bool {
 		if ch.At.Revision <= r.Index {
 			it.blame(&ch)
+		} else if it.current && it.now == nil { // deleted after the plan
+			changedSince = true
 		}
 		return ch.At.Revision > r.Index
 	})
@@ -205,9 +256,11 @@ func (r *run) judge(v command.View, it *item) error {
 	switch {
 	case it.now != nil && it.now.Session != "":
 		s.Conflict = command.ConflictLocked
+	case changedSince:
+		s.Conflict = command.ConflictMeanwhile
 	case r.Force:
-	case r.Change:
-		if s.Index != r.To+1 || it.removed != (it.now == nil) {
+	case it.last != nil:
+		if !it.intact || s.Index != it.last.At.Revision {
 			s.Conflict = command.ConflictOthers
 		}
 	case it.now == nil, s.Index == r.Mistake: // to bring a key back overwrites nothing

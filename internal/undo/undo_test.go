@@ -28,7 +28,7 @@ func TestWhatOthersHaveWrittenIsKept(t *testing.T) {
 	}{
 		"by its author":   {Request{Who: me}, "f/again=2 f/changed=0 f/deleted=0 f/later=0 f/locked=2 f/theirs=2 g=1", 3},
 		"without a token": {Request{}, "f/again=2 f/changed=1 f/deleted=0 f/later=0 f/locked=2 f/made=1 f/theirs=2 g=1", 5},
-		"the change":      {Request{Change: true}, "f/again=2 f/changed=0 f/deleted=0 f/locked=2 f/theirs=2 g=1", 2},
+		"the change":      {Request{Last: 4}, "f/again=2 f/changed=0 f/deleted=0 f/locked=2 f/theirs=2 g=1", 2},
 		"by force":        {Request{Force: true}, "f/again=0 f/changed=0 f/deleted=0 f/later=0 f/locked=2 g=1", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestWhatOthersHaveWrittenIsKept(t *testing.T) {
 					t.Errorf("the only change up to %d is %d, %v", through, only, err)
 				}
 			}
-			r.Prefix, r.Past = "f/", History(t.Context(), c, "f/", r.To, r.Change)
+			r.Prefix, r.Past = "f/", History(t.Context(), c, "f/", r.To, r.Last > 0)
 			for _, r.Apply = range []bool{false, true, true} {
 				sum, err := Run(t.Context(), c, r, func(steps []command.UndoStep) error {
 					if s := steps[0]; s.Key != "f/again" || s.Author.Accessor != other || s.Index != r.Index {

@@ -1,0 +1,225 @@
+package http
+
+import (
+	nethttp "net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// An option that promises something, such as waiting, a condition or a point in time, either works or is rejected. A route
+// declares the options that it implements, and checkOptions rejects the others before the handler runs. Each parameter
+// belongs to one of the following four sets, which say what happens on a route that does not declare it.
+var (
+	// paramsAlwaysChecked are rejected.
+	paramsAlwaysChecked = set(
+		paramCAS, paramAcquire, paramRelease, paramAwait, paramJournaled, paramRev, paramAt, paramChange, paramFrom, paramTo,
+		paramLimit, paramAfter, paramStream, paramInit,
+	) | paramsOfSelection | paramsUnimplemented
+	// paramsCheckedOnReads are rejected on GET. Writes are linearizable and do not block, and Consul's clients send these
+	// parameters with them.
+	paramsCheckedOnReads = set(paramConsistent, paramMaxStale, paramMinIndex, paramIndex)
+	// paramsCheckedOnWrites are rejected on all methods but GET, because the write would do something else than they say.
+	paramsCheckedOnWrites = set(paramFlags, paramSeparator)
+	// paramsHarmless are ignored. They promise nothing (stale, wait), or only affect the form of a response, or only have a
+	// meaning on their own routes.
+	paramsHarmless = paramsEverywhere | set(
+		paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
+		paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
+		paramServiceName, paramAuthMethod,
+	)
+)
+
+var (
+	// paramsOfSelection choose the changes that an undo reverts.
+	paramsOfSelection = set(paramAuthor, paramFirstRev, paramLastRev, paramSince, paramUntil)
+	// paramsOfWaits make a write wait for sites or journals.
+	paramsOfWaits = set(paramAwait, paramJournaled, paramWait)
+	// paramsOfConsistency are the parameters of a read that does not block.
+	paramsOfConsistency = paramsOfReads &^ set(paramIndex)
+	// paramsUnimplemented are implemented by no route, but users of other systems try them.
+	paramsUnimplemented = set(paramTTL, paramRate, paramDryRun)
+)
+
+// Request headers that promise something.
+const (
+	headerIdempotencyKey = "Idempotency-Key"
+	headerMinIndex       = "X-Holdfast-Min-Index"
+	ifUnmodifiedSince    = "If-Unmodified-Since"
+)
+
+// options says how a route treats options, in addition to route.params.
+type options struct {
+	// implemented is added to route.params.
+	implemented params
+	// tolerated are parameters that the route accepts without reading them.
+	tolerated params
+	// readBarrier says that the handler takes no read options. They are enforced before it runs.
+	readBarrier bool
+	// idempotent says that a request can safely be repeated if it has an Idempotency-Key.
+	idempotent bool
+	// conditional says that the route implements If-Match and If-None-Match.
+	conditional bool
+}
+
+// routeOptions returns the options of the routes that have any, by method and path.
+func routeOptions() map[string]options {
+	var (
+		idempotent = options{idempotent: true}
+		// Consul's clients send their query options to these status routes. Consul does not apply them there either.
+		consulStatus = options{tolerated: set(paramConsistent, paramIndex)}
+		clusterState = options{implemented: paramsOfConsistency, readBarrier: true}
+		// The plan of an undo is linearizable, which satisfies any bound.
+		undo    = options{implemented: paramsOfSelection | paramsOfWaits, tolerated: paramsOfConsistency}
+		restore = options{implemented: set(paramAuthor, paramFirstRev, paramLastRev) | paramsOfWaits}
+	)
+	return map[string]options{
+		"GET /v1/kv/*key":    {conditional: true},
+		"PUT /v1/kv/*key":    {conditional: true, idempotent: true},
+		"DELETE /v1/kv/*key": {conditional: true, idempotent: true, tolerated: set(paramFlags)},
+		"PUT /v1/txn":        idempotent,
+
+		"PUT /v1/session/create":      idempotent,
+		"PUT /v1/session/destroy/*id": idempotent, // by nature, as is a renewal
+		"PUT /v1/session/renew/*id":   idempotent,
+
+		"GET /v1/undo/*prefix":     undo,
+		"PUT /v1/undo/*prefix":     undo,
+		"POST /v1/restore/*prefix": restore,
+		"PUT /v1/restore/*prefix":  restore,
+
+		"PUT /v1/operator/autopilot/configuration": idempotent,
+		"PUT /v1/operator/tls":                     idempotent,
+		"PUT /v1/backup":                           idempotent,
+		"DELETE /v1/backup":                        idempotent,
+		"PUT /v1/replica/pause":                    idempotent, // by nature, as is resume
+		"PUT /v1/replica/resume":                   idempotent,
+
+		"GET /v1/status/leader":               consulStatus,
+		"GET /v1/status/peers":                consulStatus,
+		"GET /v1/agent/self":                  consulStatus,
+		"GET /v1/agent/members":               consulStatus,
+		"GET /v1/catalog/datacenters":         consulStatus,
+		"GET /v1/acl/replication":             consulStatus,
+		"GET /v1/operator/autopilot/health":   consulStatus,
+		"GET /v1/operator/autopilot/state":    consulStatus,
+		"GET /v1/operator/raft/configuration": {readBarrier: true},
+		"GET /v1/snapshot":                    {tolerated: set(paramIndex)},
+
+		"GET /v1/sites":            clusterState,
+		"GET /v1/replicas":         clusterState,
+		"GET /v1/journals":         clusterState,
+		"GET /v1/backup":           clusterState,
+		"GET /v1/jobs":             clusterState,
+		"GET /v1/jobs/:id":         clusterState,
+		"GET /v1/jobs/:id/results": clusterState,
+		"GET /v1/mirrors":          {implemented: paramsOfConsistency},
+	}
+}
+
+// withOptions completes the routes with their options.
+func withOptions(all []route) []route {
+	options := routeOptions()
+	for i := range all {
+		rt := &all[i]
+		rt.options = options[rt.method+" "+rt.path]
+		rt.params |= rt.implemented
+		switch {
+		case !rt.scoped(): // the web UI and the probes, to whose URLs browsers and monitors add what they like
+			continue
+		case rt.method == nethttp.MethodGet:
+			rt.rejected = paramsAlwaysChecked | paramsCheckedOnReads
+		default:
+			rt.rejected = paramsAlwaysChecked | paramsCheckedOnWrites
+		}
+		rt.rejected &^= rt.params | rt.tolerated
+	}
+	return all
+}
+
+// checkOptions rejects a request that has an option which its route would ignore.
+func (x *exchange) checkOptions(rt *route) error {
+	if unsupported := x.q.undeclared & rt.rejected; unsupported != 0 {
+		for p := range howManyParams {
+			if unsupported.has(p) && (p != paramAwait || !onlyAwaitsNone(x.r.URL)) {
+				return unsupportedParam(rt, p)
+			}
+		}
+	}
+	h, write := x.r.Header, rt.method != nethttp.MethodGet
+	var name string
+	switch {
+	case len(h) == 0:
+		return nil
+	case h[ifUnmodifiedSince] != nil:
+		name = ifUnmodifiedSince
+	case !rt.conditional && h[ifMatch] != nil:
+		name = ifMatch
+	case write && !rt.conditional && h[ifNoneMatch] != nil: // on a read, it only allows a shorter response
+		name = ifNoneMatch
+	case write && !rt.idempotent && h[headerIdempotencyKey] != nil:
+		name = headerIdempotencyKey
+	case rt.rejected.has(paramMinIndex) && headerValue(h, headerMinIndex) != "":
+		name = headerMinIndex
+	default:
+		return nil
+	}
+	return unsupportedOption(rt, "header", name)
+}
+
+// onlyAwaitsNone reports whether a request says await=none, which is true of any route that cannot wait.
+func onlyAwaitsNone(u *url.URL) bool {
+	values := u.Query()[paramNames[paramAwait]]
+	return len(values) == 1 && values[0] == "none"
+}
+
+func unsupportedParam(rt *route, p param) error {
+	switch {
+	case p == paramTTL && rt.fast:
+		return badRequest(`Unsupported parameter "ttl": keys do not expire`).
+			advise(`to have a key deleted after a timeout, acquire it with a session that has a TTL and "Behavior":"delete"`)
+	case p == paramDryRun && rt.params.has(paramAuthor):
+		return unsupportedOption(rt, "parameter", paramNames[p]).advise("GET /v1/undo and POST /v1/restore show the plan and change nothing")
+	}
+	return unsupportedOption(rt, "parameter", paramNames[p])
+}
+
+func unsupportedOption(rt *route, kind, name string) *problem {
+	path, _ := rt.base()
+	return badRequest("Unsupported " + kind + " " + strconv.Quote(name) + ": " + rt.method + " " + path + " does not implement it").
+		advise("remove it; GET /v1/openapi.json lists the options of each route")
+}
+
+// readBarrier waits until this node's state satisfies the consistency that the request asks for, if it asks for any.
+func (x *exchange) readBarrier() error {
+	o, err := x.readOptions()
+	if err == nil && (o.Mode == command.ReadConsistent || o.MaxStale > 0 || o.MinRevision > 0) {
+		_, err = x.node.Read(x.r.Context(), o, func(command.View) error { return nil })
+	}
+	return err
+}
+
+// awaitIndex implements blocking queries for a route whose X-Consul-Index is the revision of the whole store. It returns
+// at once if that is above the request's index, and otherwise when t changes or the wait is over.
+func (x *exchange) awaitIndex(t command.Target, o command.ReadOptions) error {
+	index, err := x.q.index()
+	if err != nil || index == 0 || x.q.has(paramRev) {
+		return err
+	}
+	_, err = x.block(t, o, func(v command.View) error { index = v.Revision(); return nil }, &index)
+	x.known = 0
+	return err
+}
+
+// boolean reads a parameter that is true if it has no value.
+func (q *query) boolean(p param) (bool, error) {
+	if q.get(p) == "" {
+		return q.has(p), nil
+	}
+	b, err := strconv.ParseBool(q.get(p))
+	if err != nil {
+		return false, badRequest("Invalid " + paramNames[p] + ": " + strconv.Quote(q.get(p)) + " is neither true nor false")
+	}
+	return b, nil
+}

@@ -1,0 +1,302 @@
+package http
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Abbreviations for promisesOfRoutes.
+const (
+	boundedRead  = "consistent max_stale min_index X-Holdfast-Min-Index "
+	blockingRead = boundedRead + "index "
+	waitingWrite = "await journaled "
+	ofConsul     = "~consistent ~index"
+	undoOptions  = waitingWrite + "index at rev change author first_rev last_rev since until "
+)
+
+// promisesOfRoutes declares, for every API route, which of the options that promise something it accepts. The route must
+// reject all others. It must also read those that it accepts, except the ones marked with ~, which need no action there.
+var promisesOfRoutes = map[string]string{
+	"GET /v1/kv/*key":    blockingRead + "rev limit ~after ~If-Match",
+	"PUT /v1/kv/*key":    waitingWrite + "cas flags acquire release If-Match If-None-Match Idempotency-Key",
+	"DELETE /v1/kv/*key": waitingWrite + "cas ~flags If-Match If-None-Match Idempotency-Key",
+	"PUT /v1/txn":        waitingWrite + "Idempotency-Key",
+
+	"GET /v1/search/*prefix":  blockingRead + "rev limit ~after",
+	"GET /v1/locks/*prefix":   blockingRead,
+	"GET /v1/bulk/*prefix":    blockingRead + "rev",
+	"PUT /v1/bulk/*prefix":    waitingWrite,
+	"GET /v1/history/*key":    blockingRead + "from to limit",
+	"GET /v1/changes/*prefix": blockingRead + "from to limit ~stream init",
+	"POST /v1/syntax/yaml":    "",
+
+	"PUT /v1/session/create":      waitingWrite + "Idempotency-Key",
+	"PUT /v1/session/destroy/*id": waitingWrite + "~Idempotency-Key",
+	"PUT /v1/session/renew/*id":   "~Idempotency-Key",
+	"GET /v1/session/info/*id":    blockingRead,
+	"GET /v1/session/list":        blockingRead,
+	"GET /v1/session/node/*name":  blockingRead,
+
+	"GET /v1/revision":         boundedRead + "at",
+	"GET /v1/undo/*prefix":     undoOptions + "~consistent ~max_stale ~min_index ~X-Holdfast-Min-Index",
+	"PUT /v1/undo/*prefix":     undoOptions,
+	"POST /v1/restore/*prefix": waitingWrite + "index author first_rev last_rev",
+	"PUT /v1/restore/*prefix":  waitingWrite + "index author first_rev last_rev",
+	"GET /v1/snapshot":         boundedRead + "~index",
+	"PUT /v1/snapshot":         "",
+
+	"GET /v1/journal/changes":        "after",
+	"GET /v1/journal/base":           "rev",
+	"GET /v1/journals":               boundedRead,
+	"PUT /v1/journal/state/*name":    "",
+	"DELETE /v1/journal/state/*name": "",
+	"GET /v1/backup":                 boundedRead,
+	"PUT /v1/backup":                 "Idempotency-Key",
+	"DELETE /v1/backup":              "Idempotency-Key",
+
+	"GET /v1/jobs":             boundedRead,
+	"POST /v1/jobs":            "",
+	"GET /v1/jobs/:id":         boundedRead,
+	"DELETE /v1/jobs/:id":      "",
+	"GET /v1/jobs/:id/results": boundedRead + "~after",
+	"PUT /v1/jobs/:id/pause":   "",
+	"PUT /v1/jobs/:id/resume":  "",
+	"PUT /v1/jobs/:id/switch":  "",
+	"GET /v1/mirrors":          boundedRead,
+	"DELETE /v1/mirrors/*id":   "",
+	"POST /v1/transfer":        "",
+
+	"PUT /v1/acl/bootstrap":           waitingWrite,
+	"GET /v1/acl/replication":         ofConsul,
+	"POST /v1/internal/acl/authorize": "",
+	"GET /v1/acl/tokens":              blockingRead,
+	"GET /v1/acl/token/*id":           blockingRead,
+	"PUT /v1/acl/token/*id":           waitingWrite + "cas",
+	"DELETE /v1/acl/token/*id":        waitingWrite + "cas",
+	"GET /v1/acl/policies":            blockingRead,
+	"GET /v1/acl/policy/*id":          blockingRead,
+	"PUT /v1/acl/policy/*id":          waitingWrite + "cas",
+	"DELETE /v1/acl/policy/*id":       waitingWrite + "cas",
+	"GET /v1/acl/roles":               blockingRead,
+	"GET /v1/acl/role/*id":            blockingRead,
+	"PUT /v1/acl/role/*id":            waitingWrite + "cas",
+	"DELETE /v1/acl/role/*id":         waitingWrite + "cas",
+
+	"GET /v1/status/leader":                    ofConsul,
+	"GET /v1/status/peers":                     ofConsul,
+	"GET /v1/agent/self":                       ofConsul,
+	"GET /v1/agent/members":                    ofConsul,
+	"GET /v1/catalog/datacenters":              ofConsul,
+	"GET /v1/operator/autopilot/health":        ofConsul,
+	"GET /v1/operator/autopilot/state":         ofConsul,
+	"GET /v1/operator/autopilot/configuration": boundedRead + "~index",
+	"PUT /v1/operator/autopilot/configuration": "cas Idempotency-Key",
+	"GET /v1/operator/raft/configuration":      boundedRead + "~index",
+	"DELETE /v1/operator/raft/peer":            "",
+	"POST /v1/operator/raft/transfer-leader":   "",
+	"POST /v1/operator/promote-site":           "",
+	"GET /v1/operator/tls":                     boundedRead,
+	"PUT /v1/operator/tls":                     "Idempotency-Key",
+
+	"GET /v1/sites":               blockingRead,
+	"GET /v1/sites/:name/applied": "index",
+	"GET /v1/lag":                 "",
+	"GET /v1/replica/status":      "",
+	"PUT /v1/replica/pause":       "~Idempotency-Key",
+	"PUT /v1/replica/resume":      "~Idempotency-Key",
+	"GET /v1/replicas":            boundedRead,
+	"GET /v1/multiplex":           "",
+	"GET /v1/openapi.json":        "not checked",
+	"GET /healthz":                "not checked",
+	"GET /readyz":                 "not checked",
+	"GET /metrics":                "not checked",
+	"GET /":                       "not checked",
+	"GET /ui/*file":               "not checked",
+}
+
+// stubBackups is enough for a request to reach the point where its options are read.
+type stubBackups struct {
+	Backups
+	awaited *uint64
+}
+
+func (stubBackups) CheckSettings(*command.BackupSettings) error { return nil }
+
+func (b stubBackups) AwaitJournals(_ context.Context, names []string, _ int, revision uint64, _ time.Duration) []string {
+	*b.awaited = revision
+	return names[:1]
+}
+
+func TestParams_EachHasOneRuleForOtherRoutes(t *testing.T) {
+	if howManyParams > 64 {
+		t.Fatal("the parameters no longer fit into a set")
+	}
+	for p := range howManyParams {
+		rules := slices.DeleteFunc([]params{paramsAlwaysChecked, paramsCheckedOnReads, paramsCheckedOnWrites, paramsHarmless}, func(s params) bool { return !s.has(p) })
+		if len(rules) != 1 {
+			t.Errorf("%s is in %d of the sets in options.go, want 1", paramNames[p], len(rules))
+		}
+	}
+}
+
+func TestRoutes_ImplementOrRejectEveryOption(t *testing.T) {
+	served := map[string]bool{}
+	for _, rt := range routes() {
+		name := rt.method + " " + rt.path
+		served[name] = true
+		declared, ok := promisesOfRoutes[name]
+		switch {
+		case !ok:
+			t.Errorf("%s is not declared in promisesOfRoutes", name)
+		case rt.scoped() == (declared == "not checked"):
+			t.Errorf("%s: its options are checked: %v, but it is declared as %q", name, rt.scoped(), declared)
+		case rt.scoped():
+			t.Run(name, func(t *testing.T) { tryOptions(t, rt, strings.Fields(declared)) })
+		}
+	}
+	for name := range promisesOfRoutes {
+		if !served[name] {
+			t.Errorf("%s is declared and not served", name)
+		}
+	}
+	for name := range routeOptions() {
+		if !served[name] {
+			t.Errorf("%s has options and is not served", name)
+		}
+	}
+}
+
+// tryOptions sends each option with an invalid value. A route that reads the option then fails with status 400.
+func tryOptions(t *testing.T, rt route, declared []string) {
+	checked, headers := paramsAlwaysChecked|paramsCheckedOnReads, []string{ifMatch, ifUnmodifiedSince, headerMinIndex}
+	if rt.method != "GET" {
+		checked, headers = paramsAlwaysChecked|paramsCheckedOnWrites, []string{ifMatch, ifUnmodifiedSince, ifNoneMatch, headerIdempotencyKey}
+	}
+	for _, option := range slices.Concat(paramNames[:], headers) {
+		p, isParam := paramsByName[option]
+		reads := slices.Contains(declared, option)
+		accepts := reads || slices.Contains(declared, "~"+option) || isParam && !checked.has(p)
+		if accepts && !reads {
+			if isParam && rt.rejected.has(p) || !isParam && strings.HasPrefix(askWithOption(t, rt, option).Body.String(), "Unsupported") {
+				t.Errorf("%s is rejected", option)
+			}
+			continue
+		}
+		w := askWithOption(t, rt, option)
+		body := w.Body.String()
+		switch rejected := strings.HasPrefix(body, "Unsupported") && strings.Contains(body, option); {
+		case !accepts && (w.Code != 400 || !rejected):
+			t.Errorf("%s is not declared, and not rejected: %d %.100s", option, w.Code, body)
+		case accepts && (w.Code != 400 || rejected || !strings.Contains(body, cmp.Or(complaints[option], "Invalid "+option))):
+			t.Errorf("%s is declared, but its invalid value was not noticed: %d %.100s", option, w.Code, body)
+		}
+	}
+}
+
+// complaints are the messages about invalid options that do not begin with "Invalid" and the option's name.
+var complaints = map[string]string{
+	"consistent": "Cannot specify ?stale with ?consistent", "acquire": "missing session", "release": "missing session",
+	headerMinIndex: "Invalid min_index",
+}
+
+// askWithOption sends an otherwise valid request to a new server.
+func askWithOption(t *testing.T, rt route, option string) *httptest.ResponseRecorder {
+	s := newGuarded(t)
+	if rt.path == bootstrapPath {
+		s.n = newFakeNode()
+		s.Server = newTestServer(t, s.n, func(c *Config) { c.ACL = s.cfg.ACL })
+	}
+	s.cfg.Backups = stubBackups{}
+	s.n.archive = func(func(uint64) io.Writer) error { return nil }
+	target := strings.NewReplacer("*key", "a", "*prefix", "a", "*id", newUUID(), ":id", "j", "*name", "n1", ":name", "home").Replace(rt.path)
+	body := cmp.Or(map[string]string{
+		"/v1/txn":          `[{"KV": {"Verb": "set", "Key": "a"}}]`,
+		"/v1/operator/tls": `{"Nodes": "optional"}`,
+	}[rt.path], "{}")
+	if base, open := rt.base(); open && strings.HasPrefix(base, "/v1/acl/") {
+		target, body = base, `{"Name": "x"}`
+		if strings.HasSuffix(base, "token") {
+			body = "{}"
+		}
+		if rt.method != "PUT" {
+			var made struct{ ID, AccessorID string }
+			s.json(&made, s.root, "PUT", base, body)
+			target += "/" + made.ID + made.AccessorID
+		}
+	}
+	query, headers := option+"=", []string{"X-Consul-Token", s.root}
+	switch _, isParam := paramsByName[option]; {
+	case !isParam:
+		query, headers = "", append(headers, option, "\x7f")
+	case option == "consistent":
+		query += "&stale"
+	case option == "index" || option == "min_index": // for which empty means none
+		query += "x"
+	case option == "until" && rt.params.has(paramUntil):
+		query += "&first_rev=1"
+	case option == "limit" && rt.fast:
+		query += "&recurse"
+	}
+	if rt.path == "/v1/revision" && option != "at" {
+		query += "&at=2026-03-01T14:05:00Z"
+	}
+	return ask(t, s, rt.method, target+"?"+query, body, headers...)
+}
+
+func TestPutKey_AcceptsTheExtrasOfConsulClients(t *testing.T) {
+	s := newTestServer(t, newFakeNode())
+	want(t, ask(t, s, "PUT", "/v1/kv/a?wait=1s&dc=dc1&stale&consistent&index=7&near=_agent&cached&relay-factor=1", "v"), 200, "true")
+	want(t, ask(t, s, "PUT", "/v1/kv/a?ttl=10s", "v"), 400, `Unsupported parameter "ttl": keys do not expire`)
+	want(t, ask(t, s, "PUT", "/v1/kv/a?cas=1&cas=0", "v"), 400, "Invalid cas: it is given more than once, with different values")
+}
+
+func TestGetKey_HonoursIfMatch(t *testing.T) {
+	n := newFakeNode()
+	put(n, "a", "v")
+	s := newTestServer(t, n)
+	want(t, ask(t, s, "GET", "/v1/kv/a?raw", nil, ifMatch, `"1"`), 200, "v")
+	want(t, ask(t, s, "GET", "/v1/kv/a?raw", nil, ifMatch, `"2"`), 412, "")
+	want(t, ask(t, s, "GET", "/v1/kv/b?raw", nil, ifMatch, "*"), 412, "")
+}
+
+func TestReads_BlockOnIndex(t *testing.T) {
+	for _, path := range []string{"/v1/history/a?", "/v1/bulk/?", "/v1/locks/?", "/v1/search/?q=v&", "/v1/changes/?from=1&"} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newFakeNode()
+			put(n, "a", "v")
+			done := make(chan *httptest.ResponseRecorder, 1)
+			go func() { done <- ask(t, newTestServer(t, n), "GET", path+"index=1", nil) }()
+			if synctest.Wait(); len(done) > 0 {
+				t.Fatalf("%s did not block", path)
+			}
+			began := time.Now()
+			put(n, "a", "v2")
+			if w := <-done; w.Code != 200 || w.Header().Get("X-Consul-Index") != "2" || time.Since(began) > 0 {
+				t.Errorf("%s: %d, index %s, after %v", path, w.Code, w.Header().Get("X-Consul-Index"), time.Since(began))
+			}
+		})
+	}
+}
+
+func TestPutBulk_WaitsForJournals(t *testing.T) {
+	n, awaited := newFakeNode(), new(uint64)
+	for _, name := range []string{"a", "b"} {
+		n.settings[command.SettingsOfJournals+name] = command.Setting{Name: command.SettingsOfJournals + name, Value: []byte("{}"), ModifyRevision: 1}
+	}
+	s := newTestServer(t, n, func(c *Config) { c.Backups = stubBackups{awaited: awaited} })
+	for journals, outcome := range map[string]string{"1:a,b": "done", "a,b": "timeout"} {
+		w := ask(t, s, "PUT", "/v1/bulk/?journaled="+journals, `{"key":"`+outcome+`","value":"eA=="}`)
+		if !strings.HasSuffix(w.Body.String(), `"Await":"`+outcome+`","Journaled":"a","Errors":[]}`+"\n") || *awaited != n.revision {
+			t.Errorf("%s: %d %s, waited for revision %d of %d", journals, w.Code, w.Body, *awaited, n.revision)
+		}
+	}
+}
