@@ -68,6 +68,9 @@ only the keys.`,
 			if raw && (recurse || keys || conn.json) {
 				return refuse("drop --raw, or the other", "--raw prints one value and does not go with --recurse, --keys or --json")
 			}
+			if separator != "" && !keys {
+				return refuse("add --keys, or remove --separator", "--separator only applies to --keys")
+			}
 			opts, err := reads.options(cmd)
 			if err != nil {
 				return err
@@ -240,6 +243,7 @@ var errCondition = errors.New("the key is at another revision")
 func newKVPut() *cobra.Command {
 	var (
 		conn       connectFlags
+		journaled  journaledFlags
 		cas, flags uint64
 	)
 	cmd := &cobra.Command{
@@ -250,6 +254,10 @@ standard input. It is on the disks of a majority of the voters when the command
 returns.`,
 		Args: exactArgs(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			opts, err := journaled.options(cmd)
+			if err != nil {
+				return err
+			}
 			value, err := valueOf(cmd, args[1])
 			if err != nil {
 				return err
@@ -258,11 +266,14 @@ returns.`,
 			if err != nil {
 				return err
 			}
-			opts := []client.WriteOption{client.Flags(flags)}
+			opts = append(opts, client.Flags(flags))
 			if cmd.Flags().Changed("cas") {
 				opts = append(opts, client.CAS(cas))
 			}
 			ok, meta, err := c.Put(cmd.Context(), args[0], value, opts...)
+			if err == nil && ok {
+				err = journaled.checkWrite(meta)
+			}
 			if err != nil {
 				return err
 			}
@@ -271,6 +282,7 @@ returns.`,
 	}
 	conn.add(cmd)
 	conn.addReason(cmd)
+	journaled.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "set it only if its ModifyIndex is this; 0: only if it does not exist")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "number to store beside the value")
 	return cmd
@@ -279,6 +291,7 @@ returns.`,
 func newKVDelete() *cobra.Command {
 	var (
 		conn         connectFlags
+		journaled    journaledFlags
 		recurse, all bool
 		cas          uint64
 	)
@@ -293,6 +306,13 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 			if recurse && conditional {
 				return refuse("drop one of them", "--cas is about one key and does not go with --recurse")
 			}
+			if all && !recurse {
+				return refuse("add --recurse, or remove --all", "--all only applies to --recurse")
+			}
+			opts, err := journaled.options(cmd)
+			if err != nil {
+				return err
+			}
 			if recurse && strings.Trim(args[0], "/") == "" && !all {
 				return refuse("add --all if that is meant", "%q is the beginning of all keys, and the store would be empty", args[0])
 			}
@@ -302,7 +322,10 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 			}
 			if recurse {
 				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
-				meta, err := c.DeleteTree(cmd.Context(), args[0])
+				meta, err := c.DeleteTree(cmd.Context(), args[0], opts...)
+				if err == nil {
+					err = journaled.checkWrite(meta)
+				}
 				if err != nil {
 					return err
 				}
@@ -311,12 +334,14 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 				}
 				return reportWrite(cmd, conn, fmt.Sprintf("deleted all keys under %q", args[0]), args[0], true, meta)
 			}
-			var opts []client.WriteOption
 			if conditional {
 				opts = append(opts, client.CAS(cas))
 			}
 			_, _, absent := c.Get(cmd.Context(), args[0], client.Consistent())
 			ok, meta, err := c.Delete(cmd.Context(), args[0], opts...)
+			if err == nil && ok {
+				err = journaled.checkWrite(meta)
+			}
 			if err != nil {
 				return err
 			}
@@ -328,6 +353,7 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 	}
 	conn.add(cmd)
 	conn.addReason(cmd)
+	journaled.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
 	cmd.Flags().BoolVar(&all, "all", false, "with --recurse \"\": delete all keys there are")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "delete it only if its ModifyIndex is this")

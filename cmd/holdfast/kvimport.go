@@ -31,10 +31,11 @@ type importReport struct {
 
 func newKVImport() *cobra.Command {
 	var (
-		conn    connectFlags
-		prefix  string
-		timeout time.Duration
-		batch   byteSize = client.DefaultBatchBytes
+		conn      connectFlags
+		journaled journaledFlags
+		prefix    string
+		timeout   time.Duration
+		batch     byteSize = client.DefaultBatchBytes
 	)
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
@@ -57,6 +58,10 @@ change nothing.`,
 			if batch < 1 {
 				return refuse("give a size such as 4MiB", "--batch %v is not a size", batch)
 			}
+			opts, err := journaled.options(cmd)
+			if err != nil {
+				return err
+			}
 			in, err := openSource(cmd, cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-"))
 			if err != nil {
 				return err
@@ -76,6 +81,7 @@ change nothing.`,
 			done, err := c.Import(cmd.Context(), parsePairs(counted), client.ImportOptions{
 				Prefix:     prefix,
 				BatchBytes: int(batch),
+				WaitFor:    opts,
 				Patience:   timeout,
 				Progress:   func(r client.ImportResult) { last = r; p.show(state("")) },
 				Retrying:   func(err error, _ time.Duration) { p.show(state(err.Error())) },
@@ -83,6 +89,9 @@ change nothing.`,
 			p.clear()
 			if err != nil {
 				return stoppedImport(err, done)
+			}
+			if err := journaled.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
+				return err
 			}
 			report := importReport{Records: done.Records, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.elapsed().Seconds()}
 			retries := ""
@@ -96,6 +105,7 @@ change nothing.`,
 	}
 	conn.add(cmd)
 	conn.addReason(cmd)
+	journaled.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "put this before every key")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "give up after this long without progress")
 	cmd.Flags().Var(&batch, "batch", "send at most about this much per request")

@@ -56,6 +56,9 @@ when the lock was lost; 4 with --try when somebody else has it; 1 on other failu
 			if opts.TTL < 0 || delay < 0 {
 				return refuse("give a duration such as 15s", "--ttl and --lock-delay must not be negative")
 			}
+			if opts.TTL == 0 { // which the client would replace by its default
+				return refuse("give a duration such as 15s", "--ttl 0 is not supported, because the lock would outlive this process")
+			}
 			if cmd.Flags().Changed("lock-delay") {
 				opts.LockDelay = &delay
 			}

@@ -48,6 +48,9 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 	if err := inherit(cmd); err != nil {
 		return err
 	}
+	if err := rejectEmptyFlags(cmd); err != nil {
+		return err
+	}
 	if err := applySettings(cmd); err != nil {
 		return err
 	}

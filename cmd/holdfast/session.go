@@ -73,7 +73,10 @@ type destroyReport struct {
 }
 
 func newSessionDestroy() *cobra.Command {
-	var conn connectFlags
+	var (
+		conn      connectFlags
+		journaled journaledFlags
+	)
 	cmd := &cobra.Command{
 		Use:   "destroy ID",
 		Short: "End a session",
@@ -84,13 +87,20 @@ cannot be locked for its lock-delay. It is no error if there is no such session.
 			if args[0] == "" {
 				return refuse("session list shows the IDs", "the ID is empty")
 			}
+			opts, err := journaled.options(cmd)
+			if err != nil {
+				return err
+			}
 			c, err := conn.open()
 			if err != nil {
 				return err
 			}
 			// The answer to the request is the same for a session that there is not.
 			_, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
-			meta, err := c.DestroySession(cmd.Context(), args[0])
+			meta, err := c.DestroySessionWith(cmd.Context(), args[0], opts...)
+			if err == nil {
+				err = journaled.checkWrite(meta)
+			}
 			if err != nil {
 				return err
 			}
@@ -103,5 +113,6 @@ cannot be locked for its lock-delay. It is no error if there is no such session.
 		},
 	}
 	conn.add(cmd)
+	journaled.add(cmd)
 	return cmd
 }

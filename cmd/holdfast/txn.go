@@ -24,7 +24,10 @@ type txnReport struct {
 var errTxn = errors.New("transaction was not carried out")
 
 func newTxn() *cobra.Command {
-	var conn connectFlags
+	var (
+		conn      connectFlags
+		journaled journaledFlags
+	)
 	cmd := &cobra.Command{
 		Use:   "txn FILE",
 		Short: "Carry out several operations in one step, all or none",
@@ -37,6 +40,10 @@ input, is a JSON array of operations as PUT /v1/txn takes it, with values in bas
 Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is not known.`,
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			opts, err := journaled.options(cmd)
+			if err != nil {
+				return err
+			}
 			source := args[0]
 			if source != "-" {
 				source = "@" + source
@@ -53,7 +60,10 @@ Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is 
 			if err != nil {
 				return err
 			}
-			res, meta, err := c.Txn(cmd.Context(), ops)
+			res, meta, err := c.Txn(cmd.Context(), ops, opts...)
+			if err == nil && res.OK {
+				err = journaled.checkWrite(meta)
+			}
 			if err != nil {
 				return err
 			}
@@ -62,6 +72,7 @@ Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is 
 	}
 	conn.add(cmd)
 	conn.addReason(cmd)
+	journaled.add(cmd)
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ type undoFlags struct {
 	conn        connectFlags
 	files       journalFlags
 	when        momentFlags
+	journaled   journaledFlags // of undo only
 	dryRun, yes bool
 	output      string // of restore: a file instead of the cluster
 }
@@ -44,46 +46,61 @@ func newUndo() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "undo PREFIX",
-		Short: "Take a folder back to an earlier moment, or undo one change",
-		Long: `Take the keys that begin with PREFIX ("" is all) back to a time or revision, or undo one
-change, while the cluster serves. It shows the difference and asks. The past comes from
-history, else from the cluster's backup, or from what --from names.
+		Short: "Revert a key prefix to a point in time, or undo selected changes",
+		Long: `Revert the keys that begin with PREFIX ("" is all keys) while the cluster keeps serving.
+The command shows its plan and asks for confirmation. Old values come from history, from
+the cluster's backup if history is too short, or from --from.
 
-Deleted keys come back. A value is overwritten or deleted only if it is of the --change,
-of the only change since, or of your own token. Others are named as conflicts and kept,
-unless --force is given; locked keys are always kept.
+--to and --rev go back to a point in time. Deleted keys are recreated. A value is
+overwritten or deleted only if your own token wrote it, or if the prefix has had just one
+change since.
 
-Exit status: 0 the keys are as they were, 1 conflicts are left or it was refused, 2 it
-broke off.`,
-		Args:    exactArgs(1, 1),
-		PreRunE: notEmpty("from"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			switch err := f.when.parse(cmd); {
-			case err != nil:
+--change, --first-rev, --last-rev, --since, --until and --author select changes to undo,
+and a range can be combined with an author. Each key gets the value that it had before its
+first selected change, unless it has also had a change since then that is not selected.
+
+All other keys that differ are conflicts, and are kept unless you give --force. Locked
+keys are always kept.
+
+Exit status: 0 on success, 1 if conflicts remain or the request was rejected, 2 if the
+undo was interrupted or --journaled was not satisfied.`,
+		Example: `  holdfast undo app/ --to 14:05
+  holdfast undo app/ --author deploy --since '30m ago'
+  holdfast undo app/ --first-rev 120 --last-rev 180 --dry-run`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if o.WaitFor, err = f.journaled.options(cmd); err != nil {
 				return err
-			case o.Change > 0 && (f.when.given() || f.files.place != ""):
-				return refuse("drop one of them", "--change goes with none of --to, --rev and --from")
-			case o.Change == 0 && !f.when.given() && f.files.place == "":
-				return refuse("give --to with a time "+timeHelp+", or --rev or --change", "it is not said what to undo")
+			}
+			if err := f.parseTarget(cmd, &o); err != nil {
+				return err
 			}
 			c, err := f.conn.open()
-			if err != nil {
+			switch {
+			case err != nil:
 				return err
-			}
-			if f.files.place == "" {
-				o.Time, o.Revision = f.when.time, f.when.revision
+			case f.files.place == "":
 				return f.undo(cmd, c, args[0], o)
+			case selectsChanges(cmd):
+				return f.undoFromJournal(cmd, c, args[0], o)
 			}
 			return f.withArchive(cmd, &args[0], func(a archived) error {
-				o.Archive = a.file
+				o.Archive, o.Time, o.Revision = a.file, time.Time{}, 0
 				return f.undo(cmd, c, args[0], o)
 			})
 		},
 	}
 	f.add(cmd, "to")
-	cmd.Flags().Uint64Var(&o.Change, "change", 0, "undo only this revision, as holdfast kv history shows it")
-	cmd.Flags().BoolVar(&o.Force, "force", false, "also overwrite what others have written since")
-	cmd.Flags().Uint64Var(&o.Index, "resume", 0, "go on with an undo that broke off, by the number that it gave")
+	f.journaled.add(cmd)
+	fs := cmd.Flags()
+	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")
+	fs.Uint64Var(&o.FirstRevision, "first-rev", 0, "first revision to undo")
+	fs.Uint64Var(&o.LastRevision, "last-rev", 0, "last revision to undo (default: the current one)")
+	fs.String("since", "", "undo the changes made after this time, "+timeHelp)
+	fs.String("until", "", "undo the changes made up to this time (default: now)")
+	fs.StringVar(&o.Author, "author", "", "undo only this author's changes: a token's description or accessor ID, an IP address, or reason:TEXT")
+	fs.BoolVar(&o.Force, "force", false, "also overwrite keys that others have changed since")
+	fs.Uint64Var(&o.Index, "resume", 0, "index of an interrupted undo to continue, as its error message gave it")
 	return cmd
 }
 
@@ -96,12 +113,19 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	if err != nil {
 		return err
 	}
-	if !f.dryRun && sum.Changes() > 0 {
-		if err := agree(cmd, f.yes, "change "+units.Plural(sum.Changes(), "key")); err != nil {
+	resumed := o.Index > 0
+	if sum.Changes()+sum.Conflicts == 0 && plan.Selection == nil && o.Change == 0 && !resumed {
+		if err := checkPrefixExists(cmd, c, prefix, plan); err != nil {
 			return err
 		}
-		o.Index = plan.Index
-		if sum, err = f.carryOut(cmd, c, prefix, o, sum); err != nil {
+	}
+	// Without changes, a resumed undo may still have to wait for the journals.
+	carriedOut := !f.dryRun && (sum.Changes() > 0 || len(o.WaitFor) > 0)
+	if carriedOut {
+		if err := agree(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
+			return err
+		}
+		if sum, err = f.carryOut(cmd, c, prefix, pinned(o, plan), plan, sum); err != nil {
 			return err
 		}
 		if !f.conn.json {
@@ -111,10 +135,39 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	if f.conn.json {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum})
 	}
+	if err == nil && carriedOut {
+		err = f.journaled.check(sum.Awaited, max(sum.Index, plan.Index))
+	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
 		err = refuse("undo --force overwrites what is not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
+}
+
+// checkPrefixExists fails if a prefix whose plan is empty has no keys. It then had none in the past either, so it is
+// probably mistyped.
+func checkPrefixExists(cmd *cobra.Command, c *client.Client, prefix string, plan command.UndoPlan) error {
+	if prefix == "" {
+		return nil
+	}
+	keys, _, err := c.Count(cmd.Context(), prefix, client.Stale(), client.MinIndex(plan.Index, 0))
+	if err != nil || keys > 0 {
+		return err
+	}
+	return refuse("check the prefix with holdfast kv list --separator /", "%w", &command.Error{
+		Code:    command.ErrKeyNotFound.Code,
+		Message: fmt.Sprintf("no key begins with %q, neither now nor at revision %d", prefix, plan.To.Revision),
+	})
+}
+
+// pinned returns options that do exactly what a plan has shown, at whichever node and however much later.
+func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
+	o.Index = plan.Index
+	if s := plan.Selection; s != nil {
+		o.Time, o.Since, o.Until, o.Revision, o.Change = time.Time{}, time.Time{}, time.Time{}, 0, 0
+		o.FirstRevision, o.LastRevision = s.First, s.Last
+	}
+	return o
 }
 
 func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
@@ -127,8 +180,12 @@ func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix stri
 			}
 			return f.printStep(w, s)
 		}
-		if o.Archive == nil {
-			o.Plan = func(p command.UndoPlan) { tellMoment(cmd, p.To, p.Source) }
+		o.Plan = func(p command.UndoPlan) {
+			if p.Selection != nil {
+				tellSelection(cmd, p)
+			} else if o.Archive == nil {
+				tellMoment(cmd, p.To, p.Source)
+			}
 		}
 		if plan, sum, err = c.Undo(cmd.Context(), prefix, o); err != nil || f.conn.json {
 			return err
@@ -143,10 +200,11 @@ func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix stri
 }
 
 // carryOut goes on by itself, a few times, when a node or the leader is lost.
-func (f *undoFlags) carryOut(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, planned command.UndoSummary) (sum command.UndoSummary, err error) {
+func (f *undoFlags) carryOut(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, plan command.UndoPlan, planned command.UndoSummary) (sum command.UndoSummary, err error) {
 	p := newProgress(cmd.ErrOrStderr())
 	defer p.clear()
 	var far transfer
+	started := false // some try may have written
 	o.Step = func(s command.UndoStep) error {
 		far.records, far.done, far.bytes = far.records+1, far.done+1, far.bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
 		if p.show(far); s.Conflict != command.ConflictMeanwhile {
@@ -158,21 +216,55 @@ func (f *undoFlags) carryOut(cmd *cobra.Command, c *client.Client, prefix string
 	for range 5 {
 		far = transfer{total: int64(planned.Changes() + planned.Conflicts)}
 		_, sum, err = c.Undo(cmd.Context(), prefix, o)
+		started = started || far.done > 0 || errors.Is(err, command.ErrOutcomeUnknown)
 		if !errors.Is(err, command.ErrOutcomeUnknown) && !errors.Is(err, command.ErrStopping) && !errors.Is(err, command.ErrNoLeader) {
 			break
 		}
 	}
-	if err == nil || exitStatus(err) != unanswered && far.done == 0 {
+	if err == nil || exitStatus(err) != unanswered && !started {
 		return sum, err
 	}
-	again := "the same command"
-	if cmd.Flags().Lookup("resume") != nil {
-		again += fmt.Sprint(" with --resume ", o.Index)
+	state := "the undo was interrupted, and may be partly done"
+	if outOfSpace(err) && !started {
+		state = "the undo has changed nothing"
 	}
-	if f.when.text != "" { // "10m ago" will be another time
+	return sum, withStatus(unanswered, refuse(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err))
+}
+
+func outOfSpace(err error) bool {
+	return errors.Is(err, command.ErrDiskFull) || errors.Is(err, command.ErrDataFull)
+}
+
+// howToContinue returns the remedy for an interrupted undo. It only promises --resume if the old values will still be there.
+func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix string, plan command.UndoPlan, cause error) string {
+	again := "run the same command"
+	if cmd.Flags().Lookup("resume") != nil {
+		again += fmt.Sprint(" with --resume ", plan.Index)
+	}
+	if s := plan.Selection; s != nil {
+		again += fmt.Sprintf(", and with --first-rev %d --last-rev %d as its only range,", s.First, s.Last)
+	} else if f.when.text != "" { // "10m ago" will be another time
 		again += fmt.Sprintf(" and --%s %s", f.when.flag, f.when.time.Format(time.RFC3339Nano))
 	}
-	return sum, withStatus(unanswered, refuse(again+" does the rest", "it broke off, and a part may be done: %w", err))
+	if again += " to do the rest"; outOfSpace(cause) {
+		again = "free some space, then " + again
+	}
+	if plan.Source != "history" {
+		return again
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(cmd.Context()), 3*time.Second)
+	defer cancel()
+	if b, err := c.Backup(ctx); err == nil && b.Settings != nil {
+		return again
+	}
+	revision := plan.To.Revision
+	switch _, _, err := c.Count(ctx, prefix, client.AtRevision(revision, 0)); {
+	case errors.Is(err, command.ErrCompacted):
+		return fmt.Sprintf("revision %d is no longer in history, so the rest needs a backup, or --from with a journal or snapshot file", revision)
+	case errors.Is(cause, command.ErrDiskFull):
+		return fmt.Sprintf("a full disk makes the cluster drop history, so save the old values now with holdfast kv export %q --rev %d -o FILE, then free some space and undo again", prefix, revision)
+	}
+	return fmt.Sprintf("%s, while revision %d is still in history", again, revision)
 }
 
 func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {

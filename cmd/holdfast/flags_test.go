@@ -1,0 +1,222 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// commandFlags declares how the flags of one command are checked.
+type commandFlags struct {
+	// mayBeEmpty lists the flags that accept an empty value, besides those in emptyEverywhere. "*" is all text flags.
+	mayBeEmpty string
+	// args make the command succeed against stubNode. If they are set, each flag must change the requests or the output,
+	// or be rejected, except those in unobservable.
+	args         []string
+	unobservable string
+}
+
+// emptyEverywhere matches the flags for which empty means no credential, no text or all keys.
+var emptyEverywhere = regexp.MustCompile(`(^|-)(token|token-file|ca-file|ca-path|client-cert|client-key|tls-server-name|identity-file|http-addr|reason|description|prefix|separator)$`)
+
+// declaredCommands has an entry for every command that has flags.
+var declaredCommands = map[string]commandFlags{
+	"kv get":          {args: []string{"a"}},
+	"kv list":         {args: []string{"a"}, unobservable: "keys"}, // the default
+	"kv put":          {args: []string{"a", "v"}},
+	"kv delete":       {args: []string{"a"}},
+	"kv history":      {args: []string{"a"}},
+	"kv watch":        {args: []string{"a"}, mayBeEmpty: "after"},
+	"kv export":       {args: []string{"a"}},
+	"kv import":       {args: []string{"-"}, unobservable: "timeout batch"}, // need a failing node, and a large input
+	"txn":             {args: []string{"-"}},
+	"session list":    {args: []string{}},
+	"session destroy": {args: []string{"id"}},
+	"undo":            {args: []string{"a", "--rev", "1"}},
+
+	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
+	"agent": {mayBeEmpty: "*"}, "rejoin": {mayBeEmpty: "*"}, "dev": {}, "dev status": {}, "check": {}, "bench": {}, "lock": {},
+	"acl bootstrap": {}, "acl can": {}, "acl reset": {},
+	"acl policy delete": {}, "acl policy list": {}, "acl policy put": {}, "acl policy read": {},
+	"acl role delete": {}, "acl role list": {}, "acl role put": {mayBeEmpty: "*"},
+	"acl token create": {}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {mayBeEmpty: "*"},
+	"backup off": {}, "backup set": {mayBeEmpty: "recipient"}, "backup status": {}, "restore": {},
+	"journal": {}, "journal forget": {}, "journal print": {}, "journal verify": {}, "journal write": {}, "journals": {},
+	"snapshot inspect": {}, "snapshot restore": {}, "snapshot save": {},
+	"compare": {}, "export": {}, "import": {}, "send": {}, "mirror": {}, "mirrors": {}, "mirrors release": {},
+	"jobs": {}, "jobs end": {}, "jobs follow": {}, "jobs list": {}, "jobs pause": {}, "jobs resume": {}, "jobs show": {}, "jobs switch": {},
+	"operator autopilot get-config": {}, "operator autopilot health": {}, "operator autopilot set-config": {}, "operator autopilot state": {},
+	"operator ca": {}, "operator join-token": {}, "operator list-peers": {}, "operator promote-site": {}, "operator remove-peer": {},
+	"operator tls": {}, "operator transfer-leader": {},
+	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
+	"doctor": {}, "support-bundle": {}, "version": {},
+}
+
+// eachFlag calls fn for every flag of every command below cmd.
+func eachFlag(cmd *cobra.Command, fn func(command string, f *pflag.Flag)) {
+	for _, sub := range cmd.Commands() {
+		sub.LocalFlags().VisitAll(func(f *pflag.Flag) { fn(strings.TrimPrefix(sub.CommandPath(), "holdfast "), f) })
+		eachFlag(sub, fn)
+	}
+}
+
+func TestFlags_EmptyValuesAreRejectedUnlessDeclared(t *testing.T) {
+	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
+		declared, ok := declaredCommands[command]
+		if !ok {
+			t.Errorf("%q is not in declaredCommands", command)
+			return
+		}
+		root := newRoot(nil)
+		cmd, _, _ := root.Find(strings.Fields(command))
+		cmd.Args, cmd.PreRunE, cmd.RunE = cobra.ArbitraryArgs, nil, func(*cobra.Command, []string) error { return nil }
+		root.SetArgs(append(strings.Fields(command), "--"+f.Name+"="))
+		err := root.Execute()
+		allowed := declared.mayBeEmpty == "*" || emptyEverywhere.MatchString(f.Name) || slices.Contains(strings.Fields(declared.mayBeEmpty), f.Name)
+		switch {
+		case allowed && strings.HasPrefix(f.Value.Type(), "string"):
+			if err != nil {
+				t.Errorf("%s --%s= is rejected: %v", command, f.Name, err)
+			}
+		case err == nil && !allowed, err != nil && !strings.Contains(err.Error(), "--"+f.Name):
+			t.Errorf("%s --%s= is not rejected by name: %v", command, f.Name, err)
+		}
+	})
+}
+
+// stubNode gives each request a fixed response, and records it. Like an old node, it does not wait for journals.
+type stubNode struct {
+	mu       sync.Mutex
+	requests []string
+	// respond, unless nil, may write the response instead, and reports whether it did.
+	respond func(http.ResponseWriter, *http.Request) bool
+}
+
+func newStubNode(t *testing.T, respond func(http.ResponseWriter, *http.Request) bool) *stubNode {
+	n := &stubNode{respond: respond}
+	s := httptest.NewServer(n)
+	t.Cleanup(s.Close)
+	t.Setenv("HOLDFAST_HTTP_ADDR", s.Listener.Addr().String())
+	return n
+}
+
+func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	_, _ = io.Copy(io.Discard, r.Body)
+	if r.URL.Path == "/v1/multiplex" || r.URL.Path == "/healthz" {
+		return
+	}
+	n.mu.Lock()
+	n.requests = append(n.requests, fmt.Sprintln(r.Method, r.URL, r.Header["X-Consul-Token"], r.Header["X-Holdfast-Reason"], r.Header["Last-Event-Id"]))
+	n.mu.Unlock()
+	w.Header().Set("X-Consul-Index", "9")
+	w.Header().Set("X-Holdfast-Applied", "9")
+	if n.respond != nil && n.respond(w, r) {
+		return
+	}
+	body := "true"
+	switch area, read := strings.Split(r.URL.Path, "/")[2], r.Method == "GET"; {
+	case area == "changes":
+		w.WriteHeader(http.StatusBadRequest) // which ends a watch
+	case area == "undo":
+		body = `{"Plan":{"To":{"Revision":1},"Source":"history","Index":9}} {"Summary":{"Reverted":1},"Errors":[]}`
+	case area == "txn":
+		body = "{}"
+	case area == "bulk" && !read:
+		body = `{"Done":1,"Index":9,"Errors":[]}`
+	case area == "kv" && r.URL.Query().Has("keys"):
+		body = `["a"]`
+	case area == "history":
+		body = `[{"Index":9,"Op":"put","KV":{"Key":"a"}}]`
+	case read:
+		body = `[{"Key":"a","Value":"dg=="}]`
+	}
+	_, _ = io.WriteString(w, body)
+}
+
+// take returns the requests since its last call.
+func (n *stubNode) take() []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	requests := n.requests
+	n.requests = nil
+	return requests
+}
+
+// stubInput is what a command reads from standard input.
+func stubInput(command string) string {
+	if command == "txn" {
+		return `[{"KV":{"Verb":"set","Key":"a"}}]`
+	}
+	return `{"key":"a","value":"dg=="}`
+}
+
+func TestFlags_HaveAnEffectOrAreRejected(t *testing.T) {
+	t.Chdir(t.TempDir())
+	n, timing := newStubNode(t, nil), regexp.MustCompile(` in \S+ \(.*/s\)`)
+	observe := func(command string, flags ...string) string {
+		args := slices.Concat(strings.Fields(command), declaredCommands[command].args, flags)
+		if command == "undo" && !slices.Contains(flags, "--yes=true") {
+			args = append(args, "--yes") // so that the write is seen too
+		} else if command == "undo" {
+			args = args[:len(args)-1] // the effect of --yes is seen by leaving it out
+		}
+		r := cli(t, stubInput(command), args...)
+		return fmt.Sprintln(n.take(), r.status, timing.ReplaceAllString(r.out, ""), r.err)
+	}
+	connection := newRoot(nil).Flags()
+	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
+		declared := declaredCommands[command]
+		shared := connection.Lookup(f.Name) != nil && f.Name != "token" && f.Name != "json"
+		if declared.args == nil || shared || slices.Contains(strings.Fields(declared.unobservable), f.Name) {
+			return
+		}
+		value, ok := map[string]string{"bool": "true", "duration": "7s"}[f.Value.Type()]
+		if !ok {
+			value = "7"
+		}
+		without := observe(command)
+		if again := observe(command); again != without {
+			t.Fatalf("%s is not repeatable:\n%s%s", command, without, again)
+		}
+		if observe(command, "--"+f.Name+"="+value) == without {
+			t.Errorf("%s --%s=%s is accepted and changes nothing: %s", command, f.Name, value, without)
+		}
+	})
+}
+
+func TestJournaled_FailsUnlessTheNodeConfirms(t *testing.T) {
+	n := newStubNode(t, nil)
+	for _, command := range []string{"kv put", "kv delete", "kv import", "txn", "session destroy", "undo"} {
+		args := slices.Concat(strings.Fields(command), declaredCommands[command].args, []string{"--journaled", "1:a,b", "--wait", "3s"})
+		if command == "undo" {
+			args = append(args, "--yes")
+		}
+		r, requests := cli(t, stubInput(command), args...), n.take()
+		if last := requests[len(requests)-1]; !strings.Contains(last, "journaled=1%3Aa%2Cb") || !strings.Contains(last, "wait=3s") {
+			t.Errorf("%s sent %s", command, last)
+		}
+		if r.status != unanswered || !strings.Contains(r.err, "committed at index 9, but --journaled 1:a,b is not satisfied") {
+			t.Errorf("%s: %+v", command, r)
+		}
+	}
+}
+
+func TestTZ_InvalidZoneIsNeverTakenForUTC(t *testing.T) {
+	newStubNode(t, nil)
+	t.Setenv("TZ", "Europe/Berln")
+	if r := cli(t, "", "undo", "a", "--to", "14:05", "--yes"); r.status != 1 || !strings.Contains(r.err, "a time without a zone cannot be read") {
+		t.Errorf("reading a time: %+v", r)
+	}
+	if r := cli(t, "", "kv", "history", "a"); r.status != 0 || !strings.Contains(r.err, "times are shown in UTC") {
+		t.Errorf("printing a time: %+v", r)
+	}
+}

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// givenFlags returns those of the named flags that are on the command line, with their dashes.
+func givenFlags(cmd *cobra.Command, names ...string) (given []string) {
+	for _, name := range names {
+		if cmd.Flags().Changed(name) {
+			given = append(given, "--"+name)
+		}
+	}
+	return given
+}
+
+// selectsChanges reports whether an undo selects changes, as opposed to going back to a point in time.
+func selectsChanges(cmd *cobra.Command) bool {
+	return len(givenFlags(cmd, "change", "first-rev", "last-rev", "since", "until", "author")) > 0
+}
+
+// parseTarget checks the flags that say what to undo, and completes o with them.
+func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err error) {
+	for _, name := range []string{"change", "first-rev", "last-rev", "resume"} {
+		if n, _ := cmd.Flags().GetUint64(name); n == 0 && cmd.Flags().Changed(name) {
+			return refuse("give 1 or more", "--%s 0 is not a revision", name)
+		}
+	}
+	starts, ends := givenFlags(cmd, "to", "rev", "change", "first-rev", "since"), givenFlags(cmd, "change", "last-rev", "until")
+	switch {
+	case len(starts) > 1:
+		return refuse("remove one of them", "%s and %s both say where the undo starts", starts[0], starts[1])
+	case len(ends) > 1:
+		return refuse("remove one of them", "%s and %s both say where the range ends", ends[0], ends[1])
+	case len(starts) == 0 && len(ends) > 0 && o.Author == "":
+		return refuse("add --first-rev or --since", "%s needs the start of the range", ends[0])
+	case len(starts) == 0 && o.Author == "" && f.files.place == "":
+		return refuse("give --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "no flag says what to undo")
+	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
+		return refuse("swap them", "--last-rev is below --first-rev")
+	case f.files.identityFile != "" && f.files.place == "":
+		return refuse("add --from, or set the key on the nodes with holdfast backup set --identity-file", "--identity-file only applies to --from")
+	}
+	if err := f.when.parse(cmd); err != nil {
+		return err
+	}
+	o.Time, o.Revision = f.when.time, f.when.revision
+	if o.Since, err = pastTime(cmd, "since"); err != nil {
+		return err
+	}
+	o.Until, err = pastTime(cmd, "until")
+	return err
+}
+
+// pastTime reads a flag that is a time in the past, and prints how it was understood. It is zero if the flag is absent.
+func pastTime(cmd *cobra.Command, flag string) (time.Time, error) {
+	text, _ := cmd.Flags().GetString(flag)
+	t, err := parseTimeFlag("--"+flag, text)
+	switch {
+	case err != nil || t.IsZero():
+	case t.After(time.Now()):
+		err = refuse("check the date, or add the zone", "--%s %s is in the future", flag, zoned(t))
+	default:
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", text, t.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
+	}
+	return t, err
+}
+
+// tellSelection prints which changes a plan has selected.
+func tellSelection(cmd *cobra.Command, p command.UndoPlan) {
+	by := ""
+	if p.Selection.Author != "" {
+		by = fmt.Sprintf(" by %q", p.Selection.Author)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "undoing the changes%s in revisions %d to %d, from %s\n", by, p.Selection.First, p.Selection.Last, p.Source)
+	if len(p.To.Also) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed the start time after revisions %v; use --first-rev to choose\n", p.To.Also)
+	}
+}
+
+// undoFromJournal runs an undo that selects from the journal in --from. The node cannot read that journal, so the changes
+// in the range are written to a temporary file and uploaded.
+func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
+	if info, err := os.Stat(f.files.place); f.files.place == "-" || err == nil && !info.IsDir() {
+		return refuse("give the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.place)
+	}
+	file, err := store.Scratch{}.Create()
+	if err != nil {
+		return refuse("name a directory with space in TMPDIR", "%w", err)
+	}
+	defer file.Close()
+	first, last, err := f.writeChanges(cmd, prefix, o, file)
+	if errors.Is(err, syscall.ENOSPC) {
+		return refuse("name a directory with more space in TMPDIR", "%w", err)
+	} else if err != nil {
+		return withKeyRemedy(err)
+	}
+	return f.undo(cmd, c, prefix, client.UndoOptions{
+		Changes: file.Reader(), FirstRevision: first, LastRevision: last,
+		Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor,
+	})
+}
+
+// writeChanges writes the journal's changes under a prefix up to the end of the selected range, and returns that range.
+func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.UndoOptions, to io.Writer) (first, last uint64, err error) {
+	ctx := cmd.Context()
+	r, err := f.files.open(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer r.Close()
+	start, end, err := findRange(ctx, r, o)
+	if err != nil {
+		return 0, 0, err
+	}
+	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
+		fmt.Fprintf(cmd.ErrOrStderr(), "the journal ends at revision %d of %s; later changes are not selected\n", end, zoned(start.Span.Last.Time))
+	}
+	return start.Revision + 1, end, buffered(to, func(w io.Writer) error {
+		lines := json.NewEncoder(w)
+		_, err := r.Replay(ctx, start, end, &prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
+		return err
+	})
+}
+
+// findRange returns the point of a journal just before the selected range, and the last revision of the range.
+func findRange(ctx context.Context, r *journal.Reader, o client.UndoOptions) (start journal.Point, last uint64, err error) {
+	var end journal.Point
+	switch last = cmp.Or(o.Change, o.LastRevision); {
+	case last > 0:
+		end, err = r.AtRevision(ctx, last)
+	case !o.Until.IsZero():
+		end, err = r.AtTime(ctx, o.Until)
+	default:
+		end, err = r.Newest()
+	}
+	if err != nil {
+		return start, 0, err
+	}
+	switch first, since := cmp.Or(o.Change, o.FirstRevision), cmp.Or(o.Time, o.Since); {
+	case first > 0:
+		start, err = r.AtRevision(ctx, max(first-1, 1)) // revision 1 creates the cluster, and changes no key
+	case o.Revision > 0:
+		start, err = r.AtRevision(ctx, o.Revision)
+	case !since.IsZero():
+		start, err = r.AtTime(ctx, since)
+	default:
+		start = journal.Point{Found: command.Found{Moment: end.Span.First()}, Span: end.Span}
+	}
+	switch {
+	case err != nil:
+	case start.Span != end.Span:
+		err = refuse(fmt.Sprintf("end the range at revision %d or earlier", start.Span.Last.Revision),
+			"the range crosses a gap in the journal, or a change of timeline")
+	case start.Revision >= end.Revision:
+		err = refuse("check the range with holdfast journal print", "the journal has no revision in the selected range")
+	}
+	return start, end.Revision, err
+}
