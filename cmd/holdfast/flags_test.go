@@ -201,6 +201,9 @@ func TestJournaled_FailsUnlessTheNodeConfirms(t *testing.T) {
 			args = append(args, "--yes")
 		}
 		r, requests := cli(t, stubInput(command), args...), n.take()
+		if len(requests) == 0 {
+			t.Fatalf("%s sent no request: %+v", command, r)
+		}
 		if last := requests[len(requests)-1]; !strings.Contains(last, "journaled=1%3Aa%2Cb") || !strings.Contains(last, "wait=3s") {
 			t.Errorf("%s sent %s", command, last)
 		}
