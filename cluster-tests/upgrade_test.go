@@ -98,13 +98,16 @@ func TestARunningClusterIsUpgradedNodeByNode(t *testing.T) {
 	}
 }
 
-// stored is a data directory that a voter of the first release has left, with state format 3,
-// and answers.json: what it answered to these requests, bodies and indices.
-const stored = "testdata/format-3.tar.gz"
-
-// What the first release has stored opens whole.
-func TestDataOfTheFirstReleaseOpensWhole(t *testing.T) {
+// Each sample is a data directory that a voter of the release with that state format has left, and answers.json: the bodies
+// and indexes with which it responded to some requests.
+func TestUpgrade_OpensTheDataOfEachRelease(t *testing.T) {
 	t.Parallel()
+	for _, format := range []string{"format-3", "format-4"} {
+		t.Run(format, func(t *testing.T) { opensWhole(t, "testdata/"+format+".tar.gz") })
+	}
+}
+
+func opensWhole(t *testing.T, stored string) {
 	c := newCluster(t, voters[:1])
 	n := c.nodes[0]
 	if out, err := exec.Command("tar", "xzf", stored, "-C", c.dir).CombinedOutput(); err != nil {
