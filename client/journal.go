@@ -55,10 +55,19 @@ func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error
 	r := request{method: http.MethodDelete, path: "/v1/backup", write: true}
 	if s != nil {
 		r.method = http.MethodPut
-		r.body, _ = json.Marshal(s)
+		sent := *s
+		sent.Updated = time.Time{} // the cluster sets it, and released versions reject it
+		r.body, _ = json.Marshal(sent)
 	}
 	_, err := c.ask(ctx, r, new(bool))
 	return err
+}
+
+// AcknowledgeLosses ends the alert for the intervals that can no longer be restored, and returns them. name is that of a
+// journal, "backup" or "history"; an empty name means all of them.
+func (c *Client) AcknowledgeLosses(ctx context.Context, name string) (losses []command.Loss, err error) {
+	_, err = c.ask(ctx, request{method: http.MethodDelete, path: "/v1/backup/losses/" + name, write: true}, &losses)
+	return losses, err
 }
 
 // AckJournal tells the cluster what a journal has on disk. It returns the revision that writers wait for: as soon as the

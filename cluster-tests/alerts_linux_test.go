@@ -105,6 +105,13 @@ var alertScenes = []alertScene{
 			w.must(err)
 			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.dir, "other"))
 		}},
+	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, doctor: "can no longer be restored",
+		once: func(w *watched) {
+			w.expect(w.n1, true, "", "backup", "set", "--to", filepath.Join(w.dir, "emptied"), "--wait", "1m")
+			w.expect(w.n1, true, "", "kv", "put", "a", "1", "--journaled", "backup")
+			w.must(os.RemoveAll(filepath.Join(w.dir, "emptied")))
+		},
+		again: (*watched).write},
 	{name: "a mirror's target dies", fires: []string{"JobTroubled"},
 		once: func(w *watched) {
 			other := startCluster(w.t, voters[:1])

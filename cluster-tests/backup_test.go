@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -35,14 +34,7 @@ func TestTheWayBackFromAWrongDelete(t *testing.T) {
 	t.Parallel()
 	c, fresh := startCluster(t, threeSites[:1]), startCluster(t, threeSites[:1])
 	n, other, dir := c.waitLeader(), fresh.waitLeader(), t.TempDir()
-	run := func(n *node, ok bool, want string, args ...string) string {
-		t.Helper()
-		out, errs, err := c.run(2*time.Minute, n, args...)
-		if (err == nil) != ok || !strings.Contains(out+errs, want) {
-			t.Fatalf("%q: %v, want %q in\n%s%s", args, err, want, out, errs)
-		}
-		return strings.TrimSpace(out)
-	}
+	run := c.expect
 	vault, key := dir+"/vault", dir+"/key"
 	public := run(n, true, "age1", "journal", "keygen", key)
 	run(n, true, "equal to the cluster's", "backup", "set", "--to", dir+"/backup", "--keep", "7 days", "--wait", "1m")
@@ -93,7 +85,7 @@ func TestTheWayBackFromAWrongDelete(t *testing.T) {
 	segments, _ := filepath.Glob(vault + "/*.segment.age")
 	c.must(os.Truncate(segments[len(segments)-1], 20))
 	run(n, false, "broken", "journal", "--name", "vault", "--to", vault, "--recipient", public)
-	run(n, false, "would drop the segment", "journal", "--repair", "--to", vault)
+	run(n, false, "would set aside the segment", "journal", "--repair", "--to", vault)
 	run(n, false, "checksum", "journal", "verify", vault)
 	run(n, true, "repaired", "journal", "--repair", "--to", vault, "--yes")
 	run(n, true, "whole", "journal", "verify", vault, "--identity-file", key)

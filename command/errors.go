@@ -96,11 +96,11 @@ var (
 	// Nothing was changed.
 	ErrArchive = sentinel("invalid_archive", "archive cannot be restored", "use an archive that Holdfast has written, whole and unchanged, and restore one at a time")
 	// ErrJournal: files of a journal are damaged, missing, or of another cluster.
-	ErrJournal = sentinel("broken_journal", "journal is broken", "holdfast journal verify names the files, and holdfast journal --repair says what it would drop")
+	ErrJournal = sentinel("broken_journal", "journal is broken", "holdfast journal verify names the files, and holdfast journal --repair sets them aside")
 	// ErrUnknownJournal: no journal has the name. Nothing was changed.
 	ErrUnknownJournal = sentinel("unknown_journal", "no such journal", "holdfast journals lists them")
 	// ErrNoMoment: neither history nor a backup has the state that was asked for.
-	ErrNoMoment = sentinel("no_moment", "that moment cannot be had", "choose one that is kept, or restore it from a journal that has it")
+	ErrNoMoment = sentinel("no_moment", "cannot restore that point in time", "choose a time or revision that is covered, or restore from a journal that has it")
 	// ErrInvalidCommand: the entry asks for something no version of the state
 	// machine knows. It is a programming error, never caused by a client.
 	ErrInvalidCommand = sentinel("invalid_command", "invalid command", "report this")

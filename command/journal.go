@@ -15,6 +15,9 @@ type Moment struct {
 	Stamp Stamp     `json:",omitempty"`
 }
 
+// Brief returns the moment without what only journals need.
+func (m Moment) Brief() Moment { return Moment{Epoch: m.Epoch, Revision: m.Revision, Time: m.Time} }
+
 // ShortID is as much of a cluster's id as names of files carry. The lineage covers all of it.
 func ShortID(cluster string) string { return cluster[:min(len(cluster), 8)] }
 
@@ -28,7 +31,7 @@ type BaseRequest struct {
 // Base says what an archive for a journal holds.
 type Base struct {
 	Moment
-	// Follows is the revision before it: revisions leap where an epoch begins.
+	// Follows is the revision before it: revisions leap where an epoch begins, and may at a restore.
 	Follows uint64
 }
 
@@ -37,6 +40,8 @@ type Found struct {
 	Moment
 	// Also are other revisions after which the clock passed that time, since it has jumped.
 	Also []uint64 `json:",omitempty"`
+	// Until is when the next revision was made, if it was found by a time. It is not part of the API.
+	Until time.Time `json:"-"`
 }
 
 // Crossing is a moment that lasted over a time that is looked for.
@@ -54,7 +59,7 @@ func Narrowest(all []Crossing) (f Found) {
 			best = i
 		}
 	}
-	f.Moment = all[best].Moment
+	f.Moment, f.Until = all[best].Moment, all[best].Until
 	for i := range all {
 		if all[i].Revision != f.Revision {
 			f.Also = append(f.Also, all[i].Revision)
@@ -85,6 +90,10 @@ type JournalAck struct {
 	Oldest       time.Time `json:",omitzero"`
 	Files, Bytes uint64
 	Problem      string `json:",omitempty"`
+	// Coverage is what its files can restore; the newest intervals, if there are very many. It promises to keep
+	// everything from RetainedFrom on, or for ever if that is zero.
+	Coverage     Coverage  `json:",omitempty"`
+	RetainedFrom time.Time `json:",omitzero"`
 }
 
 // Journal is a journal as the leader sees it.
@@ -140,6 +149,11 @@ type BackupSettings struct {
 	// the secret key to one of them.
 	Recipients   []string `json:",omitempty"`
 	IdentityFile string   `json:",omitempty"`
+	// Override allows this one change to take the location over from another writer, to shorten its retention, or to
+	// end its encryption.
+	Override bool `json:",omitempty"`
+	// Updated is when the settings were last set. The cluster fills it in.
+	Updated time.Time `json:",omitzero"`
 }
 
 // Backup is how the cluster's own journal stands.
@@ -150,6 +164,10 @@ type Backup struct {
 	Node, Site string
 	Journal    *Journal     `json:",omitempty"`
 	Check      *BackupCheck `json:",omitempty"`
+	// Coverage is what history, the backup and all journals can restore.
+	Coverage Coverage `json:",omitempty"`
+	// Losses are those that no operator has acknowledged yet.
+	Losses []Loss `json:",omitempty"`
 }
 
 // BackupCheck is the result of a trial restore.

@@ -23,10 +23,11 @@ type Backups interface {
 	Journals(ctx context.Context) ([]command.Journal, error)
 
 	Backup(ctx context.Context) (command.Backup, error)
-	CheckSettings(*command.BackupSettings) error
+	CheckSettings(context.Context, *command.BackupSettings) error
+	AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error)
+	ForgetCoverage(ctx context.Context, name string) error
 
 	FindInHistory(revision uint64, at time.Time) (command.Found, error)
-	PastOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, change bool, use func(command.Found, undo.Past) error) error
 	PastOfArchive(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past
 }
 
@@ -46,6 +47,7 @@ func backupRoutes() []route {
 		{method: get, path: "/v1/backup", params: everywhere, handle: (*Server).getBackup, rule: ruleOperatorRead},
 		{method: put, path: "/v1/backup", params: everywhere, handle: (*Server).putBackup, rule: ruleACLWrite},
 		{method: del, path: "/v1/backup", params: everywhere, handle: (*Server).deleteBackup, rule: ruleACLWrite},
+		{method: del, path: "/v1/backup/losses/*name", params: everywhere, handle: (*Server).acknowledgeLosses, rule: ruleOperatorWrite},
 
 		{method: get, path: "/v1/revision", params: everywhere | paramsOfReads&^set(paramIndex) | set(paramAt), handle: (*Server).getRevision, rule: ruleToken},
 		{method: get, path: "/v1/undo/*prefix", params: undoes, handle: (*Server).undo, rule: ruleData},
@@ -148,7 +150,17 @@ func (s *Server) forgetJournal(x *exchange) {
 		x.fail(err)
 		return
 	}
-	x.proposeAndReply(&command.SettingPut{Name: command.SettingsOfJournals + name}, "")
+	s.removeJournal(x, name, command.SettingsOfJournals+name)
+}
+
+// removeJournal clears a journal's setting. If a journal of the name starts again, the pause is not a loss.
+func (s *Server) removeJournal(x *exchange, name, setting string) {
+	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
+		x.fail(err)
+		return
+	}
+	x.logOrder("removing a journal; its files stay", "journal", name)
+	x.proposeAndReply(&command.SettingPut{Name: setting}, "")
 }
 
 func (x *exchange) knowsJournals(names []string) error {
@@ -168,16 +180,26 @@ func (s *Server) putBackup(x *exchange) {
 		x.fail(err)
 		return
 	}
-	if err := s.cfg.Backups.CheckSettings(&settings); err != nil {
+	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
 		x.fail(badRequest("Invalid backup: " + err.Error()).advise("holdfast backup set --help explains the settings"))
 		return
 	}
 	value, _ := json.Marshal(settings)
+	x.logOrder("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
 	x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup, Value: value}, "")
 }
 
 func (s *Server) deleteBackup(x *exchange) {
-	x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup}, "")
+	s.removeJournal(x, command.BackupJournal, command.SettingBackup)
+}
+
+// acknowledgeLosses is DELETE /v1/backup/losses/NAME. Without a name it acknowledges those of all sources.
+func (s *Server) acknowledgeLosses(x *exchange) {
+	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.named())
+	for i := range losses {
+		x.logOrder("acknowledged a loss of coverage", "lost", losses[i].Describe())
+	}
+	x.replyOrFail(losses, err)
 }
 
 func (x *exchange) decodeSetting(what string, decode func([]byte, any) error, into any) error {

@@ -17,6 +17,15 @@ func ofJournals(name, help string, value func(*command.Journal) float64) nodeMet
 	}}
 }
 
+// ofCoverage is a metric that the leader has for history, the backup and each journal.
+func ofCoverage(name, help string, value func(command.Coverage) float64) nodeMetric {
+	return nodeMetric{name, help, []string{"source", "journal"}, prometheus.GaugeValue, func(s *scrape, put func(float64, ...string)) {
+		for _, c := range s.backup.Coverage.BySource() {
+			put(value(c), c[0].Source, c[0].Name)
+		}
+	}}
+}
+
 // ofBackupCheck is a metric that the leader has while there is a backup; 0 before its first check.
 func ofBackupCheck(name, help string, value func(*command.BackupCheck) float64) nodeMetric {
 	return optional(name, help, func(s *scrape) float64 {
@@ -43,6 +52,14 @@ var journalMetrics = []nodeMetric{
 	ofJournals("journal_lag_seconds", "Age of the first revision that a journal lacks.", func(j *command.Journal) float64 { return j.LagSeconds }),
 	ofJournals("journal_silent_seconds", "Time since this leader has heard from a journal.", func(j *command.Journal) float64 { return j.SilentSeconds }),
 	ofJournals("journal_size_bytes", "Size of a journal's files.", func(j *command.Journal) float64 { return float64(j.Bytes) }),
+	ofCoverage("coverage_start_timestamp_seconds", "Earliest point in time that a source can restore (Unix time).", func(c command.Coverage) float64 { return float64(c[0].First.Time.Unix()) }),
+	ofCoverage("coverage_end_timestamp_seconds", "Latest point in time that a source is known to restore (Unix time).", func(c command.Coverage) float64 { return float64(c[len(c)-1].Until.Unix()) }),
+	optional("coverage_losses", "Intervals that can no longer be restored before their retention has ended, and that no operator has acknowledged.", func(s *scrape) float64 {
+		if s.backup.Coverage == nil {
+			return -1
+		}
+		return float64(len(s.backup.Losses))
+	}),
 	ofBackupCheck("backup_check_timestamp_seconds", "When the backup was checked last (Unix time), 0 when never.", func(c *command.BackupCheck) float64 { return float64(c.Time.Unix()) }),
 	ofBackupCheck("backup_check_failed", "1 if the last check of the backup has found a problem.", func(c *command.BackupCheck) float64 { return oneIf(c.Problem != "") }),
 	ofBackupCheck("backup_check_restored", "1 if the last check has restored the backup; without its key only checksums are verified.", func(c *command.BackupCheck) float64 { return oneIf(c.Restored) }),

@@ -62,6 +62,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/backup":                 boundedRead,
 	"PUT /v1/backup":                 "Idempotency-Key",
 	"DELETE /v1/backup":              "Idempotency-Key",
+	"DELETE /v1/backup/losses/*name": "",
 
 	"GET /v1/jobs":             boundedRead,
 	"POST /v1/jobs":            "",
@@ -129,7 +130,8 @@ type stubBackups struct {
 	awaited *uint64
 }
 
-func (stubBackups) CheckSettings(*command.BackupSettings) error { return nil }
+func (stubBackups) CheckSettings(context.Context, *command.BackupSettings) error { return nil }
+func (stubBackups) ForgetCoverage(context.Context, string) error                 { return nil }
 
 func (b stubBackups) AwaitJournals(_ context.Context, names []string, _ int, revision uint64, _ time.Duration) []string {
 	*b.awaited = revision

@@ -33,7 +33,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		return "", ""
 	}
 	switch {
-	case area == "journals", area == "backup" && method == "GET", area == "journal" && method == "DELETE":
+	case area == "journals", area == "backup" && method == "GET", area == "journal" && method == "DELETE", strings.HasPrefix(path, "/v1/backup/losses"):
 		area = "operator"
 	case area == "journal", area == "backup", area == "restore":
 		area = "snapshot"

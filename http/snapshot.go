@@ -59,6 +59,7 @@ func (s *Server) putSnapshot(x *exchange) {
 	body := &archiveBody{x: x}
 	revision, err := x.node.Restore(x.r.Context(), body)
 	if err == nil {
+		x.logOrder("restore completed", "revision", revision)
 		x.indexHeader(revision)
 		x.replyEmpty(nethttp.StatusOK)
 		return

@@ -265,10 +265,9 @@ func (u *undoing) findUntil(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	backups := u.x.s.cfg.Backups
-	found, err := backups.FindInHistory(0, until)
+	found, err := u.x.s.cfg.Backups.FindInHistory(0, until)
 	if errors.Is(err, command.ErrCompacted) {
-		err = backups.PastOfBackup(ctx, 0, until, "", false, func(f command.Found, _ undo.Past) error { found = f; return nil })
+		err = u.x.s.cfg.Changes.ChangesOfBackup(ctx, 0, until, "", 0, func(f command.Found, _ undo.Past) error { found = f; return nil })
 	}
 	u.req.Last = min(found.Revision, u.req.Index)
 	return err

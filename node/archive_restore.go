@@ -69,6 +69,7 @@ func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64,
 			revision, err = n.swapArchive(ctx, &c)
 		}
 		if err == nil {
+			n.log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)
 			err = n.endAgain(ctx, ended, &held)
 		}
 		if err != nil {

@@ -114,11 +114,12 @@ func (n *Node) giveUpHistory(want, least uint64) error {
 	if start = min(start, s.Revision()); start <= s.OldestRevision() {
 		return nil
 	}
-	late := n.lateJournals(start)
+	late, copied := n.lateJournals(start)
 	if want, _ := n.spaceWanted(); want == 0 {
 		return nil // space was freed meanwhile
 	}
 	oldest := s.OldestRevision()
+	first, _ := s.Moment(max(oldest, 1)) // only for the alert
 	if err := n.submitOwn(&command.Compact{Revision: start}); err != nil {
 		return err
 	}
@@ -127,11 +128,35 @@ func (n *Node) giveUpHistory(want, least uint64) error {
 	if len(late) > 0 {
 		n.log.Error("journals may not have copied the dropped history; each that has not will start a new timeline", "journals", late)
 	}
-	return nil
+	if copied {
+		return nil
+	}
+	return n.recordHistoryLoss(first, start)
+}
+
+// recordHistoryLoss raises the alert for history that was dropped before its retention had ended, and that no journal has.
+func (n *Node) recordHistoryLoss(first command.Moment, start uint64) error {
+	v, err := n.View()
+	if err != nil {
+		return err
+	}
+	record, revision, err := command.ReadCoverageRecord(v, command.SettingHistoryCoverage)
+	v.Close()
+	if err != nil {
+		return err
+	}
+	kept, _ := n.parts.State.Moment(start)
+	lost := command.Interval{
+		Source: command.SourceHistory, Until: kept.Time,
+		First: command.Moment{Revision: first.Revision, Time: first.Time}, Last: command.Moment{Revision: start - 1, Time: kept.Time},
+	}
+	record.AddLosses(command.Coverage{lost}, n.cfg.Clock.Wall())
+	return n.submitOwn(record.Put(command.SettingHistoryCoverage, revision))
 }
 
 // lateJournals waits for the running journals to have a revision on disk, and returns all that do not.
-func (n *Node) lateJournals(revision uint64) (late []string) {
+// copied is true if at least one has it.
+func (n *Node) lateJournals(revision uint64) (late []string, copied bool) {
 	all, _ := n.listJournals(n.ctx, struct{}{}) // on an error the compaction is not committed either
 	var running []string
 	for _, j := range all {
@@ -141,7 +166,7 @@ func (n *Node) lateJournals(revision uint64) (late []string) {
 		}
 	}
 	have := n.AwaitJournals(n.ctx, running, len(running), revision, reclaimJournalWait)
-	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) })
+	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
 }
 
 // stepRevision makes a new revision without changing a key. The newest revision is always kept whole, and the

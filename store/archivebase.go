@@ -42,6 +42,8 @@ func (s *State) withArchiver(ctx context.Context, want command.BaseRequest, use 
 	base := command.Base{Follows: rev - 1}
 	if rev == fork.Begins {
 		base.Follows = fork.Revision
+	} else if rev == m.Restored.Revision && m.Restored.Follows > 0 {
+		base.Follows = m.Restored.Follows
 	}
 	base.Moment, err = v.moment(rev)
 	v.Close()

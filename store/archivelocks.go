@@ -29,7 +29,9 @@ const (
 )
 
 // presentSpaces are the settings that no archive replaces.
-var presentSpaces = []string{SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfMoves}
+var presentSpaces = []string{
+	SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfCoverage, SpaceSettings + command.SettingsOfMoves,
+}
 
 func ofThePresent(key string) bool {
 	return slices.ContainsFunc(presentSpaces, func(space string) bool { return strings.HasPrefix(key, space) })

@@ -20,6 +20,16 @@ func (s *State) Moment(rev uint64) (command.Moment, error) {
 	return v.moment(rev)
 }
 
+// FirstMoment names the oldest state that this node's history has.
+func (s *State) FirstMoment() (command.Moment, error) {
+	v, err := s.view()
+	if err != nil {
+		return command.Moment{}, err
+	}
+	defer v.Close()
+	return v.moment(max(v.floor, 1))
+}
+
 func (v *View) moment(rev uint64) (command.Moment, error) {
 	if err := v.kept(rev); err != nil {
 		return command.Moment{}, err

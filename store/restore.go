@@ -54,6 +54,8 @@ type restored struct {
 	ID string `json:"id"`
 	// Revision is that of the restore. There is no record of what it changed.
 	Revision uint64 `json:"revision"`
+	// Follows is the revision before the restore; 0 if a version that did not record it made the restore.
+	Follows uint64 `json:"follows,omitempty"`
 }
 
 // Restored is the id and the revision of the last restore of this state; zero when
@@ -283,7 +285,7 @@ func (r *restorer) resume(now *meta) {
 	m.LastDelete, m.Oldest, m.Buried = rev, rev, rev
 	m.Keys, m.DataBytes, m.SystemKeys, m.SystemBytes, m.OnceBytes = held.Keys, held.DataBytes, held.SystemKeys, held.SystemBytes, held.OnceBytes
 	m.Changes, m.ChangeBytes = held.Changes, held.ChangeBytes
-	m.Restored = restored{ID: r.pieces.id, Revision: rev}
+	m.Restored = restored{ID: r.pieces.id, Revision: rev, Follows: now.Revision}
 	m.rollHash(rev)
 	// There is nothing superfluous in the file.
 	r.out.from.Compaction = local{Target: rev, NextRev: rev + 1}

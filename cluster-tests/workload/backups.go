@@ -185,7 +185,7 @@ func restoreMoment(ctx context.Context, r *journal.Reader, s *journal.Span, revi
 	p := journal.Point{Span: s}
 	p.Revision = revision
 	var archive bytes.Buffer
-	if _, err := r.Archive(ctx, &archive, p, new("backups/"), store.Scratch{}); err != nil {
+	if _, err := r.Archive(ctx, &archive, p, new("backups/"), nil, store.Scratch{}); err != nil {
 		return m, err
 	}
 	_, err := store.ReadArchive(&archive, func(rec command.Record) error {

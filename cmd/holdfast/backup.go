@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"time"
 
@@ -9,127 +10,202 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/units"
 )
 
 func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Have the cluster keep a journal of itself",
-		Long: `One learner, or without any a voter, writes every change to the backup within seconds,
-and restores it on trial each night. Another takes over when it is gone. For a single
-archive in a file see holdfast snapshot save.`,
+		Short: "Manage the cluster's continuous backup",
+		Long: `One learner, or a voter if there is none, writes every change to the backup within seconds,
+and runs a trial restore each night. Another node takes over if it fails. For a single
+snapshot file, see holdfast snapshot save.`,
 	}
-	cmd.AddCommand(newBackupSet(),
-		backupCommand("status", "Show where the backup is, how far, and its last check", nil),
-		backupCommand("off", "End the backup; its files stay", func(cmd *cobra.Command, c *client.Client) error { return c.SetBackup(cmd.Context(), nil) }))
+	cmd.AddCommand(newBackupSet(), newBackupStatus(), newBackupOff(), newBackupAcknowledge())
 	group(cmd)
 	return cmd
 }
 
-// backupCommand makes a change, unless that is nil, and shows how the backup stands then.
-func backupCommand(use, short string, change func(*cobra.Command, *client.Client) error) *cobra.Command {
+// backupCommand is a command that runs with a client of the cluster.
+func backupCommand(cmd *cobra.Command, run func(*client.Client, *connectFlags, []string) error) *cobra.Command {
 	var conn connectFlags
-	cmd := &cobra.Command{
-		Use: use, Short: short, Args: exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err == nil && change != nil {
-				err = change(cmd, c)
-			}
-			if err != nil {
-				return err
-			}
-			b, err := c.Backup(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if b.Settings == nil {
-				return conn.line(cmd, b, "no backup: holdfast backup set --to PLACE begins one")
-			}
-			if err := conn.table(cmd, b, backupRows(&b)); err != nil {
-				return err
-			}
-			if problem := backupProblem(&b); problem != "" {
-				return refuse("the cluster goes on trying with these settings", "the backup has a problem: %s", problem)
-			}
-			return nil
-		},
+	if cmd.Args == nil {
+		cmd.Args = exactArgs(0, 0)
+	}
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		c, err := conn.open()
+		if err != nil {
+			return err
+		}
+		return run(c, &conn, args)
 	}
 	conn.add(cmd)
 	return cmd
 }
 
-func backupProblem(b *command.Backup) string {
-	return cmp.Or(cmp.Or(b.Journal, &command.Journal{}).Problem, cmp.Or(b.Check, &command.BackupCheck{}).Problem)
+// reportLimit is the time in which a writer has reported to a new leader, or has picked up new settings.
+const reportLimit = 3 * time.Second
+
+// awaitBackup polls the backup's status until done returns true or the time is over, and returns the last status.
+func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, done func(b *command.Backup, waited time.Duration) bool) (command.Backup, error) {
+	for began := time.Now(); ; {
+		b, err := c.Backup(ctx)
+		if waited := time.Since(began); err != nil || b.Settings == nil || waited >= limit || done(&b, waited) {
+			return b, err
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+			return b, context.Cause(ctx)
+		}
+	}
+}
+
+func newBackupStatus() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the backup's state, its last check, and what can be restored",
+		Long: `Show the backup's state, its last check, and which points in time can be restored from
+history, the backup and each journal.
+
+Exit status: 0 if the backup is up to date or there is none; 1 if it is failing or behind,
+its check has failed, or a loss of coverage has not been acknowledged; 2 if no node responds.`,
+	}
+	return backupCommand(cmd, func(c *client.Client, conn *connectFlags, _ []string) error {
+		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil })
+		if err != nil {
+			return err
+		}
+		return cmp.Or(printBackup(cmd, conn, &b), backupProblem(&b))
+	})
 }
 
 func newBackupSet() *cobra.Command {
 	var (
 		given command.BackupSettings
 		wait  time.Duration
+		yes   bool
 	)
-	cmd := backupCommand("set", "Begin the backup, or change the settings that are given", func(cmd *cobra.Command, c *client.Client) error {
+	cmd := &cobra.Command{
+		Use:   "set",
+		Short: "Start the backup, or change the settings that are given",
+		Long: `Start the backup, or change the settings that are given, and wait for a trial restore.
+After a failed check, holdfast backup set without flags checks again.
+
+A location belongs to one writer of one cluster. Using a journal's location, shortening
+--keep or ending the encryption is rejected unless you give --override.
+
+Exit status: 0 if the backup is up to date, 1 if the settings were rejected or the backup has
+a problem, 2 if no node responds. With --wait 0, it only says that the settings are stored.`,
+		Example: `  holdfast backup set --to 's3://backups/holdfast?region=eu-west-1' --keep 30d`,
+	}
+	backupCommand(cmd, func(c *client.Client, conn *connectFlags, _ []string) error {
 		ctx := cmd.Context()
 		b, err := c.Backup(ctx)
 		if err != nil {
 			return err
 		}
-		s := cmp.Or(b.Settings, &command.BackupSettings{})
-		s.To, s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(given.To, s.To), cmp.Or(given.BaseEvery, s.BaseEvery), cmp.Or(given.Keep, s.Keep), cmp.Or(given.CheckAt, s.CheckAt)
-		if cmd.Flags().Changed("recipient") {
-			s.Recipients = given.Recipients
-		}
-		if cmd.Flags().Changed("identity-file") {
-			s.IdentityFile = given.IdentityFile
-		}
+		s := mergeBackupSettings(cmd, b.Settings, &given)
 		if s.To == "" {
 			return refuse("give "+placeHelp, "--to is missing")
 		}
-		err = c.SetBackup(ctx, s)
-		for end := time.Now().Add(wait); err == nil && time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-			if b, err = c.Backup(ctx); b.Check != nil || backupProblem(&b) != "" {
-				break
-			}
+		// The first attempt has no override, so that the operator sees what would be overridden.
+		if err = c.SetBackup(ctx, s); codeOf(err) == "bad_request" && given.Override {
+			fmt.Fprintln(cmd.ErrOrStderr(), printable(err.Error()))
+			err = agree(cmd, !mustConfirm(cmd, yes), "override that")
 		}
-		return err
+		if s.Override = given.Override; err == nil && s.Override {
+			err = c.SetBackup(ctx, s)
+		}
+		if err != nil {
+			return err
+		}
+		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
+			if b.Journal != nil && b.Journal.Problem != "" {
+				return waited > reportLimit // until then it may be a problem of the earlier settings
+			}
+			return b.Check != nil && b.Journal != nil && b.Journal.State == "level"
+		}); err != nil {
+			return err
+		}
+		if err := printBackup(cmd, conn, &b); err != nil || wait == 0 {
+			return err
+		}
+		return backupProblem(&b)
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&given.To, "to", "", placeHelp+", as the nodes reach it")
-	flags.StringVar(&given.Keep, "keep", "", "keep every moment for so long (default 30d)")
-	flags.StringVar(&given.BaseEvery, "base-every", "", "time between archives of everything (default 24h)")
+	flags.StringVar(&given.Keep, "keep", "", "how long every point in time stays restorable (default 30d)")
+	flags.StringVar(&given.BaseEvery, "base-every", "", "time between full snapshots (default 24h)")
 	flags.StringVar(&given.CheckAt, "check-at", "", "time of the nightly trial restore, in UTC (default 03:00)")
-	flags.StringSliceVar(&given.Recipients, "recipient", nil, "encrypt for these public age keys")
+	flags.StringSliceVar(&given.Recipients, "recipient", nil, "public age keys to encrypt for")
 	flags.StringVar(&given.IdentityFile, "identity-file", "", "file on the nodes' hosts with a secret key, for the trial restore and for undo")
+	flags.BoolVar(&given.Override, "override", false, "take the location over from a journal, shorten its retention, or end its encryption")
+	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation of --override at a terminal")
 	flags.DurationVar(&wait, "wait", 20*time.Second, "how long to wait for the first trial restore")
 	return cmd
 }
 
-func backupRows(b *command.Backup) [][]string {
-	s := b.Settings
-	writer, state, encrypted, check := "nobody at present", "beginning", "no", "none yet"
-	if b.Node != "" {
-		writer = b.Node + " at " + b.Site
+// mergeBackupSettings returns the current settings, which may be nil, with those that are on the command line.
+func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSettings) *command.BackupSettings {
+	s := *cmp.Or(current, &command.BackupSettings{})
+	s.To, s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(given.To, s.To), cmp.Or(given.BaseEvery, s.BaseEvery), cmp.Or(given.Keep, s.Keep), cmp.Or(given.CheckAt, s.CheckAt)
+	if cmd.Flags().Changed("recipient") {
+		s.Recipients = given.Recipients
 	}
-	if j := b.Journal; j != nil && j.Lag >= 0 {
-		state = fmt.Sprintf("%s at revision %d, lag %s; %s back to %s", j.State, j.Durable.Revision, journalLag(j), units.Bytes(j.Bytes), moment(j.Oldest))
-	} else if j != nil {
-		state = j.State
+	if cmd.Flags().Changed("identity-file") {
+		s.IdentityFile = given.IdentityFile
 	}
-	if len(s.Recipients) > 0 {
-		encrypted = "for " + units.Plural(len(s.Recipients), "key")
+	s.Override = false
+	return &s
+}
+
+func newBackupOff() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{Use: "off", Short: "Stop the backup; its files stay"}
+	backupCommand(cmd, func(c *client.Client, conn *connectFlags, _ []string) error {
+		ctx := cmd.Context()
+		if mustConfirm(cmd, yes) {
+			b, err := c.Backup(ctx)
+			if err == nil && b.Settings != nil {
+				err = agree(cmd, false, printable(fmt.Sprintf("stop the backup to %s, so that later changes are not backed up", b.Settings.To)))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if err := c.SetBackup(ctx, nil); err != nil {
+			return err
+		}
+		b, err := c.Backup(ctx)
+		if err != nil {
+			return err
+		}
+		return printBackup(cmd, conn, &b)
+	})
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
+	return cmd
+}
+
+func newBackupAcknowledge() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "acknowledge [NAME]",
+		Short: "End the alert for points in time that can no longer be restored",
+		Long: `When history, the backup or a journal loses points in time before their retention ends, the
+cluster raises an alert that stays until you acknowledge it. NAME is "history", "backup" or
+the name of a journal; without it, all losses are acknowledged. The command lists them.`,
+		Args: exactArgs(0, 1),
 	}
-	switch c := b.Check; {
-	case c == nil:
-	case c.Problem != "":
-		check = moment(c.Time) + ": failed"
-	case c.Restored:
-		check = fmt.Sprintf("%s: restored %s of revision %d, equal to the cluster's", moment(c.Time), units.Plural(c.Keys, "key"), c.Revision)
-	default:
-		check = moment(c.Time) + ": checksums are right; not restored, for want of --identity-file"
-	}
-	return [][]string{
-		{"Place", s.To}, {"Keeps", fmt.Sprintf("every moment of %s, with a base every %s", s.Keep, s.BaseEvery)}, {"Encrypted", encrypted},
-		{"Written by", writer}, {"State", state}, {"Checked", "daily at " + s.CheckAt + " UTC"}, {"Last check", check},
-	}
+	return backupCommand(cmd, func(c *client.Client, conn *connectFlags, args []string) error {
+		if len(args) > 0 && args[0] == "" {
+			return refuse("leave it out to acknowledge all losses", "NAME is empty")
+		}
+		losses, err := c.AcknowledgeLosses(cmd.Context(), append(args, "")[0])
+		if err != nil {
+			return err
+		}
+		if len(losses) == 0 {
+			return conn.line(cmd, losses, "there is no loss to acknowledge")
+		}
+		return conn.table(cmd, losses, lossRows("ACKNOWLEDGED", losses))
+	})
 }

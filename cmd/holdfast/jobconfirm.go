@@ -5,24 +5,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 )
-
-const yesHelp = "do not ask for confirmation at a terminal"
-
-// mustConfirmJob reports whether a destructive job command has to ask first. Without a terminal it does not, so that
-// scripts need no --yes.
-func mustConfirmJob(cmd *cobra.Command, yes bool) bool {
-	in, ok := cmd.InOrStdin().(*os.File)
-	return !yes && ok && term.IsTerminal(int(in.Fd()))
-}
 
 // destructiveAction describes the data that a job may destroy, or returns "" if it only adds keys.
 func destructiveAction(s *command.JobSpec) string {
@@ -57,7 +46,7 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 // the changes first.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
 	action := destructiveAction(spec)
-	if !f.dryRun && (action == "" || !mustConfirmJob(cmd, f.yes)) {
+	if !f.dryRun && (action == "" || !mustConfirm(cmd, f.yes)) {
 		return true, nil
 	}
 	comparison := previewOf(spec)

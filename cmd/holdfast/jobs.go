@@ -161,7 +161,7 @@ func newJobsResume() *cobra.Command {
 func newJobsEnd() *cobra.Command {
 	var force, yes bool
 	cmd := jobCommand("end", "Stop a job and forget it; the target of a mirror becomes writable as it is", func(j *namedJob) error {
-		if j.Kind == command.JobMirror && j.State != command.JobDone && mustConfirmJob(j.cmd, yes) {
+		if j.Kind == command.JobMirror && j.State != command.JobDone && mustConfirm(j.cmd, yes) {
 			effect := "make %v writable as it is"
 			if force {
 				effect = "leave %v read-only"

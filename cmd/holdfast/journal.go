@@ -3,9 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -41,10 +43,31 @@ func (f *spanFlag) Set(text string) error {
 	return nil
 }
 
+// positiveFlag is a number from 1 on, so that 0 can mean that the flag is absent.
+type positiveFlag uint64
+
+func (*positiveFlag) Type() string { return "uint" }
+
+func (f *positiveFlag) String() string { return strconv.FormatUint(uint64(*f), 10) }
+
+func (f *positiveFlag) Set(text string) error {
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || n == 0 {
+		return errors.New("a number from 1 on")
+	}
+	*f = positiveFlag(n)
+	return nil
+}
+
 // journalFlags say where a journal is, and have its keys.
 type journalFlags struct {
 	place, identityFile string
 	recipients          []string
+	timeline            uint64
+}
+
+func (f *journalFlags) addTimeline(cmd *cobra.Command) {
+	cmd.Flags().Var((*positiveFlag)(&f.timeline), "timeline", "timeline of the backup or journal to use, as holdfast journal verify lists them")
 }
 
 func (f *journalFlags) addIdentity(cmd *cobra.Command) {
@@ -91,6 +114,7 @@ func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
 	if err != nil {
 		return nil, withStatus(unanswered, refuse("check its place, and the permissions or credentials", "the journal cannot be read: %w", err))
 	}
+	r.Timeline = f.timeline
 	return r, nil
 }
 
@@ -99,6 +123,7 @@ func newJournal() *cobra.Command {
 		conn        connectFlags
 		files       journalFlags
 		repair, yes bool
+		override    bool
 		cfg         = journal.Config{Interval: journal.DefaultInterval, BaseEvery: journal.DefaultBaseEvery}
 	)
 	cmd := &cobra.Command{
@@ -108,7 +133,11 @@ func newJournal() *cobra.Command {
 restore can bring back any moment. It goes on where the files end, at whichever node of
 --http-addr answers, and tells the cluster what is on disk: see holdfast journals.
 
-A broken journal is refused. With --repair it says what it would drop, asks, and ends.`,
+A location belongs to one journal of one cluster. Another name, a shorter --keep or the end
+of its encryption is rejected unless you give --override.
+
+The writer does not start on a damaged journal. With --repair, the command lists the files
+that it would set aside, asks for confirmation, and exits.`,
 		PreRunE: notEmpty("recipient"),
 	}
 	group(cmd)
@@ -119,7 +148,13 @@ A broken journal is refused. With --repair it says what it would drop, asks, and
 		case files.place == "":
 			return refuse("give "+placeHelp, "--to is missing")
 		case repair:
+			// The writer's other flags are accepted, so that --repair can be added to its command line.
+			if unused := givenFlags(cmd, "override", "json"); len(unused) > 0 {
+				return refuse("remove it", "%s has no effect with --repair", unused[0])
+			}
 			return repairJournal(cmd, &files, yes)
+		case yes && !override:
+			return refuse("remove it", "--yes only applies to --repair and --override")
 		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
 			return refuse(`give 1 to 64 letters, digits, dots, dashes and underscores, other than "backup"`, "--name %q cannot name a journal", cfg.Name)
 		}
@@ -131,6 +166,9 @@ A broken journal is refused. With --repair it says what it would drop, asks, and
 			return err
 		}
 		if err := mayFollow(cmd.Context(), c, &files, &cfg); err != nil {
+			return err
+		}
+		if err := mayClaim(cmd, &cfg, override, yes); err != nil {
 			return err
 		}
 		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.json})
@@ -150,9 +188,10 @@ A broken journal is refused. With --repair it says what it would drop, asks, and
 	flags.Var((*spanFlag)(&cfg.Interval), "interval", "gather changes for so long, unless a writer waits")
 	flags.Var((*spanFlag)(&cfg.BaseEvery), "base-every", "time between archives of everything; a restore reads the changes since the last")
 	flags.Var((*spanFlag)(&cfg.Keep), "keep", "keep every moment for so long, such as 30d (default: for ever)")
-	flags.BoolVar(&repair, "repair", false, "drop what is damaged or cannot be used")
-	flags.BoolVar(&yes, "yes", false, "with --repair: do not ask")
-	cmd.AddCommand(newJournalVerify(), newJournalPrint(), newJournalWrite(), newJournalKeygen(), newJournalForget())
+	flags.BoolVar(&repair, "repair", false, "set aside the files that are damaged or cannot be used")
+	flags.BoolVar(&override, "override", false, "take the location over from another journal, shorten its retention, or end its encryption")
+	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation of --repair or --override")
+	cmd.AddCommand(newJournalVerify(), newJournalPrint(), newJournalRecover(), newJournalWrite(), newJournalKeygen(), newJournalForget())
 	return cmd
 }
 
@@ -172,22 +211,32 @@ func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *
 			return refuse("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
 		}
 	}
-	end, err := r.Newest()
-	if err != nil { // it is new, so a moment of no cluster tries the token
+	if len(r.Spans) == 0 { // it is new, so a moment of no cluster tries the token
 		if _, err := c.JournalChanges(ctx, command.Moment{Cluster: "none", Revision: 1, Lineage: "none"}); errors.Is(err, command.ErrForbidden) {
 			return err
 		}
 		return nil
 	}
-	if bases := end.Span.Bases; bases[len(bases)-1].Encrypted && len(cfg.Recipients) == 0 {
-		return refuse("give --recipient, or another place", "the journal is encrypted, and would go on in readable form")
-	}
-	if _, err := c.JournalChanges(ctx, end.Moment); errors.Is(err, command.ErrJournal) {
-		return refuse("give another place", "%w", err)
-	} else if errors.Is(err, command.ErrForbidden) {
+	if _, err := c.JournalChanges(ctx, r.Spans[len(r.Spans)-1].Last); errors.Is(err, command.ErrJournal) || errors.Is(err, command.ErrForbidden) {
 		return err
 	}
 	return nil
+}
+
+// mayClaim rejects a location that has another owner or a stronger policy, unless the operator overrides that.
+func mayClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) error {
+	if override {
+		cfg.Override = rand.Text()
+	}
+	var conflict *journal.ConflictError
+	switch err := journal.CheckLocation(cmd.Context(), cfg.Store, cfg.Policy("")); {
+	case !errors.As(err, &conflict):
+		return err
+	case !override || !conflict.Overridable:
+		return refuse(conflict.Remedy(), "%w", err)
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), printable(conflict.Reason))
+	return agree(cmd, !mustConfirm(cmd, yes), "override that")
 }
 
 func newJournalKeygen() *cobra.Command {

@@ -47,16 +47,17 @@ the next base takes the place of all keys.`,
 				return err
 			}
 			defer r.Close()
-			if len(r.Spans) == 0 {
-				_, err := r.Newest()
-				return err
+			_, incomplete := r.Newest()
+			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoMoment) {
+				return incomplete
 			}
 			return cmp.Or(buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change) error { return printChange(w, ch, asJSON) })
-			}), r.Err())
+			}), r.Err(), incomplete)
 		},
 	}
 	files.addIdentity(cmd)
+	files.addTimeline(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&prefix, "prefix", "", "list only keys that begin with this")
 	flags.StringVar(&since, "since", "", "list only changes from this time on")
@@ -70,14 +71,19 @@ const opReset client.Op = "reset"
 
 func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(client.Change) error) error {
 	wanted := func(t time.Time) bool { return !t.Before(from) && (to.IsZero() || !t.After(to)) }
+	started := false
 	for i := range r.Spans {
 		s := &r.Spans[i]
 		first := s.First()
-		if i > 0 && wanted(first.Time) {
+		if r.Timeline != 0 && s.Timeline.Number != r.Timeline {
+			continue
+		}
+		if started && wanted(first.Time) {
 			if err := show(client.Change{Index: first.Revision, Op: opReset, Time: first.Time}); err != nil {
 				return err
 			}
 		}
+		started = true
 		for _, base := range s.Bases {
 			if base.To.Time.Before(from) {
 				first = base.To
@@ -115,8 +121,10 @@ func printChange(w io.Writer, ch client.Change, asJSON bool) error {
 }
 
 func withKeyRemedy(err error) error {
-	if errors.Is(err, journal.ErrNoKey) {
-		return refuse("give the file with its key as --identity-file", "%w", err)
+	if errors.Is(err, journal.ErrWrongKey) {
+		return refuse("add the secret key that they were written for to that file", "%w", err)
+	} else if errors.Is(err, journal.ErrNoKey) {
+		return refuse("give the file with their secret key as --identity-file", "%w", err)
 	}
 	return err
 }

@@ -36,7 +36,7 @@ status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`
 				err = printVerdict(cmd.OutOrStdout(), &v)
 			}
 			if len(v.Faults) > 0 {
-				return refuse("holdfast journal --repair --to PLACE says what it would drop", "%w", command.ErrJournal)
+				return refuse("holdfast journal --repair --to PLACE lists the files that it would set aside", "%w", command.ErrJournal)
 			}
 			return err
 		},
@@ -53,7 +53,7 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 	switch v, err = r.Verify(ctx); {
 	case err != nil:
 		err = withStatus(uncheckable, err)
-	case r.Files == 0:
+	case r.Files == 0 && len(v.Faults) == 0:
 		err = refuse("check the place", "%s holds no journal", files.place)
 	case v.Sealed && files.identityFile != "":
 		err = withStatus(uncheckable, refuse("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
@@ -66,30 +66,31 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 
 // verdictReport is a verdict for programs.
 type verdictReport struct {
-	Restorable   []struct{ First, Last command.Moment }
+	Restorable   command.Coverage
 	Files, Bytes uint64
 	Faults       []string
 	Sealed       bool
 }
 
 func verdictReportOf(v *journal.Verdict) verdictReport {
-	r := verdictReport{Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed}
-	for _, s := range v.Left.Spans {
-		r.Restorable = append(r.Restorable, struct{ First, Last command.Moment }{s.First(), s.Last})
-	}
-	return r
+	return verdictReport{Restorable: v.Left.Coverage(), Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed}
 }
 
 func printVerdict(w io.Writer, v *journal.Verdict) error {
 	rows := [][]string{{"TIMELINE", "EPOCH", "RESTORES FROM", "TO", "REVISIONS", "BASES", "SEGMENTS"}}
-	for _, s := range v.Left.Spans {
+	coverage := v.Left.Coverage()
+	for i, c := range coverage {
+		s := &v.Left.Spans[i]
 		rows = append(rows, []string{
-			fmt.Sprint(s.Timeline.Number), fmt.Sprint(s.Timeline.Epoch), zoned(s.First().Time), zoned(s.Last.Time),
-			fmt.Sprintf("%d to %d", s.First().Revision, s.Last.Revision), fmt.Sprint(len(s.Bases)), fmt.Sprint(len(s.Segments)),
+			fmt.Sprint(c.Timeline), fmt.Sprint(c.First.Epoch), zoned(c.First.Time), zoned(c.Until),
+			fmt.Sprintf("%d to %d", c.First.Revision, c.Last.Revision), fmt.Sprint(len(s.Bases)), fmt.Sprint(len(s.Segments)),
 		})
 	}
 	return buffered(w, func(w io.Writer) error {
 		err := table(w, rows)
+		for _, note := range timelineNotes(coverage) {
+			fmt.Fprintln(w, "note:", note)
+		}
 		for _, fault := range v.Faults {
 			fmt.Fprintln(w, "fault:", printable(fault))
 		}
@@ -103,6 +104,21 @@ func printVerdict(w io.Writer, v *journal.Verdict) error {
 	})
 }
 
+// timelineNotes describes the places where one interval does not simply continue the one before.
+func timelineNotes(c command.Coverage) (notes []string) {
+	for i := 1; i < len(c); i++ {
+		switch was, next := &c[i-1], &c[i]; {
+		case next.Follows > was.Last.Revision:
+			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored", zoned(was.Last.Time), zoned(next.First.Time)))
+		case next.Follows < was.Last.Revision && next.First.Epoch > was.First.Epoch:
+			notes = append(notes, fmt.Sprintf("revisions %d to %d of timeline %d did not reach the new home site; see holdfast journal recover", next.Follows+1, was.Last.Revision, was.Timeline))
+		case next.Follows < was.Last.Revision:
+			notes = append(notes, fmt.Sprintf("the cluster was rolled back after timeline %d, which has changes that timeline %d lacks", was.Timeline, next.Timeline))
+		}
+	}
+	return notes
+}
+
 func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
 	r, v, err := verifyJournal(cmd.Context(), files)
 	if err != nil {
@@ -114,14 +130,14 @@ func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
 		return err
 	}
 	for _, f := range v.Drop {
-		fmt.Fprintf(out, "would drop the %s up to revision %d of %s: %s\n", f.Kind, f.To.Revision, zoned(f.To.Time), printable(f.Name))
+		fmt.Fprintf(out, "would set aside the %s %s\n", f.Kind, printable(f.Name))
 	}
-	if err := agree(cmd, yes, fmt.Sprintf("drop %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
+	if err := agree(cmd, yes, fmt.Sprintf("set aside %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
 		return err
 	}
 	if err := r.Repair(cmd.Context(), v); err != nil {
 		return withStatus(unanswered, err)
 	}
-	_, err = fmt.Fprintln(out, "repaired; its writer fetches what is missing at the end, if history still has it")
+	_, err = fmt.Fprintln(out, "repaired; the files that were set aside are named quarantine-*, and its writer fetches what is missing if history still has it")
 	return err
 }

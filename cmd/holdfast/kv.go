@@ -293,13 +293,15 @@ func newKVDelete() *cobra.Command {
 		conn         connectFlags
 		journaled    journaledFlags
 		recurse, all bool
+		yes          bool
 		cas          uint64
 	)
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
 		Short: "Delete a key, or all keys with a prefix",
 		Long: `Delete a key. It is no error if there is none. With --recurse delete all keys
-that start with KEY in one step. An empty KEY ("") is all of them, which wants --all, too.`,
+that start with KEY in one step. An empty KEY ("") is all of them, which wants --all, too.
+At a terminal, --recurse shows how many keys it would delete and asks for confirmation.`,
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			conditional := cmd.Flags().Changed("cas")
@@ -308,6 +310,9 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 			}
 			if all && !recurse {
 				return refuse("add --recurse, or remove --all", "--all only applies to --recurse")
+			}
+			if yes && !recurse {
+				return refuse("remove it", "--yes only applies to --recurse")
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
@@ -322,6 +327,13 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 			}
 			if recurse {
 				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
+				what := units.Plural(keys, "key")
+				if uncounted != nil {
+					what = "all keys"
+				}
+				if err := agree(cmd, !mustConfirm(cmd, yes) || uncounted == nil && keys == 0, fmt.Sprintf("delete %s under %q", what, args[0])); err != nil {
+					return err
+				}
 				meta, err := c.DeleteTree(cmd.Context(), args[0], opts...)
 				if err == nil {
 					err = journaled.checkWrite(meta)
@@ -355,6 +367,7 @@ that start with KEY in one step. An empty KEY ("") is all of them, which wants -
 	conn.addReason(cmd)
 	journaled.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	cmd.Flags().BoolVar(&all, "all", false, "with --recurse \"\": delete all keys there are")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "delete it only if its ModifyIndex is this")
 	return cmd

@@ -141,7 +141,7 @@ Should the owner come back, its job fails and writes nothing more.`,
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := conn.open()
-			if err == nil && mustConfirmJob(cmd, yes) {
+			if err == nil && mustConfirm(cmd, yes) {
 				err = confirmRelease(cmd, c, args[0])
 			}
 			if err == nil {

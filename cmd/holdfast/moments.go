@@ -1,14 +1,10 @@
 package main
 
 import (
-	"bufio"
 	"fmt"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/units"
@@ -68,19 +64,4 @@ func tellMoment(cmd *cobra.Command, found command.Found, source string) {
 	if len(found.Also) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; --rev chooses one of them\n", found.Also)
 	}
-}
-
-// agree returns nil once a person, or --yes, has agreed to something.
-func agree(cmd *cobra.Command, yes bool, to string) error {
-	if yes {
-		return nil
-	}
-	if in, ok := cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s? [y/N] ", to)
-		line, _ := bufio.NewReader(endingWith(cmd.Context(), in)).ReadString('\n')
-		if line = strings.ToLower(strings.TrimSpace(line)); line == "y" || line == "yes" {
-			return nil
-		}
-	}
-	return refuse("give --yes to "+to, "nothing was changed")
 }

@@ -110,6 +110,9 @@ voter and goes on with what %s holds: revision %d and what is in its log behind 
 
 May be lost: every write that was acknowledged at %s after %s.
 `, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, moment(p.Certified))
+	text += `The backup or a journal may have some of these writes. Keep its files: after the promotion,
+holdfast journal recover LOCATION writes them to the new home.
+`
 	if len(p.HomeReached) > 0 {
 		text += fmt.Sprintf("Voters of the old home that can be reached, and are overridden: %s.\n", strings.Join(p.HomeReached, ", "))
 	}

@@ -2,20 +2,15 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/journal"
 	"github.com/holdfast-db/holdfast/internal/units"
-	"github.com/holdfast-db/holdfast/store"
 )
 
 func newRestore() *cobra.Command {
@@ -24,14 +19,20 @@ func newRestore() *cobra.Command {
 		prefix string
 	)
 	cmd := &cobra.Command{
-		Use:   "restore --from PLACE",
-		Short: "Bring a cluster, or a folder, to a moment of a journal",
-		Long: `Bring a new or running cluster to a moment of a journal; without --at or --rev to its
-last. All keys, tokens and settings are replaced in one step, as by holdfast snapshot
-restore: the revision goes on, sessions keep what they hold, and all other keys are free.
+		Use:   "restore --from LOCATION",
+		Short: "Restore a cluster or key prefix to a point in time",
+		Long: `Restore a new or running cluster from a backup, a journal or a snapshot file. Without
+--at or --rev, the newest state in it is restored. A time that it does not cover, or that
+fits two of its timelines, is rejected with the choices listed.
 
-With --prefix only that folder is made as it was, by transactions, whoever has changed it
-since; locked keys are kept. holdfast undo keeps what others have written.`,
+A full restore replaces all keys, ACL tokens, policies, roles and settings in one step, and
+discards the cluster's history. Sessions and the keys that they hold stay as they are.
+--dry-run lists every change.
+
+With --prefix, only the keys under it are restored, by ordinary transactions, and locked
+keys are kept. To keep what others have written since, use holdfast undo.`,
+		Example: `  holdfast restore --from s3://backups/holdfast --at '2026-03-01 14:05' --dry-run
+  holdfast restore --from /srv/journal --prefix app/ --rev 1200`,
 		Args:    exactArgs(0, 0),
 		PreRunE: notEmpty("output"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -51,9 +52,13 @@ since; locked keys are kept. holdfast undo keeps what others have written.`,
 			}
 			return f.withArchive(cmd, folder, func(a archived) error {
 				switch {
-				case f.output != "" && !f.dryRun:
+				case f.output != "" && folder != nil && a.Keys == 0:
+					return refuse("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
+				case f.output != "" && f.dryRun:
+					return f.conn.line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
+				case f.output != "":
 					return f.save(cmd, a, f.output)
-				case folder != nil || f.dryRun:
+				case folder != nil:
 					return f.undo(cmd, c, prefix, client.UndoOptions{Archive: a.file, Force: true})
 				}
 				return f.replaceAll(cmd, c, a)
@@ -61,104 +66,10 @@ since; locked keys are kept. holdfast undo keeps what others have written.`,
 		},
 	}
 	f.add(cmd, "at")
-	cmd.Flags().StringVar(&prefix, "prefix", "", "restore only the keys that begin with this")
-	cmd.Flags().StringVarP(&f.output, "output", "o", "", "write an archive of the moment to this file, and ask no cluster")
+	f.files.addTimeline(cmd)
+	cmd.Flags().StringVar(&prefix, "prefix", "", "restore only the keys that begin with this prefix")
+	cmd.Flags().StringVarP(&f.output, "output", "o", "", "snapshot file to write, instead of changing a cluster")
 	return cmd
-}
-
-// archived is the moment that is to be restored.
-type archived struct {
-	store.ArchiveInfo
-	file *io.SectionReader
-}
-
-// withArchive calls use with an archive of the moment that the flags name; of a folder alone, unless that is nil.
-func (f *undoFlags) withArchive(cmd *cobra.Command, folder *string, use func(archived) error) error {
-	file, err := store.Scratch{}.Create()
-	if err != nil {
-		return refuse("name a directory with space in TMPDIR", "%w", err)
-	}
-	defer file.Close()
-	write := f.fromJournal
-	if info, err := os.Stat(f.files.place); f.files.place == "-" || err == nil && !info.IsDir() {
-		write = f.fromArchive
-	}
-	info, err := write(cmd, folder, file)
-	if errors.Is(err, syscall.ENOSPC) {
-		return refuse("name a directory with more space in TMPDIR", "%w", err)
-	} else if err != nil {
-		return withKeyRemedy(err)
-	}
-	return use(archived{info, file.Reader()})
-}
-
-func (f *undoFlags) fromJournal(cmd *cobra.Command, folder *string, to io.Writer) (info store.ArchiveInfo, err error) {
-	ctx := cmd.Context()
-	r, err := f.files.open(ctx)
-	if err != nil {
-		return info, err
-	}
-	defer r.Close()
-	if r.Unheld != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the journal's writer is not told of this restore, and may drop what is older than it keeps: %v\n", r.Unheld)
-	}
-	var p journal.Point
-	switch {
-	case f.when.revision > 0:
-		p, err = r.AtRevision(ctx, f.when.revision)
-	case f.when.given():
-		p, err = r.AtTime(ctx, f.when.time)
-	default:
-		p, err = r.Newest()
-	}
-	if err != nil {
-		return info, err
-	}
-	source := "the journal"
-	if end, _ := r.Newest(); end.Lineage == p.Lineage {
-		source += ", which ends there"
-	}
-	tellMoment(cmd, p.Found, source)
-	return f.writeArchive(ctx, to, func(fn func(*command.Change) error) (store.ArchiveInfo, error) {
-		info, err := r.Replay(ctx, p, p.Revision, folder, fn)
-		info.Revision, info.Wall = p.Revision, p.Time
-		return info, err
-	})
-}
-
-// writeArchive writes an archive of what replay gives. One for a cluster lacks what the node would leave out, so that
-// it need not write the archive anew.
-func (f *undoFlags) writeArchive(ctx context.Context, to io.Writer, replay func(fn func(*command.Change) error) (store.ArchiveInfo, error)) (info store.ArchiveInfo, err error) {
-	err = buffered(to, func(w io.Writer) error {
-		return store.WriteArchive(ctx, w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
-			info, err = replay(func(c *command.Change) error {
-				if f.output == "" && !store.Restorable(c.Record.Key) {
-					return nil
-				}
-				return fn(c)
-			})
-			return err
-		})
-	})
-	return info, err
-}
-
-func (f *undoFlags) fromArchive(cmd *cobra.Command, folder *string, to io.Writer) (info store.ArchiveInfo, err error) {
-	if f.when.given() {
-		return info, refuse("give the directory of a journal, or no moment", "%s is a file, and an archive has one moment only", f.files.place)
-	}
-	in, err := openSource(cmd, f.files.place)
-	if err != nil {
-		return info, err
-	}
-	defer in.Close()
-	info, err = f.writeArchive(cmd.Context(), to, func(fn func(*command.Change) error) (store.ArchiveInfo, error) {
-		return store.ReplayArchive(in, store.Under(folder, fn))
-	})
-	if err == nil {
-		tellMoment(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the archive")
-	}
-	return info, err
 }
 
 func (f *undoFlags) save(cmd *cobra.Command, a archived, path string) error {
@@ -170,16 +81,12 @@ func (f *undoFlags) save(cmd *cobra.Command, a archived, path string) error {
 }
 
 func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a archived) error {
-	if !f.yes {
-		there, meta, err := c.Count(cmd.Context(), "")
-		if err == nil {
-			err = agree(cmd, false, fmt.Sprintf("replace the %s of the cluster at %s, its tokens and its settings by the %s of then", units.Plural(there, "key"), meta.Address, units.Plural(a.Keys, "key")))
-		}
-		if err != nil {
+	if f.dryRun || !f.yes {
+		if err := f.confirmRestore(cmd, c, a.file); err != nil || f.dryRun {
 			return err
 		}
 	}
-	meta, err := c.Restore(cmd.Context(), a.file)
+	meta, err := restoreAll(cmd, c, a.file)
 	if err != nil {
 		return err
 	}
@@ -187,4 +94,24 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a archived)
 		archived
 		Index uint64 // at which it was restored
 	}{a, meta.Index}, "restored %s of index %d, now index %d", units.Plural(a.Keys, "key"), a.Revision, meta.Index)
+}
+
+// restoreAll replaces the contents of a cluster, and tells the operator what needs attention afterwards.
+func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (client.Meta, error) {
+	ctx := cmd.Context()
+	backup, unknown := c.Backup(ctx)
+	_, _, invalid := c.Token(ctx, "self")
+	meta, err := c.Restore(ctx, archive)
+	if err != nil {
+		return meta, err
+	}
+	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
+	note("history before this restore has been discarded, and tokens and settings were restored along with the keys")
+	if unknown == nil && backup.Settings == nil {
+		note("this cluster has no backup, because a restore does not bring one back; start one with holdfast backup set --to LOCATION")
+	}
+	if _, _, err := c.Token(ctx, "self"); invalid == nil && errors.Is(err, command.ErrForbidden) {
+		note("the token that you used did not exist at the restored point in time, and no longer works; use one that did")
+	}
+	return meta, nil
 }

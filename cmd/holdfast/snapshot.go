@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
 	"github.com/holdfast-db/holdfast/internal/units"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -98,16 +99,22 @@ func (r shownReader) Read(b []byte) (int, error) {
 }
 
 func newSnapshotRestore() *cobra.Command {
-	var conn connectFlags
+	var flags undoFlags
+	conn := &flags.conn
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Replace all that a cluster holds by an archive",
-		Long: `Replace all keys and settings of a cluster by those of an archive, on all nodes in one
-step. The archive is verified first; until then, and if anything fails, nothing
-changes. Sessions stay as they are, and so do the keys they hold; all other keys are
-free. Keys keep their indexes, and the cluster's index goes on above both. FILE may be
-- for standard input. Exit status: 0 it is restored, 1 it was refused, 2 nobody could do
-it, or an error says that it is not known whether it was done.`,
+		Short: "Replace the contents of a cluster with a snapshot file",
+		Long: `Replace all keys, ACL tokens, policies, roles and settings of a cluster with those of a
+snapshot file, on all nodes in one step. The cluster's history is discarded, so the restore
+can only be undone from a backup or journal. At a terminal the command lists the changes
+and asks for confirmation.
+
+The file is verified first, and nothing changes if anything fails. Sessions and the keys
+that they hold stay as they are; all other keys are unlocked. Keys keep their indexes, and
+the cluster's index continues above both. FILE may be - for standard input.
+
+Exit status: 0 if it is restored, 1 if it was rejected, 2 if no node could do it or the
+outcome is unknown.`,
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, f, err := openArchive(cmd, args[0])
@@ -119,8 +126,13 @@ it, or an error says that it is not known whether it was done.`,
 			if err != nil {
 				return err
 			}
+			if flags.dryRun || mustConfirm(cmd, flags.yes) {
+				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size))); err != nil || flags.dryRun {
+					return err
+				}
+			}
 			began := time.Now()
-			meta, err := c.Restore(cmd.Context(), f)
+			meta, err := restoreAll(cmd, c, f)
 			if err != nil {
 				return err
 			}
@@ -134,6 +146,8 @@ it, or an error says that it is not known whether it was done.`,
 		},
 	}
 	conn.add(cmd)
+	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change, and change nothing")
+	cmd.Flags().BoolVar(&flags.yes, "yes", false, yesHelp)
 	return cmd
 }
 
@@ -194,6 +208,9 @@ func openArchive(cmd *cobra.Command, path string) (r archiveReport, f *os.File, 
 	}
 	r = archiveReport{File: path, Size: uint64(info.Size())}
 	if r.ArchiveInfo, r.Meta, err = store.CheckArchive(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
+		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
+			return r, nil, refuse("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
+		}
 		return r, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return r, f, nil

@@ -91,6 +91,7 @@ undo was interrupted or --journaled was not satisfied.`,
 		},
 	}
 	f.add(cmd, "to")
+	f.files.addTimeline(cmd)
 	f.journaled.add(cmd)
 	fs := cmd.Flags()
 	fs.Uint64Var(&o.Change, "change", 0, "single revision to undo, as holdfast kv history shows it")

@@ -53,6 +53,8 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 		return refuse("give --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "no flag says what to undo")
 	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
 		return refuse("swap them", "--last-rev is below --first-rev")
+	case f.files.timeline > 0 && f.files.place == "":
+		return refuse("add --from with the location of the backup", "--timeline only applies to --from")
 	case f.files.identityFile != "" && f.files.place == "":
 		return refuse("add --from, or set the key on the nodes with holdfast backup set --identity-file", "--identity-file only applies to --from")
 	}

@@ -169,13 +169,19 @@ alerts:
     for: 10m
     summary: A journal, or the backup, does not get the latest changes.
     cause: Its writer is down, or its place is full, away, or refuses the credentials.
-    remedy: Mend what `holdfast journals` names before history ends, or [it will miss moments](BACKUP.md#journals).
+    remedy: Fix the problem that `holdfast journals` shows before history ends, or [coverage is lost](BACKUP.md#lost-coverage).
   - name: HoldfastBackupCheckFailed
     severity: critical
     expr: max by (job) (holdfast_backup_check_failed) == 1
     summary: The backup's trial restore has failed.
     cause: Files are damaged or missing, or the node lacks the space or the key.
-    remedy: Save a snapshot now. Then mend what `holdfast backup status` names; see [broken journals](BACKUP.md#journals).
+    remedy: Save a snapshot now. Then fix the problem that `holdfast backup status` shows; see [damaged files](BACKUP.md#damaged-or-missing-files).
+  - name: HoldfastCoverageLost
+    severity: critical
+    expr: max by (job) (holdfast_coverage_losses) > 0
+    summary: Points in time can no longer be restored, though their retention has not ended.
+    cause: Files of the backup or a journal were deleted or damaged, or history was dropped before they had it.
+    remedy: "`holdfast backup status` lists what is lost. Fix the cause, save a snapshot, and run `holdfast backup acknowledge`; see [lost coverage](BACKUP.md#lost-coverage)."
   - name: HoldfastBackupNotChecked
     severity: warning
     expr: time() - max by (job) (holdfast_backup_check_timestamp_seconds) > 26 * 3600

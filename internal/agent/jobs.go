@@ -44,7 +44,7 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 	return []http.Metric{
 		{Name: "holdfast_jobs_running", Help: "Sends, mirrors and comparisons that this node runs.",
 			Value: over(func(so float64, _ *command.JobProgress) float64 { return so + 1 })},
-		{Name: "holdfast_jobs_troubled", Help: "Those of them that wait for something, or whose keys a mirror's target refuses; and the cluster's mirrors that have failed.",
+		{Name: "holdfast_jobs_troubled", Help: "Jobs on this node that are waiting, stalled or have rejected keys, plus the cluster's failed mirrors.",
 			Value: func() float64 { return troubled() + float64(m.FailedMirrors()) }},
 		{Name: "holdfast_mirror_lag_seconds", Help: "Largest lag of the mirrors that this node runs.",
 			Value: over(func(so float64, p *command.JobProgress) float64 { return max(so, p.Lag.Seconds) })},

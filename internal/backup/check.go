@@ -61,18 +61,30 @@ func (s *Service) check(ctx context.Context, p *plan, w *journal.Writer, revisio
 	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.identityFile == "" {
 		err = r.VerifyNewest(ctx)
 	}
-	if errors.Is(err, command.ErrJournal) {
+	if errors.Is(err, command.ErrJournal) || len(r.Skipped) > 0 {
 		w.Rebase()
+	} else if err != nil {
+		return err
 	}
+	return cmp.Or(err, verify(ctx, r, w))
+}
+
+// verify reads all files, and tells the writer which are damaged.
+func verify(ctx context.Context, r *journal.Reader, w *journal.Writer) error {
+	v, err := r.Verify(ctx)
 	if err != nil {
 		return err
 	}
-	v, err := r.Verify(ctx)
-	return cmp.Or(err, (&journal.Catalog{Faults: v.Faults}).Err())
+	w.SetDamaged(v.Damaged)
+	return (&journal.Catalog{Faults: v.Faults}).Err()
 }
 
 func (s *Service) trial(ctx context.Context, r *journal.Reader, revision uint64) (keys uint64, err error) {
-	point, err := r.AtRevision(ctx, revision)
+	end, err := r.Newest()
+	if err != nil {
+		return 0, err
+	}
+	point, err := r.Find(ctx, command.Selector{Revision: revision, Timeline: end.Span.Timeline.Number})
 	if err != nil {
 		return 0, err
 	}
@@ -86,7 +98,7 @@ func (s *Service) trial(ctx context.Context, r *journal.Reader, revision uint64)
 	}
 	defer archive.Close()
 	return s.state.TrialRestore(ctx, point.Moment, func() (io.Reader, error) {
-		_, err := r.Archive(ctx, archive, point, nil, tmp)
+		_, err := r.Archive(ctx, archive, point, nil, nil, tmp)
 		return archive.Reader(), err
 	})
 }

@@ -65,7 +65,10 @@ func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
 		rest(ctx, stuckLimit)
 		return
 	}
-	p.Name, p.Source, p.Scratch, p.Now, p.Log = command.BackupJournal, s, s.state.Scratch, s.now, s.log
+	p.Source, p.Scratch, p.Now, p.Log = s, s.state.Scratch, s.now, s.log
+	if p.Cluster = s.cluster(); settings.Override {
+		p.Override = settings.Updated.Format(time.RFC3339Nano)
+	}
 	s.log.Info("this node writes the backup", "to", settings.To)
 	w := journal.NewWriter(p.Config)
 	var checked atomic.Pointer[command.BackupCheck]
@@ -90,6 +93,9 @@ func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
 		}
 	}
 }
+
+// cluster returns the short ID of the cluster.
+func (s *Service) cluster() string { return command.ShortID(s.state.Head().Cluster.ID) }
 
 // start runs functions until stop is called.
 func start(ctx context.Context, all ...func(context.Context)) (stop func()) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -12,40 +13,31 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// FindInHistory finds a moment by its revision, or without one by its time; command.ErrCompacted when history begins later.
+// FindInHistory finds a point in history by its revision, or by its time if that is 0. It fails with command.ErrCompacted if
+// history begins later, and with command.ErrNoMoment if the time also fits a timeline that the cluster has left.
 func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Found, err error) {
-	if revision == 0 {
-		return s.state.MomentAt(at)
+	if revision > 0 {
+		found.Moment, err = s.state.Moment(revision)
+		return found, err
 	}
-	found.Moment, err = s.state.Moment(revision)
-	return found, err
+	if found, err = s.state.MomentAt(at); err != nil {
+		return found, err
+	}
+	return found, s.checkTimelines(at, found)
 }
 
-// PastOfBackup is FindInHistory in the backup, and calls use with the past of a folder then; with change, for the undo of the
-// next revision. It fails with command.ErrNoMoment when there is no backup.
-func (s *Service) PastOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, change bool, use func(command.Found, undo.Past) error) error {
-	if change {
-		return s.ChangesOfBackup(ctx, revision, at, prefix, revision+1, use)
-	}
-	return s.ChangesOfBackup(ctx, revision, at, prefix, 0, use)
-}
-
-// ChangesOfBackup is PastOfBackup with all changes up to and including the revision selected. If the backup ends before
-// that revision, history must continue it.
+// ChangesOfBackup finds a point in the backup, as FindInHistory does in history. It calls use with the state of a prefix at
+// that point, and with all changes up to and including the revision selected. If the backup ends before that revision,
+// history must continue it. It fails with command.ErrNoMoment if there is no backup.
 func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error {
 	r, err := s.openBackup(ctx)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	var p journal.Point
-	if revision == 0 {
-		p, err = r.AtTime(ctx, at)
-	} else {
-		p, err = r.AtRevision(ctx, revision)
-	}
+	p, err := r.Find(ctx, command.Selector{Revision: revision, Time: at})
 	if err != nil {
-		return unreadable(err)
+		return s.withOtherSources(ctx, unreadable(err))
 	}
 	last := p.Span.Last
 	switch {
@@ -53,24 +45,41 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 		return command.ErrJournal.With("it is of cluster %s", p.Cluster)
 	case selected > last.Revision && !s.historyContinues(last):
 		return command.ErrNoMoment.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
-	case p.Revision < last.Revision:
-	case revision == 0 && p.Span == &r.Spans[len(r.Spans)-1] && last.Revision+1 < s.state.OldestRevision():
-		return command.ErrNoMoment.With("the backup does not go on from %s, revision %d", last.Time.Format(time.RFC3339), last.Revision)
 	}
 	// History says who has deleted a key, from where it begins.
 	through := min(last.Revision, max(p.Revision+1, selected, s.state.OldestRevision()))
-	return use(p.Found, s.sorted(ctx, func(fn func(*command.Change) error) error {
+	failed := false // the last attempt could not read the backup
+	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
 		_, err := r.Replay(ctx, p, through, &prefix, func(c *command.Change) error {
 			if c.At.Revision > max(p.Revision+1, selected) && !c.Deleted {
 				return nil
 			}
 			return fn(c)
 		})
-		if err != nil {
-			return unreadable(err)
+		if failed = err != nil; failed {
+			return err
 		}
 		return undo.HistoryLog(ctx, s, prefix, through, selected, undo.ChangesOnly)(fn)
-	}))
+	})
+	// The sort reads all files before it passes on the first change, so it can start over.
+	return use(p.Found, func(fn func(command.Change) error) error {
+		err := r.Tolerate(func() error { return past(fn) })
+		if failed {
+			return unreadable(err)
+		}
+		return err
+	})
+}
+
+// withOtherSources adds what history and journals can restore to an error which says that the backup cannot.
+func (s *Service) withOtherSources(ctx context.Context, err error) error {
+	var lacking *command.Error
+	if !errors.Is(err, command.ErrNoMoment) || !errors.As(err, &lacking) {
+		return err
+	}
+	b, _ := s.Backup(ctx) // without a leader it still has the coverage of history
+	others := slices.DeleteFunc(b.Coverage, func(i command.Interval) bool { return i.Source == command.SourceBackup })
+	return lacking.With("%s. Other sources: %s", lacking.Detail, others.Describe())
 }
 
 // historyContinues reports whether this node's history has the changes that follow a point of the backup.
@@ -90,8 +99,7 @@ func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
 		return nil, err
 	}
 	if settings == nil {
-		first, _ := s.state.Moment(max(s.state.OldestRevision(), 1))
-		return nil, command.ErrNoMoment.With("history begins at %s, revision %d, and the cluster keeps no backup", first.Time.Format(time.RFC3339), first.Revision)
+		return nil, s.withOtherSources(ctx, command.ErrNoMoment.With("history begins later, and the cluster keeps no backup"))
 	}
 	p, err := planOf(settings)
 	if err != nil {

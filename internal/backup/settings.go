@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -24,14 +23,8 @@ type plan struct {
 	identityFile string
 }
 
-// CheckSettings fills in the defaults, and says what is wrong with the rest.
-func (*Service) CheckSettings(s *command.BackupSettings) error {
-	s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(s.BaseEvery, "24h"), cmp.Or(s.Keep, "30d"), cmp.Or(s.CheckAt, "03:00")
-	_, err := planOf(s)
-	return err
-}
-
 func planOf(s *command.BackupSettings) (p plan, err error) {
+	p.Name = command.BackupJournal
 	wrong := func(what string, err error) (plan, error) { return p, fmt.Errorf("%s: %w", what, err) }
 	relative := errors.New("a path on the nodes' hosts must begin with /")
 	if p.Store, err = journal.Locate(s.To); err != nil {
@@ -58,6 +51,67 @@ func planOf(s *command.BackupSettings) (p plan, err error) {
 	return p, err
 }
 
+// locationLimit is how long a node tries to read the manifest when the settings change. The writer checks it in any case.
+const locationLimit = 3 * time.Second
+
+// CheckSettings fills in the defaults of new settings. It returns an error if they are invalid, or if they need an
+// override and have none.
+func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSettings) error {
+	next.BaseEvery, next.Keep, next.CheckAt = cmp.Or(next.BaseEvery, "24h"), cmp.Or(next.Keep, "30d"), cmp.Or(next.CheckAt, "03:00")
+	p, err := planOf(next)
+	if err != nil {
+		return err
+	}
+	now, err := s.Backup(ctx)
+	if err != nil { // the write that follows reports it
+		now.Settings, _ = s.settings()
+	}
+	if conflict := s.conflict(ctx, &p, now.Settings); conflict != nil && !(conflict.Overridable && next.Override) {
+		return fmt.Errorf("%w; %s", conflict, conflict.Remedy())
+	}
+	// A new time restarts the writer and its check, which is not needed while all is well and nothing changes.
+	next.Updated = s.now().UTC()
+	if was := now.Settings; was != nil && !next.Override && now.Check != nil && now.Check.Problem == "" && sameSettings(*was, *next) {
+		*next = *was
+	}
+	return nil
+}
+
+// conflict compares a plan with the current settings, which may be nil, and with the manifest of its location.
+func (s *Service) conflict(ctx context.Context, p *plan, current *command.BackupSettings) (conflict *journal.ConflictError) {
+	ctx, cancel := context.WithTimeout(ctx, locationLimit)
+	defer cancel()
+	checked := make(chan error, 1)
+	go func() { checked <- journal.CheckLocation(ctx, p.Store, p.Policy(s.cluster())) }() // a directory can hang
+	select {
+	case err := <-checked:
+		if errors.As(err, &conflict) {
+			return conflict
+		}
+	case <-ctx.Done():
+	}
+	if current == nil {
+		return nil
+	}
+	was, err := planOf(current)
+	if err != nil {
+		return nil
+	}
+	if was.Store.String() != p.Store.String() { // the old files stay, whatever the new retention is
+		was.Keep = p.Keep
+	}
+	if reasons := p.Policy("").Weakens(was.Policy("")); len(reasons) > 0 {
+		return &journal.ConflictError{Reason: "these settings would weaken the backup: " + strings.Join(reasons, "; "), Overridable: true}
+	}
+	return nil
+}
+
+// sameSettings compares what an operator has chosen.
+func sameSettings(a, b command.BackupSettings) bool {
+	a.Override, a.Updated = b.Override, b.Updated
+	return reflect.DeepEqual(a, b)
+}
+
 // open begins to read the backup.
 func (p *plan) open(ctx context.Context) (*journal.Reader, error) {
 	ids, err := journal.ReadIdentities(p.identityFile)
@@ -79,29 +133,4 @@ func (s *Service) settings() (settings *command.BackupSettings, err error) {
 		err = json.Unmarshal(value, &settings)
 	}
 	return settings, err
-}
-
-// Backup says how the backup stands, as the leader has heard.
-func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
-	if b.Settings, err = s.settings(); err != nil || b.Settings == nil {
-		return b, err
-	}
-	duties, err := s.Duties(ctx)
-	if err != nil {
-		return b, err
-	}
-	if i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == duty }); i >= 0 {
-		if duties[i].Held {
-			b.Node, b.Site = duties[i].Node, duties[i].Site
-		}
-		var r report
-		if json.Unmarshal(duties[i].Report, &r) == nil && reflect.DeepEqual(r.Settings, b.Settings) {
-			b.Check = r.Check
-		}
-	}
-	journals, err := s.Journals(ctx)
-	if i := slices.IndexFunc(journals, func(j command.Journal) bool { return j.Name == command.BackupJournal }); i >= 0 && journals[i].Location == strings.TrimPrefix(b.Settings.To, "file://") {
-		b.Journal = &journals[i]
-	}
-	return b, err
 }

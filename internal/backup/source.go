@@ -5,6 +5,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 // Node is the member that a Service runs in.
 type Node interface {
 	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+	Propose(ctx context.Context, c command.Command) (command.Result, error)
 	Claim(ctx context.Context, duty string, report []byte) (held bool, err error)
 	Duties(ctx context.Context) ([]command.Duty, error)
 	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
@@ -59,7 +61,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 	}
 	switch own := s.state.Head().Cluster; {
 	case command.ShortID(own.ID) != after.Cluster:
-		return nil, command.ErrJournal.With("it is of cluster %s, and this is %s: each needs a place of its own", after.Cluster, command.ShortID(own.ID))
+		return nil, otherCluster(after.Cluster, command.ShortID(own.ID))
 	case own.Epoch < after.Epoch:
 		return nil, command.ErrFenced.With("the journal is of epoch %d, this node of %d", after.Epoch, own.Epoch)
 	}
@@ -83,6 +85,16 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 		err = command.ErrCompacted.With("the cluster was put back to before revision %d", after.Revision)
 	}
 	return page, err
+}
+
+// otherCluster is the error for a journal that another cluster has written. Its code is ErrJournal's, which released
+// writers look for, but nothing is wrong with the files.
+func otherCluster(theirs, ours string) error {
+	return &command.Error{
+		Code: command.ErrJournal.Code, Message: "the location belongs to another cluster",
+		Detail: fmt.Sprintf("it has the files of cluster %s, and this is cluster %s: each cluster needs a place of its own", theirs, ours),
+		Hint:   "choose a new, empty location; the files in this one can still be restored",
+	}
 }
 
 // JournalBase implements journal.Source.

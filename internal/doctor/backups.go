@@ -1,11 +1,13 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/units"
 )
 
@@ -22,6 +24,9 @@ type Backups struct {
 	Failed, Restored bool
 	// Journals are the states of all, by name.
 	Journals map[string]string
+	// Coverage is what can be restored. Losses are the intervals that no longer can, and that nobody has acknowledged.
+	Coverage command.Coverage `json:",omitempty"`
+	Losses   []command.Loss   `json:",omitempty"`
 }
 
 func (b *Backups) ask(ctx context.Context, dial Dial, address string) error {
@@ -35,6 +40,7 @@ func (b *Backups) ask(ctx context.Context, dial Dial, address string) error {
 		return err
 	}
 	b.Set, b.Journals = backup.Settings != nil, map[string]string{}
+	b.Coverage, b.Losses = backup.Coverage, backup.Losses
 	if check := backup.Check; check != nil {
 		b.Checked, b.Failed, b.Restored = check.Time, check.Problem != "", check.Restored
 	}
@@ -46,17 +52,20 @@ func (b *Backups) ask(ctx context.Context, dial Dial, address string) error {
 }
 
 func (b Backups) diagnose(r reporter) {
-	const status = "mend what holdfast backup status names"
+	const status = "fix the problem that holdfast backup status shows"
+	for i := range b.Losses {
+		r.add(Critical, "backups", "find the cause and save a snapshot, then run holdfast backup acknowledge", "can no longer be restored: %s", b.Losses[i].Describe())
+	}
 	for _, name := range slices.Sorted(maps.Keys(b.Journals)) {
 		if state := b.Journals[name]; state != "level" {
-			r.add(Warning, "backups", "mend what holdfast journals names", "the journal %s is %s", name, state)
+			r.add(Warning, "backups", "fix the problem that holdfast journals shows", "the journal %s is %s", name, state)
 		}
 	}
 	switch {
 	case b.Unexamined != "":
 		r.add(Note, "backups", "ask while there is a leader, with a --token that may read the operator's", "backups are not examined: %s", b.Unexamined)
 	case !b.Set && len(b.Journals) == 0:
-		r.add(Note, "backups", "holdfast backup set --to PLACE, unless you save snapshots", "there is neither a backup nor a journal")
+		r.add(Note, "backups", "holdfast backup set --to PLACE, unless you save snapshots", "there is neither a backup nor a journal; restorable: %s", cmp.Or(b.Coverage.Describe(), "only history"))
 	case !b.Set:
 	case b.Failed:
 		r.add(Critical, "backups", status, "the backup's trial restore has failed")

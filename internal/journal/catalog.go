@@ -38,6 +38,40 @@ type Catalog struct {
 	others      []Object
 	// begun is the highest number of a timeline that has a base, or the mark of one.
 	begun uint64
+	// oldest is the mark before which everything has expired; zero if there is none.
+	oldest File
+}
+
+// Coverage returns one interval for each span.
+func (c *Catalog) Coverage() command.Coverage {
+	all := make(command.Coverage, len(c.Spans))
+	for i, s := range c.Spans {
+		all[i] = command.Interval{
+			Timeline: s.Timeline.Number, Start: s.Timeline.Start, Follows: s.Bases[0].From, First: s.First(), Last: s.Last, Until: s.Last.Time,
+			Repaired: slices.ContainsFunc(c.files, func(f File) bool { return f.Kind == markResumed && f.compareEnd(&s.Bases[0]) == 0 }),
+		}
+		// If no revision lies between two spans, the first one's last state was current until the second began.
+		if i > 0 && all[i].Follows == all[i-1].Last.Revision && all[i].First.Time.After(all[i-1].Until) {
+			all[i-1].Until = all[i].First.Time
+		}
+	}
+	return all
+}
+
+// without returns the catalog that is left when the named files are taken away.
+func (c *Catalog) without(names ...string) *Catalog {
+	var left []Object
+	for _, f := range c.files {
+		if !slices.Contains(names, f.Name) {
+			left = append(left, f.Object)
+		}
+	}
+	return catalogOf(left)
+}
+
+func (c *Catalog) has(name string) bool {
+	return slices.ContainsFunc(c.files, func(f File) bool { return f.Name == name }) ||
+		slices.ContainsFunc(c.others, func(o Object) bool { return o.Name == name })
 }
 
 // Err is nil for a journal without faults.
@@ -94,18 +128,17 @@ func catalogOf(objects []Object) *Catalog {
 		return cmp.Or(a.Timeline.compare(b.Timeline), cmp.Compare(a.From, b.From), cmp.Compare(b.To.Revision, a.To.Revision), cmp.Compare(a.Name, b.Name))
 	})
 	c.setForeignApart()
-	var oldest File
 	for _, f := range c.files {
 		if f.Kind == markOldest {
-			oldest = f
+			c.oldest = f
 		}
 	}
 	var timeline []File
 	for _, f := range c.files {
-		if f.Kind == kindBase || f.Kind == kindSegment {
+		if f.hasChanges() {
 			c.Files, c.Bytes = c.Files+1, c.Bytes+uint64(f.Size)
 		}
-		if order := cmp.Or(f.Timeline.compare(oldest.Timeline), cmp.Compare(f.To.Revision, oldest.To.Revision)); order < 0 || order == 0 && f.Kind == kindSegment {
+		if order := f.compareEnd(&c.oldest); order < 0 || order == 0 && f.Kind == kindSegment {
 			c.expired = append(c.expired, f)
 			continue
 		}
@@ -116,7 +149,27 @@ func catalogOf(objects []Object) *Catalog {
 		timeline = append(timeline, f)
 	}
 	c.addTimeline(timeline)
+	c.findMisnamed()
 	return c
+}
+
+// compareEnd orders files by the point at which they end.
+func (f *File) compareEnd(o *File) int {
+	return cmp.Or(f.Timeline.compare(o.Timeline), cmp.Compare(f.To.Revision, o.To.Revision))
+}
+
+// findMisnamed reports renamed files, unless their revisions have expired or are in other files too.
+func (c *Catalog) findMisnamed() {
+	for _, o := range c.others {
+		f, ok := parseMisnamed(o)
+		if !ok || f.compareEnd(&c.oldest) < 0 || slices.ContainsFunc(c.Spans, func(s Span) bool {
+			return s.Timeline == f.Timeline && s.First().Revision <= f.From+1 && f.To.Revision <= s.Last.Revision
+		}) {
+			continue
+		}
+		c.stranded = append(c.stranded, f)
+		c.fault("%s was not read, because it has been renamed; give it its original name", o.Name)
+	}
 }
 
 // setForeignApart takes the cluster with most files for the journal's.

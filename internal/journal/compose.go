@@ -22,13 +22,15 @@ import (
 func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error]) (last command.Moment, err error) {
 	if c, err := List(ctx, to); err != nil {
 		return last, err
-	} else if len(c.files) > 0 {
+	} else if len(c.files) > 0 || c.has(manifestName) {
 		return last, fmt.Errorf("%s holds a journal already", to)
 	}
 	c := &composer{to: to, recipients: r, keys: map[string]composedKey{}}
 	defer func() {
 		if err != nil {
-			_ = deleteAll(context.WithoutCancel(ctx), to, c.written)
+			for _, f := range c.written {
+				_ = to.Delete(context.WithoutCancel(ctx), f.Name)
+			}
 		}
 	}()
 	var revision []command.Change

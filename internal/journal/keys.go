@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bufio"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -14,8 +15,11 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// ErrNoKey is the error of reading files that are whole, and encrypted for others.
-var ErrNoKey = errors.New("the journal is encrypted, and no secret key to it was given")
+// ErrNoKey is the error of reading files that are intact, but that none of the reader's keys decrypts.
+var ErrNoKey = errors.New("the files are encrypted")
+
+// ErrWrongKey is the ErrNoKey of a reader that has keys.
+var ErrWrongKey = fmt.Errorf("%w for a key that is not in the identity file", ErrNoKey)
 
 // Recipients are the public keys that files are encrypted for; none leaves them readable.
 type Recipients []age.Recipient
@@ -73,13 +77,16 @@ func NewKey() (secret, public string, err error) {
 
 // mark is the name of the file which says that a base is encrypted for just these keys.
 func (r Recipients) mark(base *File) string {
-	var keys []string
+	sum := sha256.Sum256([]byte(strings.Join(r.sorted(), "\n") + "\n"))
+	return base.as(fmt.Sprintf("%s%x", markFor, sum[:4]))
+}
+
+func (r Recipients) sorted() (keys []string) {
 	for _, key := range r {
-		keys = append(keys, fmt.Sprintln(key))
+		keys = append(keys, fmt.Sprint(key))
 	}
 	slices.Sort(keys)
-	sum := sha256.Sum256([]byte(strings.Join(keys, "")))
-	return base.as(fmt.Sprintf("%s%x", markFor, sum[:4]))
+	return keys
 }
 
 func (r Recipients) encrypt(w io.Writer) (io.WriteCloser, error) {
@@ -99,7 +106,17 @@ func (ids Identities) decrypt(r io.Reader) (io.Reader, error) {
 	}
 	r, err := age.Decrypt(r, ids...)
 	if none := new(age.NoIdentityMatchError); errors.As(err, &none) {
-		err = ErrNoKey
+		err = ErrWrongKey
 	}
 	return r, err
+}
+
+// Decrypt returns the plain text of a single file, such as a base. A file that is not encrypted is returned as it is.
+func (ids Identities) Decrypt(r io.Reader) (io.Reader, error) {
+	const magic = "age-encryption.org/"
+	buffered := bufio.NewReader(r)
+	if head, _ := buffered.Peek(len(magic)); string(head) != magic { // a read error comes again with the next read
+		return buffered, nil
+	}
+	return ids.decrypt(buffered)
 }

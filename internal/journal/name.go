@@ -83,9 +83,38 @@ func hashOf(b []byte) hash.Hash {
 	return h
 }
 
-// parseName reads the name of a file; ok is false for one that is no part of a journal.
+// parseName reads the name of a file; ok is false for one that is no part of a journal. It accepts a name whose case
+// has changed, as happens in copies on some file systems.
 func parseName(o Object) (f File, ok bool) {
-	m := namePattern.FindStringSubmatch(o.Name)
+	if f, ok = parseNameAs(o, o.Name); !ok {
+		f, ok = parseNameAs(o, restoreCase(o.Name))
+	}
+	return f, ok && (f.hasChanges() || f.Size == 0)
+}
+
+func (f *File) hasChanges() bool { return f.Kind == kindBase || f.Kind == kindSegment }
+
+var lowerCaseTime = regexp.MustCompile(`-(\d{8})t([0-9.]+)z-`)
+
+func restoreCase(name string) string {
+	return lowerCaseTime.ReplaceAllString(strings.ToLower(name), "-${1}T${2}Z-")
+}
+
+// misnamedPattern finds the beginning of a journal file's name within another name, such as "Copy of NAME" or "NAME.gz".
+var misnamedPattern = regexp.MustCompile(`(?i)[0-9a-f]{8}-e(\d+)-t(\d+)\.(\d+)-(\d{12,})-(\d{12,})-`)
+
+// parseMisnamed recognizes a base or segment that has been renamed. Only its timeline and revisions are filled in.
+func parseMisnamed(o Object) (f File, ok bool) {
+	m := misnamedPattern.FindStringSubmatch(o.Name)
+	if m == nil || o.Size == 0 || strings.HasPrefix(o.Name, quarantinePrefix) {
+		return f, false
+	}
+	number := func(i int) uint64 { n, _ := strconv.ParseUint(m[i], 10, 64); return n }
+	return File{Object: o, Kind: "renamed file", Timeline: Timeline{number(1), number(2), number(3)}, From: number(4), To: command.Moment{Revision: number(5)}}, true
+}
+
+func parseNameAs(o Object, name string) (f File, ok bool) {
+	m := namePattern.FindStringSubmatch(name)
 	if m == nil {
 		return f, false
 	}
@@ -95,7 +124,7 @@ func parseName(o Object) (f File, ok bool) {
 		Object: o, Kind: m[11], Timeline: Timeline{number(2), number(3), number(4)}, From: number(5), Encrypted: m[12] != "", sum: m[10],
 		To: command.Moment{Cluster: m[1], Epoch: number(2), Revision: number(6), Lineage: m[9], Time: at, Stamp: command.Stamp(number(8) * uint64(time.Second))},
 	}
-	return f, strings.HasPrefix(o.Name, f.stem())
+	return f, strings.HasPrefix(name, f.stem())
 }
 
 // broken is the error for a file that is not what its name says.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"slices"
@@ -28,13 +27,21 @@ const (
 
 // Reader reads a journal as it was when it was opened, while writers go on. It is for one goroutine.
 type Reader struct {
-	*Catalog
+	survey
+	// Timeline, unless it is 0, restricts Newest, AtRevision and AtTime to the timeline with that number.
+	Timeline uint64
+	// Skipped are the errors of damaged files that the reader has done without.
+	Skipped []error
 	// Unheld is why writers could not be told of the reader, as when it may only read; nil when they were.
 	Unheld error
 
-	store   Store
-	ids     Identities
-	release func()
+	store Store
+	ids   Identities
+	// listed is the catalog before any file was skipped.
+	listed *Catalog
+	// confirmed is the time up to which the cluster has confirmed that nothing follows the journal's end.
+	confirmed time.Time
+	release   func()
 }
 
 // Open begins to read a journal. The reader must be closed.
@@ -42,10 +49,11 @@ func Open(ctx context.Context, s Store, ids Identities) (r *Reader, err error) {
 	r = &Reader{store: s, ids: ids}
 	// The hold comes before the listing, and a writer's mark of the oldest base before its look for holds: one sees the other.
 	r.release, r.Unheld = hold(ctx, s)
-	if r.Catalog, err = List(ctx, s); err != nil {
+	if r.survey, err = surveyOf(ctx, s); err != nil {
 		r.Close()
 		return nil, err
 	}
+	r.listed = r.Catalog
 	return r, nil
 }
 
@@ -135,101 +143,6 @@ type fileError struct {
 
 func (e *fileError) Unwrap() error { return e.error }
 
-// Point is a moment of a journal.
-type Point struct {
-	command.Found
-	Span *Span
-}
-
-// Newest is where the journal ends. That is not known of one with files that no base leads to.
-func (r *Reader) Newest() (Point, error) {
-	s := r.newest()
-	if s == nil {
-		return Point{}, r.lacks("")
-	}
-	return Point{command.Found{Moment: s.Last}, s}, r.endsAt(s)
-}
-
-// endsAt returns the journal's faults if files of a span's timeline, or of later ones, lie behind the span in vain.
-func (r *Reader) endsAt(s *Span) error {
-	if len(r.foreign) > 0 || slices.ContainsFunc(r.stranded, func(f File) bool {
-		return cmp.Or(f.Timeline.compare(s.Timeline), cmp.Compare(f.To.Revision, s.Last.Revision)) > 0
-	}) {
-		return r.Err()
-	}
-	return nil
-}
-
-// AtRevision finds a revision, in the latest timeline that has one of the number.
-func (r *Reader) AtRevision(ctx context.Context, revision uint64) (Point, error) {
-	for i := len(r.Spans) - 1; i >= 0 && len(r.foreign) == 0; i-- {
-		if s := &r.Spans[i]; s.First().Revision <= revision && revision <= s.Last.Revision {
-			at := s.base(revision).To
-			for _, f := range s.Segments {
-				if at.Revision < f.To.Revision && f.To.Revision <= revision {
-					at = f.To
-				}
-			}
-			at, err := r.walk(ctx, s, at, revision, visitor{})
-			return Point{command.Found{Moment: at}, s}, err
-		}
-	}
-	return Point{}, r.lacks(fmt.Sprint("revision ", revision))
-}
-
-// AtTime finds the moment at which the cluster stood at a time. For one behind the journal's end that is its last.
-func (r *Reader) AtTime(ctx context.Context, t time.Time) (Point, error) {
-	var found []command.Crossing
-	spans := map[string]*Span{} // by lineage
-	for i := range r.Spans {
-		s := &r.Spans[i]
-		at := s.First()
-		cross := func(until time.Time) {
-			found, spans[at.Lineage] = append(found, command.Crossing{Moment: at, Until: until}), s
-		}
-		passes := func(next command.Moment) bool { return !at.Time.After(t) && next.Time.After(t) }
-		for _, f := range s.Segments {
-			if passes(f.To) {
-				if _, err := r.walk(ctx, s, at, f.To.Revision, visitor{revision: func(next command.Moment) {
-					if passes(next) {
-						cross(next.Time)
-					}
-					at = next
-				}}); err != nil {
-					return Point{}, err
-				}
-			}
-			at = f.To
-		}
-		switch {
-		case at.Time.Equal(t), s == r.newest() && at.Time.Before(t) && r.endsAt(s) == nil:
-			cross(t)
-		case s != r.newest() && passes(r.Spans[i+1].First()) && r.Spans[i+1].Bases[0].From <= at.Revision: // nothing lies between
-			cross(r.Spans[i+1].First().Time)
-		}
-	}
-	if len(found) == 0 || len(r.foreign) > 0 {
-		return Point{}, r.lacks(t.UTC().Format(time.RFC3339Nano))
-	}
-	best := command.Narrowest(found)
-	return Point{best, spans[best.Lineage]}, nil
-}
-
-// lacks is the error for a moment that is not there.
-func (r *Reader) lacks(what string) error {
-	if err := r.Err(); err != nil {
-		return err
-	}
-	if len(r.Spans) == 0 {
-		return command.ErrNoMoment.With("%s holds no journal", r.store)
-	}
-	var has []string
-	for _, s := range r.Spans {
-		has = append(has, fmt.Sprintf("%s to %s (revisions %d to %d)", s.First().Time.Format(time.RFC3339Nano), s.Last.Time.Format(time.RFC3339Nano), s.First().Revision, s.Last.Revision))
-	}
-	return command.ErrNoMoment.With("the journal lacks %s; it has %s", what, strings.Join(has, ", "))
-}
-
 // base is the last one up to a revision.
 func (s *Span) base(revision uint64) *File {
 	i := len(s.Bases) - 1
@@ -243,22 +156,63 @@ func (s *Span) base(revision uint64) *File {
 // With a prefix these are the users' keys under it; with nil all that an archive holds. It returns what the base says of
 // itself.
 func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.ArchiveInfo, error) {
-	take := store.Under(prefix, fn)
-	base := p.Span.base(p.Revision)
-	info, err := base.replayBase(ctx, r.store, r.ids, take)
-	if err == nil {
-		_, err = r.walk(ctx, p.Span, base.To, through, visitor{change: take})
+	// The spans are others once a damaged file has been skipped.
+	i := slices.IndexFunc(r.Spans, func(s Span) bool {
+		return s.Timeline == p.Span.Timeline && s.First().Revision <= p.Revision && through <= s.Last.Revision
+	})
+	if i < 0 {
+		return store.ArchiveInfo{}, command.ErrJournal.With("no intact files lead to revision %d", through)
 	}
+	take, base := store.Under(prefix, fn), r.Spans[i].base(p.Revision)
+	info, err := base.replayBase(ctx, r.store, r.ids, take)
+	if err != nil {
+		return info, &fileError{*base, err}
+	}
+	_, err = r.walk(ctx, &r.Spans[i], base.To, through, visitor{change: take})
 	return info, err
 }
 
-// Archive writes an archive of a point; prefix is as for Replay. Nothing is written before all that it needs is verified.
-func (r *Reader) Archive(ctx context.Context, w io.Writer, p Point, prefix *string, tmp store.Scratch) (info store.ArchiveInfo, err error) {
+// Archive writes an archive of a point; prefix is as for Replay. Unless keep is nil, it selects the records by their keys.
+// Nothing is written before all that the archive needs is verified.
+func (r *Reader) Archive(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp store.Scratch) (info store.ArchiveInfo, err error) {
 	out := bufio.NewWriterSize(w, 256<<10)
-	err = store.WriteArchive(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
-		info, err = r.Replay(ctx, p, p.Revision, prefix, fn)
-		info.Revision, info.Wall = p.Revision, p.Time
-		return err
+	err = r.Tolerate(func() error {
+		return store.WriteArchive(ctx, out, &info, tmp, func(fn func(*command.Change) error) (err error) {
+			info, err = r.Replay(ctx, p, p.Revision, prefix, func(c *command.Change) error {
+				if keep != nil && !keep(c.Record.Key) {
+					return nil
+				}
+				return fn(c)
+			})
+			info.Revision, info.Wall = p.Revision, p.Time
+			return err
+		})
 	})
 	return info, cmp.Or(err, out.Flush())
+}
+
+// Tolerate calls read, which must be able to start over, until it succeeds or cannot. After a garbled download it tries
+// again. After damage it tries without that file: an earlier base or a duplicate segment may lead to the same point.
+func (r *Reader) Tolerate(read func() error) error {
+	var damage error
+	for misreads := 0; ; {
+		err := read()
+		var bad *fileError
+		switch {
+		case errors.Is(err, errMisread) && misreads < readAttempts:
+			misreads++
+		case errors.Is(err, command.ErrJournal) && errors.As(err, &bad) && r.has(bad.file.Name):
+			damage, r.Skipped, r.Catalog = cmp.Or(damage, err), append(r.Skipped, err), r.without(bad.file.Name)
+			r.fault("%s", faultOf(err))
+		case errors.Is(err, command.ErrJournal), errors.Is(err, command.ErrNoMoment):
+			return cmp.Or(damage, err)
+		default:
+			return err
+		}
+	}
+}
+
+// faultOf returns the text of an ErrJournal without its general part.
+func faultOf(err error) string {
+	return strings.TrimPrefix(err.Error(), command.ErrJournal.Message+": ")
 }

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,12 +9,14 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -29,6 +32,9 @@ type bucket struct {
 	client                 *minio.Client
 	location, name, prefix string
 	sending                sync.Map // the names of the files that Put is uploading
+	credentials            *credentials.Credentials
+	profile                string
+	reached                atomic.Bool // a connection has been made
 }
 
 // locateBucket reads s3://bucket/prefix?endpoint=URL&region=NAME&profile=NAME. The text is stored and shown, so it has no
@@ -54,7 +60,8 @@ func locateBucket(location string) (Store, error) {
 			return nil, fmt.Errorf("its %s is empty", name)
 		}
 	}
-	endpoint, err := url.Parse(cmp.Or(q.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	named := cmp.Or(q.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	endpoint, err := url.Parse(cmp.Or(named, "https://s3.amazonaws.com"))
 	if err != nil || endpoint.User != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("its endpoint is not https://host:port")
 	}
@@ -67,13 +74,21 @@ func locateBucket(location string) (Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport.DialContext = dialWatched
-	b := &bucket{location: location, name: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/")}
+	b := &bucket{
+		location: location, name: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/"),
+		credentials: credentials.New(provider), profile: q.Get("profile"),
+	}
+	transport.DialContext = b.dial
 	b.client, err = minio.New(endpoint.Host, &minio.Options{
-		Creds: credentials.New(provider), Secure: secure, Transport: transport, MaxRetries: 3,
+		Creds: b.credentials, Secure: secure, Transport: transport, MaxRetries: 3,
 		Region: cmp.Or(q.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 	})
-	return b, err
+	if err != nil {
+		return nil, err
+	}
+	// minio-go replaces AWS host names with their dual-stack forms, which VPC endpoints do not serve.
+	b.client.SetS3EnableDualstack(named == "" || strings.Contains(endpoint.Host, "dualstack"))
+	return b, nil
 }
 
 // providerOf says where credentials come from: from the host's metadata service only when told so.
@@ -92,11 +107,12 @@ func providerOf(q url.Values) (credentials.Provider, error) {
 	return &credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}}, nil
 }
 
-func dialWatched(ctx context.Context, network, address string) (net.Conn, error) {
+func (b *bucket) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	c, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
+	b.reached.Store(true)
 	return watchedConn{c}, nil
 }
 
@@ -130,37 +146,67 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 	return b.failed("find what was just written to", err)
 }
 
+// Create implements creator. A store that does not know conditional writes overwrites the object.
+func (b *bucket) Create(ctx context.Context, name string, contents []byte) error {
+	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
+	o.SetMatchETagExcept("*")
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(contents), int64(len(contents)), o)
+	switch minio.ToErrorResponse(err).StatusCode {
+	case http.StatusPreconditionFailed, http.StatusConflict:
+		return fs.ErrExist
+	case http.StatusNotImplemented, http.StatusBadRequest:
+		return putBytes(ctx, b, name, contents)
+	}
+	return b.failed("write to", err)
+}
+
 // Get implements Store.
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	return body, b.failed("read from", err)
+	body, _, err := b.getFrom(ctx, name, 0)
+	return body, err
+}
+
+// getFrom implements rangeGetter.
+func (b *bucket) getFrom(ctx context.Context, name string, offset int64) (body io.ReadCloser, skipped int64, err error) {
+	var o minio.GetObjectOptions
+	if offset > 0 {
+		_ = o.SetRange(offset, 0) // fails only for a negative range
+	}
+	var header http.Header
+	err = b.retry(ctx, func() (err error) {
+		body, _, header, err = minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, o)
+		return err
+	})
+	if strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
+		skipped = offset
+	}
+	return body, skipped, b.failed("read from", err)
+}
+
+// lacks implements prober.
+func (b *bucket) lacks(ctx context.Context, name string) bool {
+	_, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+	return minio.ToErrorResponse(err).StatusCode == http.StatusNotFound
 }
 
 // List implements Store.
 func (b *bucket) List(ctx context.Context) (all []Object, err error) {
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
-		if o.Err != nil {
-			return nil, b.failed("list", o.Err)
+	err = b.retry(ctx, func() error {
+		all = nil
+		for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
+			if o.Err != nil {
+				return o.Err
+			}
+			all = append(all, Object{strings.TrimPrefix(o.Key, b.prefix), o.Size})
 		}
-		all = append(all, Object{strings.TrimPrefix(o.Key, b.prefix), o.Size})
-	}
-	return all, ctx.Err() // the listing ends with it in silence
+		return ctx.Err() // a cancelled listing ends without an error
+	})
+	return all, b.failed("list", err)
 }
 
 // Delete implements Store.
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	return b.failed("delete from", b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
-}
-
-func (b *bucket) failed(what string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if ofURL := new(url.Error); errors.As(err, &ofURL) {
-		err = ofURL.Err // without the object's name, so that the same trouble has the same words
-	}
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		err = fs.ErrNotExist
-	}
-	return fmt.Errorf("%s %s: %w", what, b.location, err)
+	return b.failed("delete from", b.retry(ctx, func() error {
+		return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+	}))
 }

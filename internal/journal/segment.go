@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 
 	"github.com/klauspost/compress/s2"
@@ -99,46 +97,6 @@ func (f *File) put(ctx context.Context, to Store, data []byte) error {
 	return putBytes(ctx, to, f.Name, data)
 }
 
-// read calls use with a file's contents, and then verifies them. That a store fails is never taken for damage, which a repair
-// would drop; and damage comes before whatever use has made of it.
-func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) error {
-	body, err := from.Get(ctx, f.Name)
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	r := &hashingReader{ctx: ctx, from: body, sum: sha256.New()}
-	err = use(r)
-	if _, failed := io.Copy(io.Discard, r); failed != nil {
-		return fmt.Errorf("read %s: %w", f.Name, failed)
-	}
-	if f.checksum(r.sum) != f.sum {
-		return f.broken("it does not have the checksum in its name")
-	}
-	return err
-}
-
-// intact verifies a file's checksum.
-func (f *File) intact(ctx context.Context, from Store) error {
-	return f.read(ctx, from, func(io.Reader) error { return nil })
-}
-
-// hashingReader keeps its first error.
-type hashingReader struct {
-	ctx  context.Context
-	from io.Reader
-	sum  hash.Hash
-	err  error
-}
-
-func (r *hashingReader) Read(b []byte) (n int, err error) {
-	if r.err = cmp.Or(r.err, r.ctx.Err()); r.err == nil {
-		n, r.err = r.from.Read(b)
-		command.WriteLarge(r.sum, b[:n])
-	}
-	return n, r.err
-}
-
 // blocks reads a segment.
 func (f *File) blocks(ctx context.Context, from Store) ([]block, error) {
 	return f.blocksIn(ctx, from, new(bytes.Buffer))
@@ -146,11 +104,14 @@ func (f *File) blocks(ctx context.Context, from Store) ([]block, error) {
 
 // blocksIn reads a segment into data, whose memory the blocks share.
 func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (all []block, err error) {
-	data.Reset()
 	if size := int(min(f.Size, 2*segmentSize)) + bytes.MinRead; size > data.Cap() {
 		*data = *bytes.NewBuffer(make([]byte, 0, size+size/8)) // the next may be a little larger
 	}
-	if err := f.read(ctx, from, func(r io.Reader) error { _, err := data.ReadFrom(r); return err }); err != nil {
+	if err := f.readRepeatably(ctx, from, func(r io.Reader) error {
+		data.Reset()
+		_, err := data.ReadFrom(r)
+		return err
+	}); err != nil {
 		return nil, err
 	}
 	rest, ok := bytes.CutPrefix(data.Bytes(), []byte(segmentMagic))

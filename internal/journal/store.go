@@ -30,6 +30,18 @@ type Store interface {
 	String() string
 }
 
+// creator is a Store that can make a file on the condition that there is none of that name.
+type creator interface {
+	// Create fails with fs.ErrExist if there is one.
+	Create(ctx context.Context, name string, contents []byte) error
+}
+
+// prober is a Store that can cheaply check for one file.
+type prober interface {
+	// lacks is true only if the store has said that there is no such file.
+	lacks(ctx context.Context, name string) bool
+}
+
 // Object is a file of a Store.
 type Object struct {
 	Name string
@@ -72,11 +84,40 @@ func (d Dir) Make() error {
 
 // Put implements Store.
 func (d Dir) Put(_ context.Context, name string, contents *io.SectionReader) error {
+	return d.write(name, contents, os.Rename)
+}
+
+// Create implements creator.
+func (d Dir) Create(_ context.Context, name string, contents []byte) error {
+	return d.write(name, bytes.NewReader(contents), func(temporary, final string) error {
+		err := os.Link(temporary, final)
+		if err == nil {
+			return os.Remove(temporary)
+		}
+		if _, statErr := os.Lstat(final); statErr == nil {
+			return fs.ErrExist
+		}
+		return os.Rename(temporary, final) // the file system has no hard links
+	})
+}
+
+// share gives the group access to a file if the directory is set up for that, with the setgid bit and write access for its
+// group. Nodes that share it over NFS may run under different user IDs.
+func (d Dir) share(f *os.File) error {
+	const shared = fs.ModeSetgid | 0o070
+	if info, err := os.Stat(string(d)); err != nil || info.Mode()&shared != shared {
+		return err
+	}
+	return f.Chmod(0o660)
+}
+
+// write writes a temporary file, and has publish give it its name.
+func (d Dir) write(name string, contents io.Reader, publish func(temporary, final string) error) error {
 	f, err := os.OpenFile(filepath.Join(string(d), tempPrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		_, err = io.Copy(f, contents)
-		if err = cmp.Or(err, f.Sync(), f.Close()); err == nil {
-			err = os.Rename(f.Name(), filepath.Join(string(d), name))
+		if err = cmp.Or(err, d.share(f), f.Sync(), f.Close()); err == nil {
+			err = publish(f.Name(), filepath.Join(string(d), name))
 		}
 		if err != nil {
 			_ = os.Remove(f.Name())
@@ -93,10 +134,20 @@ func (d Dir) Put(_ context.Context, name string, contents *io.SectionReader) err
 
 // Get implements Store.
 func (d Dir) Get(_ context.Context, name string) (io.ReadCloser, error) {
-	return os.Open(filepath.Join(string(d), name))
+	f, err := os.Open(filepath.Join(string(d), name))
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("%w (a directory that several users share needs a common group and mode 2770)", err)
+	} else if err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
-func (d Dir) lacks(name string) bool {
+func (d Dir) rename(from, to string) error {
+	return cmp.Or(os.Rename(filepath.Join(string(d), from), filepath.Join(string(d), to)), disk.SyncPath(string(d)))
+}
+
+func (d Dir) lacks(_ context.Context, name string) bool {
 	_, err := os.Stat(filepath.Join(string(d), name))
 	return errors.Is(err, fs.ErrNotExist)
 }

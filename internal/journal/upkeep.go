@@ -18,7 +18,7 @@ func (w *Writer) keepUp(ctx context.Context, t Timeline) error {
 	for rest(ctx, min(max(w.cfg.BaseEvery, time.Second), time.Minute), nil) {
 		err := w.upkeep(ctx, t)
 		if errors.Is(err, errLookAgain) {
-			w.cfg.Log.Warn("files have gone, or another writer has begun a timeline: going on from where the files end")
+			w.cfg.Log.Warn("files are missing, or another writer has used the location; reading it again")
 			return err
 		}
 		w.note(ctx, partUpkeep, err)
@@ -28,14 +28,23 @@ func (w *Writer) keepUp(ctx context.Context, t Timeline) error {
 
 func (w *Writer) upkeep(ctx context.Context, t Timeline) error {
 	ack, _ := w.Status()
-	c, err := List(ctx, w.cfg.Store)
-	if err != nil {
+	v, err := w.inspect(ctx, "")
+	if conflict := new(ConflictError); errors.As(err, &conflict) {
+		return errLookAgain
+	} else if err != nil {
 		return err
 	}
-	s := c.newest()
+	if err := w.fillGaps(ctx, &v); err != nil {
+		return err
+	}
+	c, s := v.Catalog, v.newest()
 	if s == nil || s.Timeline != t || s.Last.Revision < ack.Durable.Revision {
 		return errLookAgain
 	}
+	if err := w.renewClaim(ctx, &v); err != nil {
+		return err
+	}
+	w.update(func(*command.JournalAck) { w.describe(c) })
 	if w.baseDue(s) || w.hasNewKeys(c, s) {
 		err = w.addBase(ctx, command.BaseRequest{Revision: s.Last.Revision}, func(base command.Base) (Timeline, error) {
 			if base.Lineage != s.Last.Lineage {
@@ -73,6 +82,9 @@ const mergeCount = 16
 
 // merge writes segments that hold the revisions of several. sweep then deletes these.
 func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
+	if w.undeletable != "" { // the parts would stay beside the whole
+		return nil
+	}
 	for _, s := range c.Spans {
 		taken := make([]bool, len(s.Segments))
 		for _, limit := range slices.Backward(mergeSizes) {
@@ -150,34 +162,72 @@ func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 	return putBytes(ctx, w.cfg.Store, oldest.as(markOldest), nil)
 }
 
-// sweep deletes what nobody needs.
+// sweep deletes what has expired, and what is superfluous.
 func (w *Writer) sweep(ctx context.Context) error {
 	c, err := List(ctx, w.cfg.Store)
 	if err != nil || len(c.Spans) == 0 {
 		return err
 	}
-	drop, err := w.duplicates(ctx, c)
-	held, lingering := false, map[Object]time.Time{}
+	abandoned, held := w.leftovers(c)
+	// What has expired goes only while the base that replaces it is there.
+	if first := &c.Spans[0].Bases[0]; !held && first.compareEnd(&c.oldest) == 0 {
+		err = w.deleteAll(ctx, c, c.expired)
+	}
+	err = cmp.Or(err, w.dropSuperfluous(ctx, c, abandoned))
+	w.update(func(a *command.JournalAck) { a.Oldest, a.Files, a.Bytes = c.Spans[0].First().Time, c.Files, c.Bytes })
+	return err
+}
+
+// leftovers returns the holds and temporary files of processes that were killed. held is true while a reader is at work.
+func (w *Writer) leftovers(c *Catalog) (abandoned []File, held bool) {
+	lingering := map[Object]time.Time{}
 	for _, o := range c.others {
 		if !leftover.MatchString(o.Name) {
 			continue
 		}
 		if lingering[o] = cmp.Or(w.lingering[o], time.Now()); time.Since(lingering[o]) > holdLimit {
-			err = cmp.Or(err, w.cfg.Store.Delete(ctx, o.Name))
+			abandoned = append(abandoned, File{Object: o})
 		} else if strings.HasPrefix(o.Name, holdPrefix) {
 			held = true
 		}
 	}
-	if w.lingering = lingering; !held {
-		drop = append(drop, c.expired...)
+	w.lingering = lingering
+	return abandoned, held
+}
+
+// dropSuperfluous deletes duplicates and abandoned files. Finding duplicates means reading files, so while the store
+// refuses deletes only the refused one is tried again. Such a store is still a good place for a journal.
+func (w *Writer) dropSuperfluous(ctx context.Context, c *Catalog, abandoned []File) error {
+	if w.undeletable != "" {
+		if w.cfg.Store.Delete(ctx, w.undeletable) != nil {
+			return nil
+		}
+		w.undeletable = ""
 	}
-	for _, f := range drop {
-		if f.Kind == kindBase || f.Kind == kindSegment {
+	drop, unread := w.duplicates(ctx, c)
+	for _, f := range append(drop, abandoned...) {
+		if err := w.deleteAll(ctx, c, []File{f}); errors.Is(err, fs.ErrPermission) {
+			w.cfg.Log.Warn("the location refuses deletes, so small files are no longer merged", "error", err)
+			w.undeletable = f.Name
+			break
+		} else if err != nil {
+			return err
+		}
+	}
+	return unread
+}
+
+// deleteAll deletes files, and takes them off a catalog's totals.
+func (w *Writer) deleteAll(ctx context.Context, c *Catalog, files []File) error {
+	for _, f := range files {
+		if err := w.cfg.Store.Delete(ctx, f.Name); err != nil {
+			return err
+		}
+		if f.hasChanges() {
 			c.Files, c.Bytes = c.Files-1, c.Bytes-uint64(f.Size)
 		}
 	}
-	w.update(func(a *command.JournalAck) { a.Oldest, a.Files, a.Bytes = c.Spans[0].First().Time, c.Files, c.Bytes })
-	return cmp.Or(err, deleteAll(ctx, w.cfg.Store, drop))
+	return nil
 }
 
 // leftover matches what a reader or writer that was killed leaves behind, and no file of anybody else's.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -14,8 +13,10 @@ type Verdict struct {
 	Faults []string
 	// Sealed: files are encrypted for others, so only their checksums and their ends were verified.
 	Sealed bool
-	// Drop are the files that a repair deletes: damaged ones, those of other clusters, and those that no base leads to then.
+	// Drop are the files that a repair sets aside: damaged ones, those of other clusters, and those that no base leads to then.
 	Drop []File
+	// Damaged are the names of the damaged files.
+	Damaged []string
 	// Left is the journal without them.
 	Left *Catalog
 }
@@ -23,8 +24,17 @@ type Verdict struct {
 // Verify reads every file that a restore might. Its error says that this could not be done; what is wrong with the files is
 // in the verdict.
 func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
+	r.Catalog, r.Skipped = r.listed, nil
 	v := Verdict{Faults: slices.Clone(r.Faults), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
-	for done := map[string]bool{}; ; {
+	if errors.Is(r.manifestErr, errBadManifest) && r.has(manifestName) {
+		v.Faults, v.Drop = append(v.Faults, r.manifestErr.Error()), append(v.Drop, r.manifestFile())
+	} else if r.manifestErr != nil {
+		return v, r.manifestErr
+	}
+	if missing := r.missingEnd(); missing != "" && len(r.stranded) == 0 {
+		v.Faults = append(v.Faults, missing)
+	}
+	for done, misreads := map[string]bool{}, 0; ; {
 		var err error
 		for i := 0; i < len(v.Left.Spans) && err == nil; i++ {
 			err = r.verifySpan(ctx, &v.Left.Spans[i], done, &v.Sealed)
@@ -33,22 +43,23 @@ func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
 		if err == nil {
 			v.Drop = append(v.Drop, v.Left.stranded...)
 			return v, nil
+		} else if errors.Is(err, errMisread) && misreads < readAttempts {
+			misreads++
+			continue
 		} else if !errors.Is(err, command.ErrJournal) || !errors.As(err, &bad) {
 			return v, err
 		}
-		// Without that file the spans are others, and a spare may take its place.
-		var left []Object
-		for _, f := range v.Left.files {
-			if f.Name != bad.file.Name {
-				left = append(left, f.Object)
-			}
-		}
-		if len(left) == len(v.Left.files) { // it has come since the listing
+		if !v.Left.has(bad.file.Name) { // it has come since the listing
 			return v, err
 		}
-		v.Faults = append(v.Faults, strings.TrimPrefix(err.Error(), command.ErrJournal.Message+": "))
-		v.Drop, v.Left = append(v.Drop, bad.file), catalogOf(left)
+		// Without that file the spans are others, and a spare may take its place.
+		v.Faults, v.Drop, v.Left = append(v.Faults, faultOf(err)), append(v.Drop, bad.file), v.Left.without(bad.file.Name)
+		v.Damaged = append(v.Damaged, bad.file.Name)
 	}
+}
+
+func (r *Reader) manifestFile() File {
+	return File{Object: r.others[slices.IndexFunc(r.others, func(o Object) bool { return o.Name == manifestName })], Kind: "manifest"}
 }
 
 // verifySpan reads the files of a span, but for bases, and stretches behind bases, that are done.
@@ -100,23 +111,4 @@ func (r *Reader) VerifyNewest(ctx context.Context) error {
 	s := *r.newest()
 	s.Bases = s.Bases[len(s.Bases)-1:]
 	return r.verifySpan(ctx, &s, map[string]bool{}, new(bool))
-}
-
-// Repair drops what a verdict names, and marks the gaps that are left as known.
-func (r *Reader) Repair(ctx context.Context, v Verdict) error {
-	for _, base := range v.Left.unexplained {
-		if err := putBytes(ctx, r.store, base.as(markResumed), nil); err != nil {
-			return err
-		}
-	}
-	return deleteAll(ctx, r.store, v.Drop)
-}
-
-func deleteAll(ctx context.Context, s Store, files []File) error {
-	for _, f := range files {
-		if err := s.Delete(ctx, f.Name); err != nil {
-			return err
-		}
-	}
-	return nil
 }

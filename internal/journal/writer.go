@@ -45,11 +45,21 @@ type Config struct {
 	Interval time.Duration
 	// BaseEvery is the time between bases, and Keep for how long every moment stays; 0 is for ever.
 	BaseEvery, Keep time.Duration
+	// Cluster is the short ID of the source's cluster, if the caller knows it.
+	Cluster string
+	// Override, unless it is empty, lets the writer take over a location that has another writer or a stronger policy.
+	// It is an ID that works once at a location.
+	Override string
 	// Scratch gives the place where a base waits until it is whole; nil is the system's.
 	Scratch func() (store.Scratch, error)
 	// Now is the wall clock; nil is the host's.
 	Now func() time.Time
 	Log hclog.Logger
+}
+
+// Policy returns what the writer wants of its location.
+func (c *Config) Policy(cluster string) Policy {
+	return Policy{Cluster: cluster, Writer: c.Name, Keep: c.Keep, Encrypted: len(c.Recipients) > 0}
 }
 
 const (
@@ -68,9 +78,13 @@ type Writer struct {
 	abortFailed     atomic.Bool // the last attempt to abort interrupted uploads failed
 	// lingering is since when holds and temporary files have been seen unchanged. Only upkeep uses it.
 	lingering map[Object]time.Time
+	// undeletable is a superfluous file that the store has refused to delete. Only upkeep uses it.
+	undeletable string
 
 	mu       sync.Mutex
 	ack      command.JournalAck // guarded by mu
+	growing  bool               // guarded by mu: the last interval of ack.Coverage ends at ack.Durable
+	damaged  []string           // guarded by mu: files that do not count for the coverage
 	problems [parts]string      // guarded by mu
 }
 
@@ -100,43 +114,8 @@ func NewWriter(cfg Config) *Writer {
 	return &Writer{cfg: cfg, ack: command.JournalAck{Location: cfg.Store.String()}}
 }
 
-// Status is what the writer tells the cluster. stuck says that the store takes nothing.
-func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	ack = w.ack
-	ack.Problem = cmp.Or(w.problems[:partAck]...)
-	return ack, w.problems[partStore] != ""
-}
-
 // Rebase has the writer add a base soon, so that the newest moments need none of the present files.
 func (w *Writer) Rebase() { w.wantsBase.Store(true) }
-
-// note records how a part has fared, and logs what is new.
-func (w *Writer) note(ctx context.Context, p part, err error) {
-	text := ""
-	if err != nil {
-		text = err.Error()
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	switch {
-	case ctx.Err() != nil || text == w.problems[p]:
-		return
-	case err != nil:
-		w.cfg.Log.Warn("the journal has a problem, and tries again", "error", err)
-	default:
-		w.cfg.Log.Info("the problem is over", "was", w.problems[p])
-	}
-	w.problems[p] = text
-}
-
-func (w *Writer) update(change func(*command.JournalAck)) {
-	w.mu.Lock()
-	change(&w.ack)
-	w.mu.Unlock()
-	w.advanced.Notify()
-}
 
 // errLookAgain ends a run of following: the files are not as the writer has left them.
 var errLookAgain = errors.New("the journal has changed under its writer")
@@ -146,11 +125,24 @@ func (w *Writer) Run(ctx context.Context) {
 	var acking sync.WaitGroup
 	defer acking.Wait()
 	acking.Go(func() { w.acknowledge(ctx) })
+	defer w.recordEnd(ctx)
 	for ctx.Err() == nil {
 		if err := w.resume(ctx); !errors.Is(err, errLookAgain) {
 			w.note(ctx, partStore, err)
 			rest(ctx, 2*retryPause, nil)
 		}
+	}
+}
+
+// recordEnd updates the manifest when the writer stops. If that fails, the manifest merely lags behind the files.
+func (w *Writer) recordEnd(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	if ack, _ := w.Status(); ack.Durable.Revision == 0 {
+		return
+	}
+	if v, err := w.inspect(ctx, ""); err == nil && v.newest() != nil && w.owns(v.manifest) {
+		_ = w.renewClaim(ctx, &v)
 	}
 }
 
@@ -161,18 +153,25 @@ func (w *Writer) resume(ctx context.Context) error {
 			return err
 		}
 	}
-	c, err := List(ctx, w.cfg.Store)
+	v, err := w.inspect(ctx, "")
+	if err == nil {
+		err = w.fillGaps(ctx, &v)
+	}
 	if err != nil {
 		return err
 	}
 	w.wanted.Store(0)
-	s := c.newest()
+	c, s := v.Catalog, v.newest()
 	if s == nil {
 		w.update(func(a *command.JournalAck) { *a = command.JournalAck{Location: a.Location} })
-		return w.beginTimeline(ctx, c)
+		return w.beginTimeline(ctx, &v)
+	}
+	if err := w.renewClaim(ctx, &v); err != nil {
+		return err
 	}
 	w.update(func(a *command.JournalAck) {
-		a.Since, a.Durable, a.Oldest, a.Files, a.Bytes = s.First().Revision, s.Last, c.Spans[0].First().Time, c.Files, c.Bytes
+		a.Since, a.Durable = s.First().Revision, s.Last
+		w.describe(c)
 	})
 	g, following := errgroup.WithContext(ctx)
 	pages := make(chan page, 8)
@@ -187,10 +186,10 @@ func (w *Writer) resume(ctx context.Context) error {
 		return err
 	}
 	w.cfg.Log.Warn("the cluster does not go on from the journal's end: a new timeline begins", "because", err)
-	return w.beginTimeline(ctx, c)
+	return w.beginTimeline(ctx, &v)
 }
 
-func (w *Writer) beginTimeline(ctx context.Context, c *Catalog) error {
+func (w *Writer) beginTimeline(ctx context.Context, c *survey) error {
 	began := time.Now()
 	err := w.addBase(ctx, command.BaseRequest{Earliest: len(c.files) > 0}, func(base command.Base) (Timeline, error) {
 		t := Timeline{Epoch: base.Epoch, Number: 1, Start: base.Revision}
@@ -200,9 +199,19 @@ func (w *Writer) beginTimeline(ctx context.Context, c *Catalog) error {
 			}
 			t.Number = max(t.Number, f.Timeline.Number+1)
 		}
-		return t, nil
+		// Another writer may have come while the archive was made.
+		now, err := w.inspect(ctx, base.Cluster)
+		if err != nil {
+			return t, err
+		}
+		if m := now.manifest; m != nil && m.Cluster != base.Cluster {
+			m.End = nil
+		} else if m != nil && m.End != nil && c.missingEnd() != "" { // the number of a lost timeline is not used again
+			t.Number = max(t.Number, m.End.Timeline.Number+1)
+		}
+		return t, w.claim(ctx, &now, base.Cluster)
 	})
-	if err != nil { // a node is not to spend its time on archives that fail
+	if err != nil && !errors.Is(err, errLookAgain) { // a node is not to spend its time on archives that fail
 		w.note(ctx, partStore, err)
 		rest(ctx, time.Since(began), nil)
 	}
@@ -278,8 +287,9 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 		hurry := w.hurry.Wait()
 		awaited := w.wanted.Load() > segment.from.Revision && len(pages) == 0
 		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
-			// A directory that was emptied, or has lost its volume, would take a segment that no base leads to.
-			if dir, ok := w.cfg.Store.(Dir); ok && dir.lacks(s.base(s.Last.Revision).Name) {
+			// A location that was emptied, or has lost its volume, would take a segment that no base leads to.
+			if p, ok := w.cfg.Store.(prober); ok && p.lacks(ctx, s.base(s.Last.Revision).Name) {
+				rest(ctx, gatherPause, nil)
 				return errLookAgain
 			}
 			if err := w.put(ctx, segment, s.Timeline); err != nil {
@@ -323,22 +333,6 @@ func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline) e
 		w.update(func(a *command.JournalAck) { a.Durable, a.Files, a.Bytes = f.To, a.Files+1, a.Bytes+uint64(f.Size) })
 	}
 	return err
-}
-
-// acknowledge tells the cluster what is on disk, and learns what writers wait for.
-func (w *Writer) acknowledge(ctx context.Context) {
-	for ctx.Err() == nil {
-		advanced := w.advanced.Wait()
-		ack, _ := w.Status()
-		wanted, err := w.cfg.Source.AckJournal(ctx, w.cfg.Name, ack)
-		if w.note(ctx, partAck, err); err != nil {
-			rest(ctx, retryPause, nil)
-		} else if wanted > ack.Durable.Revision {
-			w.wanted.Store(wanted)
-			w.hurry.Notify()
-			rest(ctx, 2*retryPause, advanced)
-		}
-	}
 }
 
 // rest waits for some time or a signal, and reports whether ctx lasts.

@@ -96,7 +96,7 @@ func (s *scene) restore(r *journal.Reader, revision uint64) error {
 	var archive bytes.Buffer
 	p, err := r.AtRevision(s.t.Context(), revision)
 	if err == nil {
-		_, err = r.Archive(s.t.Context(), &archive, p, nil, store.Scratch{})
+		_, err = r.Archive(s.t.Context(), &archive, p, nil, nil, store.Scratch{})
 	}
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func TestEveryMomentIsRestoredThoughTwoWriteAndMerge(t *testing.T) {
 		must(0, s.restore(early, 15)) // whose files have been merged since
 		early.Close()
 		s.files.Before(func(_ context.Context, call, name string) error {
-			if call != "list" {
+			if call != "list" && (call != "get" || name != "manifest.json") {
 				t.Errorf("%s %s while nothing changes", call, name)
 			}
 			return nil
@@ -155,7 +155,7 @@ func TestATrialRestoreComparesEveryRecord(t *testing.T) {
 		p := must(r.Newest())
 		for prefix, want := range map[*string]error{nil: nil, new("1/"): command.ErrJournal} {
 			var archive bytes.Buffer
-			must(r.Archive(t.Context(), &archive, p, prefix, store.Scratch{}))
+			must(r.Archive(t.Context(), &archive, p, prefix, nil, store.Scratch{}))
 			if _, err := s.TrialRestore(t.Context(), p.Moment, func() (io.Reader, error) { return &archive, nil }); !errors.Is(err, want) {
 				t.Errorf("%v, want %v", err, want)
 			}
@@ -217,7 +217,7 @@ func TestAShorterRetentionMakesRoomInAFullStore(t *testing.T) {
 			}
 			return nil
 		})
-		s.follow(journal.Config{Keep: 5 * time.Minute})
+		s.follow(journal.Config{Keep: 5 * time.Minute, Override: "once"})
 		s.write(2, time.Minute)
 		s.whole(s.files, s.Revision()-4)
 	})

@@ -35,7 +35,14 @@ function* ofOwnCopy(node, { Diverged, Damaged, Unguarded, Refused, TLS, FaultyLi
   else if (new Date(TLS?.Expires) - Date.now() < certificateWarning) yield ["warn", `The certificate of ${node} ends within a week.`, "See that it is renewed."];
 }
 
-export function* ofBackup({ Check }) {
+// sourceOf names the source and the timeline of an interval of coverage.
+export const sourceOf = ({ Source, Name, Timeline }) => [Source, Source === "journal" && Name, Timeline && `timeline ${Timeline}`].filter(Boolean).join(" ");
+
+export function* ofBackup({ Check, Losses = [] }) {
+  for (const loss of Losses) {
+    yield ["bad", `Revisions ${loss.First.Revision} to ${loss.Last.Revision} can no longer be restored from ${sourceOf(loss)}.`,
+      "Find the cause and save a snapshot. Then run holdfast backup acknowledge."];
+  }
   if (Check?.Problem) yield ["bad", "The backup has failed its trial restore.", `${Check.Problem}. Save a snapshot now, then look at the backup's files.`];
 }
 

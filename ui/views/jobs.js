@@ -5,7 +5,7 @@ import { fill, h, render } from "../kit/dom.js";
 import { moment, name, number, plural, size, span } from "../kit/format.js";
 import { badge, empty, facts, heading, notice, table } from "../kit/parts.js";
 import { mayRead, state } from "../kit/state.js";
-import { ofBackup, ofJobs, ofJournals } from "./findings.js";
+import { ofBackup, ofJobs, ofJournals, sourceOf } from "./findings.js";
 
 const tones = { level: "good", done: "good", following: "good", running: "info", switching: "info", behind: "warn", waiting: "warn", silent: "bad", failing: "bad", failed: "bad" };
 
@@ -13,12 +13,17 @@ const stateOf = ({ State }) => badge(State, tones[State]);
 
 const startedBy = (what, command) => empty(what, h("code", command), " says how to set one up.");
 
-function backup({ Settings, Node, Site, Journal, Check }) {
+function coverage(intervals = []) {
+  return intervals.length > 0 && table("Restorable", ["Restorable from", "Since", "Until", ["Revisions", "figure"]],
+    intervals.map((i) => [h("strong", sourceOf(i)), moment(i.First.Time), moment(i.Until), `${number(i.First.Revision)} to ${number(i.Last.Revision)}`]));
+}
+
+const backup = (status) => h("div.stack", settings(status), coverage(status.Coverage));
+
+function settings({ Settings, Node, Site, Journal, Check }) {
   if (!Settings) return startedBy("The cluster keeps no backup", "holdfast backup --help");
   return h("div.card", h("div.strip", name(Settings.To), Journal && stateOf(Journal)), facts({
     "Written by": Node ? `${Node} at ${Site}` : "nobody",
-    "Restores from": moment(Journal?.Oldest),
-    "Up to": moment(Journal?.Durable.Time),
     "Kept for": Settings.Keep,
     "A base every": Settings.BaseEvery,
     Encrypted: Settings.Recipients ? "yes" : "no",

@@ -89,3 +89,20 @@ func (m *Memory) Delete(ctx context.Context, name string) error {
 	}
 	return err
 }
+
+// Create makes a file unless there is one of that name, as stores with conditional writes do.
+func (m *Memory) Create(ctx context.Context, name string, contents []byte) error {
+	if err := m.may(ctx, "put", name); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, exists := m.files[name]; exists {
+		return fs.ErrExist
+	}
+	if m.files == nil {
+		m.files = map[string]string{}
+	}
+	m.files[name] = string(contents)
+	return nil
+}

@@ -192,6 +192,14 @@ groups:
         for: 0s
         labels:
           severity: critical
+      - alert: HoldfastCoverageLost
+        annotations:
+          runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastcoveragelost
+          summary: Points in time can no longer be restored, though their retention has not ended.
+        expr: max by (job) (holdfast_coverage_losses) > 0
+        for: 0s
+        labels:
+          severity: critical
       - alert: HoldfastBackupNotChecked
         annotations:
           runbook_url: https://github.com/holdfast-db/holdfast/blob/main/docs/OPERATIONS.md#holdfastbackupnotchecked

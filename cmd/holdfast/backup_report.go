@@ -1,0 +1,106 @@
+package main
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/units"
+)
+
+// backupProblem returns an error unless there is no backup, or it is known to be up to date. It also returns one while a
+// loss of coverage is unacknowledged.
+func backupProblem(b *command.Backup) error {
+	const retries = "the cluster keeps trying with these settings"
+	switch j := b.Journal; {
+	case len(b.Losses) > 0:
+		return refuse("find the cause and save a snapshot, then run holdfast backup acknowledge", "points in time can no longer be restored: %s", b.Losses[0].Describe())
+	case b.Settings == nil:
+		return nil
+	case j != nil && j.Problem != "":
+		return refuse(retries, "the backup has a problem: %s", j.Problem)
+	case b.Check != nil && b.Check.Problem != "":
+		return refuse("once that is fixed, holdfast backup set checks again", "the backup has failed its check: %s", b.Check.Problem)
+	case j == nil || j.State == "silent":
+		return refuse(retries+"; see the nodes' logs", "no node reports that it writes the backup")
+	case j.Lag < 0:
+		return refuse(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
+	case j.State != "level":
+		return refuse(retries, "the backup is behind by %s revisions", journalLag(j))
+	}
+	return nil
+}
+
+func printBackup(cmd *cobra.Command, conn *connectFlags, b *command.Backup) error {
+	if conn.json {
+		return conn.table(cmd, b, nil)
+	}
+	return buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+		var tables [][][]string
+		if b.Settings == nil {
+			fmt.Fprintln(w, "no backup: holdfast backup set --to LOCATION starts one")
+		} else if err := table(w, backupRows(b)); err != nil {
+			return err
+		}
+		if len(b.Coverage) > 0 {
+			rows := [][]string{{"RESTORABLE FROM", "SINCE", "UNTIL", "REVISIONS"}}
+			for i := range b.Coverage {
+				rows = append(rows, intervalRow(&b.Coverage[i]))
+			}
+			tables = append(tables, rows)
+		}
+		if len(b.Losses) > 0 {
+			tables = append(tables, lossRows("LOST FROM", b.Losses))
+		}
+		for _, rows := range tables {
+			fmt.Fprintln(w)
+			if err := table(w, rows); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func intervalRow(i *command.Interval) []string {
+	return []string{i.Label(), zoned(i.First.Time), zoned(i.Until), fmt.Sprintf("%d to %d", i.First.Revision, i.Last.Revision)}
+}
+
+func lossRows(heading string, losses []command.Loss) [][]string {
+	rows := [][]string{{heading, "SINCE", "UNTIL", "REVISIONS", "NOTICED"}}
+	for i := range losses {
+		rows = append(rows, append(intervalRow(&losses[i].Interval), zoned(losses[i].Noticed)))
+	}
+	return rows
+}
+
+func backupRows(b *command.Backup) [][]string {
+	s := b.Settings
+	writer, state, encrypted, check := "no node at present", "starting", "no", "none yet"
+	if b.Node != "" {
+		writer = b.Node + " at " + b.Site
+	}
+	if j := b.Journal; j != nil && j.Lag >= 0 {
+		state = fmt.Sprintf("%s at revision %d, lag %s; %s", j.State, j.Durable.Revision, journalLag(j), units.Bytes(j.Bytes))
+	} else if j != nil {
+		state = j.State
+	}
+	if len(s.Recipients) > 0 {
+		encrypted = "for " + units.Plural(len(s.Recipients), "key")
+	}
+	switch c := b.Check; {
+	case c == nil:
+	case c.Problem != "":
+		check = moment(c.Time) + ": failed"
+	case c.Restored:
+		check = fmt.Sprintf("%s: restored %s of revision %d, equal to the cluster's", moment(c.Time), units.Plural(c.Keys, "key"), c.Revision)
+	default:
+		check = moment(c.Time) + ": checksums are right; not restored, because there is no --identity-file"
+	}
+	return [][]string{
+		{"Location", s.To}, {"Keeps", fmt.Sprintf("%s, with a base every %s", s.Keep, s.BaseEvery)}, {"Encrypted", encrypted},
+		{"Written by", writer}, {"State", state}, {"Checked", "daily at " + s.CheckAt + " UTC"}, {"Last check", check},
+	}
+}

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// settingChange is what a full restore does to a token, policy, role or other setting.
+type settingChange struct {
+	Action, Kind, Name string
+}
+
+// confirmRestore shows everything that a full restore would change. Unless this is a dry run, it then asks for confirmation.
+func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader) error {
+	fromStart := func() *io.SectionReader { return io.NewSectionReader(archive, 0, archive.Size()) }
+	plan, sum, err := f.difference(cmd, c, "", client.UndoOptions{Archive: fromStart(), Force: true})
+	if err != nil {
+		return err
+	}
+	current, meta, err := c.Snapshot(cmd.Context())
+	if err != nil {
+		return err
+	}
+	defer current.Close()
+	settings, err := compareSettings(current, fromStart())
+	if err != nil {
+		return err
+	}
+	backup, unknown := c.Backup(cmd.Context())
+	if f.conn.json {
+		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum, "Settings": settings, "HistoryDiscarded": true})
+	} else {
+		err = buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+			for _, s := range settings {
+				fmt.Fprintln(w, printable(fmt.Sprintf("%-8s %s %s", s.Action, s.Kind, s.Name)))
+			}
+			fmt.Fprintf(w, "%s to tokens, policies, roles and settings\n", units.Plural(len(settings), "change"))
+			_, err := fmt.Fprintln(w, historyWarning(&backup, unknown == nil))
+			return err
+		})
+	}
+	if err != nil || f.dryRun {
+		return err
+	}
+	return agree(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s", meta.Address))
+}
+
+// historyWarning says what becomes of history in a full restore, and whether the restore can be undone.
+func historyWarning(b *command.Backup, known bool) string {
+	text, copies := "all history is discarded", []string(nil)
+	for _, c := range b.Coverage.BySource() {
+		if c[0].Source == command.SourceHistory {
+			text += fmt.Sprintf(" (revisions %d to %d)", c[0].First.Revision, c[0].Last.Revision)
+		} else {
+			copies = append(copies, c[len(c)-1].Describe())
+		}
+	}
+	if len(copies) > 0 {
+		return text + "; earlier states stay restorable from: " + strings.Join(copies, "; ")
+	} else if known && b.Settings == nil {
+		return text + "; there is no backup or journal, so this restore cannot be undone unless you save a snapshot first"
+	}
+	return text
+}
+
+// compareSettings lists the differences between the settings in two snapshot files, as a restore of the second would apply
+// them. It compares all restorable settings, so that none can change unannounced.
+func compareSettings(current, restored io.Reader) ([]settingChange, error) {
+	now, err := readSettings(current)
+	if err != nil {
+		return nil, err
+	}
+	then, err := readSettings(restored)
+	if err != nil {
+		return nil, err
+	}
+	isACL := func(name string) bool { return strings.HasPrefix(name, command.SettingsOfTokens) }
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(then)), isACL) { // a file without tokens leaves the current ones
+		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })
+	}
+	both, changes := maps.Clone(now), []settingChange{}
+	maps.Copy(both, then)
+	for name, value := range both {
+		change := settingChange{"revert", "setting", name}
+		switch {
+		case now[name] == then[name]:
+			continue
+		case now[name] == "":
+			change.Action = "create"
+		case then[name] == "":
+			change.Action = "delete"
+		}
+		listed := true
+		if isACL(name) {
+			change.Kind, change.Name, listed = acl.Describe(name, []byte(value))
+		}
+		if listed {
+			changes = append(changes, change)
+		}
+	}
+	slices.SortFunc(changes, func(a, b settingChange) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
+	return changes, nil
+}
+
+// readSettings returns the settings in a snapshot file that a restore replaces, without the records of when tokens were used.
+func readSettings(archive io.Reader) (map[string]string, error) {
+	settings := map[string]string{}
+	_, err := store.ReplayArchive(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
+		name, ok := strings.CutPrefix(c.Record.Key, store.SpaceSettings)
+		if ok && store.Restorable(c.Record.Key) && !strings.HasPrefix(name, command.SettingsOfUses) {
+			settings[strings.Clone(name)] = string(c.Record.Value)
+		}
+		return nil
+	})
+	return settings, err
+}

@@ -1,0 +1,170 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// archived is a temporary snapshot file of the point in time that is to be restored.
+type archived struct {
+	store.ArchiveInfo
+	file *io.SectionReader
+}
+
+// withArchive calls use with a snapshot file of the point in time that the flags name. Unless prefix is nil, the file has
+// only the keys under it.
+func (f *undoFlags) withArchive(cmd *cobra.Command, prefix *string, use func(archived) error) error {
+	file, err := store.Scratch{}.Create()
+	if err != nil {
+		return refuse("name a directory with space in TMPDIR", "%w", err)
+	}
+	defer file.Close()
+	write := f.fromJournal
+	if info, err := os.Stat(f.files.place); f.files.place == "-" || err == nil && !info.IsDir() {
+		write = f.fromArchive
+	}
+	info, err := write(cmd, prefix, file)
+	if errors.Is(err, syscall.ENOSPC) {
+		return refuse("name a directory with more space in TMPDIR", "%w", err)
+	} else if err != nil {
+		return withKeyRemedy(err)
+	}
+	return use(archived{info, file.Reader()})
+}
+
+// keeps reports whether the snapshot file gets a record. A file for a cluster lacks the records that the node would leave
+// out, so that the node need not rewrite it.
+func (f *undoFlags) keeps(key string) bool { return f.output != "" || store.Restorable(key) }
+
+func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
+	r, p, err := f.openAtPoint(cmd.Context())
+	if err != nil {
+		return info, err
+	}
+	defer r.Close()
+	if r.Unheld != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the journal's writer cannot be told of this restore, and may delete files that expire meanwhile: %v\n", r.Unheld)
+	}
+	source := "the journal"
+	if r.Spans[0].Timeline != r.Spans[len(r.Spans)-1].Timeline {
+		source = fmt.Sprintf("timeline %d of the journal", p.Span.Timeline.Number)
+	}
+	if p.Lineage == p.Span.Last.Lineage {
+		source += ", which ends there"
+	}
+	tellMoment(cmd, p.Found, source)
+	if !f.when.given() && r.Timeline == 0 && len(r.Spans) > 1 {
+		for _, note := range timelineNotes(r.Coverage()[len(r.Spans)-2:]) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
+		}
+	}
+	if info, err = r.Archive(cmd.Context(), to, p, prefix, f.keeps, store.Scratch{}); err == nil {
+		for _, damage := range r.Skipped {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: other files were used in place of a damaged one: %v\n", damage)
+		}
+	}
+	return info, err
+}
+
+// catchUpLimit is how long a restore waits for a running journal to reach the time that it asks for.
+const catchUpLimit = 5 * time.Second
+
+// openAtPoint opens the journal, and finds the point that the flags name.
+func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journal.Point, err error) {
+	for began := time.Now(); ; {
+		if r, err = f.files.open(ctx); err != nil {
+			return nil, p, err
+		}
+		behind := f.when.revision == 0 && f.when.given() && f.confirmEnd(ctx, r, f.when.time)
+		switch {
+		case f.when.revision > 0:
+			p, err = r.AtRevision(ctx, f.when.revision)
+		case f.when.given():
+			p, err = r.AtTime(ctx, f.when.time)
+		default:
+			p, err = r.Newest()
+		}
+		if err == nil {
+			return r, p, nil
+		}
+		r.Close()
+		if !behind || time.Since(began) > catchUpLimit || time.Since(f.when.time) > 2*catchUpLimit {
+			return nil, p, err
+		}
+		select {
+		case <-time.After(journal.DefaultInterval / 2):
+		case <-ctx.Done():
+			return nil, p, context.Cause(ctx)
+		}
+	}
+}
+
+// confirmEnd asks the cluster about a time after the journal's last change. A journal cannot tell an idle cluster from its
+// own death, but the cluster's history can. behind is true if the cluster had changes by then that the journal lacks.
+func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Time) (behind bool) {
+	end, err := r.Newest()
+	if err != nil || !t.After(end.Time) || end.Span != &r.Spans[len(r.Spans)-1] {
+		return false
+	}
+	c, err := f.conn.open()
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, catchUpLimit)
+	defer cancel()
+	if _, err := c.JournalChanges(ctx, end.Moment); err != nil { // it fails unless the cluster's history has that very state
+		return false
+	}
+	found, err := c.RevisionAt(ctx, t, client.Consistent())
+	if err == nil && found.Revision == end.Revision {
+		r.ConfirmEnd(t)
+	}
+	return err == nil && found.Revision > end.Revision
+}
+
+func (f *undoFlags) fromArchive(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
+	if f.when.given() || f.files.timeline > 0 {
+		return info, refuse("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.place)
+	}
+	ids, err := journal.ReadIdentities(f.files.identityFile)
+	if err != nil {
+		return info, refuse("check --identity-file", "%w", err)
+	}
+	in, err := openSource(cmd, f.files.place)
+	if err != nil {
+		return info, err
+	}
+	defer in.Close()
+	plain, err := ids.Decrypt(in)
+	if err != nil {
+		return info, err
+	}
+	err = buffered(to, func(w io.Writer) error {
+		return store.WriteArchive(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
+			info, err = store.ReplayArchive(plain, store.Under(prefix, func(c *command.Change) error {
+				if !f.keeps(c.Record.Key) {
+					return nil
+				}
+				return fn(c)
+			}))
+			return err
+		})
+	})
+	if err == nil {
+		tellMoment(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
+	}
+	return info, err
+}

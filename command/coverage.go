@@ -1,0 +1,210 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// The sources from which an earlier state can be restored.
+const (
+	SourceHistory = "history"
+	SourceBackup  = "backup"
+	SourceJournal = "journal"
+)
+
+// Interval is a range of revisions of one timeline, each of which one source can restore.
+type Interval struct {
+	// Source is SourceHistory, SourceBackup or SourceJournal. Name is the name of the journal, if it is known.
+	Source string `json:",omitempty"`
+	Name   string `json:",omitempty"`
+	// Timeline is the number of the timeline in its backup or journal; 0 for history. Start is the revision at which
+	// the timeline began, which tells apart timelines with the same number.
+	Timeline uint64 `json:",omitempty"`
+	Start    uint64 `json:",omitempty"`
+	// Follows is the revision that preceded First in the cluster. Revisions can leap at a restore or a site promotion.
+	Follows     uint64 `json:",omitempty"`
+	First, Last Moment
+	// Until is the latest time at which Last is known to have been the current state. A journal that has stopped
+	// does not know what happened after its last change, so there Until is Last.Time.
+	Until time.Time `json:",omitzero"`
+	// Repaired is true if an operator has accepted the gap before the interval, by repairing the journal.
+	Repaired bool `json:",omitempty"`
+}
+
+func (i *Interval) sameTimeline(o *Interval) bool {
+	return i.Source == o.Source && i.Name == o.Name && i.Timeline == o.Timeline && i.Start == o.Start && i.First.Epoch == o.First.Epoch
+}
+
+// Label names the source and the timeline.
+func (i *Interval) Label() string {
+	words := strings.Fields(i.Source + " " + i.Name)
+	if i.Source == SourceBackup {
+		words = words[:1]
+	}
+	if i.Timeline > 0 {
+		words = append(words, fmt.Sprint("timeline ", i.Timeline))
+	}
+	return strings.Join(words, " ")
+}
+
+// Describe returns the interval as text for a message.
+func (i *Interval) Describe() string {
+	return fmt.Sprintf("%s, revisions %d to %d (%s to %s)", i.Label(), i.First.Revision, i.Last.Revision, messageTime(i.First.Time), messageTime(i.Until))
+}
+
+func messageTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999Z") }
+
+// Coverage lists what can be restored. The intervals of one source are in the order in which they were written.
+//
+// It is the only place that decides whether a time or revision can be restored, and whether something has been lost.
+type Coverage []Interval
+
+// Describe returns the intervals as text for a message.
+func (c Coverage) Describe() string {
+	const most = 8
+	var texts []string
+	if len(c) > most {
+		texts, c = []string{fmt.Sprintf("%d earlier intervals", len(c)-most)}, c[len(c)-most:]
+	}
+	for i := range c {
+		texts = append(texts, c[i].Describe())
+	}
+	return strings.Join(texts, "; ")
+}
+
+// BySource splits a coverage into those of its sources.
+func (c Coverage) BySource() (all []Coverage) {
+	for i := range c {
+		if i == 0 || c[i].Source != c[i-1].Source || c[i].Name != c[i-1].Name {
+			all = append(all, nil)
+		}
+		all[len(all)-1] = append(all[len(all)-1], c[i])
+	}
+	return all
+}
+
+// Selector names a point in time by a revision, or by a time if Revision is 0.
+type Selector struct {
+	Revision uint64
+	Time     time.Time
+	// Timeline, unless it is 0, restricts the search to the timeline with this number.
+	Timeline uint64
+}
+
+func (s Selector) describe() string {
+	text := messageTime(s.Time)
+	if s.Revision > 0 {
+		text = fmt.Sprint("revision ", s.Revision)
+	}
+	if s.Timeline > 0 {
+		text += fmt.Sprint(" of timeline ", s.Timeline)
+	}
+	return text
+}
+
+// Searcher reads the intervals of a Coverage, which it knows by their index.
+type Searcher interface {
+	// MomentAt returns a revision that lies within an interval.
+	MomentAt(interval int, revision uint64) (Moment, error)
+	// Crossings returns each revision of an interval that was made at or before t and whose successor was made after t.
+	// There are several if the clock has jumped. It returns none for an interval that it cannot read.
+	Crossings(interval int, t time.Time) ([]Crossing, error)
+}
+
+// choice is one state that a Selector may mean.
+type choice struct {
+	Found
+	interval int
+}
+
+// Find returns the state that a selector names, and the index of its interval. It fails with ErrNoMoment, which lists the
+// choices, if no interval covers the selector or if it fits different states on two timelines.
+func (c Coverage) Find(want Selector, in Searcher) (Found, int, error) {
+	var choices []choice
+	for i := range c {
+		if want.Timeline != 0 && c[i].Timeline != want.Timeline {
+			continue
+		}
+		found, ok, err := c.search(i, want, in)
+		if err != nil {
+			return Found{}, 0, err
+		}
+		if ok {
+			choices = append(choices, choice{found, i})
+		}
+	}
+	if len(choices) == 0 {
+		return Found{}, 0, c.notCovered(want)
+	}
+	if want.Revision == 0 && want.Timeline == 0 {
+		choices = append(choices, c.rivals(want.Time, choices)...)
+	}
+	last := choices[len(choices)-1]
+	if slices.ContainsFunc(choices, func(o choice) bool { return o.Revision != last.Revision || o.Lineage != last.Lineage }) {
+		return Found{}, 0, c.ambiguous(want, choices)
+	}
+	return last.Found, last.interval, nil
+}
+
+func (c Coverage) search(i int, want Selector, in Searcher) (found Found, ok bool, err error) {
+	if want.Revision > 0 {
+		if ok = c[i].First.Revision <= want.Revision && want.Revision <= c[i].Last.Revision; ok {
+			found.Moment, err = in.MomentAt(i, want.Revision)
+		}
+		return found, ok, err
+	}
+	crossings, err := in.Crossings(i, want.Time)
+	if c[i].endsAt(want.Time) {
+		crossings = append(crossings, Crossing{Moment: c[i].Last, Until: c[i].Until})
+	}
+	if err != nil || len(crossings) == 0 {
+		return found, false, err
+	}
+	return Narrowest(crossings), true, nil
+}
+
+// endsAt reports whether Last is known to have been the state at t.
+func (i *Interval) endsAt(t time.Time) bool {
+	return t.Equal(i.Last.Time) && !i.Until.IsZero() || t.After(i.Last.Time) && t.Before(i.Until)
+}
+
+// rivals returns the ends of the intervals that had a change while a choice claims that nothing changed. That happens when
+// a cluster was rolled back: its new timeline looks idle for all the time in which the old one was in use.
+func (c Coverage) rivals(t time.Time, choices []choice) (rivals []choice) {
+	for i := range c {
+		end := c[i].Last.Time
+		if c[i].First.Time.After(t) || slices.ContainsFunc(choices, func(o choice) bool { return o.interval == i }) {
+			continue
+		}
+		if slices.ContainsFunc(choices, func(o choice) bool { return end.After(o.Time) && end.Before(o.Until) }) {
+			rivals = append(rivals, choice{Found{Moment: c[i].Last}, i})
+		}
+	}
+	return rivals
+}
+
+func (c Coverage) ambiguous(want Selector, choices []choice) error {
+	slices.SortFunc(choices, func(a, b choice) int { return a.interval - b.interval })
+	var texts []string
+	for _, o := range choices {
+		texts = append(texts, fmt.Sprintf("%s, revision %d, written %s", c[o.interval].Label(), o.Revision, messageTime(o.Time)))
+	}
+	err := ErrNoMoment.With("%s fits more than one timeline, because the cluster was rolled back or another site was promoted. The choices are: %s",
+		want.describe(), strings.Join(texts, "; "))
+	err.Hint = "choose with --rev, and for a backup or journal with --from and --timeline"
+	return err
+}
+
+func (c Coverage) notCovered(want Selector) error {
+	for i := len(c) - 1; i >= 0 && want.Revision == 0; i-- {
+		if end := &c[i]; (want.Timeline == 0 || end.Timeline == want.Timeline) && want.Time.After(end.Last.Time) {
+			err := ErrNoMoment.With("%s is after the end of %s, and the cluster may have changed in between. Restorable: %s",
+				want.describe(), end.Label(), c.Describe())
+			err.Hint = fmt.Sprintf("to use the last state before that time that is known, give --rev %d", end.Last.Revision)
+			return err
+		}
+	}
+	return ErrNoMoment.With("%s is not covered. Restorable: %s", want.describe(), c.Describe())
+}

@@ -1,0 +1,147 @@
+package command
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+)
+
+// Lost returns the parts of an earlier coverage of the same source that c, which is not empty, no longer has. Parts that
+// ended before the time from which the retention keeps everything do not count.
+//
+// The last interval of before was still growing. It is expected to reach the interval that has come after it, so changes
+// that were dropped from history before a journal had them count as lost too.
+func (c Coverage) Lost(before Coverage, retainedFrom time.Time) (lost Coverage) {
+	for i, rest := range before {
+		if i == len(before)-1 {
+			rest = c.extend(before)
+		}
+		for k := range c {
+			kept := &c[k]
+			if !kept.sameTimeline(&rest) || kept.Last.Revision < rest.First.Revision || kept.First.Revision > rest.Last.Revision {
+				continue
+			}
+			if kept.First.Revision > rest.First.Revision {
+				gap := rest
+				gap.Last, gap.Until = Moment{Revision: kept.First.Revision - 1, Time: kept.First.Time}, kept.First.Time
+				lost = append(lost, gap)
+			}
+			rest.First = Moment{Epoch: rest.First.Epoch, Revision: kept.Last.Revision + 1, Time: kept.Last.Time}
+		}
+		if rest.First.Revision <= rest.Last.Revision {
+			lost = append(lost, rest)
+		}
+	}
+	return slices.DeleteFunc(lost, func(gap Interval) bool { return gap.Until.Before(retainedFrom) })
+}
+
+// extend returns the last interval of an earlier coverage, with the end that it must have reached according to c.
+func (c Coverage) extend(before Coverage) Interval {
+	open := before[len(before)-1]
+	for i := range c {
+		switch next := &c[i]; {
+		case next.sameTimeline(&open):
+			if next.Last.Revision > open.Last.Revision {
+				open.Last, open.Until = next.Last, next.Until
+			}
+		case !slices.ContainsFunc(before, func(o Interval) bool { return next.sameTimeline(&o) }) && next.First.Revision >= open.First.Revision:
+			if next.Follows > open.Last.Revision {
+				open.Last, open.Until = Moment{Revision: next.Follows, Time: next.First.Time}, next.First.Time
+			}
+			return open
+		}
+	}
+	return open
+}
+
+// SameShape reports whether two coverages differ at most in how far their last interval has grown.
+func (c Coverage) SameShape(o Coverage) bool {
+	for i := range min(len(c), len(o)) {
+		if !c[i].sameTimeline(&o[i]) || c[i].First.Revision != o[i].First.Revision || c[i].Repaired != o[i].Repaired ||
+			i < len(c)-1 && c[i].Last.Revision != o[i].Last.Revision {
+			return false
+		}
+	}
+	return len(c) == len(o)
+}
+
+// Loss is an interval that can no longer be restored from its source, though its retention had not ended.
+type Loss struct {
+	Interval
+	// Noticed is when the cluster found out.
+	Noticed time.Time
+}
+
+// SettingsOfCoverage holds a CoverageRecord for each journal, under its name, and one for history. It is not under
+// SettingsOfBackups, where released versions would take a record for a second backup. A restore leaves it as it is.
+const (
+	SettingsOfCoverage     = "coverage/"
+	SettingHistoryCoverage = SettingsOfCoverage + ".history" // no journal's name begins with a dot
+)
+
+// CoverageRecord is what the cluster remembers of a source, so that it notices when the source shrinks.
+type CoverageRecord struct {
+	Location string   `json:",omitempty"`
+	Coverage Coverage `json:",omitempty"`
+	// Losses stay until an operator acknowledges them.
+	Losses []Loss `json:",omitempty"`
+}
+
+// ReadCoverageRecord returns the record in a setting and the revision of its last change; zero values if there is none.
+func ReadCoverageRecord(v View, setting string) (r CoverageRecord, revision uint64, err error) {
+	value, revision, err := v.Setting(setting)
+	if err == nil && len(value) > 0 {
+		err = json.Unmarshal(value, &r)
+	}
+	return r, revision, err
+}
+
+// Put returns the command that stores the record, on the condition that the setting is still at a revision.
+func (r *CoverageRecord) Put(setting string, revision uint64) *SettingPut {
+	value, _ := json.Marshal(r) // it has only plain fields
+	return &SettingPut{Name: setting, Value: value, CAS: true, Index: revision}
+}
+
+// Update replaces the record's coverage with what its source reports now, and returns the new losses. A repair counts as
+// the acknowledgement of the gaps that it has accepted.
+func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now time.Time) (lost Coverage) {
+	if r.Location == location {
+		lost = c.Lost(r.Coverage, retainedFrom)
+	}
+	for i := range c {
+		next := &c[i]
+		if !next.Repaired || slices.ContainsFunc(r.Coverage, func(o Interval) bool {
+			return o.Repaired && o.sameTimeline(next) && o.First.Revision == next.First.Revision
+		}) {
+			continue
+		}
+		accepted := func(gap Interval) bool {
+			return gap.Last.Revision < next.First.Revision && (i == 0 || gap.First.Revision > c[i-1].Last.Revision)
+		}
+		lost, r.Losses = slices.DeleteFunc(lost, accepted), slices.DeleteFunc(r.Losses, func(l Loss) bool { return accepted(l.Interval) })
+	}
+	r.AddLosses(lost, now)
+	r.Location, r.Coverage = location, c
+	return lost
+}
+
+// maxLosses bounds a CoverageRecord.
+const maxLosses = 32
+
+// AddLosses records lost intervals. The last entry grows to include one that continues it, and all once the record is full.
+func (r *CoverageRecord) AddLosses(lost Coverage, now time.Time) {
+	for _, gap := range lost {
+		n := len(r.Losses)
+		if n == 0 || n < maxLosses && !(r.Losses[n-1].sameTimeline(&gap) && r.Losses[n-1].Last.Revision+1 == gap.First.Revision) {
+			r.Losses = append(r.Losses, Loss{gap, now.UTC()})
+			continue
+		}
+		last := &r.Losses[n-1]
+		if gap.First.Revision < last.First.Revision {
+			last.First = gap.First
+		}
+		if gap.Last.Revision > last.Last.Revision {
+			last.Last, last.Until = gap.Last, gap.Until
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func minute(n uint64) time.Time { return time.Date(2026, 3, 1, 0, int(n), 0, 0, time.UTC) }
+
+// timeline is a test timeline: the minute at which each of its revisions was made.
+type timeline struct {
+	number, first, follows uint64
+	minutes                []uint64
+}
+
+func (l timeline) at(revision uint64) Moment {
+	made := l.minutes[revision-l.first]
+	return Moment{Revision: revision, Time: minute(made), Lineage: fmt.Sprint(revision, "@", made)}
+}
+
+type timelines []timeline
+
+func (all timelines) coverage() (c Coverage) {
+	for _, l := range all {
+		last := l.at(l.first + uint64(len(l.minutes)) - 1)
+		c = append(c, Interval{Timeline: l.number, Follows: l.follows, First: l.at(l.first), Last: last, Until: last.Time})
+	}
+	return c
+}
+
+func (all timelines) MomentAt(i int, revision uint64) (Moment, error) {
+	return all[i].at(revision), nil
+}
+
+func (all timelines) Crossings(i int, t time.Time) (found []Crossing, err error) {
+	for k := range uint64(len(all[i].minutes) - 1) {
+		if m, next := all[i].at(all[i].first+k), all[i].at(all[i].first+k+1); !m.Time.After(t) && next.Time.After(t) {
+			found = append(found, Crossing{m, next.Time})
+		}
+	}
+	return found, nil
+}
+
+func TestCoverageFind_RejectsWhatIsUncoveredOrAmbiguous(t *testing.T) {
+	// The cluster was rolled back to revision 2 after minute 30, and made another revision 3 at minute 50.
+	all := timelines{{1, 1, 0, []uint64{5, 10, 20, 30}}, {2, 2, 1, []uint64{10, 50, 60}}}
+	for _, test := range []struct {
+		want   Selector
+		result string
+	}{
+		{Selector{Time: minute(1)}, "is not covered"},
+		{Selector{Time: minute(7)}, "1@5"},
+		{Selector{Time: minute(15)}, "2@10"},
+		{Selector{Time: minute(25)}, "timeline 1, revision 3, written 2026-03-01T00:20:00Z; timeline 2, revision 2"},
+		{Selector{Time: minute(25), Timeline: 1}, "3@20"},
+		{Selector{Time: minute(40)}, "timeline 1, revision 4, written 2026-03-01T00:30:00Z; timeline 2, revision 2"},
+		{Selector{Time: minute(40), Timeline: 1}, "after the end of timeline 1"},
+		{Selector{Time: minute(55)}, "3@50"},
+		{Selector{Time: minute(60)}, "4@60"},
+		{Selector{Time: minute(61)}, "after the end of timeline 2"},
+		{Selector{Revision: 2}, "2@10"},
+		{Selector{Revision: 3}, "more than one timeline"},
+		{Selector{Revision: 3, Timeline: 2}, "3@50"},
+		{Selector{Revision: 5}, "Restorable: timeline 1, revisions 1 to 4"},
+	} {
+		found, _, err := all.coverage().Find(test.want, all)
+		if err != nil && (!errors.Is(err, ErrNoMoment) || !strings.Contains(err.Error(), test.result)) || err == nil && found.Lineage != test.result {
+			t.Errorf("%s: got %q, %v; want %s", test.want.describe(), found.Lineage, err, test.result)
+		}
+	}
+}
+
+// revisions makes an interval in which revision n was made at minute n.
+func revisions(timeline, follows, first, last uint64) Interval {
+	return Interval{
+		Timeline: timeline, Follows: follows, Until: minute(last),
+		First: Moment{Revision: first, Time: minute(first)}, Last: Moment{Revision: last, Time: minute(last)},
+	}
+}
+
+func TestCoverageLost_CountsEverythingButRetention(t *testing.T) {
+	r := revisions
+	for name, test := range map[string]struct {
+		before, now Coverage
+		retained    uint64
+		want        string
+	}{
+		"growth":                  {Coverage{r(1, 0, 1, 5)}, Coverage{r(1, 0, 1, 50)}, 0, ""},
+		"retention":               {Coverage{r(1, 0, 1, 5)}, Coverage{r(1, 19, 20, 50)}, 21, ""},
+		"start deleted too early": {Coverage{r(1, 0, 1, 5)}, Coverage{r(1, 19, 20, 50)}, 10, "1-19 "},
+		"gap in the middle":       {Coverage{r(1, 0, 1, 5)}, Coverage{r(1, 0, 1, 9), r(1, 19, 20, 50)}, 0, "10-19 "},
+		"known gap":               {Coverage{r(1, 0, 1, 9), r(1, 19, 20, 22)}, Coverage{r(1, 0, 1, 9), r(1, 19, 20, 50)}, 0, ""},
+		"emptied":                 {Coverage{r(1, 0, 1, 5)}, Coverage{r(2, 29, 30, 31)}, 0, "1-29 "},
+		"history ended first":     {Coverage{r(1, 0, 1, 5)}, Coverage{r(1, 0, 1, 9), r(2, 29, 30, 31)}, 0, "10-29 "},
+		"restore with a leap":     {Coverage{r(1, 0, 1, 5)}, Coverage{r(1, 0, 1, 9), r(2, 9, 30, 31)}, 0, ""},
+		"rollback":                {Coverage{r(1, 0, 1, 5)}, Coverage{r(1, 0, 1, 9), r(2, 5, 6, 31)}, 0, ""},
+		"old timeline deleted":    {Coverage{r(1, 0, 1, 9), r(2, 5, 6, 7)}, Coverage{r(2, 5, 6, 31)}, 0, "1-9 "},
+		"old timeline expired":    {Coverage{r(1, 0, 1, 9), r(2, 9, 10, 11)}, Coverage{r(2, 9, 10, 31)}, 11, ""},
+	} {
+		got := ""
+		for _, gap := range test.now.Lost(test.before, minute(test.retained)) {
+			got += fmt.Sprintf("%d-%d ", gap.First.Revision, gap.Last.Revision)
+		}
+		if got != test.want {
+			t.Errorf("%s: lost %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+func TestCoverageRecord_KeepsALossUntilARepairAcceptsIt(t *testing.T) {
+	var r CoverageRecord
+	update := func(location string, wantLosses int, c ...Interval) {
+		t.Helper()
+		if r.Update(location, c, time.Time{}, minute(0)); len(r.Losses) != wantLosses {
+			t.Fatalf("losses %+v, want %d", r.Losses, wantLosses)
+		}
+	}
+	head, tail := revisions(1, 0, 1, 9), revisions(1, 19, 20, 50)
+	update("a", 0, revisions(1, 0, 1, 5))
+	update("a", 1, head, tail)
+	update("a", 1, head, tail)
+	tail.Repaired = true
+	update("a", 0, head, tail)
+	update("a", 1, tail) // the earlier repair does not cover this
+	update("b", 1, revisions(1, 59, 60, 60))
+}

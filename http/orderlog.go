@@ -1,0 +1,20 @@
+package http
+
+import "github.com/holdfast-db/holdfast/internal/acl"
+
+// logOrder logs an operator's action together with who has asked for it.
+func (x *exchange) logOrder(message string, fields ...any) {
+	var who *acl.Identity
+	if x.guard != nil {
+		who = x.guard.who()
+	}
+	author, _ := x.author(who) // an invalid reason is rejected by the write itself
+	fields = append(fields, "client", author.Address.String())
+	if who != nil {
+		fields = append(fields, "accessor", who.Accessor)
+	}
+	if author.Reason != "" {
+		fields = append(fields, "reason", author.Reason)
+	}
+	x.log().Info(message, fields...)
+}

@@ -1,0 +1,22 @@
+package acl
+
+import (
+	"encoding/json"
+	"strings"
+)
+
+// Describe returns the kind ("token", "policy" or "role") and a name for the record in a setting. The name has no secret. ok
+// is false for the other settings of access control, which are indexes and usage data.
+func Describe(setting string, value []byte) (kind, name string, ok bool) {
+	var record struct{ Accessor, Description, Name string }
+	_ = json.Unmarshal(value, &record) // a record that cannot be decoded is still listed, without a name
+	switch {
+	case strings.HasPrefix(setting, spaceTokens):
+		return "token", strings.TrimSpace(record.Accessor + " " + record.Description), true
+	case strings.HasPrefix(setting, spacePolicies):
+		return "policy", record.Name, true
+	case strings.HasPrefix(setting, spaceRoles):
+		return "role", record.Name, true
+	}
+	return "", "", false
+}

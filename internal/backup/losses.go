@@ -1,0 +1,148 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A location that has been emptied cannot tell that it once had files. So the cluster keeps a replicated record of each
+// journal's coverage, and compares every acknowledgement with it. The record is written only when an interval begins or
+// ends, not as the journal grows.
+
+// AckJournal implements journal.Source. It also records changes of the journal's coverage.
+func (s *Service) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
+	if err := s.recordCoverage(ctx, name, &ack); err != nil && ctx.Err() == nil {
+		s.log.Debug("cannot record the coverage of a journal; the next acknowledgement tries again", "journal", name, "error", err)
+	}
+	return s.Node.AckJournal(ctx, name, ack)
+}
+
+func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.JournalAck) error {
+	if len(ack.Coverage) == 0 {
+		return nil
+	}
+	setting, now := command.SettingsOfCoverage+name, labelled(name, ack.Coverage)
+	v, err := s.state.View()
+	if err != nil {
+		return err
+	}
+	record, revision, err := command.ReadCoverageRecord(v, setting)
+	removed := command.KnowsJournals(v, []string{name}) != nil
+	v.Close()
+	if err != nil || removed || record.Location == ack.Location && now.SameShape(record.Coverage) {
+		return err
+	}
+	// A writer that is behind, or on another timeline, may not have seen the files that the record lists.
+	if own, err := s.state.Moment(ack.Durable.Revision); err != nil || own.Lineage != ack.Durable.Lineage || own.Revision < revision {
+		return nil
+	}
+	lost := record.Update(ack.Location, now, ack.RetainedFrom, s.now())
+	res, err := s.Propose(ctx, record.Put(setting, revision))
+	if err == nil && res.OK && len(lost) > 0 {
+		s.log.Error("points in time can no longer be restored, though their retention has not ended; the alert stays until holdfast backup acknowledge",
+			"lost", lost.Describe(), "location", ack.Location)
+	}
+	return err
+}
+
+// labelled returns a copy of a journal's coverage that names the journal.
+func labelled(name string, c command.Coverage) (all command.Coverage) {
+	for _, i := range c {
+		if i.Source, i.Name = command.SourceJournal, name; name == command.BackupJournal {
+			i.Source = command.SourceBackup
+		}
+		all = append(all, i)
+	}
+	return all
+}
+
+// storedRecord is a record with the name and the revision of its setting.
+type storedRecord struct {
+	command.CoverageRecord
+	setting  string
+	revision uint64
+}
+
+// source returns the name of the record's journal, or "history".
+func (r *storedRecord) source() string {
+	if r.setting == command.SettingHistoryCoverage {
+		return command.SourceHistory
+	}
+	return strings.TrimPrefix(r.setting, command.SettingsOfCoverage)
+}
+
+// records returns those in this node's state.
+func (s *Service) records() (all []storedRecord, err error) {
+	v, err := s.state.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	var invalid error
+	err = v.Settings(command.SettingsOfCoverage, "", func(setting command.Setting) bool {
+		r := storedRecord{setting: strings.Clone(setting.Name), revision: setting.ModifyRevision}
+		invalid = json.Unmarshal(setting.Value, &r.CoverageRecord)
+		all = append(all, r)
+		return invalid == nil
+	})
+	return all, errors.Join(err, invalid)
+}
+
+// changeRecords applies change to the newest version of each record, and stores those for which it returns true. It calls
+// stored after each.
+func (s *Service) changeRecords(ctx context.Context, change func(*storedRecord) bool, stored func(was *storedRecord)) error {
+	for again := true; again; {
+		if err := s.ensure(ctx, newest); err != nil {
+			return err
+		}
+		records, err := s.records()
+		if err != nil {
+			return err
+		}
+		again = false
+		for _, was := range records {
+			r := was
+			if !change(&r) {
+				continue
+			}
+			res, err := s.Propose(ctx, r.Put(r.setting, r.revision))
+			if err != nil {
+				return err
+			}
+			if again = again || !res.OK; res.OK {
+				stored(&was)
+			}
+		}
+	}
+	return nil
+}
+
+// AcknowledgeLosses clears and returns the losses of a journal, of "history", or of all sources if name is empty.
+func (s *Service) AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error) {
+	cleared, known := []command.Loss{}, name == "" || name == command.SourceHistory
+	err := s.changeRecords(ctx, func(r *storedRecord) bool {
+		if name != "" && r.source() != name {
+			return false
+		}
+		had := len(r.Losses) > 0
+		r.Losses, known = nil, true
+		return had
+	}, func(was *storedRecord) { cleared = append(cleared, was.Losses...) })
+	if err == nil && !known {
+		err = command.ErrUnknownJournal.With("%.80q", name)
+	}
+	return cleared, err
+}
+
+// ForgetCoverage drops what the cluster expects of a journal that is being removed. Its losses stay.
+func (s *Service) ForgetCoverage(ctx context.Context, name string) error {
+	return s.changeRecords(ctx, func(r *storedRecord) bool {
+		had := r.setting == command.SettingsOfCoverage+name && r.Location != ""
+		r.Location, r.Coverage = "", nil
+		return had
+	}, func(*storedRecord) {})
+}

@@ -1,0 +1,127 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Journals lists the journals as the leader sees them.
+func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
+	all, err := s.Node.Journals(ctx)
+	if err != nil {
+		return nil, err
+	}
+	records, err := s.records()
+	for i := range all {
+		j := &all[i]
+		j.Coverage = labelled(j.Name, j.Coverage)
+		if last := len(j.Coverage) - 1; last >= 0 && j.Lag == 0 && j.Coverage[last].Last.Revision == j.Durable.Revision {
+			j.Coverage[last].Until = s.now().UTC() // nothing has changed since its last revision
+		}
+		// Of a journal that has not reported to this leader, only the record is known.
+		if k := slices.IndexFunc(records, func(r storedRecord) bool { return r.source() == j.Name }); k >= 0 && j.Location == "" {
+			j.Coverage = records[k].Coverage
+		}
+	}
+	return all, err
+}
+
+// Backup returns the status of the backup as the leader has heard it, and what can be restored from any source.
+func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
+	if b.Settings, err = s.settings(); err != nil {
+		return b, err
+	}
+	records, err := s.records()
+	if err != nil {
+		return b, err
+	}
+	for _, r := range records {
+		b.Losses = append(b.Losses, r.Losses...)
+	}
+	if b.Coverage, err = s.historyCoverage(); err != nil || b.Settings == nil && len(records) == 0 {
+		return b, err
+	}
+	journals, err := s.Journals(ctx)
+	for i, j := range journals {
+		if j.Name != command.BackupJournal {
+			b.Coverage = append(b.Coverage, j.Coverage...)
+		} else if b.Settings != nil && j.Location == strings.TrimPrefix(b.Settings.To, "file://") {
+			b.Journal, b.Coverage = &journals[i], append(b.Coverage, j.Coverage...)
+		}
+	}
+	if err != nil || b.Settings == nil {
+		return b, err
+	}
+	return b, s.addWriter(ctx, &b)
+}
+
+// addWriter fills in which node writes the backup, and its last check.
+func (s *Service) addWriter(ctx context.Context, b *command.Backup) error {
+	duties, err := s.Duties(ctx)
+	i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == duty })
+	if i < 0 {
+		return err
+	}
+	if duties[i].Held {
+		b.Node, b.Site = duties[i].Node, duties[i].Site
+	}
+	var r report
+	if json.Unmarshal(duties[i].Report, &r) != nil || r.Settings == nil || !sameSettings(*r.Settings, *b.Settings) {
+		return nil
+	}
+	if r.Settings.Updated.IsZero() || r.Settings.Updated.Equal(b.Settings.Updated) { // released versions do not report it
+		b.Check = r.Check
+	}
+	return nil
+}
+
+// historyCoverage returns what this node's history can restore.
+func (s *Service) historyCoverage() (command.Coverage, error) {
+	first, err := s.state.FirstMoment()
+	if err != nil {
+		return nil, err
+	}
+	last, err := s.state.Moment(0)
+	return command.Coverage{{Source: command.SourceHistory, First: first.Brief(), Last: last.Brief(), Until: s.now().UTC()}}, err
+}
+
+// checkTimelines fails if a time that history has found also fits a timeline that the cluster has left, and that the backup
+// or a journal still has.
+func (s *Service) checkTimelines(at time.Time, found command.Found) error {
+	coverage, err := s.historyCoverage()
+	if err != nil {
+		return err
+	}
+	if found.Until.Equal(at) { // it is still the current state
+		found.Until = coverage[0].Until
+	}
+	records, err := s.records()
+	if err != nil {
+		return err
+	}
+	for _, r := range records {
+		coverage = append(coverage, r.Coverage[:max(len(r.Coverage)-1, 0)]...) // the last interval is the cluster's timeline
+	}
+	for i := range coverage { // only the searcher finds states; the other intervals can merely contradict it
+		coverage[i].Until = time.Time{}
+	}
+	_, _, err = coverage.Find(command.Selector{Time: at}, foundInHistory(found))
+	return err
+}
+
+// foundInHistory is a command.Searcher whose first interval is history, which has been searched, and that reads no other.
+type foundInHistory command.Found
+
+func (f foundInHistory) MomentAt(int, uint64) (command.Moment, error) { return f.Moment, nil }
+
+func (f foundInHistory) Crossings(interval int, _ time.Time) ([]command.Crossing, error) {
+	if interval > 0 {
+		return nil, nil
+	}
+	return []command.Crossing{{Moment: f.Moment, Until: f.Until}}, nil
+}

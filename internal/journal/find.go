@@ -1,0 +1,129 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Point is a moment of a journal.
+type Point struct {
+	command.Found
+	Span *Span
+}
+
+// Newest is where the journal ends. It fails if there are signs of later files that cannot be used.
+func (r *Reader) Newest() (Point, error) {
+	s := r.newest()
+	if s == nil {
+		return Point{}, r.empty()
+	}
+	for i := len(r.Spans) - 1; r.Timeline != 0 && s.Timeline.Number != r.Timeline; i-- {
+		if i < 0 {
+			return Point{}, command.ErrNoMoment.With("there is no timeline %d. Restorable: %s", r.Timeline, r.Coverage().Describe())
+		}
+		s = &r.Spans[i]
+	}
+	p := Point{command.Found{Moment: s.Last}, s}
+	var err *command.Error
+	if missing := r.missingEnd(); len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.stranded, func(f File) bool {
+		return f.compareEnd(&File{Timeline: s.Timeline, To: s.Last}) > 0 && (r.Timeline == 0 || f.Timeline == s.Timeline)
+	}) {
+		errors.As(r.Err(), &err)
+	} else if missing != "" && (r.Timeline == 0 || r.manifest.End.Timeline == s.Timeline) {
+		err = command.ErrJournal.With("%s", missing)
+	} else {
+		return p, nil
+	}
+	err.Hint = fmt.Sprintf("the files that are there reach revision %d, which --rev selects; %s", s.Last.Revision, err.Hint)
+	return p, err
+}
+
+// empty is the error for a location without a span.
+func (r *Reader) empty() error {
+	if missing := r.missingEnd(); missing != "" {
+		return cmp.Or(r.Err(), error(command.ErrJournal.With("%s", missing)))
+	}
+	return cmp.Or(r.Err(), error(command.ErrNoMoment.With("%s holds no journal", r.store)))
+}
+
+// ConfirmEnd tells the reader that the journal's last revision was still the cluster's state at t.
+func (r *Reader) ConfirmEnd(t time.Time) { r.confirmed = t.Add(1) }
+
+// Coverage returns what the journal can restore, as far as the names of its files tell.
+func (r *Reader) Coverage() command.Coverage {
+	c := r.Catalog.Coverage()
+	if last := len(c) - 1; last >= 0 && r.confirmed.After(c[last].Until) && len(r.Skipped) == 0 {
+		c[last].Until = r.confirmed
+	}
+	return c
+}
+
+// AtRevision is Find for a revision.
+func (r *Reader) AtRevision(ctx context.Context, revision uint64) (Point, error) {
+	return r.Find(ctx, command.Selector{Revision: revision, Timeline: r.Timeline})
+}
+
+// AtTime is Find for a time.
+func (r *Reader) AtTime(ctx context.Context, t time.Time) (Point, error) {
+	return r.Find(ctx, command.Selector{Time: t, Timeline: r.Timeline})
+}
+
+// Find returns the point that a selector names, as command.Coverage decides. If the point is not covered and files are
+// missing, the error names those.
+func (r *Reader) Find(ctx context.Context, want command.Selector) (p Point, err error) {
+	err = r.Tolerate(func() error {
+		if len(r.Spans) == 0 || len(r.foreign) > 0 {
+			return r.empty()
+		}
+		found, i, err := r.Coverage().Find(want, searcher{ctx, r})
+		if lacking := new(command.Error); errors.Is(err, command.ErrNoMoment) && r.Err() != nil && errors.As(err, &lacking) {
+			return command.ErrJournal.With("%s; %s", faultOf(r.Err()), lacking.Detail)
+		}
+		p = Point{found, &r.Spans[i]}
+		return err
+	})
+	return p, err
+}
+
+// searcher is the command.Searcher of a reader, whose intervals are its spans.
+type searcher struct {
+	ctx context.Context
+	*Reader
+}
+
+func (r searcher) MomentAt(span int, revision uint64) (command.Moment, error) {
+	s := &r.Spans[span]
+	at := s.base(revision).To
+	for _, f := range s.Segments {
+		if at.Revision < f.To.Revision && f.To.Revision <= revision {
+			at = f.To
+		}
+	}
+	return r.walk(r.ctx, s, at, revision, visitor{})
+}
+
+func (r searcher) Crossings(span int, t time.Time) (found []command.Crossing, err error) {
+	s := &r.Spans[span]
+	at := s.First()
+	passes := func(next command.Moment) bool { return !at.Time.After(t) && next.Time.After(t) }
+	for _, f := range s.Segments {
+		if passes(f.To) {
+			if _, err := r.walk(r.ctx, s, at, f.To.Revision, visitor{revision: func(next command.Moment) {
+				if passes(next) {
+					found = append(found, command.Crossing{Moment: at, Until: next.Time})
+				}
+				at = next
+			}}); err != nil {
+				return nil, err
+			}
+		}
+		at = f.To
+	}
+	return found, nil
+}

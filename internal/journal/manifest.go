@@ -1,0 +1,220 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	manifestName   = "manifest.json"
+	manifestFormat = 1
+	manifestLimit  = 1 << 20
+)
+
+// Manifest records who owns a location, and its policy. It is the only file of a journal that is overwritten. A restore
+// does not need it, and released versions ignore it.
+type Manifest struct {
+	Format int
+	// Cluster is the short ID of the cluster, and Writer the name of the journal.
+	Cluster, Writer string
+	// KeepSeconds is the retention; 0 is for ever.
+	KeepSeconds float64
+	// Recipients are the public keys for which files are encrypted.
+	Recipients []string `json:",omitempty"`
+	// Overrides are the IDs of the last overrides, each of which works only once.
+	Overrides []string `json:",omitempty"`
+	// End is a point that the journal has reached. It lets a reader notice that the last files are missing.
+	End *End `json:",omitempty"`
+}
+
+// End is a revision of a timeline.
+type End struct {
+	Timeline Timeline
+	Revision uint64
+}
+
+func (s *Span) end() *End { return &End{s.Timeline, s.Last.Revision} }
+
+func (e *End) after(o *End) bool {
+	return o == nil || cmp.Or(e.Timeline.compare(o.Timeline), cmp.Compare(e.Revision, o.Revision)) > 0
+}
+
+func (m *Manifest) keep() time.Duration { return time.Duration(m.KeepSeconds * float64(time.Second)) }
+
+// errBadManifest says that the manifest was read, and is not valid.
+var errBadManifest = errors.New(manifestName + " is damaged")
+
+// readManifest returns nil if the location has none.
+func readManifest(ctx context.Context, s Store) (m *Manifest, err error) {
+	for attempt := 1; ; attempt++ {
+		body, err := s.Get(ctx, manifestName)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		text, err := io.ReadAll(io.LimitReader(body, manifestLimit))
+		_ = body.Close()
+		if m = new(Manifest); err == nil && json.Unmarshal(text, m) == nil && m.Format > 0 {
+			return m, nil
+		}
+		if attempt == 3 || !rest(ctx, 100*time.Millisecond, nil) {
+			return nil, cmp.Or(err, ctx.Err(), errBadManifest)
+		}
+	}
+}
+
+func (m *Manifest) encode() []byte {
+	text, _ := json.MarshalIndent(m, "", "  ") // it has only plain fields
+	return append(text, '\n')
+}
+
+// survey is the manifest and the listing of a location.
+type survey struct {
+	*Catalog
+	manifest *Manifest
+	// manifestErr says why the manifest could not be read.
+	manifestErr error
+}
+
+// surveyOf reads a location. The manifest is fetched by name, so the two check each other: if only one of them shows it, the
+// store's responses are incomplete, and must not be taken for missing files.
+func surveyOf(ctx context.Context, s Store) (v survey, err error) {
+	for attempt := 1; ; attempt++ {
+		v.manifest, v.manifestErr = readManifest(ctx, s)
+		if v.Catalog, err = List(ctx, s); err != nil {
+			return v, err
+		}
+		switch listed := v.has(manifestName); {
+		case v.manifestErr != nil || listed == (v.manifest != nil):
+			return v, nil
+		case attempt < 3 && rest(ctx, 200*time.Millisecond, nil):
+		case listed:
+			v.manifestErr = fmt.Errorf("%s lists %s, but does not return it", s, manifestName)
+			return v, nil
+		default:
+			return v, fmt.Errorf("the listing of %s is incomplete: it lacks %s, which is there", s, manifestName)
+		}
+	}
+}
+
+// missingEnd describes the files that are missing at the end according to the manifest; "" if none are.
+func (v *survey) missingEnd() string {
+	if v.manifest == nil || v.manifest.End == nil {
+		return ""
+	}
+	if end, s := v.manifest.End, v.newest(); s == nil || end.after(s.end()) {
+		return fmt.Sprintf("the last files are missing: the journal had reached revision %d of timeline %d", end.Revision, end.Timeline.Number)
+	}
+	return ""
+}
+
+// ConflictError says why a writer may not use a location.
+type ConflictError struct {
+	Reason string
+	// Overridable is true if an operator can have the writer go ahead anyway.
+	Overridable bool
+}
+
+func (e *ConflictError) Error() string { return e.Reason }
+
+// Remedy says what the operator can do.
+func (e *ConflictError) Remedy() string {
+	if e.Overridable {
+		return "change the settings or choose another location; if this is intended, give --override"
+	}
+	return "choose a new, empty location; the files in this one can still be restored"
+}
+
+// Policy is what a writer wants of a location.
+type Policy struct {
+	// Cluster is the short ID of the cluster; empty if it is not known yet.
+	Cluster, Writer string
+	Keep            time.Duration
+	Encrypted       bool
+}
+
+// Weakens lists the ways in which p protects the data less than an earlier policy did.
+func (p Policy) Weakens(was Policy) (reasons []string) {
+	if was.Encrypted && !p.Encrypted {
+		reasons = append(reasons, "it is encrypted, and would go on in readable form")
+	}
+	if p.Keep != 0 && was.Keep == 0 {
+		reasons = append(reasons, fmt.Sprintf("it keeps everything, and what is older than %s would be deleted", retention(p.Keep)))
+	} else if p.Keep != 0 && p.Keep < was.Keep {
+		reasons = append(reasons, fmt.Sprintf("it keeps %s, and what is older than %s would be deleted", retention(was.Keep), retention(p.Keep)))
+	}
+	return reasons
+}
+
+func retention(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d%day == 0 {
+		return fmt.Sprintf("%dd", d/day)
+	}
+	return d.String()
+}
+
+// CheckLocation returns a *ConflictError if a location has another owner or a stronger policy. It changes nothing.
+func CheckLocation(ctx context.Context, s Store, p Policy) error {
+	v, err := surveyOf(ctx, s)
+	if errors.Is(err, fs.ErrNotExist) { // a directory that is yet to be made
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return v.admit(s, p)
+}
+
+// admit is CheckLocation. A location without a manifest has the cluster and the encryption that its files show.
+func (v *survey) admit(s Store, p Policy) error {
+	conflict := func(overridable bool, format string, args ...any) error {
+		return &ConflictError{s.String() + " " + fmt.Sprintf(format, args...), overridable}
+	}
+	if len(v.files) > 0 && p.Cluster != "" && v.files[0].To.Cluster != p.Cluster {
+		return conflict(false, "belongs to cluster %s, and this is cluster %s: each cluster needs a place of its own", v.files[0].To.Cluster, p.Cluster)
+	}
+	if errors.Is(v.manifestErr, errBadManifest) {
+		return conflict(true, "has a damaged %s, so its owner and retention are not known", manifestName)
+	} else if v.manifestErr != nil {
+		return v.manifestErr
+	}
+	was, reasons := Policy{Keep: p.Keep, Encrypted: v.encrypted()}, []string(nil)
+	if m := v.manifest; m != nil {
+		was = Policy{Keep: m.keep(), Encrypted: len(m.Recipients) > 0}
+		switch {
+		case m.Format > manifestFormat:
+			return conflict(false, "is written by a later version of Holdfast")
+		case p.Cluster != "" && m.Cluster != p.Cluster:
+			reasons = append(reasons, fmt.Sprintf("cluster %s has claimed it", m.Cluster))
+		case m.Writer == command.BackupJournal && p.Writer != m.Writer:
+			reasons = append(reasons, "it belongs to the cluster's backup")
+		case p.Writer != m.Writer:
+			reasons = append(reasons, fmt.Sprintf("it belongs to the journal %q", m.Writer))
+		}
+	}
+	if reasons = append(reasons, p.Weakens(was)...); len(reasons) > 0 {
+		return conflict(true, "cannot be used with these settings: %s", strings.Join(reasons, "; "))
+	}
+	return nil
+}
+
+// encrypted reports whether the newest base or segment is encrypted.
+func (c *Catalog) encrypted() bool {
+	for _, f := range slices.Backward(c.files) {
+		if f.hasChanges() {
+			return f.Encrypted
+		}
+	}
+	return false
+}

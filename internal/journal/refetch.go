@@ -1,0 +1,118 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// fillGaps replaces lost files with what the cluster's history still has, and updates the survey.
+func (w *Writer) fillGaps(ctx context.Context, v *survey) (err error) {
+	for range refetchRounds {
+		if wrote, err := w.refetch(ctx, v.Catalog); err != nil || !wrote {
+			return err
+		}
+		if v.Catalog, err = List(ctx, w.cfg.Store); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// refetchRounds bounds fillGaps in a store that keeps losing files.
+const refetchRounds = 16
+
+// refetch fills the first gap after each span. It reports whether it has written anything.
+func (w *Writer) refetch(ctx context.Context, c *Catalog) (wrote bool, err error) {
+	for _, gap := range c.gaps() {
+		if gap.after == nil {
+			err = w.refetchBase(ctx, gap.next)
+		} else {
+			err = w.refetchSegments(ctx, gap.after, gap.through)
+		}
+		if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrRevisionNotReached) || errors.Is(err, command.ErrJournal) {
+			continue
+		} else if err != nil {
+			return wrote, err
+		}
+		w.cfg.Log.Warn("files were missing, and have been fetched from history again", "timeline", gap.next.Timeline.Number, "through-revision", gap.through)
+		wrote = true
+	}
+	return wrote, nil
+}
+
+// gap is a range of revisions that is missing before a file.
+type gap struct {
+	after   *Span // the span before it; nil if its timeline has none, because the first base is missing
+	through uint64
+	next    *File
+}
+
+// gaps returns the first gap of each timeline, and the first after each span.
+func (c *Catalog) gaps() (all []gap) {
+	for i := range c.files {
+		f := &c.files[i]
+		if !f.hasChanges() || f.compareEnd(&c.oldest) <= 0 {
+			continue
+		}
+		g := gap{through: f.From, next: f}
+		if f.Kind == kindBase {
+			g.through = f.To.Revision
+		}
+		for k := range c.Spans {
+			if s := &c.Spans[k]; s.Timeline == f.Timeline && s.First().Revision < f.To.Revision {
+				g.after = s
+			}
+		}
+		missing := g.after == nil && f.Kind == kindSegment || g.after != nil && g.after.Last.Revision < g.through
+		if missing && !slices.ContainsFunc(all, func(o gap) bool { return o.after == g.after && o.next.Timeline == f.Timeline }) {
+			all = append(all, g)
+		}
+	}
+	return all
+}
+
+// refetchBase writes the base from which a segment continues.
+func (w *Writer) refetchBase(ctx context.Context, segment *File) error {
+	blocks, err := segment.blocks(ctx, w.cfg.Store)
+	if err != nil {
+		return err
+	}
+	return w.addBase(ctx, command.BaseRequest{Revision: segment.From}, func(base command.Base) (Timeline, error) {
+		if base.Lineage != blocks[0].from.Lineage {
+			return Timeline{}, command.ErrCompacted
+		}
+		return segment.Timeline, nil
+	})
+}
+
+// refetchSegments writes the revisions that follow a span, at least through the given one.
+func (w *Writer) refetchSegments(ctx context.Context, s *Span, through uint64) error {
+	segment := newSegment(s.Last, w.cfg.Recipients)
+	for segment.to.Revision < through {
+		changes, err := w.cfg.Source.JournalChanges(ctx, segment.to)
+		if err != nil {
+			return err
+		}
+		to, err := store.ReadPage(changes, segment.to, math.MaxUint64, nil, nil)
+		if err != nil {
+			return err
+		}
+		if to.Revision == segment.to.Revision {
+			return command.ErrRevisionNotReached
+		}
+		if err := segment.add(changes, to); err != nil {
+			return err
+		}
+		if segment.full() || to.Revision >= through {
+			if _, err := segment.put(ctx, w.cfg.Store, s.Timeline); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

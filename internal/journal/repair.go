@@ -1,0 +1,54 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// quarantinePrefix begins the names of the files that a repair has set aside. Only an operator deletes them.
+const quarantinePrefix = "quarantine-"
+
+// Repair sets aside the files that a verdict names, and accepts the gaps that are left. It destroys nothing, because the
+// verdict may rest on a store that was misbehaving.
+func (r *Reader) Repair(ctx context.Context, v Verdict) error {
+	for _, base := range v.Left.unexplained {
+		if err := putBytes(ctx, r.store, base.as(markResumed), nil); err != nil {
+			return err
+		}
+	}
+	for _, f := range v.Drop {
+		if err := quarantine(ctx, r.store, f.Object); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	m, err := readManifest(ctx, r.store)
+	if err != nil || m == nil || m.Format > manifestFormat || (&survey{Catalog: v.Left, manifest: m}).missingEnd() == "" {
+		return err
+	}
+	if m.End = nil; v.Left.newest() != nil {
+		m.End = v.Left.newest().end()
+	}
+	return putBytes(ctx, r.store, manifestName, m.encode())
+}
+
+func quarantine(ctx context.Context, s Store, o Object) error {
+	if dir, ok := s.(Dir); ok {
+		return dir.rename(o.Name, quarantinePrefix+o.Name)
+	}
+	spool, err := store.Scratch{}.Create()
+	if err != nil {
+		return err
+	}
+	defer spool.Close()
+	if _, err := (&File{Object: o}).readOnce(ctx, s, func(r io.Reader) error { _, err := io.Copy(spool, r); return err }); err != nil {
+		return err
+	}
+	if err := s.Put(ctx, quarantinePrefix+o.Name, spool.Reader()); err != nil {
+		return err
+	}
+	return s.Delete(ctx, o.Name)
+}

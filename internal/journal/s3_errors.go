@@ -1,0 +1,80 @@
+package journal
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+// retryLimit is for how long a request to an object store is repeated after transient errors.
+const retryLimit = 20 * time.Second
+
+// retry calls request until it succeeds, fails permanently, or retryLimit has passed.
+func (b *bucket) retry(ctx context.Context, request func() error) error {
+	began := time.Now()
+	for pause := 200 * time.Millisecond; ; pause = min(2*pause, 3*time.Second) {
+		if err := request(); err == nil || !b.transient(err) || time.Since(began) > retryLimit || !rest(ctx, pause, nil) {
+			return err
+		}
+	}
+}
+
+// transient reports whether a request may succeed if it is repeated. A server that has never accepted a connection is
+// more likely a wrong address than an outage.
+func (b *bucket) transient(err error) bool {
+	if status := minio.ToErrorResponse(err).StatusCode; status != 0 {
+		return status >= 500 && status != http.StatusNotImplemented || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
+	}
+	untrusted := new(tls.CertificateVerificationError)
+	return b.reached.Load() && !errors.As(err, &untrusted)
+}
+
+// failed adds to an error what was tried, and where.
+func (b *bucket) failed(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if ofURL := new(url.Error); errors.As(err, &ofURL) {
+		err = ofURL.Err // without the object's name, so that the same trouble has the same words
+	}
+	switch response := minio.ToErrorResponse(err); {
+	case response.Code == minio.NoSuchKey:
+		err = fs.ErrNotExist
+	case response.StatusCode == http.StatusForbidden, response.StatusCode == http.StatusUnauthorized:
+		if why := b.whyAnonymous(); why != "" {
+			err = fmt.Errorf("%w (the request was sent without credentials, because %s)", err, why)
+		}
+		err = denied{err}
+	}
+	return fmt.Errorf("%s %s: %w", what, b.location, err)
+}
+
+// denied is an error that matches fs.ErrPermission.
+type denied struct{ error }
+
+func (denied) Is(target error) bool { return target == fs.ErrPermission }
+
+// whyAnonymous explains why requests are not signed. It returns "" if they are.
+func (b *bucket) whyAnonymous() string {
+	if v, err := b.credentials.GetWithContext(nil); err != nil || v.AccessKeyID != "" && v.SecretAccessKey != "" {
+		return ""
+	}
+	if b.profile == "" && (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") {
+		return "only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set"
+	}
+	if _, err := (&credentials.FileAWSCredentials{Profile: b.profile}).RetrieveWithCredContext(nil); errors.Is(err, fs.ErrNotExist) {
+		return "AWS_ACCESS_KEY_ID is not set and there is no AWS credentials file; to use the host's role, add ?iam to the location"
+	} else if err != nil {
+		return fmt.Sprintf("the AWS profile cannot be used: %v", err)
+	}
+	return "the AWS profile has no access key; role_arn is not supported, so use credential_process for such a profile"
+}

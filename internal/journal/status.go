@@ -1,0 +1,95 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// reportedIntervals bounds the coverage in an acknowledgement.
+const reportedIntervals = 64
+
+// Status is what the writer tells the cluster. stuck says that the store takes nothing.
+func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	ack = w.ack
+	ack.Problem, ack.Coverage = cmp.Or(w.problems[:partAck]...), slices.Clone(ack.Coverage)
+	if last := len(ack.Coverage) - 1; last >= 0 && w.growing && ack.Durable.Revision > ack.Coverage[last].Last.Revision {
+		ack.Coverage[last].Last, ack.Coverage[last].Until = ack.Durable.Brief(), ack.Durable.Time
+	}
+	if w.cfg.Keep > 0 {
+		ack.RetainedFrom = w.cfg.Now().Add(-w.cfg.Keep).UTC()
+	}
+	if omitted := len(ack.Coverage) - reportedIntervals; omitted > 0 {
+		if ack.Coverage = ack.Coverage[omitted:]; ack.Coverage[0].First.Time.After(ack.RetainedFrom) {
+			ack.RetainedFrom = ack.Coverage[0].First.Time.Add(1)
+		}
+	}
+	return ack, w.problems[partStore] != ""
+}
+
+// describe updates the status from a catalog that has a span. The caller holds w.mu.
+func (w *Writer) describe(c *Catalog) {
+	intact := c
+	if len(w.damaged) > 0 {
+		intact = c.without(w.damaged...)
+	}
+	a := &w.ack
+	a.Oldest, a.Files, a.Bytes, a.Coverage = c.Spans[0].First().Time, c.Files, c.Bytes, intact.Coverage()
+	w.growing = intact.newest() != nil && intact.newest().Last.Lineage == c.newest().Last.Lineage
+	for i := range a.Coverage {
+		a.Coverage[i].First, a.Coverage[i].Last = a.Coverage[i].First.Brief(), a.Coverage[i].Last.Brief()
+	}
+}
+
+// SetDamaged tells the writer which files a check has found damaged, so that its next report does not count on them.
+func (w *Writer) SetDamaged(names []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.damaged = names
+}
+
+// note records how a part has fared, and logs what is new.
+func (w *Writer) note(ctx context.Context, p part, err error) {
+	text := ""
+	if err != nil {
+		text = err.Error()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case ctx.Err() != nil || text == w.problems[p]:
+		return
+	case err != nil:
+		w.cfg.Log.Warn("the journal has a problem, and tries again", "error", err)
+	default:
+		w.cfg.Log.Info("the problem is over", "was", w.problems[p])
+	}
+	w.problems[p] = text
+}
+
+func (w *Writer) update(change func(*command.JournalAck)) {
+	w.mu.Lock()
+	change(&w.ack)
+	w.mu.Unlock()
+	w.advanced.Notify()
+}
+
+// acknowledge tells the cluster what is on disk, and learns what writers wait for.
+func (w *Writer) acknowledge(ctx context.Context) {
+	for ctx.Err() == nil {
+		advanced := w.advanced.Wait()
+		ack, _ := w.Status()
+		wanted, err := w.cfg.Source.AckJournal(ctx, w.cfg.Name, ack)
+		if w.note(ctx, partAck, err); err != nil {
+			rest(ctx, retryPause, nil)
+		} else if wanted > ack.Durable.Revision {
+			w.wanted.Store(wanted)
+			w.hurry.Notify()
+			rest(ctx, 2*retryPause, advanced)
+		}
+	}
+}
