@@ -54,9 +54,7 @@ func startSecuredCluster(t *testing.T) securedCluster {
 	for _, n := range c.nodes {
 		c.waitReady(n)
 	}
-	t.Cleanup(func() {
-		c.kill(slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !n.running() })...)
-	}) // inspecting needs no token
+	c.spoiled = true // the final inspection has no token
 	return securedCluster{c, c.nodes[0], []string{"--http-addr", "https://" + https, "--ca-file", ca}}
 }
 
