@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// The first two tests follow docs/RECOVERY.md step by step.
+// The recovery tests follow docs/RECOVERY.md step by step.
 
 // expect runs a command at a node, and fails the test unless it ends as expected and prints want. It returns standard output.
 func (c *cluster) expect(n *node, ok bool, want string, args ...string) string {
@@ -138,6 +138,31 @@ func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {
 	}
 	c.expect(east, false, "", "kv", "get", "deleted")
 	c.expect(east, true, "recovered 1 key; 0 conflicts", "journal", "recover", vault, "--yes", "--force")
+	c.expect(east, true, "", "kv", "delete", "created")
+	c.expect(east, false, "deleted since", "journal", "recover", vault, "--yes")
+}
+
+func TestRecovery_FindsWhatARollbackOfDisksHasLost(t *testing.T) {
+	t.Parallel()
+	c, backup, disk := startCluster(t, threeSites[:1]), t.TempDir(), t.TempDir()
+	n := c.nodes[0]
+	c.expect(n, true, "", "backup", "set", "--to", backup, "--wait", "1m")
+	c.expect(n, true, "", "kv", "put", "a", "monday", "--journaled", "backup")
+	c.stop(n)
+	c.must(exec.Command("cp", "-a", n.data+"/.", disk).Run())
+	c.start(n)
+	c.waitReady(n)
+	c.expect(n, true, "", "kv", "put", "a", "tuesday", "--journaled", "backup", "--wait", "1m")
+	c.expect(n, true, "", "kv", "put", "b", "tuesday", "--journaled", "backup")
+	evening := time.Now().Format(time.RFC3339Nano)
+	c.stop(n)
+	c.must(os.RemoveAll(n.data))
+	c.must(exec.Command("cp", "-a", disk, n.data).Run())
+	c.start(n)
+	c.expectSoon(n, true, "backup timeline 2", "backup", "status")
+	c.expect(n, false, "timeline 1", "restore", "--from", backup, "--at", evening, "--yes")
+	c.expect(n, true, "recovered 2 keys; 0 conflicts", "journal", "recover", backup, "--timeline", "1", "--yes")
+	c.expect(n, true, "tuesday", "kv", "get", "a")
 }
 
 func TestRestore_AsksTheClusterAboutATimeAfterTheJournalsEnd(t *testing.T) {

@@ -108,6 +108,9 @@ func (s *Server) answerer(rt route) answerer {
 			s.metrics.inFlight.Add(-1)
 			p := recover()
 			whole = p == nil || x.recoverPanic(p)
+			if r.Method == nethttp.MethodDelete {
+				x.logDelete(&rt)
+			}
 			if s.cfg.Audit != nil {
 				x.audit(&rt)
 			}

@@ -1,6 +1,18 @@
 package http
 
-import "github.com/holdfast-db/holdfast/internal/acl"
+import (
+	nethttp "net/http"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/internal/acl"
+)
+
+// logDelete logs a successful request that has deleted a key prefix, a token, a policy or a role.
+func (x *exchange) logDelete(rt *route) {
+	if x.w.Status() == nethttp.StatusOK && (rt.fast && x.q.has(paramRecurse) || strings.HasPrefix(rt.path, "/v1/acl/")) {
+		x.logOrder("deleted", "path", x.r.URL.Path)
+	}
+}
 
 // logOrder logs an operator's action together with who has asked for it.
 func (x *exchange) logOrder(message string, fields ...any) {

@@ -333,7 +333,10 @@ func putToken(cmd *cobra.Command, conn *connectFlags, c *client.Client, flags *t
 }
 
 func newTokenDelete() *cobra.Command {
-	var conn connectFlags
+	var (
+		conn connectFlags
+		yes  bool
+	)
 	cmd := &cobra.Command{
 		Use:   "delete ACCESSOR",
 		Short: "End a token",
@@ -343,6 +346,9 @@ func newTokenDelete() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := agree(cmd, !mustConfirm(cmd, yes), "delete the token "+accessor); err != nil {
+				return err
+			}
 			meta, err := c.DeleteToken(cmd.Context(), accessor)
 			if err != nil {
 				return err
@@ -350,6 +356,7 @@ func newTokenDelete() *cobra.Command {
 			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", accessor)
 		},
 	}
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	conn.add(cmd)
 	return cmd
 }

@@ -124,7 +124,10 @@ func findPolicy(cmd *cobra.Command, c *client.Client, name string) (p client.Pol
 }
 
 func newPolicyDelete() *cobra.Command {
-	var conn connectFlags
+	var (
+		conn connectFlags
+		yes  bool
+	)
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a policy; tokens that had it go on without",
@@ -138,6 +141,9 @@ func newPolicyDelete() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := agree(cmd, !mustConfirm(cmd, yes), "delete the policy "+printable(p.Name)); err != nil {
+				return err
+			}
 			meta, err := c.DeletePolicy(cmd.Context(), p.ID)
 			if err != nil {
 				return err
@@ -145,6 +151,7 @@ func newPolicyDelete() *cobra.Command {
 			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
 		},
 	}
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	conn.add(cmd)
 	return cmd
 }
@@ -224,7 +231,10 @@ func newRolePut() *cobra.Command {
 }
 
 func newRoleDelete() *cobra.Command {
-	var conn connectFlags
+	var (
+		conn connectFlags
+		yes  bool
+	)
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a role; tokens that had it go on without",
@@ -238,6 +248,9 @@ func newRoleDelete() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := agree(cmd, !mustConfirm(cmd, yes), "delete the role "+printable(r.Name)); err != nil {
+				return err
+			}
 			meta, err := c.DeleteRole(cmd.Context(), r.ID)
 			if err != nil {
 				return err
@@ -245,6 +258,7 @@ func newRoleDelete() *cobra.Command {
 			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
 		},
 	}
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
 	conn.add(cmd)
 	return cmd
 }

@@ -108,6 +108,9 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		if s.To == "" {
 			return refuse("give "+placeHelp, "--to is missing")
 		}
+		if given.Override && b.Coverage == nil { // which only released versions do not report
+			return refuse("upgrade the cluster first", "the node is too old for --override")
+		}
 		// The first attempt has no override, so that the operator sees what would be overridden.
 		if err = c.SetBackup(ctx, s); codeOf(err) == "bad_request" && given.Override {
 			fmt.Fprintln(cmd.ErrOrStderr(), printable(err.Error()))

@@ -43,7 +43,7 @@ at the new home is a conflict, and is kept unless you give --force. Locked keys 
 kept. Keys are written one by one, and running the command again does what is left. Changes
 to tokens and settings are named, but not recovered.
 
-After a cluster's disks were rolled back, give --timeline and --after-rev.
+After a cluster's disks were rolled back, give the abandoned timeline as --timeline.
 
 Exit status: 0 if all is recovered, 1 if conflicts remain or the request was rejected, 2 if
 it was interrupted.`,
@@ -60,7 +60,7 @@ it was interrupted.`,
 	f.files.addTimeline(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.prefix, "prefix", "", "recover only the keys that begin with this prefix")
-	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: where the promotion began)")
+	flags.Var((*positiveFlag)(&f.after), "after-rev", "last revision of the timeline that the cluster still has (default: found from its history)")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "list the changes, and change nothing")
 	flags.BoolVar(&f.force, "force", false, "also overwrite keys that have been changed since")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
@@ -77,12 +77,15 @@ type lostKey struct {
 	Revision uint64
 
 	last command.Record
-	// shared is the key's revision at the point where the timelines parted, and current its revision now; 0 if it is absent.
+	// fork is the revision at which the timelines parted.
+	fork uint64
+	// shared is the key's revision at that point, and current its revision now; 0 if it is absent.
 	shared, current uint64
 }
 
 func (f *recovery) run(cmd *cobra.Command) error {
 	ctx := cmd.Context()
+	f.conn.reason = cmp.Or(f.conn.reason, "journal recover")
 	c, err := f.conn.open()
 	if err != nil {
 		return err
@@ -92,19 +95,29 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		return err
 	}
 	defer r.Close()
-	fork, err := f.findFork(ctx, c, r)
+	forks, err := f.findForks(cmd, c, r)
 	if err != nil {
 		return err
 	}
-	keys, settings, err := f.readLost(ctx, r, fork)
-	if err != nil {
-		return err
+	lost, incomplete := map[string]*lostKey{}, error(nil)
+	for _, fork := range forks { // the oldest first, so that a key gets its latest state
+		settings, err := f.readLost(ctx, r, fork, lost)
+		if err != nil {
+			return err
+		}
+		span := fork.Span
+		fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", span.Timeline.Number,
+			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, zoned(span.Last.Time))
+		if len(settings) > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these were changed too, and are not recovered: %s\n", printable(strings.Join(settings, "; ")))
+		}
+		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
+			incomplete = refuse("they can only be recovered if the missing files are found, and the quarantine-* files get their names back",
+				"revisions %d to %d of timeline %d are not recovered, because a repair has set them aside", span.Last.Revision+1, reached, span.Timeline.Number)
+		}
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", fork.Span.Timeline.Number,
-		units.Plural(fork.Span.Last.Revision-fork.Revision, "revision"), fork.Revision, zoned(fork.Span.Last.Time))
-	if len(settings) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: these were changed too, and are not recovered: %s\n", printable(strings.Join(settings, "; ")))
-	}
+	keys := slices.AppendSeq([]*lostKey{}, maps.Values(lost))
+	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
 	if len(keys) == 0 && f.prefix != "" {
 		return refuse("check the prefix, or leave it out", "none of these revisions changes a key that begins with %q", f.prefix)
 	}
@@ -135,60 +148,14 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		verb = "would recover"
 	}
 	if err := f.conn.line(cmd, keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil || f.dryRun || conflicts == 0 {
-		return err
+		return cmp.Or(err, incomplete)
 	}
 	return refuse("--force overwrites the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
 }
 
-// findFork returns the last point of the abandoned timeline that the cluster has too.
-func (f *recovery) findFork(ctx context.Context, c *client.Client, r *journal.Reader) (journal.Point, error) {
-	newest, err := r.Newest()
-	if err != nil {
-		return newest, err
-	}
-	// This verifies that the journal is this cluster's. It is told apart from a timeline that the cluster has left.
-	_, err = c.JournalChanges(ctx, newest.Moment)
-	if err != nil && !errors.Is(err, command.ErrCompacted) {
-		return newest, err
-	}
-	coverage, after := r.Coverage(), f.after
-	for i := len(coverage) - 1; i > 0 && after == 0; i-- {
-		if was, next := &coverage[i-1], &coverage[i]; next.First.Epoch > was.First.Epoch && (r.Timeline == 0 || r.Timeline == was.Timeline) {
-			r.Timeline, after = was.Timeline, min(next.Follows, was.Last.Revision)
-		}
-	}
-	if after == 0 && err != nil { // no writer has followed the new home yet
-		var base command.Base
-		_ = c.JournalBase(ctx, command.BaseRequest{Earliest: true}, func(b command.Base) io.Writer { base = b; return refusingWriter{} })
-		if base.Epoch == newest.Epoch+1 {
-			r.Timeline, after = newest.Span.Timeline.Number, min(base.Follows, newest.Revision)
-		}
-	}
-	if after == 0 {
-		return newest, refuse("after a rollback, give --timeline and --after-rev", "%s shows no site promotion; it has %s", f.files.place, coverage.Describe())
-	}
-	if r.Timeline == 0 {
-		return newest, refuse("give --timeline too", "--after-rev needs a timeline; there are: %s", coverage.Describe())
-	}
-	end, err := r.Newest()
-	if err != nil {
-		return end, err
-	}
-	fork, err := r.AtRevision(ctx, after)
-	if err == nil && fork.Span != end.Span {
-		err = command.ErrJournal.With("timeline %d has a gap after revision %d", r.Timeline, fork.Span.Last.Revision)
-	}
-	return fork, err
-}
-
-// refusingWriter ends a download of which only the header is needed.
-type refusingWriter struct{}
-
-func (refusingWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
-
-// readLost returns the keys that were changed after a point, in order, and the tokens and settings that were.
-func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal.Point) (keys []*lostKey, settings []string, err error) {
-	lost, others := map[string]*lostKey{}, map[string]bool{}
+// readLost adds the keys that were changed after a point to lost. It returns the tokens and settings that were.
+func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal.Point, lost map[string]*lostKey) (settings []string, err error) {
+	others := map[string]bool{}
 	err = r.Tolerate(func() error {
 		_, err := r.Replay(ctx, fork, fork.Span.Last.Revision, nil, func(c *command.Change) error {
 			key := c.Record.Key
@@ -200,7 +167,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal
 				}
 				others[strings.Clone(name)] = true
 			case key[0] != 0 && strings.HasPrefix(key, f.prefix):
-				k := &lostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags}}
+				k := &lostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, fork: fork.Revision, last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags}}
 				if lost[k.Key] = k; c.Deleted {
 					k.Action = "delete"
 				}
@@ -211,7 +178,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal
 			return err
 		}
 		_, err = r.Replay(ctx, fork, fork.Revision, &f.prefix, func(c *command.Change) error {
-			if k := lost[c.Record.Key]; k != nil {
+			if k := lost[c.Record.Key]; k != nil && k.fork == fork.Revision {
 				if k.shared = c.At.Revision; c.Deleted {
 					k.shared = 0
 				}
@@ -220,9 +187,7 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal
 		})
 		return err
 	})
-	keys = slices.AppendSeq([]*lostKey{}, maps.Values(lost))
-	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
-	return keys, slices.Sorted(maps.Keys(others)), err
+	return slices.Sorted(maps.Keys(others)), err
 }
 
 // compare decides what to do with a key, from its current state.
@@ -239,6 +204,22 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 		k.Conflict = "locked"
 	case k.current != k.shared && !force:
 		k.Conflict = "changed since"
+	case !exists && !force:
+		return k.checkNeverDeleted(ctx, c)
+	}
+	return nil
+}
+
+// checkNeverDeleted marks a conflict unless history shows that an absent key has not existed since the timelines parted.
+func (k *lostKey) checkNeverDeleted(ctx context.Context, c *client.Client) error {
+	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 1}, client.Consistent())
+	switch {
+	case err != nil && !errors.Is(err, command.ErrKeyNotFound):
+		return err
+	case len(changes) > 0 && changes[0].Index > k.fork:
+		k.Conflict = "deleted since"
+	case meta.Oldest > k.fork:
+		k.Conflict = "history is too short to show whether it was deleted since"
 	}
 	return nil
 }

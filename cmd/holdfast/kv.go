@@ -327,11 +327,11 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 			}
 			if recurse {
 				keys, _, uncounted := c.Count(cmd.Context(), args[0], client.Consistent())
-				what := units.Plural(keys, "key")
-				if uncounted != nil {
-					what = "all keys"
+				question := fmt.Sprintf("delete all keys under %q", args[0])
+				if uncounted == nil {
+					question += fmt.Sprintf(" (%s at present)", units.Plural(keys, "key"))
 				}
-				if err := agree(cmd, !mustConfirm(cmd, yes) || uncounted == nil && keys == 0, fmt.Sprintf("delete %s under %q", what, args[0])); err != nil {
+				if err := agree(cmd, !mustConfirm(cmd, yes) || uncounted == nil && keys == 0, question); err != nil {
 					return err
 				}
 				meta, err := c.DeleteTree(cmd.Context(), args[0], opts...)

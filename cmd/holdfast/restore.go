@@ -106,7 +106,7 @@ func restoreAll(cmd *cobra.Command, c *client.Client, archive io.ReadSeeker) (cl
 		return meta, err
 	}
 	note := func(text string) { fmt.Fprintln(cmd.ErrOrStderr(), "note:", text) }
-	note("history before this restore has been discarded, and tokens and settings were restored along with the keys")
+	note("tokens and settings were restored along with the keys, and history was discarded")
 	if unknown == nil && backup.Settings == nil {
 		note("this cluster has no backup, because a restore does not bring one back; start one with holdfast backup set --to LOCATION")
 	}

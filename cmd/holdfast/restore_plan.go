@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -40,7 +41,6 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 	if err != nil {
 		return err
 	}
-	backup, unknown := c.Backup(cmd.Context())
 	if f.conn.json {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum, "Settings": settings, "HistoryDiscarded": true})
 	} else {
@@ -49,32 +49,41 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 				fmt.Fprintln(w, printable(fmt.Sprintf("%-8s %s %s", s.Action, s.Kind, s.Name)))
 			}
 			fmt.Fprintf(w, "%s to tokens, policies, roles and settings\n", units.Plural(len(settings), "change"))
-			_, err := fmt.Fprintln(w, historyWarning(&backup, unknown == nil))
+			_, err := fmt.Fprintln(w, historyWarning(cmd.Context(), c))
 			return err
 		})
 	}
 	if err != nil || f.dryRun {
 		return err
 	}
-	return agree(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s", meta.Address))
+	return agree(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including whatever is written after this list", meta.Address))
 }
 
 // historyWarning says what becomes of history in a full restore, and whether the restore can be undone.
-func historyWarning(b *command.Backup, known bool) string {
-	text, copies := "all history is discarded", []string(nil)
-	for _, c := range b.Coverage.BySource() {
-		if c[0].Source == command.SourceHistory {
-			text += fmt.Sprintf(" (revisions %d to %d)", c[0].First.Revision, c[0].Last.Revision)
+func historyWarning(ctx context.Context, c *client.Client) string {
+	text := "all history is discarded"
+	if b, _ := c.Backup(ctx); len(b.Coverage) > 0 {
+		text += fmt.Sprintf(" (revisions %d to %d)", b.Coverage[0].First.Revision, b.Coverage[0].Last.Revision)
+	}
+	journals, err := c.Journals(ctx)
+	if err != nil {
+		return text
+	}
+	var current, others []string
+	for _, j := range journals {
+		if j.State == "level" {
+			current = append(current, j.Name)
 		} else {
-			copies = append(copies, c[len(c)-1].Describe())
+			others = append(others, j.Name+" is "+j.State)
 		}
 	}
-	if len(copies) > 0 {
-		return text + "; earlier states stay restorable from: " + strings.Join(copies, "; ")
-	} else if known && b.Settings == nil {
-		return text + "; there is no backup or journal, so this restore cannot be undone unless you save a snapshot first"
+	switch {
+	case len(current) > 0:
+		return text + "; the current state stays restorable from: " + strings.Join(current, ", ")
+	case len(others) > 0:
+		return text + "; no backup or journal is up to date (" + strings.Join(others, ", ") + "), so save a snapshot first if you may need the current state"
 	}
-	return text
+	return text + "; there is no backup or journal, so save a snapshot first if you may need the current state"
 }
 
 // compareSettings lists the differences between the settings in two snapshot files, as a restore of the second would apply

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -33,6 +34,18 @@ func (r *Reader) Repair(ctx context.Context, v Verdict) error {
 		m.End = v.Left.newest().end()
 	}
 	return putBytes(ctx, r.store, manifestName, m.encode())
+}
+
+// Quarantined returns the last revision of a timeline that is in a file which a repair has set aside; 0 if there is none.
+func (r *Reader) Quarantined(t Timeline) (revision uint64) {
+	for _, o := range r.listed.others {
+		if name, ok := strings.CutPrefix(o.Name, quarantinePrefix); ok {
+			if f, ok := parseName(Object{name, o.Size}); ok && f.Timeline == t {
+				revision = max(revision, f.To.Revision)
+			}
+		}
+	}
+	return revision
 }
 
 func quarantine(ctx context.Context, s Store, o Object) error {
