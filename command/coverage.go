@@ -189,11 +189,15 @@ func (c Coverage) ambiguous(want Selector, choices []choice) error {
 	slices.SortFunc(choices, func(a, b choice) int { return a.interval - b.interval })
 	var texts []string
 	for _, o := range choices {
-		texts = append(texts, fmt.Sprintf("%s, revision %d, written %s", c[o.interval].Label(), o.Revision, messageTime(o.Time)))
+		format := "%s, revision %d, written %s"
+		if want.Revision == 0 && o.Time.After(want.Time) { // the interval could not be searched
+			format = "%s, which goes on to revision %d, written %s"
+		}
+		texts = append(texts, fmt.Sprintf(format, c[o.interval].Label(), o.Revision, messageTime(o.Time)))
 	}
 	err := ErrNoMoment.With("%s fits more than one timeline, because the cluster was rolled back or another site was promoted. The choices are: %s",
 		want.describe(), strings.Join(texts, "; "))
-	err.Hint = "choose with --rev, and for a backup or journal with --from and --timeline"
+	err.Hint = "choose a timeline of a backup or journal with --from and --timeline, or a revision of history with --rev"
 	return err
 }
 

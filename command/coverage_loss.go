@@ -83,6 +83,8 @@ const (
 type CoverageRecord struct {
 	Location string   `json:",omitempty"`
 	Coverage Coverage `json:",omitempty"`
+	// Off is true while the backup is turned off. What it misses meanwhile is not a loss.
+	Off bool `json:",omitempty"`
 	// Losses stay until an operator acknowledges them.
 	Losses []Loss `json:",omitempty"`
 }
@@ -108,6 +110,9 @@ func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now t
 	if r.Location == location {
 		lost = c.Lost(r.Coverage, retainedFrom)
 	}
+	if last := len(r.Coverage) - 1; r.Off && last >= 0 {
+		lost = slices.DeleteFunc(lost, func(gap Interval) bool { return gap.First.Revision > r.Coverage[last].Last.Revision })
+	}
 	for i := range c {
 		next := &c[i]
 		if !next.Repaired || slices.ContainsFunc(r.Coverage, func(o Interval) bool {
@@ -121,7 +126,7 @@ func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now t
 		lost, r.Losses = slices.DeleteFunc(lost, accepted), slices.DeleteFunc(r.Losses, func(l Loss) bool { return accepted(l.Interval) })
 	}
 	r.AddLosses(lost, now)
-	r.Location, r.Coverage = location, c
+	r.Location, r.Coverage, r.Off = location, c, false
 	return lost
 }
 

@@ -126,4 +126,8 @@ func TestCoverageRecord_KeepsALossUntilARepairAcceptsIt(t *testing.T) {
 	update("a", 0, head, tail)
 	update("a", 1, tail) // the earlier repair does not cover this
 	update("b", 1, revisions(1, 59, 60, 60))
+	r.Off = true
+	update("b", 1, revisions(1, 59, 60, 65), revisions(2, 79, 80, 80))
+	r.Off = true
+	update("b", 3, revisions(3, 89, 90, 90)) // emptied while it was off
 }

@@ -203,6 +203,12 @@ func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *
 	}
 	defer r.Close()
 	if err := cmp.Or(r.Err(), r.VerifyNewest(ctx)); err != nil {
+		if report := *cfg; errors.Is(err, command.ErrJournal) {
+			ctx, cancel := context.WithTimeout(ctx, reportLimit)
+			defer cancel()
+			report.Source = c
+			journal.ReportBroken(ctx, report, r, err)
+		}
 		return err
 	}
 	all, _ := c.Journals(ctx) // its token need not see the others

@@ -97,6 +97,9 @@ func printVerdict(w io.Writer, v *journal.Verdict) error {
 		if len(v.Faults) == 0 {
 			fmt.Fprintf(w, "whole: %s, %s\n", units.Plural(v.Left.Files, "file"), units.Bytes(v.Left.Bytes))
 		}
+		if v.Quarantined > 0 {
+			fmt.Fprintf(w, "note: a repair has set aside %s, named quarantine-*\n", units.Plural(v.Quarantined, "file"))
+		}
 		if v.Sealed {
 			fmt.Fprintln(w, "encrypted: only checksums and the ends of files are verified; --identity-file reads what they hold")
 		}
@@ -132,6 +135,7 @@ func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
 	for _, f := range v.Drop {
 		fmt.Fprintf(out, "would set aside the %s %s\n", f.Kind, printable(f.Name))
 	}
+	fmt.Fprintln(out, "a file also looks missing if the store leaves it out of its listing; to undo a repair, remove the prefix quarantine- from the names")
 	if err := agree(cmd, yes, fmt.Sprintf("set aside %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
 		return err
 	}

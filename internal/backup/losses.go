@@ -33,7 +33,7 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 	record, revision, err := command.ReadCoverageRecord(v, setting)
 	removed := command.KnowsJournals(v, []string{name}) != nil
 	v.Close()
-	if err != nil || removed || record.Location == ack.Location && now.SameShape(record.Coverage) {
+	if err != nil || removed || !record.Off && record.Location == ack.Location && now.SameShape(record.Coverage) {
 		return err
 	}
 	// A writer that is behind, or on another timeline, may not have seen the files that the record lists.
@@ -138,11 +138,14 @@ func (s *Service) AcknowledgeLosses(ctx context.Context, name string) ([]command
 	return cleared, err
 }
 
-// ForgetCoverage drops what the cluster expects of a journal that is being removed. Its losses stay.
+// ForgetCoverage drops what the cluster expects of a journal that is being removed. Its losses stay. The backup is only
+// marked as off, so that its files are still expected if it is turned on at the same location again.
 func (s *Service) ForgetCoverage(ctx context.Context, name string) error {
 	return s.changeRecords(ctx, func(r *storedRecord) bool {
-		had := r.setting == command.SettingsOfCoverage+name && r.Location != ""
-		r.Location, r.Coverage = "", nil
+		had := r.setting == command.SettingsOfCoverage+name && r.Location != "" && !r.Off
+		if r.Off = name == command.BackupJournal; !r.Off {
+			r.Location, r.Coverage = "", nil
+		}
 		return had
 	}, func(*storedRecord) {})
 }

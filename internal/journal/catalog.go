@@ -70,8 +70,30 @@ func (c *Catalog) without(names ...string) *Catalog {
 }
 
 func (c *Catalog) has(name string) bool {
-	return slices.ContainsFunc(c.files, func(f File) bool { return f.Name == name }) ||
-		slices.ContainsFunc(c.others, func(o Object) bool { return o.Name == name })
+	_, other := c.other(name)
+	return other || slices.ContainsFunc(c.files, func(f File) bool { return f.Name == name })
+}
+
+// other finds a file that is not a base, a segment or a mark.
+func (c *Catalog) other(name string) (Object, bool) {
+	if i := slices.IndexFunc(c.others, func(o Object) bool { return o.Name == name }); i >= 0 {
+		return c.others[i], true
+	}
+	return Object{}, false
+}
+
+// needed returns the names of the files that the spans consist of, the bases first.
+func (c *Catalog) needed() (names []string) {
+	var segments []string
+	for _, s := range c.Spans {
+		for _, f := range s.Bases {
+			names = append(names, f.Name)
+		}
+		for _, f := range s.Segments {
+			segments = append(segments, f.Name)
+		}
+	}
+	return append(names, segments...)
 }
 
 // Err is nil for a journal without faults.

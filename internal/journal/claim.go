@@ -17,7 +17,7 @@ const keptOverrides = 8
 
 // inspect reads the location, and fails unless this writer may use it. cluster is empty if it is not known yet.
 func (w *Writer) inspect(ctx context.Context, cluster string) (survey, error) {
-	v, err := surveyOf(ctx, w.cfg.Store)
+	v, err := surveyOf(ctx, w.cfg.Store, w.expected()...)
 	if err != nil {
 		return v, err
 	}
@@ -41,10 +41,11 @@ func (w *Writer) mayOverride(m *Manifest) bool {
 func (w *Writer) claim(ctx context.Context, v *survey, cluster string) error {
 	m := &Manifest{Format: manifestFormat, Cluster: cluster, Writer: w.cfg.Name, KeepSeconds: w.cfg.Keep.Seconds(), Recipients: w.cfg.Recipients.sorted()}
 	if v.manifest != nil {
-		m.Overrides, m.End = v.manifest.Overrides, v.manifest.End
+		m.Overrides, m.End, m.Base = v.manifest.Overrides, v.manifest.End, v.manifest.Base
 	}
+	m.Damaged = w.knownDamage(v)
 	if s := v.newest(); s != nil && s.end().after(m.End) {
-		m.End = s.end()
+		m.End, m.Base = s.end(), s.Bases[len(s.Bases)-1].Name
 	}
 	if w.mayOverride(v.manifest) {
 		m.Overrides = append(slices.Clone(m.Overrides[max(0, len(m.Overrides)+1-keptOverrides):]), w.cfg.Override)

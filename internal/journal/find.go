@@ -37,6 +37,8 @@ func (r *Reader) Newest() (Point, error) {
 		errors.As(r.Err(), &err)
 	} else if missing != "" && (r.Timeline == 0 || r.manifest.End.Timeline == s.Timeline) {
 		err = command.ErrJournal.With("%s", missing)
+	} else if r.manifestErr != nil {
+		err = command.ErrJournal.With("without its manifest, it is not known whether the last files are missing: %v", r.manifestErr)
 	} else {
 		return p, nil
 	}

@@ -35,6 +35,10 @@ type Manifest struct {
 	Overrides []string `json:",omitempty"`
 	// End is a point that the journal has reached. It lets a reader notice that the last files are missing.
 	End *End `json:",omitempty"`
+	// Base is the name of the newest base at that point. It lets a reader notice a listing that leaves files out.
+	Base string `json:",omitempty"`
+	// Damaged are the files that the last check has found damaged.
+	Damaged []string `json:",omitempty"`
 }
 
 // End is a revision of a timeline.
@@ -54,6 +58,12 @@ func (m *Manifest) keep() time.Duration { return time.Duration(m.KeepSeconds * f
 // errBadManifest says that the manifest was read, and is not valid.
 var errBadManifest = errors.New(manifestName + " is damaged")
 
+// badManifest is errBadManifest with the number of bytes that were read.
+type badManifest int64
+
+func (badManifest) Error() string { return errBadManifest.Error() }
+func (badManifest) Unwrap() error { return errBadManifest }
+
 // readManifest returns nil if the location has none.
 func readManifest(ctx context.Context, s Store) (m *Manifest, err error) {
 	for attempt := 1; ; attempt++ {
@@ -69,7 +79,7 @@ func readManifest(ctx context.Context, s Store) (m *Manifest, err error) {
 			return m, nil
 		}
 		if attempt == 3 || !rest(ctx, 100*time.Millisecond, nil) {
-			return nil, cmp.Or(err, ctx.Err(), errBadManifest)
+			return nil, cmp.Or(err, ctx.Err(), error(badManifest(len(text))))
 		}
 	}
 }
@@ -87,25 +97,60 @@ type survey struct {
 	manifestErr error
 }
 
-// surveyOf reads a location. The manifest is fetched by name, so the two check each other: if only one of them shows it, the
-// store's responses are incomplete, and must not be taken for missing files.
-func surveyOf(ctx context.Context, s Store) (v survey, err error) {
+// surveyOf reads a location. A listing that lacks a file is not evidence that the file is gone, so the manifest, the base
+// that it names and the expected files are also asked for by name.
+func surveyOf(ctx context.Context, s Store, expected ...string) (v survey, err error) {
 	for attempt := 1; ; attempt++ {
 		v.manifest, v.manifestErr = readManifest(ctx, s)
 		if v.Catalog, err = List(ctx, s); err != nil {
 			return v, err
 		}
-		switch listed := v.has(manifestName); {
-		case v.manifestErr != nil || listed == (v.manifest != nil):
+		listed, isListed := v.other(manifestName)
+		if read := badManifest(0); errors.As(v.manifestErr, &read) && isListed && int64(read) != listed.Size {
+			v.manifestErr = fmt.Errorf("%s returned %d of the %d bytes of %s", s, read, listed.Size, manifestName)
+		}
+		unlisted, unreturned := v.unlisted(ctx, s, expected), isListed && v.manifest == nil && v.manifestErr == nil
+		switch {
+		case unlisted == "" && !unreturned:
 			return v, nil
 		case attempt < 3 && rest(ctx, 200*time.Millisecond, nil):
-		case listed:
+		case unlisted != "":
+			return v, fmt.Errorf("the listing of %s is incomplete: it lacks %s, which is there", s, unlisted)
+		default:
 			v.manifestErr = fmt.Errorf("%s lists %s, but does not return it", s, manifestName)
 			return v, nil
-		default:
-			return v, fmt.Errorf("the listing of %s is incomplete: it lacks %s, which is there", s, manifestName)
 		}
 	}
+}
+
+// maxProbes bounds how many missing files one survey asks for.
+const maxProbes = 16
+
+// unlisted returns the name of a file that the store has but does not list; "" if it finds none.
+func (v *survey) unlisted(ctx context.Context, s Store, expected []string) string {
+	if v.manifest != nil {
+		if !v.has(manifestName) {
+			return manifestName
+		}
+		expected = append([]string{v.manifest.Base}, expected...)
+	}
+	listed, probes := map[string]bool{"": true}, 0
+	for _, f := range slices.Concat(v.files, v.foreign) {
+		listed[f.Name] = true
+	}
+	for _, name := range expected {
+		if _, ours := parseName(Object{Name: name}); listed[name] || !ours {
+			continue
+		}
+		if body, err := s.Get(ctx, name); err == nil {
+			_ = body.Close()
+			return name
+		}
+		if probes++; probes == maxProbes {
+			break
+		}
+	}
+	return ""
 }
 
 // missingEnd describes the files that are missing at the end according to the manifest; "" if none are.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -94,12 +95,16 @@ func TestRepair_DestroysNothingWhateverTheStoreReturns(t *testing.T) {
 		})
 	}
 	play(t, func(t *testing.T, s *scene) {
-		s.recorded()
+		hidden := s.recorded().Bases[0].Name
 		before := s.files.Files()
 		r := s.open(gateway{Store: s.files, list: func(all []journal.Object) []journal.Object {
-			return slices.DeleteFunc(all, func(o journal.Object) bool { return strings.HasSuffix(o.Name, ".base") })
+			return slices.DeleteFunc(all, func(o journal.Object) bool { return o.Name == hidden })
 		}})
-		must(0, r.Repair(t.Context(), must(r.Verify(t.Context()))))
+		v := must(r.Verify(t.Context()))
+		if len(v.Drop) == 0 {
+			t.Fatal("the hidden file strands no other")
+		}
+		must(0, r.Repair(t.Context(), v))
 		for name, contents := range before {
 			if after := s.files.Files(); name != "manifest.json" && after[name] != contents && after["quarantine-"+name] != contents {
 				t.Errorf("%s is gone", name)
@@ -116,6 +121,53 @@ func TestWriter_DoesNotTakeAnEmptyListingForAnEmptyLocation(t *testing.T) {
 		s.write(2, 2*time.Second)
 		if ack, _ := w.Status(); !strings.Contains(ack.Problem, "incomplete") || !maps.Equal(before, s.files.Files()) {
 			t.Errorf("problem %q, with %d files after %d", ack.Problem, len(s.files.Files()), len(before))
+		}
+	})
+}
+
+func TestWriter_KeepsWritingWhileAListingHidesItsFiles(t *testing.T) {
+	for _, suffix := range []string{".base", ".segment"} {
+		play(t, func(t *testing.T, s *scene) {
+			var hide atomic.Bool
+			w, _ := s.follow(journal.Config{Store: gateway{Store: s.files, list: func(all []journal.Object) []journal.Object {
+				return slices.DeleteFunc(all, func(o journal.Object) bool { return hide.Load() && strings.HasSuffix(o.Name, suffix) })
+			}}})
+			s.write(3, 30*time.Second)
+			hide.Store(true)
+			s.write(6, 30*time.Second)
+			if ack, _ := w.Status(); !strings.Contains(ack.Problem, "incomplete") || ack.Durable.Revision != s.Revision() {
+				t.Errorf("with %s hidden: %+v", suffix, ack)
+			}
+			if c := s.whole(s.files, 1); len(c.Spans) != 1 || len(c.Spans[0].Bases) != 1 {
+				t.Errorf("with %s hidden it wrote %+v", suffix, c.Spans)
+			}
+		})
+	}
+}
+
+func TestReader_DoesNotGuessTheEndWithoutTheManifest(t *testing.T) {
+	play(t, func(t *testing.T, s *scene) {
+		s.recorded()
+		s.files.Before(func(_ context.Context, call, name string) error {
+			return map[string]error{"get manifest.json": fs.ErrPermission}[call+" "+name]
+		})
+		r := s.open(s.files)
+		if p, err := r.Newest(); err == nil {
+			t.Errorf("revision %d passes for the end", p.Revision)
+		}
+		must(0, s.restore(r, s.Revision()))
+	})
+}
+
+func TestWriter_RemembersDamageOverARestart(t *testing.T) {
+	play(t, func(t *testing.T, s *scene) {
+		first := s.recorded().Bases[0]
+		w, stop := s.follow(journal.Config{})
+		w.SetDamaged([]string{first.Name})
+		stop()
+		w, _ = s.follow(journal.Config{})
+		if ack, _ := w.Status(); ack.Coverage[0].First.Revision == first.To.Revision {
+			t.Errorf("the damaged base counts again: %s", ack.Coverage.Describe())
 		}
 	})
 }

@@ -3,6 +3,7 @@ package journal
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -38,6 +39,7 @@ func (w *Writer) describe(c *Catalog) {
 		intact = c.without(w.damaged...)
 	}
 	a := &w.ack
+	w.listed = c
 	a.Oldest, a.Files, a.Bytes, a.Coverage = c.Spans[0].First().Time, c.Files, c.Bytes, intact.Coverage()
 	w.growing = intact.newest() != nil && intact.newest().Last.Lineage == c.newest().Last.Lineage
 	for i := range a.Coverage {
@@ -45,11 +47,53 @@ func (w *Writer) describe(c *Catalog) {
 	}
 }
 
-// SetDamaged tells the writer which files a check has found damaged, so that its next report does not count on them.
+// SetDamaged tells the writer which files a check has found damaged, so that its coverage does not count on them.
 func (w *Writer) SetDamaged(names []string) {
+	w.update(func(*command.JournalAck) {
+		if w.damaged, w.checked = names, true; w.listed != nil {
+			w.describe(w.listed)
+		}
+	})
+}
+
+// knownDamage returns the damaged files that a location still has. Until there has been a check, the manifest says which.
+func (w *Writer) knownDamage(v *survey) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.damaged = names
+	if !w.checked && v.manifest != nil {
+		w.damaged = v.manifest.Damaged
+	}
+	w.damaged = slices.DeleteFunc(slices.Clone(w.damaged), func(name string) bool { return !v.has(name) })
+	return w.damaged
+}
+
+// expected returns the names of the files that the writer has last seen or written.
+func (w *Writer) expected() []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.listed == nil {
+		return []string{w.lastBase}
+	}
+	return append([]string{w.lastBase}, w.listed.needed()...)
+}
+
+// ReportBroken tells the cluster what a journal can still restore, when its writer does not start because of a problem.
+// It does nothing unless the location belongs to that journal.
+func ReportBroken(ctx context.Context, cfg Config, r *Reader, problem error) {
+	if r.manifest == nil || r.manifest.Writer != cfg.Name || r.newest() == nil {
+		return
+	}
+	w := NewWriter(cfg)
+	w.update(func(a *command.JournalAck) {
+		a.Since, a.Durable = r.newest().First().Revision, r.newest().Last
+		if bad := new(fileError); errors.As(problem, &bad) {
+			a.Durable, w.damaged = command.Moment{}, []string{bad.file.Name}
+		}
+		w.describe(r.Catalog)
+	})
+	ack, _ := w.Status()
+	ack.Problem = problem.Error()
+	_, _ = cfg.Source.AckJournal(ctx, cfg.Name, ack) // the caller reports the problem in any case
 }
 
 // note records how a part has fared, and logs what is new.

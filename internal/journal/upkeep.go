@@ -174,7 +174,12 @@ func (w *Writer) sweep(ctx context.Context) error {
 		err = w.deleteAll(ctx, c, c.expired)
 	}
 	err = cmp.Or(err, w.dropSuperfluous(ctx, c, abandoned))
-	w.update(func(a *command.JournalAck) { a.Oldest, a.Files, a.Bytes = c.Spans[0].First().Time, c.Files, c.Bytes })
+	w.update(func(a *command.JournalAck) {
+		a.Oldest, a.Files, a.Bytes = c.Spans[0].First().Time, c.Files, c.Bytes
+		if c.Err() == nil { // the merged files are no longer expected
+			w.listed = c
+		}
+	})
 	return err
 }
 

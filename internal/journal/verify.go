@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -17,6 +18,8 @@ type Verdict struct {
 	Drop []File
 	// Damaged are the names of the damaged files.
 	Damaged []string
+	// Quarantined counts the files that earlier repairs have set aside.
+	Quarantined int
 	// Left is the journal without them.
 	Left *Catalog
 }
@@ -26,8 +29,13 @@ type Verdict struct {
 func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
 	r.Catalog, r.Skipped = r.listed, nil
 	v := Verdict{Faults: slices.Clone(r.Faults), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
-	if errors.Is(r.manifestErr, errBadManifest) && r.has(manifestName) {
-		v.Faults, v.Drop = append(v.Faults, r.manifestErr.Error()), append(v.Drop, r.manifestFile())
+	for _, o := range r.others {
+		if strings.HasPrefix(o.Name, quarantinePrefix) {
+			v.Quarantined++
+		}
+	}
+	if listed, ok := r.other(manifestName); ok && errors.Is(r.manifestErr, errBadManifest) {
+		v.Faults, v.Drop = append(v.Faults, r.manifestErr.Error()), append(v.Drop, File{Object: listed, Kind: "manifest"})
 	} else if r.manifestErr != nil {
 		return v, r.manifestErr
 	}
@@ -56,10 +64,6 @@ func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
 		v.Faults, v.Drop, v.Left = append(v.Faults, faultOf(err)), append(v.Drop, bad.file), v.Left.without(bad.file.Name)
 		v.Damaged = append(v.Damaged, bad.file.Name)
 	}
-}
-
-func (r *Reader) manifestFile() File {
-	return File{Object: r.others[slices.IndexFunc(r.others, func(o Object) bool { return o.Name == manifestName })], Kind: "manifest"}
 }
 
 // verifySpan reads the files of a span, but for bases, and stretches behind bases, that are done.

@@ -84,7 +84,10 @@ type Writer struct {
 	mu       sync.Mutex
 	ack      command.JournalAck // guarded by mu
 	growing  bool               // guarded by mu: the last interval of ack.Coverage ends at ack.Durable
+	listed   *Catalog           // guarded by mu: the one that ack describes; nil before the first
+	lastBase string             // guarded by mu: the name of the base that this writer has written last
 	damaged  []string           // guarded by mu: files that do not count for the coverage
+	checked  bool               // guarded by mu: damaged is from a check, and not from the manifest
 	problems [parts]string      // guarded by mu
 }
 
@@ -241,6 +244,7 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 		err = putBytes(ctx, w.cfg.Store, w.cfg.Recipients.mark(&f), nil)
 	}
 	if err == nil {
+		w.update(func(*command.JournalAck) { w.lastBase = f.Name })
 		w.cfg.Log.Info("base written", "revision", f.To.Revision, "bytes", f.Size, "to", w.cfg.Store.String())
 	}
 	return err
