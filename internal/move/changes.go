@@ -36,6 +36,9 @@ type Changes struct {
 	// at which that was known to be true, or zero.
 	Unconfirmed bool      `json:"-"`
 	AsOf        time.Time `json:"-"`
+	// Interruptions is set by a source that cannot tell whether it was restored; see Link.Interruptions. Whenever it
+	// changes, the caller must verify that the source's state at the query's position is still the one that it knows.
+	Interruptions uint64 `json:"-"`
 
 	bytes uint64
 }

@@ -99,24 +99,11 @@ func (c *copier) settle(ctx context.Context, pairs []pair) error {
 // deleteConfirmed deletes those of the target's keys that a second read of the source does not find either. The others
 // are conflicts.
 func (c *copier) deleteConfirmed(ctx context.Context, absent []pair) error {
-	keys := make([]string, len(absent))
-	for i, p := range absent {
-		keys[i] = p.key()
+	deletable, err := c.deletions.filter(ctx, absent, c.to.index, c.to.tally)
+	for _, p := range deletable {
+		c.add(ctx, Item{Key: p.key(), Deleted: true}, p.to)
 	}
-	confirmed, err := c.deletions.confirm(ctx, keys)
-	if err != nil {
-		return err
-	}
-	for i, p := range absent {
-		if confirmed[i] {
-			c.add(ctx, Item{Key: p.key(), Deleted: true}, p.to)
-		} else {
-			c.to.tally.add(command.KeyResult{
-				Key: p.key(), Target: c.to.index, Outcome: command.OutcomeConflict, Detail: "not deleted: two reads of the source disagree",
-			}, 0)
-		}
-	}
-	return nil
+	return err
 }
 
 // add writes an item in the place of what the target was seen to have.

@@ -6,11 +6,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// errEmptySource is returned instead of emptying a target. Consul and etcd do not prove that an empty listing comes from
-// the same data as before: a rebuilt cluster, or one that hides keys from the token, responds in the same way.
-var errEmptySource = command.ErrInvalidJob.With("the source lists no keys under the prefix, so nothing was deleted at the target: " +
-	"check the source's address, prefix and token, or end the job and delete the target's keys if the source is meant to be empty")
-
 // deletionCheck confirms with a second read that keys are absent from a source, before they are deleted at a target.
 type deletionCheck struct {
 	source *Snapshot
@@ -23,7 +18,7 @@ type deletionCheck struct {
 // confirm reports for each key whether it may be deleted.
 func (d *deletionCheck) confirm(ctx context.Context, keys []string) (confirmed []bool, err error) {
 	if len(keys) > 0 && d.second == nil {
-		if err := d.open(ctx); err != nil {
+		if err := d.open(ctx, keys[0]); err != nil {
 			return nil, err
 		}
 	}
@@ -36,12 +31,12 @@ func (d *deletionCheck) confirm(ctx context.Context, keys []string) (confirmed [
 	return confirmed, err
 }
 
-func (d *deletionCheck) open(ctx context.Context) error {
+func (d *deletionCheck) open(ctx context.Context, missing string) error {
 	if d.source.relist == nil { // looking the keys up by name is a second read
 		d.second = &Snapshot{read: d.source.read}
 		return nil
 	}
-	keys, err := d.source.relist(ctx)
+	keys, err := d.source.relist(ctx, missing)
 	if err != nil {
 		return err
 	}
@@ -49,10 +44,31 @@ func (d *deletionCheck) open(ctx context.Context) error {
 	if d.unreliable, err = d.source.isEmpty(ctx); err != nil || !d.unreliable {
 		return err
 	}
-	if empty, err := d.second.isEmpty(ctx); err != nil || !empty {
-		return err
+	empty, err := d.second.isEmpty(ctx)
+	d.unreliable = !empty
+	return err
+}
+
+// filter returns those of a target's extra keys that may be deleted, and counts the others as conflicts.
+func (d *deletionCheck) filter(ctx context.Context, absent []pair, target int, tally *Tally) (deletable []pair, err error) {
+	keys := make([]string, len(absent))
+	for i, p := range absent {
+		keys[i] = p.key()
 	}
-	return errEmptySource
+	confirmed, err := d.confirm(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+	for i, p := range absent {
+		if confirmed[i] {
+			deletable = append(deletable, p)
+		} else {
+			tally.add(command.KeyResult{
+				Key: p.key(), Target: target, Outcome: command.OutcomeConflict, Detail: "not deleted: two reads of the source disagree",
+			}, 0)
+		}
+	}
+	return deletable, nil
 }
 
 func (d *deletionCheck) close() {

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -50,6 +51,8 @@ type Link struct {
 	reason string
 	client *http.Client
 	at     atomic.Int64 // index of that server
+
+	interruptions atomic.Uint64
 }
 
 // NewLink makes no connection; an error means that the endpoint is unusable.
@@ -67,13 +70,49 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 	if e.System != "" {
 		stall = foreignStallTimeout
 	}
-	return &Link{Endpoint: e, reason: n.Reason, client: &http.Client{
+	l := &Link{Endpoint: e, reason: n.Reason}
+	l.client = &http.Client{
 		Transport: &http.Transport{
-			DialContext:     func(ctx context.Context, _, address string) (net.Conn, error) { return n.dial(ctx, address, stall) },
+			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+				conn, err := n.dial(ctx, address, stall)
+				if err != nil {
+					return nil, err
+				}
+				return &monitoredConn{Conn: conn, link: l}, nil
+			},
 			TLSClientConfig: conf, MaxIdleConnsPerHost: 2 * batchesInFlight, IdleConnTimeout: stallTimeout / 2,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // it would get the token
-	}}, nil
+	}
+	return l, nil
+}
+
+// Interruptions returns a number that is never 0, and grows whenever a server may have been restarted or restored: when
+// it drops a connection, when a request fails, and when Interrupt is called.
+func (l *Link) Interruptions() uint64 { return 1 + l.interruptions.Load() }
+
+// Interrupt records another sign that a server may have been restarted or restored.
+func (l *Link) Interrupt() { l.interruptions.Add(1) }
+
+// monitoredConn tells its link when the server drops the connection. The HTTP transport also reads from idle connections,
+// so a restart between two requests is noticed.
+type monitoredConn struct {
+	net.Conn
+	link   *Link
+	closed atomic.Bool
+}
+
+func (c *monitoredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err != nil && !c.closed.Load() && !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.link.Interrupt()
+	}
+	return n, err
+}
+
+func (c *monitoredConn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
 }
 
 func tlsConfig(e *command.Endpoint, base *tls.Config) (*tls.Config, error) {
@@ -112,6 +151,9 @@ func (l *Link) Do(ctx context.Context, method, path string, header map[string]st
 		}
 		setHeaders(req, header)
 		answer, failed := l.client.Do(req)
+		if ctx.Err() == nil && (failed != nil || answer.StatusCode >= http.StatusInternalServerError) {
+			l.Interrupt()
+		}
 		if failed != nil {
 			if ctx.Err() != nil {
 				if i == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {

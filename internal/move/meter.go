@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -33,6 +34,8 @@ type meter struct {
 	progressed time.Time
 	keysDone   uint64
 	note       string
+	// verified is the source's count of interruptions when the target was last found to match the source's history.
+	verified atomic.Uint64
 }
 
 type stretch struct {
@@ -131,6 +134,9 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 	if c.More {
 		return true
 	}
+	if m.needsVerification(&c) {
+		c.Unconfirmed, c.AsOf = true, time.Time{}
+	}
 	asOf := asked
 	if m.measured = asked; c.Unconfirmed {
 		m.measured, asOf = time.Time{}, c.AsOf
@@ -142,6 +148,11 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 		m.levelled = asOf
 	}
 	return false
+}
+
+// needsVerification reports whether the changes may come from another history than the one that the target has.
+func (m *meter) needsVerification(c *Changes) bool {
+	return c.Interruptions != 0 && c.Interruptions != m.verified.Load()
 }
 
 func (m *meter) status() (lag command.MirrorLag, note string) {

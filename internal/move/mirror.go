@@ -117,6 +117,9 @@ var (
 	errReleased = command.ErrInvalidJob.With("the mirror was released at its target")
 	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
 	errSourceInconsistent = errors.New("two reads of the source disagree")
+	// errSourceRebuilt keeps a mirror from emptying its target. A rebuilt Consul or etcd can have the identity of the old one.
+	errSourceRebuilt = command.ErrInvalidJob.With("the source has gone back to an earlier revision and has no keys under the prefix, so it may have been rebuilt, and nothing was deleted at the target: " +
+		"restore the source and resume the job, or end the job and delete the target's keys if the source is meant to be empty")
 )
 
 // Run mirrors until ctx ends, or it cannot go on.
@@ -207,6 +210,9 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	}
 	own := m.toInfo.Mirrors[i]
 	if !slices.Equal(own.Cursor, m.stored) {
+		if own.Cursor == nil && m.cursor.At.Revision != 0 {
+			m.distrust("the target was interrupted or has gone back, and may have lost writes")
+		}
 		m.adopt(own.Cursor)
 	}
 	if m.fromInfo, err = m.from.Info(ctx); err != nil {
@@ -257,6 +263,12 @@ func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if m.meter.needsVerification(&changes) {
+		if err := m.verifySource(ctx); err != nil {
+			return false, err
+		}
+		m.meter.verified.Store(changes.Interruptions)
+	}
 	if m.toInfo.isRoot() {
 		changes.Items = slices.DeleteFunc(changes.Items, func(it Item) bool { return it.isFolderMarker() })
 	}
@@ -270,9 +282,66 @@ func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 	return !changes.More && !changes.Unconfirmed, nil
 }
 
+// verifySource returns command.ErrCompacted unless the source, read at the cursor's revision, equals the target. It
+// detects a source that was restored and then written past that revision.
+func (m *Mirror) verifySource(ctx context.Context) error {
+	from, err := m.from.Snapshot(ctx, Look{Revision: m.cursor.At.Revision})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	to, err := m.to.Snapshot(ctx, Look{Live: true})
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	d := differ{from: from, to: to, equality: m.equality(), tally: &Tally{}, found: func(pairs []pair) error {
+		if len(pairs) > 0 {
+			return command.ErrCompacted.With("at revision %d it differs from the target in %q, so it may have been restored", from.At.Revision, pairs[0].key())
+		}
+		return ctx.Err()
+	}}
+	return d.all(ctx)
+}
+
+func (m *Mirror) equality() equality {
+	return equality{noFlags: m.toInfo.NoFlags, noFolderMarker: m.toInfo.isRoot()}
+}
+
+// checkNotRebuilt returns errSourceRebuilt if a resync would empty the target although the source has not reached the
+// cursor's revision. Deleting the keys would have raised the source's revision.
+func (m *Mirror) checkNotRebuilt(ctx context.Context, source *Info) error {
+	if source.Index == 0 || source.Index >= m.cursor.At.Revision {
+		return nil
+	}
+	if empty, err := isEmpty(ctx, m.from); err != nil || !empty {
+		return err
+	}
+	if empty, err := isEmpty(ctx, m.to); err != nil || empty {
+		return err
+	}
+	return errSourceRebuilt
+}
+
+func isEmpty(ctx context.Context, store Store) (bool, error) {
+	s, err := store.Snapshot(ctx, Look{Live: true})
+	if err != nil {
+		return false, err
+	}
+	defer s.Close()
+	return s.isEmpty(ctx)
+}
+
 // resync makes the target equal to the source's present state. The cursor is cleared before that state is chosen: so it
 // is newer than whatever anybody else has written, and no key goes back.
 func (m *Mirror) resync(ctx context.Context) error {
+	source, err := m.from.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if err := m.checkNotRebuilt(ctx, &source); err != nil {
+		return err
+	}
 	if err := m.advance(ctx, nil, Cursor{}); err != nil {
 		return err
 	}
@@ -284,9 +353,8 @@ func (m *Mirror) resync(ctx context.Context) error {
 	}
 	defer from.Close()
 	m.Tally.anew()
-	rules := equality{noFlags: m.toInfo.NoFlags, noFolderMarker: m.toInfo.isRoot()}
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
-	if err := c.run(ctx, rules, func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
+	if err := c.run(ctx, m.equality(), func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
 		return err
 	}
 	if n := m.Tally.Counts().Conflicts; n > 0 {
@@ -295,6 +363,7 @@ func (m *Mirror) resync(ctx context.Context) error {
 	}
 	m.compared, m.resyncTook = time.Now(), time.Since(began)
 	m.meter.level(began)
+	m.meter.verified.Store(source.Interruptions)
 	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Tally.Counts().Refused > 0})
 }
 

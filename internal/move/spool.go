@@ -192,7 +192,7 @@ func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
 
 // As returns the spool as another store's state at a position. Closing the snapshot closes the spool. relist reads the
 // store's keys a second time; it is called before a key is deleted elsewhere because the spool lacks it.
-func (s *Spool) As(at Position, relist func(context.Context) (*Spool, error)) *Snapshot {
+func (s *Spool) As(at Position, relist Relist) *Snapshot {
 	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist}
 }
 

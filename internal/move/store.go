@@ -90,6 +90,9 @@ type Info struct {
 	Mirrors []Owned `json:",omitempty"`
 	// MinWait is the shortest ChangeQuery.Wait with which to follow the store, if each query is expensive for it.
 	MinWait time.Duration `json:"-"`
+	// Index is the newest revision of the whole store, and Interruptions is as in Link.Interruptions. Only Consul and etcd
+	// set them, because they have no lineage that would reveal a restore.
+	Index, Interruptions uint64 `json:"-"`
 }
 
 // isRoot reports whether the scope is a whole store, in which the key of the prefix itself would have no name.
@@ -118,9 +121,13 @@ type Snapshot struct {
 	At    Position
 	read  func(context.Context, Query) (Page, error)
 	close func()
-	// relist is set if the snapshot is a copy of a single listing. It lists the keys again, without values.
-	relist func(context.Context) (*Spool, error)
+	// relist is set if the snapshot is a copy of a single listing.
+	relist Relist
 }
+
+// Relist lists a store's keys again, without values. missing is a key that the first listing lacked; a store that may
+// filter its listings also reads that key directly.
+type Relist func(ctx context.Context, missing string) (*Spool, error)
 
 // Close gives back what the snapshot holds.
 func (s *Snapshot) Close() {
@@ -190,8 +197,8 @@ func (r retrying) Snapshot(ctx context.Context, look Look) (*Snapshot, error) {
 	read := func(ctx context.Context, q Query) (Page, error) { return retried(ctx, r.retry, s.read, q) }
 	wrapped := &Snapshot{At: s.At, read: read, close: s.close}
 	if s.relist != nil {
-		wrapped.relist = func(ctx context.Context) (keys *Spool, err error) {
-			err = r.retry(ctx, func() error { keys, err = s.relist(ctx); return err })
+		wrapped.relist = func(ctx context.Context, missing string) (keys *Spool, err error) {
+			err = r.retry(ctx, func() error { keys, err = s.relist(ctx, missing); return err })
 			return keys, err
 		}
 	}

@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -29,11 +30,10 @@ func (t *Task) preview(ctx context.Context, look Look) error {
 			return err
 		}
 		defer to.Close()
+		deletions := &deletionCheck{source: from}
+		defer deletions.close()
 		targets[i] = &differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[i]), tally: t.Tally, found: func(pairs []pair) error {
-			for _, p := range pairs {
-				t.previewPair(i, p)
-			}
-			return ctx.Err()
+			return t.previewPairs(ctx, i, pairs, deletions)
 		}}
 		if err := t.compareChosen(ctx, targets[i], i); err != nil {
 			return err
@@ -45,14 +45,29 @@ func (t *Task) preview(ctx context.Context, look Look) error {
 	return t.chosen(ctx, from, func(items []Item) error { return t.previewMoved(ctx, items, targets) })
 }
 
-// previewPair reports what copier.settle would do about a difference.
+// previewPairs reports what copier.settle would do about some differences. Like settle, it confirms deletes first.
+func (t *Task) previewPairs(ctx context.Context, target int, pairs []pair, deletions *deletionCheck) error {
+	var absent []pair
+	for _, p := range pairs {
+		if p.from != nil {
+			t.previewPair(target, p)
+		} else if t.effectiveMode() == command.ModeRepair {
+			absent = append(absent, p)
+		}
+	}
+	deletable, err := deletions.filter(ctx, absent, target, t.Tally)
+	for _, p := range deletable {
+		t.previewPair(target, p)
+	}
+	return cmp.Or(err, ctx.Err())
+}
+
+// previewPair reports the change that settles a difference.
 func (t *Task) previewPair(target int, p pair) {
 	r := p.result(target, command.OutcomeDifferent)
 	switch mode := t.effectiveMode(); {
-	case p.from == nil && mode == command.ModeRepair:
-		r.Detail = "would be deleted at the target"
 	case p.from == nil:
-		return
+		r.Detail = "would be deleted at the target"
 	case p.to == nil:
 		r.Detail = "would be created"
 	case mode == command.ModeKeep || mode == command.ModeMove:

@@ -9,8 +9,8 @@ import (
 )
 
 // AsTarget returns a store as the target of one mirror. Where the store can keep no cursor, as other systems cannot, it
-// is kept in memory: each run begins with a comparison, and so does what follows a write that failed. Nothing keeps
-// such a store's clients from writing.
+// is kept in memory: each run begins with a comparison, and so does what follows a failed call or an
+// interruption, after which the store may have been restored. Nothing keeps such a store's clients from writing.
 func AsTarget(s Store, mirror string) Target {
 	if t, ok := s.(Target); ok {
 		return t
@@ -22,8 +22,9 @@ type unfenced struct {
 	Store
 	mirror string
 
-	mu     sync.Mutex
-	cursor []byte
+	mu            sync.Mutex
+	cursor        []byte
+	interruptions uint64 // as of the last call of Info
 }
 
 func (*unfenced) Own(context.Context, command.Mirror) error { return nil }
@@ -31,7 +32,12 @@ func (*unfenced) Release(context.Context, string) error     { return nil }
 
 func (u *unfenced) Info(ctx context.Context) (Info, error) {
 	info, err := u.Store.Info(ctx)
-	info.Mirrors = []Owned{{Mirror: command.Mirror{ID: u.mirror, Scope: info.Scope}, Cursor: u.stored()}}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if err != nil || info.Interruptions != u.interruptions {
+		u.cursor, u.interruptions = nil, info.Interruptions
+	}
+	info.Mirrors = []Owned{{Mirror: command.Mirror{ID: u.mirror, Scope: info.Scope}, Cursor: u.cursor}}
 	return info, err
 }
 

@@ -34,6 +34,7 @@ type consul struct {
 	counted atomic.Pointer[time.Time]
 	// confirmed is the last position that a query found unchanged.
 	confirmed atomic.Pointer[confirmation]
+	newest    highWater
 }
 
 // confirmation records that a revision was the newest at some time.
@@ -120,14 +121,28 @@ func (c *consul) read(ctx context.Context, key, query string, use func(*json.Dec
 // topLevel is the cheapest read that has the index of a whole prefix.
 const topLevel = "&keys&separator=/"
 
+// probe reads a key that is unlikely to exist, and returns the index of the whole store, which Consul reports for a
+// missing key. It fails for a token that may read nothing, whose listings would just be empty.
+func (c *consul) probe(ctx context.Context) (index uint64, h http.Header, err error) {
+	observe := c.newest.expect(c.link)
+	at, h, err := c.read(ctx, c.names.Prefix+"-", "", nil)
+	if err != nil {
+		return 0, nil, err
+	}
+	applied, _ := strconv.ParseUint(h.Get("X-Holdfast-Applied"), 10, 64) // 0 unless the store is Holdfast
+	index = max(at.Revision, applied)
+	observe(index)
+	return index, h, nil
+}
+
 // Info implements move.Store. Consul names no cluster, so its address stands for it.
 func (c *consul) Info(ctx context.Context) (move.Info, error) {
 	info := move.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
 	if !fitsPath(c.names.Prefix) {
 		return info, command.ErrInvalidJob.With("the prefix %q cannot be asked of Consul: it has an empty segment, or one of dots", c.names.Prefix)
 	}
-	// A listing is just empty for a token that may read nothing; the read of one key is refused.
-	_, h, err := c.read(ctx, c.names.Prefix+"-", "", nil)
+	index, h, err := c.probe(ctx)
+	info.Index, info.Interruptions = index, c.link.Interruptions()
 	if err != nil || h.Get("X-Holdfast-Node") == "" {
 		return info, err
 	}
@@ -170,13 +185,21 @@ func (c *consul) Snapshot(ctx context.Context, _ move.Look) (*move.Snapshot, err
 	return spool.As(at, c.listKeys), nil
 }
 
-// listKeys lists the keys without their values, after checking again that the token may read them.
-func (c *consul) listKeys(ctx context.Context) (*move.Spool, error) {
+// listKeys implements move.Relist. Consul may omit a key from a listing if the token may not read it, but it rejects a
+// direct read of that key.
+func (c *consul) listKeys(ctx context.Context, missing string) (*move.Spool, error) {
 	if _, err := c.Info(ctx); err != nil {
 		return nil, err
 	}
 	return move.NewSpool(c.dir, func(add func(move.Item) error) error {
 		add = c.names.Adding(add)
+		if key := c.names.theirs(missing); key != "" && fitsPath(key) {
+			if _, _, err := c.read(ctx, key, "", func(d *json.Decoder) error {
+				return eachListed(c.link, d, func(e consulEntry) error { return add(move.Item{Key: e.Key}) })
+			}); err != nil {
+				return err
+			}
+		}
 		_, _, err := c.read(ctx, c.names.Prefix, "&keys", func(d *json.Decoder) error {
 			return eachListed(c.link, d, func(key string) error { return add(move.Item{Key: key}) })
 		})
@@ -260,6 +283,22 @@ func (c *consul) Changes(ctx context.Context, q move.ChangeQuery) (move.Changes,
 
 // Apply implements move.Store.
 func (c *consul) Apply(ctx context.Context, b move.Batch) (move.Applied, error) {
+	if b.Mirror == "" || len(b.Items) == 0 {
+		return c.apply(ctx, b)
+	}
+	// Consul restores a snapshot without dropping connections, so only its index shows that a mirror's writes are lost. The
+	// index is read before the writes can raise it again, and afterwards to know how far they have raised it.
+	if _, _, err := c.probe(ctx); err != nil {
+		return move.Applied{}, err
+	}
+	applied, err := c.apply(ctx, b)
+	if err == nil {
+		_, _, err = c.probe(ctx)
+	}
+	return applied, err
+}
+
+func (c *consul) apply(ctx context.Context, b move.Batch) (move.Applied, error) {
 	return applyInTransactions(b.Items, func(items []move.Item) error {
 		err := c.write(ctx, items, b.Mirror == "")
 		if len(items) == 1 && errors.Is(err, refusal("")) {
@@ -279,10 +318,14 @@ func (c *consul) write(ctx context.Context, items []move.Item, conditional bool)
 		return err
 	}
 	defer res.Body.Close()
+	if res.StatusCode == http.StatusOK && path == consulTxnPath {
+		return c.checkResults(res.Body, items)
+	}
 	switch text, status := said(res), res.StatusCode; {
-	case status == http.StatusOK && text != "false":
-		_, _ = io.Copy(io.Discard, res.Body)
+	case status == http.StatusOK && text == "true":
 		return nil
+	case status == http.StatusOK && text != "false":
+		return c.link.Failed(errUnconfirmedWrite)
 	case strings.Contains(text, "Permission denied"), status == http.StatusRequestEntityTooLarge, status == http.StatusBadRequest:
 		return refusal(cmp.Or(text, res.Status))
 	case status == http.StatusOK, status == http.StatusConflict && conditional:
@@ -292,6 +335,36 @@ func (c *consul) write(ctx context.Context, items []move.Item, conditional bool)
 	default:
 		return c.failure(res, text)
 	}
+}
+
+const consulTxnPath = "/v1/txn"
+
+// checkResults checks that the response to a transaction confirms it. Consul returns a result for each put, in order, and
+// none for a delete. The field Results is there even if it is empty.
+func (c *consul) checkResults(body io.Reader, items []move.Item) error {
+	text, err := io.ReadAll(io.LimitReader(body, 16<<20)) // far above the keys and values of one transaction
+	if err != nil {
+		return c.link.Failed(err)
+	}
+	var (
+		response struct {
+			Results json.RawMessage
+			Errors  []struct{}
+		}
+		results []struct{ KV struct{ Key string } }
+	)
+	if json.Unmarshal(text, &response) != nil || len(response.Errors) > 0 || json.Unmarshal(response.Results, &results) != nil {
+		return c.link.Failed(errUnconfirmedWrite)
+	}
+	for _, it := range items {
+		switch {
+		case len(results) > 0 && results[0].KV.Key == c.names.theirs(it.Key):
+			results = results[1:]
+		case !it.Deleted:
+			return c.link.Failed(errUnconfirmedWrite)
+		}
+	}
+	return nil
 }
 
 // request is a transaction, which takes keys as they are; or a plain put of a value that in base64 would not fit into one.
@@ -328,7 +401,7 @@ func (c *consul) request(items []move.Item, conditional bool) (path string, body
 		return path, o.Value, nil
 	}
 	body, err = json.Marshal(ops)
-	return "/v1/txn", body, err
+	return consulTxnPath, body, err
 }
 
 // unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.

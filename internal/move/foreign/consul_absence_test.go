@@ -1,12 +1,14 @@
 package foreign
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +26,9 @@ type fakeConsul struct {
 	listings []string
 	listed   int
 	deleted  []string
+	index    int // 5 unless set
+	// direct, unless 0, is the status of a read of the key app/a.
+	direct int
 }
 
 func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -35,7 +40,12 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	w.Header().Set("X-Consul-Index", "5")
+	w.Header().Set("X-Consul-Index", strconv.Itoa(cmp.Or(f.index, 5)))
+	if r.URL.Path == "/v1/kv/app/a" && f.direct != 0 {
+		w.WriteHeader(f.direct)
+		_, _ = io.WriteString(w, `[{"Key":"app/a"}]`)
+		return
+	}
 	if r.URL.Path == "/v1/txn" {
 		var ops []struct{ KV struct{ Verb, Key string } }
 		_ = json.NewDecoder(r.Body).Decode(&ops)
@@ -44,6 +54,7 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				f.deleted = append(f.deleted, op.KV.Key)
 			}
 		}
+		_, _ = io.WriteString(w, `{"Results":[],"Errors":null}`)
 		return
 	}
 	var listing []any
@@ -67,23 +78,49 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestRepair_DeletesOnlyWhatTwoListingsLack(t *testing.T) {
 	for name, c := range map[string]struct {
 		listings, deleted []string
+		direct            int
 		want              error
 	}{
-		"deleted":                 {[]string{"a"}, []string{"app/b"}, nil},
-		"first listing is short":  {[]string{"a", "a b"}, nil, nil},
-		"first listing is empty":  {[]string{"", "a"}, nil, nil},
-		"both listings are empty": {[]string{""}, nil, command.ErrInvalidJob},
+		"deleted":                     {[]string{"a"}, []string{"app/b"}, 0, nil},
+		"first listing is short":      {[]string{"a", "a b"}, nil, 0, nil},
+		"first listing is empty":      {[]string{"", "a"}, nil, 0, nil},
+		"all keys are deleted":        {[]string{""}, []string{"app/a", "app/b"}, 0, nil},
+		"keys are hidden from token":  {[]string{""}, nil, http.StatusForbidden, command.ErrForbidden},
+		"a direct read finds the key": {[]string{""}, nil, http.StatusOK, nil},
 	} {
-		target := &fakeConsul{listings: []string{"a b"}}
-		task := move.Task{
-			Spec: command.JobSpec{Mode: command.ModeRepair}, Tally: &move.Tally{},
-			From: openStore(t, command.SystemConsul, "", &fakeConsul{listings: c.listings}),
-			To:   []move.Store{openStore(t, command.SystemConsul, "", target)},
-		}
-		if err := task.Send(t.Context()); !errors.Is(err, c.want) || !slices.Equal(target.deleted, c.deleted) {
-			t.Errorf("%s: deleted %v with error %v, want %v and %v", name, target.deleted, err, c.deleted, c.want)
+		for _, kind := range []command.JobKind{command.JobSend, command.JobCompare} {
+			target := &fakeConsul{listings: []string{"a b"}}
+			var previewed []string
+			task := move.Task{
+				Spec: command.JobSpec{Kind: kind, Mode: command.ModeRepair},
+				From: elsewhere{openStore(t, command.SystemConsul, "", &fakeConsul{listings: c.listings, direct: c.direct})},
+				To:   []move.Store{openStore(t, command.SystemConsul, "", target)},
+				Tally: &move.Tally{Each: func(r command.KeyResult) {
+					if strings.HasPrefix(r.Detail, "would be deleted") {
+						previewed = append(previewed, "app/"+r.Key)
+					}
+				}},
+			}
+			var err error
+			if kind == command.JobSend {
+				err = task.Send(t.Context())
+			} else {
+				err = task.Compare(t.Context(), move.Look{})
+			}
+			if deleted := append(previewed, target.deleted...); !errors.Is(err, c.want) || !slices.Equal(deleted, c.deleted) {
+				t.Errorf("%s, %s: deleted %v with error %v, want %v and %v", name, kind, deleted, err, c.deleted, c.want)
+			}
 		}
 	}
+}
+
+// elsewhere gives a fake a cluster name of its own, because all fakes have the same address.
+type elsewhere struct{ move.Store }
+
+func (e elsewhere) Info(ctx context.Context) (move.Info, error) {
+	info, err := e.Store.Info(ctx)
+	info.Cluster = "elsewhere"
+	return info, err
 }
 
 func TestConsulInfo_RejectsHoldfastTokenThatReadsPartOfThePrefix(t *testing.T) {

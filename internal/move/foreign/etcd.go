@@ -30,6 +30,7 @@ type etcd struct {
 	token atomic.Pointer[string]
 	// cluster is the ID of the one that answered first.
 	cluster atomic.Uint64
+	newest  highWater
 
 	mu    sync.Mutex
 	watch *etcdWatch // nil unless a mirror follows the store
@@ -56,10 +57,21 @@ func (e *etcd) header(ctx context.Context, revision uint64) (etcdHeader, error) 
 
 // readRange sends a range request, and checks that the response comes from the same etcd cluster as earlier ones.
 func (e *etcd) readRange(ctx context.Context, request object) (r etcdRange, err error) {
-	if err := e.call(ctx, "/v3/kv/range", request, &r); err != nil {
-		return r, err
+	err = e.callKV(ctx, "/v3/kv/range", request, &r, &r.Header)
+	return r, err
+}
+
+// callKV is call for a request about keys. It checks h, the header of the response, and notes its revision.
+func (e *etcd) callKV(ctx context.Context, path string, request, response any, h *etcdHeader) error {
+	observe := e.newest.expect(e.link)
+	if err := e.call(ctx, path, request, response); err != nil {
+		return err
 	}
-	return r, e.checkHeader(r.Header)
+	if err := e.checkHeader(*h); err != nil {
+		return err
+	}
+	observe(h.Revision)
+	return nil
 }
 
 func (e *etcd) checkHeader(h etcdHeader) error {
@@ -75,7 +87,10 @@ func (e *etcd) checkHeader(h etcdHeader) error {
 // Info implements move.Store.
 func (e *etcd) Info(ctx context.Context) (move.Info, error) {
 	h, err := e.header(ctx, 0)
-	return move.Info{Cluster: fmt.Sprintf("etcd %x", h.Cluster), Scope: e.names.Scope, Revision: h.Revision, NoFlags: true}, err
+	return move.Info{
+		Cluster: fmt.Sprintf("etcd %x", h.Cluster), Scope: e.names.Scope, Revision: h.Revision, NoFlags: true,
+		Index: h.Revision, Interruptions: e.link.Interruptions(),
+	}, err
 }
 
 // Snapshot implements move.Store. If etcd compacts the revision while it is read, the listing restarts at the newest one.
@@ -89,7 +104,7 @@ func (e *etcd) Snapshot(ctx context.Context, look move.Look) (*move.Snapshot, er
 		spool, err := e.list(ctx, object{"revision": revision}, revision)
 		switch {
 		case err == nil:
-			return spool.As(move.EndOf(revision), func(ctx context.Context) (*move.Spool, error) {
+			return spool.As(move.EndOf(revision), func(ctx context.Context, _ string) (*move.Spool, error) {
 				return e.list(ctx, object{"keys_only": true}, revision) // at the newest revision, which cannot be compacted
 			}), nil
 		case !errors.Is(err, command.ErrCompacted) || look.Revision != 0:
@@ -153,10 +168,16 @@ func (e *etcd) Apply(ctx context.Context, b move.Batch) (move.Applied, error) {
 				writes = append(writes, object{"request_put": object{"key": key, "value": it.Value}})
 			}
 		}
-		var answer struct{ Succeeded bool }
-		switch err := e.call(ctx, "/v3/kv/txn", object{"compare": conditions, "success": writes}, &answer); {
-		case err != nil || answer.Succeeded:
+		var r struct {
+			Header    etcdHeader
+			Succeeded bool
+			Responses []struct{}
+		}
+		switch err := e.callKV(ctx, "/v3/kv/txn", object{"compare": conditions, "success": writes}, &r, &r.Header); {
+		case err != nil || r.Succeeded && len(r.Responses) == len(writes):
 			return err
+		case r.Succeeded || len(conditions) == 0:
+			return e.link.Failed(errUnconfirmedWrite)
 		case len(items) > 1 || b.Touch:
 			return refusal("")
 		}

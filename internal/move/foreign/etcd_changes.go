@@ -53,6 +53,7 @@ func (e *etcd) Changes(ctx context.Context, q move.ChangeQuery) (move.Changes, e
 	w.wait(ctx, q.Wait-time.Since(asked), func() bool { return w.hasChangesAfter(q.After) })
 
 	changes, err := w.read(&q, h.Revision)
+	changes.Interruptions = e.link.Interruptions()
 	if err != nil && !q.CountOnly {
 		e.Close()
 		if errors.Is(err, errWatchEnded) {

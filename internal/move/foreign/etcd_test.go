@@ -17,7 +17,7 @@ import (
 func TestAnotherEtcdAtTheAddressIsNotWrittenTo(t *testing.T) {
 	var cluster atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = fmt.Fprintf(w, `{"header":{"cluster_id":"%d","revision":"1"},"succeeded":true}`, cluster.Load())
+		_, _ = fmt.Fprintf(w, `{"header":{"cluster_id":"%d","revision":"1"},"succeeded":true,"responses":[{}]}`, cluster.Load())
 	}))
 	defer server.Close()
 	link, err := move.NewLink(command.Endpoint{System: command.SystemEtcd, Addresses: []string{server.URL}}, move.Network{

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"sort"
 	"sync"
@@ -118,7 +119,12 @@ func (e *etcd) runWatch(ctx context.Context, w *etcdWatch, start uint64) error {
 	opened, d := time.Now(), json.NewDecoder(activityReader{res.Body, w})
 	for w.waitForRoom(ctx) {
 		var m etcdWatchMessage
-		if err := d.Decode(&m); err != nil && time.Since(opened) >= etcdWatchSettled {
+		err := d.Decode(&m)
+		// Behind a proxy, the end of the stream may be the only sign that etcd has restarted.
+		if ended := err != nil || m.Error.Message != ""; ended && ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+			e.link.Interrupt()
+		}
+		if err != nil && time.Since(opened) >= etcdWatchSettled {
 			return errWatchEnded
 		} else if err != nil {
 			return e.link.Failed(fmt.Errorf("the watch was interrupted: %w", err))

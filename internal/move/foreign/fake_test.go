@@ -33,6 +33,9 @@ func (pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 // openStore serves a handler in memory, and returns its prefix app/ as a store.
 func openStore(t *testing.T, system command.System, token string, handler http.Handler) Store {
 	listener, server := make(pipeListener, 64), &http.Server{Handler: handler}
+	if f, ok := handler.(*fakeEtcd); ok {
+		server.ConnState = f.trackConn
+	}
 	go func() { _ = server.Serve(listener) }()
 	endpoint := command.Endpoint{System: system, Addresses: []string{"http://fake:1"}, Credentials: command.Credentials{Token: token}}
 	link, err := move.NewLink(endpoint, move.Network{Dial: func(context.Context, string) (net.Conn, error) {
@@ -54,6 +57,7 @@ func openStore(t *testing.T, system command.System, token string, handler http.H
 // fakeEtcd imitates the range and watch calls of etcd's JSON gateway. Each revision has one change.
 type fakeEtcd struct {
 	version string
+	cluster int // 7 unless set
 	// scanTime is how long a watch takes to catch up.
 	scanTime time.Duration
 	// overtaking makes it answer progress requests at once, as etcd did before 3.4.25 and 3.5.8.
@@ -64,6 +68,7 @@ type fakeEtcd struct {
 	mu              sync.Mutex
 	history         []fakeChange
 	compacted       int
+	conns           map[net.Conn]bool
 	watches, proofs int
 }
 
@@ -86,7 +91,7 @@ func (f *fakeEtcd) counts() (watches, proofs int) {
 }
 
 func (f *fakeEtcd) header() object {
-	return object{"cluster_id": "7", "revision": fmt.Sprint(len(f.history))}
+	return object{"cluster_id": fmt.Sprint(cmp.Or(f.cluster, 7)), "revision": fmt.Sprint(len(f.history))}
 }
 
 func (f *fakeEtcd) record(revision int) object {
@@ -118,6 +123,8 @@ func (f *fakeEtcd) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case "/v3/auth/authenticate":
 		status, response["message"] = http.StatusBadRequest, "etcdserver: authentication is not enabled"
+	case "/v3/kv/txn":
+		response = f.transact(r)
 	case "/v3/kv/range":
 		var q fakeRequest
 		_ = json.NewDecoder(r.Body).Decode(&q)
@@ -127,10 +134,38 @@ func (f *fakeEtcd) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(response)
 }
 
+func (f *fakeEtcd) trackConn(conn net.Conn, _ http.ConnState) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.conns == nil {
+		f.conns = map[net.Conn]bool{}
+	}
+	f.conns[conn] = true
+}
+
+// transact applies the writes of a transaction, and ignores its conditions.
+func (f *fakeEtcd) transact(r *http.Request) object {
+	var txn struct {
+		Success []map[string]struct{ Key, Value []byte }
+	}
+	_ = json.NewDecoder(r.Body).Decode(&txn)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, op := range txn.Success {
+		for _, kv := range op {
+			f.history = append(f.history, fakeChange{string(kv.Key), string(kv.Value)})
+		}
+	}
+	return object{"header": f.header(), "succeeded": true, "responses": make([]struct{}, len(txn.Success))}
+}
+
 func (f *fakeEtcd) readRange(q *fakeRequest) (status int, page object) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	revision := cmp.Or(q.Revision, len(f.history))
+	if revision > len(f.history) {
+		return http.StatusBadRequest, object{"message": "etcdserver: mvcc: required revision is a future revision"}
+	}
 	if revision < f.compacted {
 		return http.StatusBadRequest, object{"message": "etcdserver: mvcc: required revision has been compacted"}
 	}

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/move"
@@ -36,11 +37,37 @@ func Open(link *move.Link, names Names, dir string) (Store, error) {
 	return nil, command.ErrInvalidJob.With("the system %q is not known: there are consul and etcd", link.System)
 }
 
+// highWater is the highest revision that a store has reported.
+type highWater struct {
+	mu       sync.Mutex
+	revision uint64
+}
+
+// expect is called before a linearizable request, and the function that it returns with the revision of the response. A
+// revision below one that was known before the request means that the store was restored, which the link is told.
+func (h *highWater) expect(link *move.Link) (observe func(revision uint64)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	known := h.revision
+	return func(revision uint64) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if revision < known {
+			link.Interrupt()
+			h.revision = revision
+		}
+		h.revision = max(h.revision, revision)
+	}
+}
+
 // What both systems take in one transaction unless they are set otherwise.
 const (
 	txnItems = 64
 	txnBytes = 256 << 10
 )
+
+// errUnconfirmedWrite is the cause of a failed write whose response has status 200, as a broken proxy may send.
+var errUnconfirmedWrite = errors.New("the response to a write does not confirm each of its operations")
 
 // refusal is the error of a transaction that was refused for what is in it; empty when a condition failed.
 type refusal string
