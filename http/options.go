@@ -70,7 +70,7 @@ func routeOptions() map[string]options {
 		// Consul's clients send their query options to these status routes. Consul does not apply them there either.
 		consulStatus = options{tolerated: set(paramConsistent, paramIndex)}
 		clusterState = options{implemented: paramsOfConsistency, readBarrier: true}
-		// The plan of an undo is linearizable, which satisfies any bound.
+		// A write ignores the consistency parameters. For a plan, undoing.begin reads them.
 		undo    = options{implemented: paramsOfSelection | paramsOfWaits, tolerated: paramsOfConsistency}
 		restore = options{implemented: set(paramAuthor, paramFirstRev, paramLastRev) | paramsOfWaits}
 	)

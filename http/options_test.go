@@ -47,7 +47,7 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/session/node/*name":  blockingRead,
 
 	"GET /v1/revision":         boundedRead + "at",
-	"GET /v1/undo/*prefix":     undoOptions + "~consistent ~max_stale ~min_index ~X-Holdfast-Min-Index",
+	"GET /v1/undo/*prefix":     undoOptions + boundedRead,
 	"PUT /v1/undo/*prefix":     undoOptions,
 	"POST /v1/restore/*prefix": waitingWrite + "index author first_rev last_rev",
 	"PUT /v1/restore/*prefix":  waitingWrite + "index author first_rev last_rev",

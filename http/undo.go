@@ -88,6 +88,18 @@ func (u *undoing) begin() (err error) {
 		return err
 	}
 	o := command.ReadOptions{Mode: command.ReadConsistent, MinRevision: index}
+	if x.r.Method == nethttp.MethodGet {
+		// The route only tolerates the consistency parameters, so they have not been parsed yet.
+		if err := x.q.parse(x.r.URL.RawQuery, x.q.given|paramsOfConsistency); err != nil {
+			return err
+		}
+		// A plan is linearizable or is for a fixed index, so a valid max_stale needs no further action.
+		asked, err := x.readOptions()
+		if err != nil {
+			return err
+		}
+		o.MinRevision, o.Wait = max(index, asked.MinRevision), asked.Wait
+	}
 	if g := x.guard; g != nil {
 		// All of the folder or nothing: a part would pass for the whole.
 		access := acl.Read
