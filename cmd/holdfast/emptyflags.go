@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// rejectEmptyFlags rejects a flag that is on the command line with an empty value, unless that has a meaning. The usual
-// cause is an unset shell variable, and the command would then run as if the flag were absent.
+// rejectEmptyFlags rejects a flag that is on the command line with an empty value, if running without the flag would
+// be dangerous. The usual cause is an unset shell variable.
 func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if err == nil && f.Changed && isEmpty(f) && !mayBeEmpty(cmd, f.Name) {
+		if err == nil && f.Changed && isEmpty(f) && needsValue(cmd, f.Name) {
 			err = refuse("give it a value, or leave it out", "--%s is empty", f.Name)
 		}
 	})
@@ -26,26 +26,25 @@ func isEmpty(f *pflag.Flag) bool {
 	return f.Value.Type() == "string" && f.Value.String() == ""
 }
 
-// mayBeEmpty reports whether an empty value of a flag means something: no credential, no text, all keys, or the removal
-// of a setting.
-func mayBeEmpty(cmd *cobra.Command, flag string) bool {
-	switch strings.TrimPrefix(cmd.CommandPath(), "holdfast ") {
-	case "agent", "rejoin": // deployment templates pass every setting, and empty turns one off
-		return true
-	case "acl token update", "acl role put":
-		return true
-	case "backup set":
-		if flag == "recipient" {
-			return true
-		}
-	case "kv watch": // a script that resumes has no position on its first run
-		if flag == "after" {
-			return true
-		}
-	}
-	// The suffixes also match the flags for other clusters, such as --to-token.
-	return slices.ContainsFunc([]string{
-		"token", "token-file", "ca-file", "ca-path", "client-cert", "client-key", "tls-server-name", "identity-file",
-		"http-addr", "reason", "description", "prefix", "separator",
-	}, func(name string) bool { return flag == name || strings.HasSuffix(flag, "-"+name) })
+// flagsThatNeedValues lists, by command, the flags without which the command would change more or other data, or would
+// drop a safeguard or condition. For all other flags, an empty value means none or the default.
+var flagsThatNeedValues = map[string][]string{
+	"acl reset":                {"data-dir"},
+	"acl token create":         {"site", "from", "root"},
+	"dev":                      {"dir"},
+	"export":                   {"to"},
+	"import":                   {"from"},
+	"journal":                  {"recipient", "to"},
+	"journal write":            {"recipient"},
+	"mirror":                   {"to", "from"},
+	"operator join-token":      {"site"},
+	"operator transfer-leader": {"id"},
+	"restore":                  {"from", "to", "output"},
+	"send":                     {"to", "keys", "file"},
+	"undo":                     {"from", "to", "since", "until", "author"},
+}
+
+func needsValue(cmd *cobra.Command, flag string) bool {
+	return flag == "journaled" || flag == "except" ||
+		slices.Contains(flagsThatNeedValues[strings.TrimPrefix(cmd.CommandPath(), "holdfast ")], flag)
 }

@@ -17,46 +17,44 @@ import (
 
 // commandFlags declares how the flags of one command are checked.
 type commandFlags struct {
-	// mayBeEmpty lists the flags that accept an empty value, besides those in emptyEverywhere. "*" is all text flags.
-	mayBeEmpty string
+	// notEmpty lists the text flags that reject an empty value. All others accept one.
+	notEmpty string
 	// args make the command succeed against stubNode. If they are set, each flag must change the requests or the output,
 	// or be rejected, except those in unobservable.
 	args         []string
 	unobservable string
 }
 
-// emptyEverywhere matches the flags for which empty means no credential, no text or all keys.
-var emptyEverywhere = regexp.MustCompile(`(^|-)(token|token-file|ca-file|ca-path|client-cert|client-key|tls-server-name|identity-file|http-addr|reason|description|prefix|separator)$`)
-
 // declaredCommands has an entry for every command that has flags.
 var declaredCommands = map[string]commandFlags{
 	"kv get":          {args: []string{"a"}},
 	"kv list":         {args: []string{"a"}, unobservable: "keys"}, // the default
-	"kv put":          {args: []string{"a", "v"}},
-	"kv delete":       {args: []string{"a"}},
+	"kv put":          {notEmpty: "journaled", args: []string{"a", "v"}},
+	"kv delete":       {notEmpty: "journaled", args: []string{"a"}},
 	"kv history":      {args: []string{"a"}},
-	"kv watch":        {args: []string{"a"}, mayBeEmpty: "after"},
+	"kv watch":        {args: []string{"a"}},
 	"kv export":       {args: []string{"a"}},
-	"kv import":       {args: []string{"-"}, unobservable: "timeout batch"}, // need a failing node, and a large input
-	"txn":             {args: []string{"-"}},
+	"kv import":       {notEmpty: "journaled", args: []string{"-"}, unobservable: "timeout batch"}, // need a failing node, and a large input
+	"txn":             {notEmpty: "journaled", args: []string{"-"}},
 	"session list":    {args: []string{}},
-	"session destroy": {args: []string{"id"}},
-	"undo":            {args: []string{"a", "--rev", "1"}},
+	"session destroy": {notEmpty: "journaled", args: []string{"id"}},
+	"undo":            {notEmpty: "journaled from to since until author", args: []string{"a", "--rev", "1"}},
 
 	// The effects of these commands' flags need files, processes or a cluster, and are checked by their own tests.
-	"agent": {mayBeEmpty: "*"}, "rejoin": {mayBeEmpty: "*"}, "dev": {}, "dev status": {}, "check": {}, "bench": {}, "lock": {},
-	"acl bootstrap": {}, "acl can": {}, "acl reset": {},
+	"agent": {}, "rejoin": {}, "dev": {notEmpty: "dir"}, "dev status": {}, "check": {}, "bench": {}, "lock": {},
+	"acl bootstrap": {}, "acl can": {}, "acl reset": {notEmpty: "data-dir"},
 	"acl policy delete": {}, "acl policy list": {}, "acl policy put": {}, "acl policy read": {},
-	"acl role delete": {}, "acl role list": {}, "acl role put": {mayBeEmpty: "*"},
-	"acl token create": {}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {mayBeEmpty: "*"},
-	"backup acknowledge": {}, "backup off": {}, "backup set": {mayBeEmpty: "recipient"}, "backup status": {}, "restore": {},
-	"journal": {}, "journal forget": {}, "journal print": {}, "journal recover": {}, "journal verify": {}, "journal write": {}, "journals": {},
+	"acl role delete": {}, "acl role list": {}, "acl role put": {},
+	"acl token create": {notEmpty: "site from root"}, "acl token delete": {}, "acl token list": {}, "acl token read": {}, "acl token update": {},
+	"backup acknowledge": {}, "backup off": {}, "backup set": {}, "backup status": {}, "restore": {notEmpty: "from to output"},
+	"journal": {notEmpty: "recipient to"}, "journal forget": {}, "journal print": {}, "journal recover": {}, "journal verify": {}, "journal write": {notEmpty: "recipient"}, "journals": {},
 	"snapshot inspect": {}, "snapshot restore": {}, "snapshot save": {},
-	"compare": {}, "export": {}, "import": {}, "send": {}, "mirror": {}, "mirrors": {}, "mirrors release": {},
+	"compare": {notEmpty: "except"}, "export": {notEmpty: "except to"}, "import": {notEmpty: "except from"},
+	"send": {notEmpty: "except to keys file"}, "mirror": {notEmpty: "except to from"}, "mirrors": {}, "mirrors release": {},
 	"jobs": {}, "jobs end": {}, "jobs follow": {}, "jobs list": {}, "jobs pause": {}, "jobs resume": {}, "jobs show": {}, "jobs switch": {},
 	"operator autopilot get-config": {}, "operator autopilot health": {}, "operator autopilot set-config": {}, "operator autopilot state": {},
-	"operator ca": {}, "operator join-token": {}, "operator list-peers": {}, "operator promote-site": {}, "operator remove-peer": {},
-	"operator tls": {}, "operator transfer-leader": {},
+	"operator ca": {}, "operator join-token": {notEmpty: "site"}, "operator list-peers": {}, "operator promote-site": {}, "operator remove-peer": {},
+	"operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
 	"doctor": {}, "support-bundle": {}, "version": {},
 }
@@ -69,7 +67,7 @@ func eachFlag(cmd *cobra.Command, fn func(command string, f *pflag.Flag)) {
 	}
 }
 
-func TestFlags_EmptyValuesAreRejectedUnlessDeclared(t *testing.T) {
+func TestFlags_EmptyValuesAreRejectedOnlyWhereDeclared(t *testing.T) {
 	eachFlag(newRoot(nil), func(command string, f *pflag.Flag) {
 		declared, ok := declaredCommands[command]
 		if !ok {
@@ -81,7 +79,7 @@ func TestFlags_EmptyValuesAreRejectedUnlessDeclared(t *testing.T) {
 		cmd.Args, cmd.PreRunE, cmd.RunE = cobra.ArbitraryArgs, nil, func(*cobra.Command, []string) error { return nil }
 		root.SetArgs(append(strings.Fields(command), "--"+f.Name+"="))
 		err := root.Execute()
-		allowed := declared.mayBeEmpty == "*" || emptyEverywhere.MatchString(f.Name) || slices.Contains(strings.Fields(declared.mayBeEmpty), f.Name)
+		allowed := !slices.Contains(strings.Fields(declared.notEmpty), f.Name)
 		switch {
 		case allowed && strings.HasPrefix(f.Value.Type(), "string"):
 			if err != nil {
@@ -221,5 +219,18 @@ func TestTZ_InvalidZoneIsNeverTakenForUTC(t *testing.T) {
 	}
 	if r := cli(t, "", "kv", "history", "a"); r.status != 0 || !strings.Contains(r.err, "times are shown in UTC") {
 		t.Errorf("printing a time: %+v", r)
+	}
+}
+
+func TestKVReads_WaitIsAnUpperBound(t *testing.T) {
+	n := newStubNode(t, nil)
+	for _, command := range []string{"get", "list", "history", "export"} {
+		cli(t, "", "kv", command, "a", "--min-index", "5", "--wait", "0")
+		if requests := strings.Join(n.take(), ""); !strings.Contains(requests, "wait=1ms") {
+			t.Errorf("kv %s --wait 0 sent %s", command, requests)
+		}
+	}
+	if r := cli(t, "", "kv", "get", "a", "--wait", "5s"); r.status != 0 || !strings.Contains(r.err, "warning: --wait") {
+		t.Errorf("with nothing to wait for: %+v", r)
 	}
 }

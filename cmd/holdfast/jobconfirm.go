@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/jobs"
 )
 
 // destructiveAction describes the data that a job may destroy, or returns "" if it only adds keys.
@@ -49,19 +51,41 @@ func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview fu
 	if !f.dryRun && (action == "" || !mustConfirm(cmd, f.yes)) {
 		return true, nil
 	}
+	if err := f.showPreview(cmd, spec, preview); err != nil || f.dryRun {
+		return false, err
+	}
+	err = agree(cmd, false, action)
+	return err == nil, err
+}
+
+// showPreview lists the changes of a job. A node that cannot preview is an error only for --dry-run.
+func (f *jobFlags) showPreview(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) error {
 	comparison := previewOf(spec)
 	r := newJobReport(cmd, &f.conn, &comparison, false)
 	if r.heading = "preview"; !f.dryRun { // standard output is for the results of the job itself
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
 	}
-	if err := preview(r); err != nil && err != errNo {
-		return false, err
+	switch err := preview(r); {
+	case err == errNo:
+	case !predatesPreviews(err, &comparison):
+		return err
+	case f.dryRun:
+		return refuse("upgrade the cluster, or list the differences with holdfast compare", "--dry-run needs a newer node: this one is too old to preview a job")
+	default:
+		r.remark("the node is too old to preview the changes; holdfast compare lists the differences")
 	}
-	if f.dryRun {
-		return false, nil
+	return nil
+}
+
+// predatesPreviews reports whether err is how a node without previews rejects one. Such a node takes the preview for a
+// comparison, which has no mode and only one target.
+func predatesPreviews(err error, preview *command.JobSpec) bool {
+	if !errors.Is(err, command.ErrInvalidJob) {
+		return false
 	}
-	err = agree(cmd, false, action)
-	return err == nil, err
+	targets := len(preview.To)
+	return strings.Contains(err.Error(), "only a send has a mode") ||
+		strings.Contains(err.Error(), "a job has one target") && targets > 1 && targets <= jobs.MaxTargets
 }
 
 // runComparison has the cluster run the report's comparison, prints it, and removes the job again.

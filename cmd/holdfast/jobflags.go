@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -10,28 +11,22 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// rejectEmptyJobFlags rejects a text flag that was given an empty value, which is usually an unset shell variable. Such
-// a flag would otherwise have no effect. A prefix may be empty, and so may some values of a flag that is given once for
-// each store. --reason and the connection flags follow the rules of all commands.
-func rejectEmptyJobFlags(cmd *cobra.Command, _ []string) (err error) {
+// dropEmptyJobFlags treats a list flag whose values are all empty, such as --to-token "", as absent. The flags for which
+// that would be dangerous have already been rejected by rejectEmptyFlags.
+func dropEmptyJobFlags(cmd *cobra.Command, _ []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		values := []string{f.Value.String()}
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			values = list.GetSlice()
-		}
-		exempt := strings.HasSuffix(f.Name, "prefix") || f.Name == "reason" || cmd.Root().Flags().Lookup(f.Name) != nil
-		if !exempt && strings.Join(values, "") == "" {
-			err = refuse("give it a value, or leave it out", "--%s is empty", f.Name)
+		if list, ok := f.Value.(pflag.SliceValue); ok && f.Value.Type() == "stringArray" && strings.Join(list.GetSlice(), "") == "" {
+			f.Changed, err = false, cmp.Or(err, list.Replace(nil))
 		}
 	})
 	return err
 }
 
-// rejectGiven returns an error for the first of the named flags that is on the command line. why completes the sentence
-// "--flag has no effect ...".
+// rejectGiven returns an error for the first of the named flags that has another value than its default. why completes
+// the sentence "--flag has no effect ...".
 func rejectGiven(cmd *cobra.Command, why string, names ...string) error {
 	for _, name := range names {
-		if cmd.Flags().Changed(name) {
+		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() != f.DefValue {
 			return refuse("leave it out", "--%s has no effect %s", name, why)
 		}
 	}

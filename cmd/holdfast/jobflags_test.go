@@ -3,8 +3,6 @@ package main
 import (
 	"strings"
 	"testing"
-
-	"github.com/spf13/pflag"
 )
 
 // withoutNode runs a command line against an address at which nothing listens.
@@ -17,8 +15,6 @@ func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
 		"send a/ --to here/b --to-token x":                             "--to-token",
 		"send a/ --to http://a.invalid:1 --to-tls-server-name x":       "--to-tls-server-name",
 		"send a/ --to here/b --to-token x --to-token-file f":           "--to-token-file",
-		"send a/ --to here/b --last-rev 0":                             "--last-rev",
-		"send a/ --to here/b --first-rev 0":                            "--first-rev",
 		"send a/ --to here/b --dry-run --detach":                       "--dry-run",
 		"mirror a/ --to here/b --from-token x":                         "--from-token",
 		"mirror a/ --from here/b --to-token x":                         "--to-token",
@@ -40,22 +36,19 @@ func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
 	}
 }
 
-func TestTransferCommands_RejectEmptyFlags(t *testing.T) {
-	root := newRoot(nil)
-	for _, line := range []string{"send a/", "mirror a/", "compare here here/b", "import", "export", "jobs resume id"} {
-		args := strings.Fields(line)
-		cmd, _, err := root.Find(args)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			// An empty prefix is the root, and --reason and the connection flags are the same for all commands.
-			if !strings.HasPrefix(f.Value.Type(), "string") || strings.HasSuffix(f.Name, "prefix") || f.Name == "reason" || root.Flags().Lookup(f.Name) != nil {
-				return
+func TestTransferCommands_AcceptEmptyFlagsThatMeanTheDefault(t *testing.T) {
+	for _, line := range []string{
+		"send a/ --to here/b --first-rev 0 --last-rev 0 --id= --mode=",
+		"send a/ --to here/b --to-token= --to-token-file= --to-ca-file=",
+		"mirror a/ --to here/b --from-token= --owner= --owner-ca-file=",
+		"import --from here/a/ --prefix b/ --from-prefix= --once",
+		"export a/ --to here/b --to-client-cert= --to-client-key=",
+	} {
+		t.Run(line, func(t *testing.T) {
+			node := newJobStub(t, nil)
+			if r := cli(t, "", strings.Fields(line)...); r.status != 0 || len(node.take()) == 0 {
+				t.Errorf("%+v", r)
 			}
-			t.Run(line+" --"+f.Name, func(t *testing.T) {
-				withoutNode(t, append(args, "--"+f.Name+"=")...).refusal(t, "--"+f.Name+" is empty")
-			})
 		})
 	}
 }

@@ -28,6 +28,11 @@ type jobReport struct {
 	heading       string // of the summary
 	// temporary is set if the command removes the job before it exits.
 	temporary bool
+	// only, if set, selects the keys that are listed.
+	only func(command.KeyResult) bool
+	// listed counts the keys that were listed, and counts are those of the summary.
+	listed int
+	counts command.JobCounts
 }
 
 func newJobReport(cmd *cobra.Command, conn *connectFlags, spec *command.JobSpec, quiet bool) *jobReport {
@@ -42,9 +47,10 @@ func (r *jobReport) remark(format string, args ...any) {
 }
 
 func (r *jobReport) result(k command.KeyResult) error {
-	if r.silent || r.quiet && k.Plain() {
+	if r.silent || r.quiet && k.Plain() || r.only != nil && !r.only(k) {
 		return nil
 	}
+	r.listed++
 	if k.Key = r.spec.From.Prefix + k.Key; r.json {
 		return json.NewEncoder(r.out).Encode(k)
 	}
@@ -111,7 +117,7 @@ func secondsText(s float64) string { return units.Span(time.Duration(s * float64
 
 // summary prints how a job stands. The error is errNo when keys are not as they should be.
 func (r *jobReport) summary(job command.Job) error {
-	if r.json {
+	if r.counts = job.Counts; r.json {
 		_ = json.NewEncoder(r.out).Encode(job) // Flush has the error
 	} else {
 		for _, note := range job.Notes {

@@ -152,7 +152,7 @@ func newJobsResume() *cobra.Command {
 		}
 		return j.tell(j.c.RenewJob(j.cmd.Context(), j.ID, renewed...))
 	})
-	cmd.PreRunE = rejectEmptyJobFlags
+	cmd.PreRunE = dropEmptyJobFlags
 	side.add(cmd, "remote")
 	cmd.Flags().StringVar(&ownerCA, "owner-ca-file", "", "`file` with the owner's new CA certificates, for a mirror that forwards writes")
 	return cmd

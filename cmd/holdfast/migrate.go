@@ -11,7 +11,8 @@ import (
 
 const migrateHelp = `Both sides are compared, one consistent state is copied, and then a job follows the
 changes. To switch, stop the writers and run holdfast jobs switch, which compares
-again and ends the job. With --once the keys are sent, compared, and not followed.
+again and ends the job. With --once the keys are sent, compared, and not followed;
+the exit status is 1 if that comparison finds a key that --mode should have settled.
 
 ` + endpointHelp
 
@@ -133,24 +134,41 @@ func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	if f.detach || f.dryRun {
 		return f.start(cmd)
 	}
-	if err := f.compareSides(cmd, "before"); err != nil {
+	if _, err := f.compareSides(cmd, "before", nil); err != nil {
 		return err
 	}
 	err := f.start(cmd)
 	if f.once && (err == nil || err == errNo) {
-		err = cmp.Or(f.compareSides(cmd, "after"), err)
+		err = cmp.Or(f.verifyCopy(cmd), err)
 	}
 	return err
 }
 
-// compareSides has the cluster count the differences, by a job that is forgotten afterwards.
-func (f *migrateFlags) compareSides(cmd *cobra.Command, when string) error {
+// verifyCopy compares both sides after a send. It lists the keys that break the mode's promise, and returns errNo if there
+// are any. A repair promises equal sides, keep and overwrite that the target has the source's keys, and a move neither.
+func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
+	repair := f.spec.Mode == command.ModeRepair
+	var promised func(command.KeyResult) bool
+	if f.spec.Mode != command.ModeMove {
+		promised = func(k command.KeyResult) bool { return repair || k.From != nil }
+	}
+	r, err := f.compareSides(cmd, "after", promised)
+	if err == nil && (r.listed > 0 || repair && r.counts.Different > 0) {
+		r.remark("the target differs from the source after the copy; stop the writers on both sides, and run the command again")
+		return errNo
+	}
+	return err
+}
+
+// compareSides has the cluster count the differences, by a job that is removed afterwards. It lists the keys that list
+// selects, or none if list is nil.
+func (f *migrateFlags) compareSides(cmd *cobra.Command, when string, list func(command.KeyResult) bool) (*jobReport, error) {
 	c, err := f.conn.open()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	spec := command.JobSpec{Kind: command.JobCompare, From: f.spec.From, To: f.spec.To, Except: f.spec.Except, Rate: f.spec.Rate}
 	r := newJobReport(cmd, &f.conn, &spec, true)
-	r.silent, r.heading = true, when
-	return runComparison(c, r)
+	r.silent, r.only, r.heading = list == nil, list, when
+	return r, runComparison(c, r)
 }

@@ -31,7 +31,7 @@ func (f *jobFlags) add(cmd *cobra.Command) {
 func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	f.conn.add(cmd)
 	f.conn.addReason(cmd)
-	cmd.PreRunE = rejectEmptyJobFlags
+	cmd.PreRunE = dropEmptyJobFlags
 	cmd.Flags().BoolVar(&f.yes, "yes", false, yesHelp)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, and change nothing")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "leave the keys under this `prefix` alone; may be repeated")
@@ -113,11 +113,6 @@ in conflict, refused or missing.
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, args[0]
-			for name, revision := range map[string]uint64{"first-rev": f.spec.FirstRevision, "last-rev": f.spec.LastRevision} {
-				if revision == 0 && cmd.Flags().Changed(name) {
-					return refuse("give 1 or more, or leave it out", "--%s 0 is not a revision", name)
-				}
-			}
 			if f.spec.To, err = side.endpoints(args[0], to...); err != nil {
 				return err
 			}

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/move"
 )
 
-const maxTargets = 16
+// MaxTargets is the number of targets that a send may have.
+const MaxTargets = 16
 
 var (
 	validID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
@@ -30,8 +31,8 @@ func Complete(s *command.JobSpec) error {
 		return refuse("the kind %q is not known: there are send, mirror and compare", s.Kind)
 	case send && !slices.Contains(modes, s.Mode):
 		return refuse("the mode %q is not known: there are keep, overwrite, repair and move", s.Mode)
-	case len(s.To) == 0 || len(s.To) > maxTargets || len(s.To) > 1 && !send:
-		return refuse("a job has one target, a send up to %d", maxTargets)
+	case len(s.To) == 0 || len(s.To) > MaxTargets || len(s.To) > 1 && !send:
+		return refuse("a job has one target, a send up to %d", MaxTargets)
 	case !send && (s.Mode != "" || len(s.Keys) > 0 || ranged):
 		return refuse("only a send has a mode, a list of keys, or revisions")
 	case !mirror && (s.Replace || s.Forward || !s.Owner.Local()):
