@@ -102,6 +102,11 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	c.as(admin, true, "saved 2 keys", "restore", "--from", dir+"/new", "--identity-file", key, "-o", dir+"/new.snap")
 	bases, _ := filepath.Glob(dir + "/new/*.base.age")
 	c.as(admin, true, "saved 1 key", "restore", "--from", bases[0], "--identity-file", key, "-o", dir+"/base.snap")
+
+	// The learner writes the backup, and its certificate does not allow it to change settings. Losses are noticed all the same.
+	c.must(os.RemoveAll(dir + "/new"))
+	c.as(admin, true, "", "kv", "put", "app/size", "13")
+	c.expectSoon(c.voter, false, "can no longer be restored", "backup", "status", "--token", admin)
 }
 
 func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {

@@ -90,6 +90,8 @@ type Config struct {
 	// MayVote, when set, says why this node could not vote though it were asked to: its certificate allows it only to
 	// learn.
 	MayVote func() error
+	// JournalAcked, when set, is called on the leader for each acknowledgement of a journal.
+	JournalAcked func(ctx context.Context, name string, ack *command.JournalAck)
 	// Judge, when set, is asked on the leader whether the encoded author of a write that came by
 	// another node may make it.
 	Judge func(ctx context.Context, author []byte, c command.Command) error

@@ -86,6 +86,9 @@ func (n *Node) takeAck(ctx context.Context, a namedAck) (wanted uint64, err erro
 		return 0, err
 	}
 	n.journals.acked.Notify()
+	if n.cfg.JournalAcked != nil {
+		n.cfg.JournalAcked(ctx, a.Name, &a.Ack)
+	}
 	for {
 		more := n.journals.wanted.Wait()
 		err := n.withAck(a.Name, func(j *journalAck) { wanted = j.wanted })

@@ -52,3 +52,8 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 			Value: over(func(so float64, p *command.JobProgress) float64 { return max(so, float64(p.Lag.Changes)) })},
 	}
 }
+
+// journalAcked is node.Config.JournalAcked. Like answerJobs, it is not called before its service exists.
+func (r *nodeRun) journalAcked(ctx context.Context, name string, ack *command.JournalAck) {
+	r.backups.Acknowledged(ctx, name, ack)
+}

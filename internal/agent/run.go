@@ -232,7 +232,8 @@ func (r *nodeRun) renewOutdated() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
-		MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
+		MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, JournalAcked: r.journalAcked,
+		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	if r.outdated.Outdated != nil && !r.start.renew(r.outdated, r.nodeConfig, r.transport) {
 		return errStopped

@@ -13,12 +13,11 @@ import (
 // journal's coverage, and compares every acknowledgement with it. The record is written only when an interval begins or
 // ends, not as the journal grows.
 
-// AckJournal implements journal.Source. It also records changes of the journal's coverage.
-func (s *Service) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	if err := s.recordCoverage(ctx, name, &ack); err != nil && ctx.Err() == nil {
+// Acknowledged records changes of a journal's coverage. The leader calls it for each acknowledgement.
+func (s *Service) Acknowledged(ctx context.Context, name string, ack *command.JournalAck) {
+	if err := s.recordCoverage(ctx, name, ack); err != nil && ctx.Err() == nil {
 		s.log.Debug("cannot record the coverage of a journal; the next acknowledgement tries again", "journal", name, "error", err)
 	}
-	return s.Node.AckJournal(ctx, name, ack)
 }
 
 func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.JournalAck) error {
