@@ -81,6 +81,8 @@ type lostKey struct {
 	fork uint64
 	// shared is the key's revision at that point, and current its revision now; 0 if it is absent.
 	shared, current uint64
+	// settled is true once shared is known.
+	settled bool
 }
 
 func (f *recovery) run(cmd *cobra.Command) error {
@@ -154,10 +156,10 @@ func (f *recovery) run(cmd *cobra.Command) error {
 }
 
 // readLost adds the keys that were changed after a point to lost. It returns the tokens and settings that were.
-func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal.Point, lost map[string]*lostKey) (settings []string, err error) {
+func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*lostKey) (settings []string, err error) {
 	others := map[string]bool{}
 	err = r.Tolerate(func() error {
-		_, err := r.Replay(ctx, fork, fork.Span.Last.Revision, nil, func(c *command.Change) error {
+		_, err := r.Replay(ctx, fork.Point, fork.Span.Last.Revision, nil, func(c *command.Change) error {
 			key := c.Record.Key
 			switch name, isSetting := strings.CutPrefix(key, store.SpaceSettings); {
 			case c.At.Revision <= fork.Revision:
@@ -167,7 +169,10 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal
 				}
 				others[strings.Clone(name)] = true
 			case key[0] != 0 && strings.HasPrefix(key, f.prefix):
-				k := &lostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, fork: fork.Revision, last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags}}
+				k := &lostKey{Key: strings.Clone(key), Action: "put", Revision: c.At.Revision, fork: min(fork.kept, fork.Revision), last: command.Record{Value: bytes.Clone(c.Record.Value), Flags: c.Record.Flags}}
+				if earlier := lost[k.Key]; earlier != nil && earlier.fork == k.fork {
+					k.shared, k.settled = earlier.shared, earlier.settled
+				}
 				if lost[k.Key] = k; c.Deleted {
 					k.Action = "delete"
 				}
@@ -177,8 +182,8 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal
 		if err != nil {
 			return err
 		}
-		_, err = r.Replay(ctx, fork, fork.Revision, &f.prefix, func(c *command.Change) error {
-			if k := lost[c.Record.Key]; k != nil && k.fork == fork.Revision {
+		_, err = r.Replay(ctx, fork.Point, fork.Revision, &f.prefix, func(c *command.Change) error {
+			if k := lost[c.Record.Key]; k != nil && !k.settled {
 				if k.shared = c.At.Revision; c.Deleted {
 					k.shared = 0
 				}
@@ -187,6 +192,9 @@ func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork journal
 		})
 		return err
 	})
+	for _, k := range lost {
+		k.settled = true
+	}
 	return slices.Sorted(maps.Keys(others)), err
 }
 

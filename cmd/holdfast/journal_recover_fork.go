@@ -14,12 +14,19 @@ import (
 	"github.com/holdfast-db/holdfast/internal/journal"
 )
 
-// fork is the last revision of a journal's timeline that the cluster has kept.
-type fork struct{ timeline, revision uint64 }
+// fork is where the cluster has left one of a journal's spans.
+type fork struct {
+	span int
+	// kept is the last revision that the cluster shares with the span's past; 0 if it is not known. It lies before the
+	// span if the cluster has none of it.
+	kept uint64
+	// Point is the point of the span after which its changes are lost.
+	journal.Point
+}
 
 // findForks returns the points at which the cluster has left the journal's timelines, the oldest first.
-func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Reader) (points []journal.Point, err error) {
-	ctx := cmd.Context()
+func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Reader) (forks []fork, err error) {
+	ctx, coverage := cmd.Context(), r.Coverage()
 	newest, err := intactEnd(r)
 	if err != nil {
 		return nil, err
@@ -28,47 +35,51 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	if _, err := c.JournalChanges(ctx, newest.Moment); err != nil && !errors.Is(err, command.ErrCompacted) {
 		return nil, err
 	}
-	forks, err := promotionForks(ctx, c, r.Coverage())
-	if err != nil {
+	if forks, err = promotionForks(ctx, c, coverage); err != nil {
 		return nil, err
 	}
 	if r.Timeline != 0 {
-		forks = slices.DeleteFunc(forks, func(k fork) bool { return k.timeline != r.Timeline })
+		forks = slices.DeleteFunc(forks, func(k fork) bool { return coverage[k.span].Timeline != r.Timeline })
 	}
 	switch {
 	case r.Timeline == 0 && (len(forks) == 0 || f.after > 0):
-		return nil, refuse("after a rollback of disks, give the abandoned timeline as --timeline", "no timeline to recover from is known; %s has %s", f.files.place, r.Coverage().Describe())
+		return nil, refuse("after a rollback of disks, give the abandoned timeline as --timeline", "no timeline to recover from is known; %s has %s", f.files.place, coverage.Describe())
 	case len(forks) == 0:
 		kept, err := lastKept(ctx, c, r, newest.Span)
 		if err != nil {
 			return nil, err
 		}
-		forks = []fork{{r.Timeline, kept}}
+		forks = []fork{{span: slices.IndexFunc(coverage, func(i command.Interval) bool { return i.Last == newest.Moment }), kept: kept}}
 	}
-	if found := forks[0].revision; f.after > 0 {
-		if forks[0].revision = f.after; found != 0 && found != f.after {
+	if found := forks[0].kept; f.after > 0 {
+		if forks[0].kept = f.after; found != 0 && found != f.after {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the cluster has this timeline up to revision %d, not %d\n", found, f.after)
 		}
 	}
-	for _, k := range forks {
-		if k.revision == 0 {
-			return nil, refuse("give --timeline, and the last revision that the cluster has kept of it as --after-rev", "history no longer shows where the cluster left timeline %d", k.timeline)
-		}
-		r.Timeline = k.timeline
-		end, err := intactEnd(r)
-		if err != nil {
+	for i := range forks {
+		if err := forks[i].locate(ctx, r, coverage); err != nil {
 			return nil, err
 		}
-		p, err := r.AtRevision(ctx, min(k.revision, end.Revision))
-		if err != nil {
-			return nil, err
-		}
-		if p.Span != end.Span {
-			return nil, command.ErrJournal.With("timeline %d has a gap after revision %d", k.timeline, p.Span.Last.Revision)
-		}
-		points = append(points, p)
 	}
-	return points, nil
+	return forks, nil
+}
+
+// locate fills in the fork's point.
+func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.Coverage) (err error) {
+	span := &coverage[k.span]
+	r.Timeline = span.Timeline
+	switch {
+	case k.kept == 0:
+		return refuse("give --timeline, and the last revision that the cluster has kept of it as --after-rev", "history no longer shows where the cluster left timeline %d", span.Timeline)
+	case k.kept < span.First.Revision && (k.span == 0 || !beginsEpoch(span) || coverage[k.span-1].First.Epoch >= span.First.Epoch):
+		return refuse(fmt.Sprintf("to return to the last state of that timeline, use holdfast restore --timeline %d; to recover only its later writes, give --timeline %[1]d --after-rev %d", span.Timeline, span.First.Revision),
+			"the cluster continues from revision %d, and lacks the restore or the missed changes with which timeline %d begins", k.kept, span.Timeline)
+	}
+	if _, err := intactEnd(r); err != nil {
+		return err
+	}
+	k.Point, err = r.AtRevision(ctx, min(max(k.kept, span.First.Revision), span.Last.Revision))
+	return err
 }
 
 // intactEnd is Reader.Newest, with a remedy that fits a recovery.
@@ -80,32 +91,43 @@ func intactEnd(r *journal.Reader) (journal.Point, error) {
 	return end, err
 }
 
-// promotionForks returns the forks that site promotions have made.
+// promotionForks follows the cluster's descent backwards through the journal's spans, and returns where promotions have
+// left them, the oldest first.
 func promotionForks(ctx context.Context, c *client.Client, coverage command.Coverage) (forks []fork, err error) {
-	for i := 1; i < len(coverage); i++ {
-		if was, next := &coverage[i-1], &coverage[i]; next.First.Epoch > was.First.Epoch {
-			forks = append(forks, fork{was.Timeline, promotedFrom(next.Follows, next.First.Revision)})
-		}
-	}
-	// No writer may have followed the current home yet. The header of the base that it would get says where that began.
-	var base command.Base
-	err = c.JournalBase(ctx, command.BaseRequest{Earliest: true}, func(b command.Base) io.Writer { base = b; return refusingWriter{} })
-	if base.Epoch == 0 {
+	// The base that a new timeline would get says where the current home began, even if no writer has followed it yet.
+	own, err := baseHeader(ctx, c, command.BaseRequest{Earliest: true})
+	if err != nil {
 		return nil, err
 	}
-	if last := &coverage[len(coverage)-1]; base.Epoch > last.First.Epoch {
-		forks = append(forks, fork{last.Timeline, promotedFrom(base.Follows, base.Revision)})
+	next := command.Interval{Follows: own.Follows, First: own.Moment} // the oldest part of the descent that is known so far
+	for i := len(coverage) - 1; i >= 0; i-- {
+		switch span := coverage[i]; {
+		case span.First.Lineage == next.First.Lineage:
+			next = span
+		case beginsEpoch(&next) && next.First.Epoch > 1 && (span.First.Epoch < next.First.Epoch || beginsEpoch(&span)):
+			if forks = append(forks, fork{span: i, kept: next.Follows}); span.First.Revision <= next.Follows {
+				next = span
+			}
+		case span.First.Epoch < next.First.Epoch: // the promotion is no longer in history, and no base was taken at it
+			forks, next = append(forks, fork{span: i}), span
+		case span.First.Revision <= next.First.Revision:
+			next = span
+		}
 	}
+	slices.Reverse(forks)
 	return forks, nil
 }
 
-// promotedFrom returns the revision that an epoch continues from, given a base in it; 0 if the base is not the epoch's first
-// revision. Revisions leap at a promotion, so only that one does not directly follow its predecessor.
-func promotedFrom(follows, base uint64) uint64 {
-	if follows+1 == base {
-		return 0
+// beginsEpoch reports whether an interval begins where revisions leap, as they do at a promotion.
+func beginsEpoch(i *command.Interval) bool { return i.First.Revision-i.Follows >= 1<<31 }
+
+// baseHeader returns what the cluster says about a base, without downloading it.
+func baseHeader(ctx context.Context, c *client.Client, want command.BaseRequest) (base command.Base, err error) {
+	err = c.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return refusingWriter{} })
+	if base.Revision > 0 {
+		return base, nil
 	}
-	return follows
+	return base, err
 }
 
 // refusingWriter ends a download of which only the header is needed.
@@ -132,6 +154,12 @@ func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journ
 			high = p.Revision - 1
 		default:
 			return 0, err
+		}
+	}
+	// The cluster does not continue from the last revision before a promotion, though it has it.
+	if p, err := r.AtRevision(ctx, low); err == nil && low <= s.Last.Revision {
+		if own, _ := baseHeader(ctx, c, command.BaseRequest{Revision: low}); own.Lineage == p.Lineage {
+			return low, nil
 		}
 	}
 	return kept, nil

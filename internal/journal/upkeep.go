@@ -13,9 +13,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
+const firstUpkeep = 5 * time.Second
+
 // keepUp looks after the journal beside the writing, until the writer has to look again.
 func (w *Writer) keepUp(ctx context.Context, t Timeline) error {
-	for rest(ctx, min(max(w.cfg.BaseEvery, time.Second), time.Minute), nil) {
+	period := min(max(w.cfg.BaseEvery, time.Second), time.Minute)
+	// A store without conditional writes lets two writers claim a location at once. The loser is to find out soon.
+	for pause := min(period, firstUpkeep); rest(ctx, pause, nil); pause = period {
 		err := w.upkeep(ctx, t)
 		if errors.Is(err, errLookAgain) {
 			w.cfg.Log.Warn("files are missing, or another writer has used the location; reading it again")
