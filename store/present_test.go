@@ -161,8 +161,8 @@ func TestANewCopyHasThePresentFirstAndThePastBehindIt(t *testing.T) {
 						t.Errorf("at revision %d\n%s\n%s", rev, x, y)
 					}
 				}
-				if x, y := archiveOf(t, from), archiveOf(t, to); !bytes.Equal(x, y) {
-					t.Error("archives differ")
+				if x, y := archivedRecords(t, from), archivedRecords(t, to); x != y {
+					t.Errorf("archives differ:\n%s\n%s", x, y)
 				}
 				wantSound(t, to)
 			}
@@ -740,4 +740,18 @@ func TestNewCopiesBecomeEqualToTheirSource(t *testing.T) {
 			}
 		})
 	}
+}
+
+// archivedRecords lists what a snapshot of a state holds. It leaves out the write times, some of which a copy only learns
+// with its history.
+func archivedRecords(t *testing.T, s *State) string {
+	var text []byte
+	info, err := ReplayArchive(bytes.NewReader(archiveOf(t, s)), func(c *command.Change) error {
+		text = fmt.Appendln(text, c.At, c.Record)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprint(info, "\n", string(text))
 }
