@@ -9,7 +9,10 @@ import (
 // whenever a kind of command, or a field that changes what a command does, is
 // added. A cluster's level is the lowest of its members', and a node below it is
 // refused. Nobody proposes what is above the cluster's.
-const Level = 3
+const Level = 4
+
+// LevelSites is the level at which the leader enforces what remote sites may do.
+const LevelSites = 4
 
 // LevelTokens is the level that has SettingsChange, and commands with an Author.
 const LevelTokens = 3
