@@ -20,11 +20,27 @@ type Authorizer struct {
 func New(rules []Rule, otherwise Access) *Authorizer {
 	a := &Authorizer{otherwise: otherwise}
 	var of [howManyResources][]Rule
+	var limits []Rule // all of them for keys
 	for _, r := range rules {
-		of[r.Resource] = append(of[r.Resource], r)
+		if r.limitOnly {
+			limits = append(limits, r)
+		} else {
+			of[r.Resource] = append(of[r.Resource], r)
+		}
 	}
 	for r := range of {
 		a.of[r] = newRuleTree(of[r])
+	}
+	keys := &a.of[Key]
+	limits = slices.DeleteFunc(limits, func(limit Rule) bool {
+		deciding := keys.match(limit.Name)
+		if limit.Prefix {
+			deciding = keys.matchPrefix(limit.Name)
+		}
+		return limit.Access > a.given(Key, deciding)
+	})
+	if len(limits) > 0 {
+		*keys = newRuleTree(append(limits, keys.rules...))
 	}
 	return a
 }
@@ -109,7 +125,7 @@ func newRuleTree(rules []Rule) ruleTree {
 	slices.SortFunc(rules, func(a, b Rule) int {
 		// The prefix comes before the very name, so that it can be above it. Of two about the same, the stronger comes
 		// first, and the others go.
-		return cmp.Or(strings.Compare(a.Name, b.Name), compareBool(b.Prefix, a.Prefix), cmp.Compare(strength(b.Access), strength(a.Access)))
+		return cmp.Or(strings.Compare(a.Name, b.Name), compareBool(b.Prefix, a.Prefix), cmp.Compare(precedence(b), precedence(a)))
 	})
 	rules = slices.CompactFunc(rules, func(a, b Rule) bool { return a.Name == b.Name && a.Prefix == b.Prefix })
 	t := ruleTree{rules: rules, above: make([]int, len(rules))}
@@ -119,12 +135,17 @@ func newRuleTree(rules []Rule) ruleTree {
 	return t
 }
 
-// strength orders what several policies say about the same: a refusal counts most, then what gives most.
-func strength(a Access) Access {
-	if a == Deny {
-		return Write + 1
+// precedence orders rules for the same name: deny comes first, then the rule that grants most. Consul only recognizes
+// lowercase access levels when it merges rules, so "Write" loses to "read". Among capitalized levels its result depends
+// on their order, so the one that grants least is used.
+func precedence(r Rule) int {
+	switch {
+	case r.Access == Deny:
+		return int(Write) + 1
+	case r.capitalized:
+		return -int(r.Access)
 	}
-	return a
+	return int(r.Access)
 }
 
 func compareBool(a, b bool) int {

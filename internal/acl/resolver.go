@@ -259,7 +259,7 @@ func (r *Resolver) rulesOf(p *Policy) ([]Rule, error) {
 	if known, ok := r.parsed[p.ID]; ok && known.text == p.Rules {
 		return known.rules, nil
 	}
-	rules, _, err := Parse(p.Rules)
+	rules, err := parseStored(p.Rules)
 	if err != nil {
 		return nil, command.ErrDamaged.With("policy %s: %v", p.Name, err)
 	}

@@ -58,6 +58,11 @@ type Rule struct {
 	Name     string
 	Prefix   bool
 	Access   Access
+
+	// capitalized is set if the policy spells the access level with capitals. See precedence.
+	capitalized bool
+	// limitOnly marks a rule that may reduce the access which the other rules give, but never increase it.
+	limitOnly bool
 }
 
 func (r *Rule) String() string {
@@ -81,46 +86,74 @@ var elsewhere = []string{
 	"identity", "identity_prefix", "keyring", "mesh", "peering",
 }
 
-// Parse reads the rules of a policy, in HCL or in JSON. notes name the rules that do nothing here. The HCL is that of
-// version 1, as in Consul: version 2 wants more line ends than policies have.
+// Parse reads the rules of a new policy, in HCL or JSON. It rejects a policy that would not do what it appears to do.
+// notes are warnings about rules that have no effect, or another effect than in Consul.
 func Parse(text string) (rules []Rule, notes []string, err error) {
-	if len(text) > Largest {
-		return nil, nil, fmt.Errorf("rules of %d bytes: at most %d are taken", len(text), Largest)
+	p, err := parse(text)
+	if err != nil {
+		return nil, nil, err
 	}
-	// A mark that some editors put before the text is no part of it, nor are the line ends of Windows.
+	if p.misleading != nil {
+		return nil, nil, p.misleading
+	}
+	if strings.Contains(text, "\r") {
+		// In HCL, a carriage return does not end a comment, although editors show a new line there.
+		shown, err := parse(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text))
+		if err != nil || !slices.Equal(shown.rules, p.rules) {
+			return nil, nil, errors.New("lines end with a carriage return alone, which does not end a comment; save the policy with LF or CRLF line endings")
+		}
+	}
+	return p.rules, p.notes, nil
+}
+
+// parseStored reads the rules of a stored policy. It accepts every policy that an earlier version accepted.
+func parseStored(text string) ([]Rule, error) {
+	p, err := parse(text)
+	if err != nil {
+		return nil, err
+	}
+	return p.rules, nil
+}
+
+// parse reads HCL version 1, as Consul does. Version 2 requires line breaks that many policies lack.
+func parse(text string) (p *policyParser, err error) {
+	if len(text) > Largest {
+		return nil, fmt.Errorf("rules of %d bytes: at most %d are taken", len(text), Largest)
+	}
+	// Ignore a byte order mark and Windows line endings.
 	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		// The library takes JSON of which the end is missing.
 		if err := json.Unmarshal([]byte(text), new(any)); err != nil {
-			return nil, nil, fmt.Errorf("the JSON is not whole, or wrong: %w", err)
+			return nil, fmt.Errorf("the JSON is not whole, or wrong: %w", err)
 		}
 		text = jsonString.ReplaceAllStringFunc(text, plainEscapes)
 	}
 	if deepest(text) > depth {
-		return nil, nil, fmt.Errorf("blocks lie in more than %d others", depth)
+		return nil, fmt.Errorf("blocks lie in more than %d others", depth)
 	}
 	defer func() { // the library panics at escapes that it has let pass, such as \400
-		if p := recover(); p != nil {
-			rules, notes, err = nil, nil, fmt.Errorf("the rules cannot be read: %v", p)
+		if cause := recover(); cause != nil {
+			p, err = nil, fmt.Errorf("the rules cannot be read: %v", cause)
 		}
 	}()
 	file, err := hcl.ParseString(text)
 	if err != nil {
 		var at *parser.PosError
 		if errors.As(err, &at) {
-			return nil, nil, fmt.Errorf("line %d: %w", at.Pos.Line, at.Err)
+			return nil, fmt.Errorf("line %d: %w", at.Pos.Line, at.Err)
 		}
-		return nil, nil, err
+		return nil, err
 	}
 	list, ok := file.Node.(*ast.ObjectList)
 	if !ok {
-		return nil, nil, errors.New(`rules are blocks, like key_prefix "app/" { policy = "read" }`)
+		return nil, errors.New(`rules are blocks, like key_prefix "app/" { policy = "read" }`)
 	}
-	p := policyParser{}
+	p = &policyParser{}
 	if err := p.list(nil, list); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return p.rules, p.notes, nil
+	return p, nil
 }
 
 var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
@@ -173,9 +206,13 @@ func deepest(text string) (most int) {
 type policyParser struct {
 	rules []Rule
 	notes []string
+	// misleading is the first reason to reject the policy that does not apply to policies which are already stored.
+	misleading error
 }
 
 func (p *policyParser) list(names []string, list *ast.ObjectList) error {
+	assigned := map[string]*Rule{} // by attribute, such as operator or policy; nil if it was set to ""
+	var attributes []string
 	for _, item := range list.Items {
 		all := slices.Clone(names)
 		for _, key := range item.Keys {
@@ -183,41 +220,125 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 			if !ok {
 				return wrong(key.Pos(), "%s is no name", key.Token.Text)
 			}
+			if len(all) != 1 { // keywords are case-insensitive, but the name of a key, session or agent is not
+				name = strings.ToLower(name)
+			}
 			all = append(all, name)
 		}
-		if err := p.item(all, item.Val); err != nil {
+		if _, literal := item.Val.(*ast.LiteralType); !literal || slices.Contains(elsewhere, all[0]) {
+			if err := p.item(all, item.Val); err != nil {
+				return err
+			}
+			continue
+		}
+		rule, err := p.attribute(all, item.Val)
+		if err != nil {
 			return err
+		}
+		attribute := strings.Join(all, "\x00")
+		earlier, repeated := assigned[attribute]
+		if !repeated {
+			attributes = append(attributes, attribute)
+		} else if (earlier == nil) != (rule == nil) || rule != nil && earlier.Access != rule.Access {
+			p.reject(wrong(item.Val.Pos(), "%s is set twice with different values; keep one of them", all[len(all)-1]))
+		}
+		// The last value counts, as in HCL. A stored deny has always been enforced, and remains in force.
+		if earlier == nil || earlier.Access != Deny {
+			assigned[attribute] = rule
+		}
+	}
+	for _, attribute := range attributes {
+		if rule := assigned[attribute]; rule != nil {
+			p.add(*rule)
 		}
 	}
 	return nil
 }
 
-// item takes what stands under some names: a rule, or more names.
+func (p *policyParser) reject(err error) {
+	if p.misleading == nil {
+		p.misleading = err
+	}
+}
+
+// add appends a rule. Earlier versions applied a rule for "/a" to the key "a" as well. In Consul it does not match that
+// key, so it must not grant anything there. Operators may rely on it as a restriction, so it still restricts.
+func (p *policyParser) add(rule Rule) {
+	p.rules = append(p.rules, rule)
+	if name := strings.TrimLeft(rule.Name, "/"); rule.Resource == Key && name != rule.Name {
+		rule.Name, rule.limitOnly = name, true
+		p.rules = append(p.rules, rule)
+	}
+}
+
+// attribute reads an assignment such as operator = "read". The rule is nil for an empty operator or acl.
+func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) {
+	r, prefix, known := ResourceNamed(names[0])
+	if !known || !isAssignment(r, names) {
+		return nil, p.item(names, value) // explains the mistake
+	}
+	word, isString := stringOf(value)
+	if isString && word == "" && !r.named() {
+		return nil, nil
+	}
+	access, err := accessOf(value, r)
+	if err != nil {
+		return nil, err
+	}
+	rule := &Rule{Resource: r, Prefix: prefix, Access: access, capitalized: word != access.String()}
+	if !r.named() {
+		return rule, nil
+	}
+	rule.Name = names[1]
+	at := value.Pos()
+	if strings.Contains(rule.Name, "*") {
+		p.notes = append(p.notes, wrong(at, `"*" in %q is matched literally and is no wildcard; to match a prefix, use %v_prefix without it`, rule.Name, r).Error())
+	}
+	switch name := strings.TrimLeft(rule.Name, "/"); {
+	case r != Key || name == rule.Name:
+	case access == Deny:
+		p.notes = append(p.notes, wrong(at, "keys do not begin with a slash; unlike in Consul, this rule also denies %q", name).Error())
+	default:
+		p.reject(wrong(at, "the rule for %q matches nothing, because keys do not begin with a slash; remove the rule, or write %q if that is what you mean", rule.Name, name))
+	}
+	return rule, nil
+}
+
+// isAssignment reports whether names lead to the access level of a rule for r.
+func isAssignment(r Resource, names []string) bool {
+	if r.named() {
+		return len(names) == 3 && names[2] == "policy"
+	}
+	return len(names) == 1
+}
+
+func stringOf(value ast.Node) (string, bool) {
+	literal, ok := value.(*ast.LiteralType)
+	if !ok || literal.Token.Type != token.STRING {
+		return "", false
+	}
+	text, ok := literal.Token.Value().(string)
+	return text, ok
+}
+
+// enterpriseBlocks are the blocks in which Consul Enterprise scopes rules.
+var enterpriseBlocks = []string{"namespace", "namespace_prefix", "partition", "partition_prefix"}
+
+// item reads the block under names. For any other value it returns the reason why the value does not belong there.
 func (p *policyParser) item(names []string, value ast.Node) error {
 	at := value.Pos()
 	if slices.Contains(elsewhere, names[0]) {
 		p.notes = append(p.notes, wrong(at, "Holdfast has no %s, and the rule does nothing", names[0]).Error())
 		return nil
 	}
-	r, prefix, known := ResourceNamed(names[0])
+	r, _, known := ResourceNamed(names[0])
 	switch {
+	case slices.Contains(enterpriseBlocks, names[0]):
+		return wrong(at, "%s blocks are a Consul Enterprise feature, and Holdfast has only one namespace and one partition; move the rules that apply out of the block", names[0])
 	case !known:
 		return wrong(at, "%s is nothing that rules are about", names[0])
-	case !r.named() && len(names) == 1:
-		access, err := accessOf(value, r)
-		p.rules = append(p.rules, Rule{Resource: r, Access: access})
-		return err
-	case r.named() && len(names) == 3 && names[2] == "policy":
-		access, err := accessOf(value, r)
-		p.rules = append(p.rules, Rule{Resource: r, Name: names[1], Prefix: prefix, Access: access})
-		if strings.Contains(names[1], "*") {
-			p.notes = append(p.notes, wrong(at, "the * in %q is no wildcard: %v_prefix without it is about all that begin so", names[1], r).Error())
-		}
-		if name := strings.TrimLeft(names[1], "/"); r == Key && name != names[1] {
-			// Whoever asks for /a gets a. Only keys of the first release may begin with a slash.
-			p.rules = append(p.rules, Rule{Resource: r, Name: name, Prefix: prefix, Access: access})
-			p.notes = append(p.notes, wrong(at, "keys do not begin with a slash: the rule counts for %q", name).Error())
-		}
+	case isAssignment(r, names):
+		_, err := accessOf(value, r) // fails, because the value is a block or a list
 		return err
 	case !r.named() || len(names) > 2:
 		return wrong(at, "%s is no part of a rule about %s", names[len(names)-1], names[0])
@@ -267,9 +388,9 @@ func AccessNamed(name string) (Access, bool) {
 
 // accessOf reads what a rule gives.
 func accessOf(value ast.Node, r Resource) (Access, error) {
-	if literal, ok := value.(*ast.LiteralType); ok && literal.Token.Type == token.STRING {
+	if word, ok := stringOf(value); ok {
 		for access := Deny; int(access) < len(accessNames); access++ {
-			if literal.Token.Value() == access.String() && (access != List || r == Key) {
+			if strings.ToLower(word) == access.String() && (access != List || r == Key) {
 				return access, nil
 			}
 		}
