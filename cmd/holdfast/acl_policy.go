@@ -56,7 +56,7 @@ func newPolicyRead() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return conn.line(cmd, p, "%s", p.Rules)
+			return conn.lineTo(dataOutput(cmd), p, "%s", p.Rules)
 		},
 	}
 	conn.add(cmd)

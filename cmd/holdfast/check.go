@@ -90,7 +90,7 @@ func check(ctx context.Context, dir string, errs io.Writer) (checkReport, error)
 	shown := false
 	defer func() {
 		if shown {
-			_, _ = fmt.Fprint(errs, "\r\x1b[K")
+			drawStatusLine(errs, "")
 		}
 	}()
 	for {
@@ -102,7 +102,7 @@ func check(ctx context.Context, dir string, errs io.Writer) (checkReport, error)
 		case <-tick.C:
 			if took := time.Since(begin); took > checkQuiet && isTerminal(errs) {
 				shown = true
-				_, _ = fmt.Fprintf(errs, "\rchecking %s for %s\x1b[K", printable(dir), units.Span(took))
+				drawStatusLine(errs, fmt.Sprintf("checking %s for %s", dir, units.Span(took)))
 			}
 		}
 	}

@@ -18,6 +18,8 @@ import (
 	"golang.org/x/term"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/holdfast-db/holdfast/internal/termsafe"
 )
 
 // descriptorPath matches the names of what the shell has opened for the program. A file behind one is not ours to replace.
@@ -29,7 +31,7 @@ var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/
 func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (told io.Writer, err error) {
 	stdout := cmd.OutOrStdout()
 	if path == "-" {
-		return cmd.ErrOrStderr(), buffered(stdout, write)
+		return cmd.ErrOrStderr(), buffered(dataOutput(cmd), write)
 	}
 	if path == "" {
 		return stdout, refuse("name a file, or - for standard output", "the name of the file is empty")
@@ -38,9 +40,9 @@ func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
 		return stdout, replaceFile(path, write)
 	}
-	if out, ok := stdout.(*os.File); ok {
+	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
-			return cmd.ErrOrStderr(), buffered(stdout, write)
+			return cmd.ErrOrStderr(), buffered(dataOutput(cmd), write)
 		}
 	}
 	how := os.O_WRONLY

@@ -117,13 +117,13 @@ only the keys.`,
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
-			switch w := cmd.OutOrStdout(); {
+			switch w := dataOutput(cmd); {
 			case err != nil && reads.rev > 0:
 				return refuse("holdfast kv history KEY shows when it did", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
 			case err != nil:
 				return refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist: %w", args[0], err)
 			case conn.json:
-				return writeJSON(w, entryOf(rec))
+				return writeJSON(cmd.OutOrStdout(), entryOf(rec))
 			case raw:
 				_, err = w.Write(rec.Value)
 				return err
@@ -222,7 +222,7 @@ func printKeys(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix, s
 		}
 		return writeJSON(cmd.OutOrStdout(), keys)
 	}
-	return buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+	return buffered(dataOutput(cmd), func(w io.Writer) error {
 		for _, k := range keys {
 			if _, err := fmt.Fprintln(w, k); err != nil {
 				return err
@@ -247,7 +247,7 @@ func printRecords(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix
 	if conn.json {
 		return writeJSON(cmd.OutOrStdout(), entriesOf(records))
 	}
-	return buffered(cmd.OutOrStdout(), func(w io.Writer) error { return print(w, records) })
+	return buffered(dataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }
 
 // writeReport is what a write came to, for programs.

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/termsafe"
 )
 
 // lockKillAfter is how long the command may take to end once the lock is lost.
@@ -130,7 +131,8 @@ func twice(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
 // runLocked runs a command under a lock, and gives the lock back.
 func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
 	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
-	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+	// The child is the user's own program, and may use the terminal.
+	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
 	child.Env = append(os.Environ(),
 		"HOLDFAST_LOCK_KEY="+l.Key, "HOLDFAST_LOCK_SESSION="+l.Session, fmt.Sprint("HOLDFAST_LOCK_FENCE=", l.Fence))
 	// Who ends a script means what it has started, too: it would go on beside the next holder.

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/termsafe"
 	"github.com/holdfast-db/holdfast/internal/units"
 )
 
@@ -51,6 +52,10 @@ type runner func(ctx context.Context, cfg agentConfig) error
 // execute runs one command line and returns its exit status. A failure is one
 // line on stderr that names the cause and the remedy, or with --json an object.
 func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run runner) int {
+	// All output is escaped, because any message may quote a user's text. See dataOutput for the exception.
+	safeOut, safeErrs := termsafe.NewWriter(out), termsafe.NewWriter(errs)
+	defer func() { _, _ = safeOut.Flush(), safeErrs.Flush() }()
+	out, errs = safeOut, safeErrs
 	root := newRoot(run)
 	root.SetArgs(args)
 	root.SetIn(in)

@@ -8,7 +8,10 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"github.com/holdfast-db/holdfast/internal/termsafe"
 )
 
 // writeJSON prints v for programs, on several lines for those who read along.
@@ -39,15 +42,30 @@ func table(w io.Writer, rows [][]string) error {
 // printable keeps a cell on its line and control characters off the terminal.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
+		if termsafe.IsControl(r) {
 			return '?'
 		}
 		return r
 	}, s)
 }
 
+// dataOutput returns standard output for keys, values and files, which must reach a pipe or a file byte for byte. On a
+// terminal they are escaped like all other output.
+func dataOutput(cmd *cobra.Command) io.Writer {
+	w := cmd.OutOrStdout()
+	if isTerminal(w) {
+		return w
+	}
+	return termsafe.Unwrap(w)
+}
+
+// drawStatusLine replaces the current line of the terminal w with text.
+func drawStatusLine(w io.Writer, text string) {
+	_, _ = fmt.Fprintf(termsafe.Unwrap(w), "\r%s\x1b[K", printable(text))
+}
+
 // isTerminal reports whether a person sees what is written to w.
 func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := termsafe.Unwrap(w).(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }

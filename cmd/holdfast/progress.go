@@ -53,7 +53,7 @@ func (p *progress) show(t transfer) {
 		return
 	}
 	p.shown, p.visible = now, true
-	_, _ = fmt.Fprintf(p.w, "\r%s\x1b[K", t.line(now.Sub(p.begin)))
+	drawStatusLine(p.w, t.line(now.Sub(p.begin)))
 }
 
 // clear takes the line away, so that other output can follow.
@@ -61,7 +61,7 @@ func (p *progress) clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.visible {
-		_, _ = fmt.Fprint(p.w, "\r\x1b[K")
+		drawStatusLine(p.w, "")
 		p.visible = false
 	}
 }
