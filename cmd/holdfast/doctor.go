@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -90,11 +92,13 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	if err != nil {
 		return e, err
 	}
-	encrypted := func(address string) bool { return strings.HasPrefix(address, "https") }
+	token, err := f.secret()
+	if err != nil {
+		return e, err
+	}
 	dial := func(address string) (*client.Client, error) {
-		// Who asks by TLS does not want the token sent without.
-		if all := given.Addresses(); !encrypted(address) && !slices.Contains(all, address) && slices.ContainsFunc(all, encrypted) {
-			return nil, errors.New("it advertises a port without TLS")
+		if err := checkMemberAddress(address, given.Addresses(), token != ""); err != nil {
+			return nil, err
 		}
 		conn := f.connectFlags
 		conn.addresses, conn.dialTimeout = []string{address}, f.timeout
@@ -104,6 +108,34 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	e.cluster = doctor.Examine(cmd.Context(), given.Addresses(), dial, f.timeout)
 	e.findings = doctor.Diagnose(e.host, e.cluster)
 	return e, cmd.Context().Err()
+}
+
+// checkMemberAddress rejects a member's advertised address if it is less protected than the addresses that the user gave.
+// A user who connects with TLS, or only to this host, has not agreed to send a token over the network in plain text.
+func checkMemberAddress(address string, given []string, hasToken bool) error {
+	encrypted := func(address string) bool { return strings.HasPrefix(address, "https") }
+	remote := func(address string) bool { return !isOnThisHost(address) }
+	switch {
+	case encrypted(address) || slices.Contains(given, address):
+		return nil
+	case slices.ContainsFunc(given, encrypted):
+		return errors.New("it advertises a port without TLS")
+	case hasToken && remote(address) && !slices.ContainsFunc(given, remote):
+		return errors.New("it advertises a port without TLS, so the token was not sent; name its address with --http-addr to examine it")
+	}
+	return nil
+}
+
+// isOnThisHost reports whether address is a Unix socket or a loopback address.
+func isOnThisHost(address string) bool {
+	if strings.HasPrefix(address, unixScheme) {
+		return true
+	}
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	u, err := url.Parse(address)
+	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }
 
 func hostSettings(cfg agentConfig) *doctor.Settings {
