@@ -156,7 +156,10 @@ func (r *run) retry(ctx context.Context, do func() error) error {
 			r.stop()
 			return context.Canceled
 		}
-		err := do()
+		err := r.checkAuthor(ctx)
+		if err == nil {
+			err = do()
+		}
 		if err == nil || move.Final(err) || ctx.Err() != nil {
 			return err
 		}
@@ -168,6 +171,21 @@ func (r *run) retry(ctx context.Context, do func() error) error {
 			return err
 		}
 	}
+}
+
+// checkAuthor fails if the token that started the job has expired or was deleted. Calls to this cluster check that
+// themselves, but a job between two other stores makes none.
+func (r *run) checkAuthor(ctx context.Context) error {
+	author := r.record.Author
+	if author.Accessor == (command.UUID{}) { // the job was started without ACLs
+		return nil
+	}
+	who := r.m.Server(author).Who
+	if who == nil {
+		return nil
+	}
+	_, err := who(ctx)
+	return err
 }
 
 func (r *run) lapsed() bool {
