@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +30,7 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, f
 		if len(at.Lineage) > 0 {
 			if lineage, err := v.LineageAt(at.Revision); err != nil {
 				return err
-			} else if !bytes.Equal(lineage[:], at.Lineage) {
+			} else if !bytes.Equal(blinded(lineage), at.Lineage) && !bytes.Equal(lineage[:], at.Lineage) {
 				return command.ErrCompacted.With("revision %d is of another past: the cluster was put back to a backup", at.Revision)
 			}
 		}
@@ -43,7 +45,21 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, f
 // sealed is a position with its lineage.
 func sealed(v command.View, at command.Position) (Position, error) {
 	lineage, err := v.LineageAt(at.Revision)
-	return Position{at, lineage[:]}, err
+	if err != nil {
+		return Position{}, err
+	}
+	members, err := v.Members()
+	if slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
+		return Position{at, lineage[:]}, err // an older member would take a blinded lineage for another history
+	}
+	return Position{at, blinded(lineage)}, err
+}
+
+// blinded returns a hash that identifies a lineage to clients. The lineage itself covers keys outside of a client's scope,
+// and two consecutive ones would confirm a guessed value. The next lineage cannot be computed from a blinded one.
+func blinded(lineage command.Lineage) []byte {
+	sum := sha256.Sum256(append([]byte("holdfast transfer position\x00"), lineage[:]...))
+	return sum[:len(lineage)]
 }
 
 func (c *call) position(ctx context.Context, look Look) (at Position, err error) {
