@@ -278,6 +278,9 @@ func (f agentFlags) check() (agentConfig, error) {
 		if c.AuditLog, err = filepath.Abs(c.AuditLog); err != nil {
 			return c, refuse("give an absolute path", "--audit-log %s cannot be resolved: %w", c.AuditLog, err)
 		}
+		if isDir(c.AuditLog) {
+			return c, refuse("name a file in it, such as "+filepath.Join(c.AuditLog, "audit.log"), "--audit-log %s is a directory", c.AuditLog)
+		}
 		if dir := filepath.Dir(c.AuditLog); !isDir(dir) {
 			return c, refuse("make the directory, or name another file", "--audit-log: there is no directory %s", dir)
 		}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"gopkg.in/natefinch/lumberjack.v2"
@@ -105,10 +106,27 @@ func (r *nodeRun) followTokens() {
 	}
 }
 
-// auditLog opens the file at the first line. It is begun anew, and the one before kept beside it, at 100 MB.
+// auditLog returns the writer for the audit log at path, or nil if path is empty. The file is opened at the first write
+// and rotated at 100 MB.
 func auditLog(path string) io.Writer {
 	if path == "" {
 		return nil
 	}
-	return &lumberjack.Logger{Filename: path, MaxBackups: 10}
+	return auditFile{&lumberjack.Logger{Filename: path, MaxBackups: 10}}
+}
+
+// auditFile only rotates regular files. lumberjack renames whatever it cannot open for writing, even a directory.
+type auditFile struct{ rotated *lumberjack.Logger }
+
+func (a auditFile) Write(line []byte) (int, error) {
+	if info, err := os.Stat(a.rotated.Filename); err != nil || info.Mode().IsRegular() {
+		return a.rotated.Write(line)
+	}
+	// This fails for a directory, and for a named pipe without a reader.
+	f, err := os.OpenFile(a.rotated.Filename, os.O_WRONLY|os.O_APPEND|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return 0, err
+	}
+	n, err := f.Write(line)
+	return n, errors.Join(err, f.Close())
 }
