@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -111,6 +112,12 @@ func (c *Client) Tokens(ctx context.Context, opts ...ReadOption) (all []Token, m
 func (c *Client) Token(ctx context.Context, accessor string, opts ...ReadOption) (t Token, meta Meta, err error) {
 	meta, err = c.ask(ctx, read(opts).request("/v1/acl/token/"+accessor), &t)
 	return t, meta, err
+}
+
+// TokenBySecret returns the token that has the given secret. It needs acl = "read". Only a hash of the secret is sent, so
+// the lookup does not count as a use of that token, and it works for a token that is bound to another site or address.
+func (c *Client) TokenBySecret(ctx context.Context, secret string, opts ...ReadOption) (Token, Meta, error) {
+	return c.Token(ctx, fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(secret))), opts...)
 }
 
 // ErrChanged says that what was to be changed is not as the ModifyIndex that was given: somebody else was faster.

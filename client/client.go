@@ -211,6 +211,9 @@ type Meta struct {
 	// FreshAsOf is, when the staleness is not known, the last wall-clock
 	// moment at which the state was certified; zero when never.
 	FreshAsOf time.Time
+	// Filtered reports that results were left out because the token may not read them. As in Consul, it is never set
+	// for a request without a token.
+	Filtered bool
 	// KnownLeader: the answering node knows a leader.
 	KnownLeader bool
 	// LastContact is the time since the answering node heard from the leader.

@@ -33,6 +33,8 @@ func parseFields(s server, fields multiplex.Fields) (a answer) {
 			m.Site = value
 		case "X-Consul-Knownleader":
 			m.KnownLeader = value == "true"
+		case "X-Consul-Results-Filtered-By-Acls":
+			m.Filtered = value == "true"
 		case "X-Consul-Lastcontact":
 			m.LastContact = time.Duration(number(value)) * time.Millisecond
 		case "X-Holdfast-Staleness":

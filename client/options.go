@@ -52,6 +52,12 @@ func AtRevision(n uint64, wait time.Duration) ReadOption {
 	return func(o *readOptions) { o.await("rev", n, wait) }
 }
 
+// Partial lets Export return only the keys that the token may read. Without it, Export fails with command.ErrForbidden
+// if it would leave out a key.
+func Partial() ReadOption {
+	return func(o *readOptions) { o.query.Set("partial", "") }
+}
+
 // await asks for a revision that may be still to come.
 func (o *readOptions) await(parameter string, n uint64, wait time.Duration) {
 	o.query.Set(parameter, strconv.FormatUint(n, 10))

@@ -109,7 +109,8 @@ func (x *exchange) readACL(what string, into any) error {
 	if len(body) == 0 { // as of a file that is not there: nothing is to be taken for the wish to have nothing
 		return badRequest(what + " decoding failed: EOF")
 	}
-	if err := decode(body, into); err != nil {
+	// An unknown field is usually a misspelled restriction, such as Site or TTL. Ignoring it would grant too much.
+	if err := decodeStrictly(body, into); err != nil {
 		return badRequest(what + " decoding failed: " + err.Error())
 	}
 	var r struct{ Description string }

@@ -91,6 +91,11 @@ type tokenRequest struct {
 	ExpirationTTL                                        ttl
 	ExpirationTime                                       *time.Time
 	Namespace, Partition                                 string
+	// Rules belongs to Consul's legacy tokens, and must be empty.
+	Rules string
+	// The remaining fields are ignored. Clients send them back when they update a token that they have read.
+	CreateIndex, ModifyIndex, CreateTime, Hash, LastUsed, LastAddress json.RawMessage
+	Name, Legacy, AuthMethod, AuthMethodNamespace                     json.RawMessage
 }
 
 // ttl is a duration as clients write it: text, or a number of nanoseconds.
@@ -119,6 +124,12 @@ func (r *tokenRequest) apply(v command.View, t *acl.Token, now time.Time) (err e
 	}
 	if !defaultScope(r.Partition) {
 		return foreignScope("Partition", r.Partition)
+	}
+	if r.Rules != "" {
+		return badRequest("Invalid token: a token cannot have Rules").advise("put the rules in a policy, and name it in Policies")
+	}
+	if slices.Contains(r.Sites, "") {
+		return badRequest("Invalid Sites: a site name is empty")
 	}
 	if t.Policies, err = policyIDs(v, r.Policies); err != nil {
 		return err
@@ -241,7 +252,23 @@ func (x *exchange) replyToken(v command.View, t *acl.Token, secret string) (any,
 	return &r, errors.Join(err, r.readUse(v))
 }
 
-// getToken is GET /v1/acl/token/ID. Everybody may see the own one.
+// bySecretHash precedes the SHA-256 hash of a secret where GET /v1/acl/token expects an accessor. It lets an operator
+// identify a leaked secret without using it.
+const bySecretHash = "sha256:"
+
+// unexpiredToken returns the token that find returns for id. An expired token is not found, although it may still be stored.
+func unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, error), id string) (*acl.Token, error) {
+	t, err := find(v, id)
+	if err == nil && !t.Expires.IsZero() && !t.Expires.After(time.Now()) {
+		err = acl.ErrNotFound
+	}
+	if err != nil {
+		return nil, notFound("token", err)
+	}
+	return t, nil
+}
+
+// getToken is GET /v1/acl/token/ID. Every token may read itself.
 func (s *Server) getToken(x *exchange) {
 	accessor := strings.ToLower(x.named())
 	own := accessor == "self" || accessor == x.guard.who().Accessor
@@ -251,10 +278,15 @@ func (s *Server) getToken(x *exchange) {
 		x.fail(err)
 		return
 	}
+	find := acl.TokenByAccessor
+	id, byHash := strings.CutPrefix(accessor, bySecretHash)
+	if byHash {
+		find = acl.TokenBySecret
+	}
 	x.replyACL(func(v command.View) (any, error) {
-		t, err := acl.TokenByAccessor(v, accessor)
+		t, err := unexpiredToken(v, find, id)
 		if err != nil {
-			return nil, notFound("token", err)
+			return nil, err
 		}
 		return x.replyToken(v, t, x.secret())
 	})
@@ -355,8 +387,8 @@ func (s *Server) putToken(x *exchange) {
 	at, err := x.changeACL(x.node, func(v command.View) (c *command.SettingsChange, err error) {
 		var old *acl.Token
 		if accessor != "" {
-			if old, err = acl.TokenByAccessor(v, accessor); err != nil {
-				return nil, notFound("token", err)
+			if old, err = unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {
+				return nil, err
 			}
 			if err = x.asKnown(old.Modify); err != nil {
 				return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/termsafe"
 )
 
 // auditEntry is a line of the audit log: who asked for what, and what came of it. It has no query, which may have a
@@ -27,6 +28,8 @@ type auditEntry struct {
 	// Login: the token was used for the first time since the node started, or asked who it is.
 	Login  bool         `json:"login,omitempty"`
 	Object *auditObject `json:"object,omitempty"`
+	// Changes has the old and new values of what a successful request changed.
+	Changes []auditChange `json:"changes,omitempty"`
 }
 
 // auditObject is the token, policy or role that a request has made or changed.
@@ -59,7 +62,10 @@ func (x *exchange) audit(rt *route) {
 	if status != nethttp.StatusOK {
 		e.Path = x.failedPath()
 	} else {
-		e.Object = x.object
+		if strings.Contains(strings.ToLower(e.Path), "/"+bySecretHash) {
+			e.Path = x.failedPath()
+		}
+		e.Object, e.Changes = x.object, x.changes
 	}
 	if client.IsValid() {
 		e.Client = client.String()
@@ -71,7 +77,7 @@ func (x *exchange) audit(rt *route) {
 	}
 	line, err := json.Marshal(&e)
 	if err == nil {
-		_, err = x.s.cfg.Audit.Write(append(line, '\n'))
+		_, err = x.s.cfg.Audit.Write(append(termsafe.Append(nil, line), '\n'))
 	}
 	if err != nil {
 		x.s.log.Error("the audit log cannot be written", "error", err)

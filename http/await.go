@@ -83,7 +83,11 @@ func (s *Server) getApplied(x *exchange) {
 		x.fail(err)
 		return
 	}
-	a, err := s.awaitSite(x.r.Context(), site, index, wait)
+	var a siteApplied
+	err = x.whileAuthorized(x.r.Context(), func(ctx context.Context) (err error) {
+		a, err = s.awaitSite(ctx, site, index, wait)
+		return err
+	})
 	st := x.node.Status()
 	x.statusHeaders(&st)
 	if err != nil {

@@ -155,6 +155,9 @@ func valueTooLarge(key, sizes string) error {
 
 // brokenBody says why a body could not be read to its end.
 func (x *exchange) brokenBody(err error) error {
+	if p, ok := errors.AsType[*problem](err); ok { // the token was revoked
+		return p
+	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return &problem{
 			status: nethttp.StatusRequestTimeout, code: codeStalled,

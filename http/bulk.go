@@ -163,7 +163,7 @@ func (up *upload) read(prefix string) error {
 		group, bytes = nil, 0
 	}
 	cfg := &up.x.s.cfg
-	rr := newRecordReader(up.x.r.Body, cfg.MaxRecord, func() {
+	rr := newRecordReader(up.x.uploadBody(), cfg.MaxRecord, func() {
 		hand()
 		up.x.extendReadDeadline(cfg.BodyTimeout)
 	})
@@ -432,6 +432,10 @@ func (s *Server) getBulk(x *exchange) {
 	}
 	if past > 0 {
 		revision = past
+	}
+	if err := x.checkExport(prefix, revision); err != nil {
+		x.failRead(&info, err)
+		return
 	}
 	x.readHeaders(&info, max(revision, 1))
 	out := export{x: x, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}

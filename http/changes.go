@@ -172,6 +172,9 @@ func (s *Server) getHistory(x *exchange) {
 // in order, index by index.
 func (s *Server) getChanges(x *exchange) {
 	prefix := x.named()
+	if !x.mayReadTree(prefix) { // a hidden key may have been deleted, or may be written later
+		x.markFiltered()
+	}
 	if x.wantsFeed() {
 		s.getFeed(x, prefix)
 		return

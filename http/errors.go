@@ -156,6 +156,9 @@ func explain(err error) (p *problem, known bool) {
 	if errors.As(err, &e) {
 		if r, ok := table[e.Code]; ok {
 			p = &problem{status: r.status, code: e.Code, text: e.Error(), hint: e.Hint}
+			if e.Code == command.ErrWrongCertificate.Code { // the error's own hint is for a node that tries to join
+				p.hint = "use a node that has a voter's certificate"
+			}
 			switch {
 			case r.bare:
 				p.text = e.Message

@@ -57,9 +57,10 @@ type exchange struct {
 
 	// lateStatus is that of a failure that came after the reply had begun with 200.
 	lateStatus int
-	// login and object are for the audit log: see auditEntry.
-	login  bool
-	object *auditObject
+	// login, object and changes are for the audit log: see auditEntry.
+	login   bool
+	object  *auditObject
+	changes []auditChange
 
 	// ownGuard is what guard points to, so that it is pooled too.
 	ownGuard guard
@@ -218,7 +219,7 @@ func (x *exchange) release() {
 	}
 	x.s, x.node, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.object, x.id, x.span = false, nil, "", nil
-	x.ownGuard = guard{}
+	x.ownGuard, x.changes = guard{}, nil
 	x.read.clear()
 	x.known, x.pending, x.indenter, x.lateStatus = 0, pending{}, nil, 0
 	if x.q.given != 0 {

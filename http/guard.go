@@ -27,6 +27,8 @@ type guard struct {
 	found atomic.Pointer[acl.Identity]
 	// admitted is found once that is known to hold at this site and from the client's address.
 	admitted atomic.Pointer[acl.Identity]
+	// route is the rule of the request's route, once the token has passed it. It is checked again when tokens change.
+	route rule
 }
 
 // who is the client, as it was found last.
@@ -90,12 +92,15 @@ func (x *exchange) authorize(rt *route) error {
 	if root := g.who().Root; root != "" {
 		x.node = rooted{g, root}
 	}
+	g.route = rt.rule
 	return g.mayEnter(rt)
 }
 
-// mayEnter judges by the rule of a route.
-func (g *guard) mayEnter(rt *route) error {
-	switch rt.rule {
+// mayEnter checks the rule of a route.
+func (g *guard) mayEnter(rt *route) error { return g.satisfies(rt.rule) }
+
+func (g *guard) satisfies(r rule) error {
+	switch r {
 	case ruleData:
 		return nil
 	case ruleToken:
@@ -104,7 +109,7 @@ func (g *guard) mayEnter(rt *route) error {
 		}
 		return g.need(acl.Read, acl.Agent, g.Node.Status().Name)
 	}
-	need, ok := needs[rt.rule]
+	need, ok := needs[r]
 	if !ok {
 		return g.refuse("", "", nil, "")
 	}
@@ -129,7 +134,7 @@ func (x *exchange) secret() string {
 // current reports whether the client was admitted, and its token has neither ended nor can have changed since.
 func (g *guard) current() bool {
 	who := g.admitted.Load()
-	return who != nil && who.Changed == g.Node.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
+	return who != nil && who == g.who() && who.Changed == g.Node.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
 }
 
 // identify finds who asks, anew when tokens may have changed since.
@@ -167,6 +172,11 @@ func (g *guard) identify() error {
 	g.found.Store(who)
 	if err := g.holdsHere(who.Token); err != nil {
 		return err
+	}
+	if g.route != ruleNone {
+		if err := g.satisfies(g.route); err != nil {
+			return err
+		}
 	}
 	g.admitted.Store(who)
 	return nil
@@ -317,7 +327,10 @@ func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result,
 func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 	switch c := c.(type) {
 	case *command.Put:
-		return g.need(acl.Write, acl.Key, c.Key)
+		if err := g.need(acl.Write, acl.Key, c.Key); err != nil || c.Mode != command.PutAcquire {
+			return err
+		}
+		return g.mayLockWith(ctx, c.Session)
 	case *command.Delete:
 		return g.need(acl.Write, acl.Key, c.Key)
 	case *command.DeleteTree:
@@ -331,7 +344,12 @@ func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
 		return nil
 	case *command.Txn:
 		for i := range c.Ops {
-			if err := g.mayOperate(&c.Ops[i]); err != nil {
+			op := &c.Ops[i]
+			err := g.mayOperate(op)
+			if err == nil && op.Verb == command.VerbLock {
+				err = g.mayLockWith(ctx, op.Session)
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -373,9 +391,35 @@ func (g *guard) mayOperate(op *command.TxnOp) error {
 	return g.need(access, acl.Key, op.Key)
 }
 
-// mayUseSession judges by the node that a session is of. One that is not there is nobody's.
+// mayUseSession checks write access to the node of a session. A session that does not exist needs none.
 func (g *guard) mayUseSession(ctx context.Context, id string) error {
-	node, foreign := "", false
+	node, foreign, err := g.findSession(ctx, id)
+	switch {
+	case err != nil:
+		return err
+	case foreign:
+		return command.ErrSessionNotFound.With("this token has none of the id")
+	case node == "":
+		return nil
+	}
+	return g.need(acl.Write, acl.Session, node)
+}
+
+// mayLockWith rejects a lock with a session from outside of the token's root, as if the session did not exist.
+func (g *guard) mayLockWith(ctx context.Context, id string) error {
+	if g.who().Root == "" {
+		return nil
+	}
+	_, foreign, err := g.findSession(ctx, id)
+	if err == nil && foreign {
+		err = command.ErrInvalidSession
+	}
+	return err
+}
+
+// findSession returns the node of a session, or "" if there is no such session. foreign reports whether the session
+// belongs to another root than the token's.
+func (g *guard) findSession(ctx context.Context, id string) (node string, foreign bool, err error) {
 	look := func(mode command.ReadMode) error {
 		_, err := g.Node.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) error {
 			s, err := v.Session(id)
@@ -386,20 +430,14 @@ func (g *guard) mayUseSession(ctx context.Context, id string) error {
 		})
 		return err
 	}
-	err := look(command.ReadStale)
+	err = look(command.ReadStale)
 	if errors.Is(err, command.ErrSessionNotFound) { // it may be too new for this copy
 		err = look(command.ReadConsistent)
 	}
-	if err != nil && !errors.Is(err, command.ErrSessionNotFound) {
-		return err
+	if errors.Is(err, command.ErrSessionNotFound) {
+		err = nil
 	}
-	if foreign {
-		return command.ErrSessionNotFound.With("this token has none of the id")
-	}
-	if node == "" {
-		return nil
-	}
-	return g.need(acl.Write, acl.Session, node)
+	return node, foreign, err
 }
 
 // knowsSession reports whether a session is of the store that the token sees.
@@ -418,10 +456,29 @@ func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, e
 
 // Read implements Node. A read may wait for minutes, so it is made again if the token may have changed meanwhile.
 func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
-	info, err := g.read(ctx, o, fn)
-	if err == nil && !g.current() {
-		return g.read(ctx, o, fn)
+	if err := g.identify(); err != nil {
+		return command.ReadInfo{}, err
 	}
+	before, read := g.who(), (*guard).read
+	if o.Wait > 0 && o.MinRevision > 0 && o.MinRevision > g.Node.Status().Revision {
+		read = (*guard).readFuture
+	}
+	info, err := read(g, ctx, o, fn)
+	if err == nil && (!g.current() || g.who() != before) { // another goroutine may have refreshed the identity
+		info, err = g.read(ctx, o, fn)
+	}
+	if errors.Is(err, command.ErrDamaged) && !g.x.seesEverything() {
+		err = command.ErrDamaged.With("%s", redactedProblem) // the details name the affected keys
+	}
+	return info, err
+}
+
+// readFuture is read for a revision that this node has not applied yet. The wait ends if the token is revoked.
+func (g *guard) readFuture(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (info command.ReadInfo, err error) {
+	err = g.x.whileAuthorized(ctx, func(ctx context.Context) (err error) {
+		info, err = g.read(ctx, o, fn)
+		return err
+	})
 	return info, err
 }
 

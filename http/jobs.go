@@ -72,17 +72,64 @@ func jobHandler(answer func(*jobRequest) (any, error)) func(*Server, *exchange) 
 	}
 }
 
-func (r *jobRequest) list() (any, error)       { return r.jobs.List(r.ctx) }
-func (r *jobRequest) get() (any, error)        { return r.jobs.Get(r.ctx, r.id) }
-func (r *jobRequest) pause() (any, error)      { return r.jobs.Pause(r.ctx, r.id) }
-func (r *jobRequest) switchOver() (any, error) { return r.jobs.Switch(r.ctx, r.id) }
+func (r *jobRequest) list() (any, error) {
+	jobs, err := r.jobs.List(r.ctx)
+	for i := range jobs {
+		jobs[i] = r.x.visibleJob(jobs[i])
+	}
+	return jobs, err
+}
+
+func (r *jobRequest) get() (any, error) {
+	job, err := r.jobs.Get(r.ctx, r.id)
+	return r.x.visibleJob(job), err
+}
+
+func (r *jobRequest) pause() (any, error)      { return r.changeState(r.jobs.Pause) }
+func (r *jobRequest) switchOver() (any, error) { return r.changeState(r.jobs.Switch) }
+
+// changeState applies change to the job, and records its old and new state in the audit log.
+func (r *jobRequest) changeState(change func(ctx context.Context, id string) (command.Job, error)) (any, error) {
+	before := r.jobForAudit()
+	job, err := change(r.ctx, r.id)
+	r.x.noteChange("state of job "+r.id, before.State, job.State)
+	return r.x.visibleJob(job), err
+}
+
+// jobForAudit returns the job before a change. If the job cannot be read, the change itself reports the error.
+func (r *jobRequest) jobForAudit() (job command.Job) {
+	if r.x.auditing() {
+		job, _ = r.jobs.Get(r.ctx, r.id)
+	}
+	return job
+}
 
 func (r *jobRequest) results() (any, error) {
+	if !r.x.mayReadTree("") { // Results checks this too, but its error names the job's prefix
+		job, err := r.jobs.Get(r.ctx, r.id)
+		if err != nil {
+			return nil, err
+		}
+		if !r.x.mayReadJob(&job) {
+			return nil, move.Forbidden("the token may not read all keys of job %s", r.id)
+		}
+	}
 	return r.jobs.Results(r.ctx, r.by, r.id, r.x.q.get(paramAfter))
 }
 
 func (r *jobRequest) end() (any, error) {
+	r.x.noteChange("job", auditedJob(r.jobForAudit()), nil)
 	return true, r.jobs.End(r.ctx, r.by, r.id, r.x.q.has(paramForce) && r.x.q.get(paramForce) != "false")
+}
+
+// auditedJob describes a job in the audit log, without its list of keys and its CA certificates.
+func auditedJob(job command.Job) any {
+	return struct {
+		ID       string
+		Kind     command.JobKind
+		Mode     command.SendMode `json:",omitempty"`
+		From, To string
+	}{job.ID, job.Kind, job.Mode, job.From.String(), fmt.Sprint(job.To)}
 }
 
 func (r *jobRequest) create() (any, error) {
@@ -95,6 +142,7 @@ func (r *jobRequest) create() (any, error) {
 	}
 	job, err := r.jobs.Create(r.ctx, r.by, spec)
 	r.x.object = &auditObject{ID: job.ID, Name: fmt.Sprintf("%s from %v to %v", job.Kind, job.From, job.To)}
+	r.x.noteChange("job", nil, auditedJob(job))
 	return job, err
 }
 
@@ -103,7 +151,9 @@ func (r *jobRequest) resume() (any, error) {
 	if err := r.decode(&renewed); err != nil {
 		return nil, err
 	}
-	return r.jobs.Resume(r.ctx, r.by, r.id, renewed)
+	return r.changeState(func(ctx context.Context, id string) (command.Job, error) {
+		return r.jobs.Resume(ctx, r.by, id, renewed)
+	})
 }
 
 // decode reads the body, if there is one.

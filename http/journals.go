@@ -114,7 +114,8 @@ func (s *Server) getJournalBase(x *exchange) {
 }
 
 func (s *Server) getJournals(x *exchange) {
-	x.replyOrFail(s.cfg.Backups.Journals(x.r.Context()))
+	journals, err := s.cfg.Backups.Journals(x.r.Context())
+	x.replyOrFail(x.visibleJournals(journals), err)
 }
 
 // namedJournal is the journal that the path names, which is not the cluster's own.
@@ -172,7 +173,10 @@ func (x *exchange) knowsJournals(names []string) error {
 	return err
 }
 
-func (s *Server) getBackup(x *exchange) { x.replyOrFail(s.cfg.Backups.Backup(x.r.Context())) }
+func (s *Server) getBackup(x *exchange) {
+	backup, err := s.cfg.Backups.Backup(x.r.Context())
+	x.replyOrFail(x.visibleBackup(backup), err)
+}
 
 func (s *Server) putBackup(x *exchange) {
 	var settings command.BackupSettings
@@ -196,7 +200,9 @@ func (s *Server) deleteBackup(x *exchange) {
 // acknowledgeLosses is DELETE /v1/backup/losses/NAME. Without a name it acknowledges those of all sources.
 func (s *Server) acknowledgeLosses(x *exchange) {
 	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.named())
+	losses = x.visibleLosses(losses)
 	for i := range losses {
+		x.noteChange("unacknowledged loss of coverage", losses[i].Describe(), nil)
 		x.logOrder("acknowledged a loss of coverage", "lost", losses[i].Describe())
 	}
 	x.replyOrFail(losses, err)

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"errors"
 	nethttp "net/http"
 	"strconv"
@@ -120,6 +121,9 @@ func (s *Server) getKey(x *exchange) {
 	tag := x.readHeaders(&info, max(x.read.index, 1))
 	if x.read.found && !listing {
 		x.setHeader("Etag", tag)
+	}
+	if listing && x.guard != nil {
+		x.markHiddenKeys(key, cmp.Or(x.read.past, info.Revision))
 	}
 	if x.read.more {
 		x.setHeader("X-Holdfast-More", "true")

@@ -60,6 +60,7 @@ func (s *Server) getLocks(x *exchange) {
 		return
 	}
 	x.readHeaders(&info, max(info.Revision, 1))
+	x.markHiddenKeys(prefix, info.Revision)
 	x.replyValue(&answer)
 }
 

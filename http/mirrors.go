@@ -24,7 +24,7 @@ func (s *Server) getMirrors(x *exchange) {
 	}
 	list := make([]command.MirrorStatus, len(all))
 	for i := range all {
-		list[i] = all[i].Status()
+		list[i] = x.visibleMirror(all[i].Status())
 	}
 	x.replyOrFail(list, err)
 }
@@ -33,7 +33,12 @@ func (s *Server) getMirrors(x *exchange) {
 func (s *Server) deleteMirror(x *exchange) {
 	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
 	if i := slices.IndexFunc(all, func(m move.Owned) bool { return m.ID == x.named() }); i >= 0 {
+		if !x.mayReadScope(all[i].Scope) {
+			x.fail(move.Forbidden("the token may not read all keys of mirror %s", all[i].ID))
+			return
+		}
 		_, err = x.transfer(&move.Request{Scope: all[i].Scope, Release: all[i].ID})
+		x.noteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
 		err = command.ErrJobNotFound.With("%q", x.named())
 	}

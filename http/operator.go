@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	nethttp "net/http"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -56,6 +57,7 @@ func (s *Server) deleteRaftPeer(x *exchange) {
 		x.fail(badRequest("Must specify only one of ?id or ?address"))
 		return
 	}
+	x.noteChange("member", x.memberForAudit(id, address), nil)
 	if err := x.node.RemovePeer(x.r.Context(), id, address); err != nil {
 		x.fail(err)
 		return
@@ -64,10 +66,12 @@ func (s *Server) deleteRaftPeer(x *exchange) {
 }
 
 func (s *Server) transferLeader(x *exchange) {
+	before := x.node.Status().Leader
 	if err := x.node.TransferLeader(x.r.Context(), x.q.get(paramID)); err != nil {
 		x.fail(err)
 		return
 	}
+	x.noteChange("leader", before, cmp.Or(x.q.get(paramID), x.node.Status().Leader))
 	x.replyValue(struct{ Success bool }{true})
 }
 
@@ -83,6 +87,9 @@ func (s *Server) promoteSite(x *exchange) {
 	if err != nil {
 		x.fail(err)
 		return
+	}
+	if x.q.get(paramConfirm) != "" {
+		x.noteChange("home site", plan.HomeSite, plan.Site)
 	}
 	plan.Unreachable, plan.HomeReached = orNone(plan.Unreachable), orNone(plan.HomeReached)
 	for i := range plan.Members {

@@ -27,7 +27,7 @@ var (
 	paramsHarmless = paramsEverywhere | set(
 		paramStale, paramWait, paramRecurse, paramKeys, paramCount, paramRaw, paramQ, paramIn, paramMatch, paramSession,
 		paramStrict, paramID, paramAddress, paramSite, paramConfirm, paramForce, paramAccessor, paramPolicy, paramRole,
-		paramServiceName, paramAuthMethod,
+		paramServiceName, paramAuthMethod, paramPartial,
 	)
 )
 

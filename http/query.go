@@ -69,6 +69,7 @@ const (
 	paramTTL
 	paramRate
 	paramDryRun
+	paramPartial
 	howManyParams
 )
 
@@ -132,6 +133,8 @@ var paramNames = [howManyParams]string{
 	paramTTL:    "ttl",
 	paramRate:   "rate",
 	paramDryRun: "dry_run",
+
+	paramPartial: "partial",
 }
 
 // paramsByName finds a parameter by its name.

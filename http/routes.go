@@ -56,7 +56,7 @@ func routes() []route {
 	putKey := writes | set(paramCAS, paramFlags, paramAcquire, paramRelease, paramStrict)
 	deleteKey := writes | set(paramCAS, paramRecurse, paramStrict)
 	txn := reads&^set(paramIndex) | set(paramAwait, paramJournaled) // it does not block
-	exports := reads | set(paramRev)
+	exports := reads | set(paramRev, paramPartial)
 	changes := reads | set(paramFrom, paramTo, paramLimit)
 	feed := changes | set(paramStream, paramInit)
 	current := everywhere | paramsOfConsistency

@@ -99,6 +99,7 @@ func (s *Server) getSearch(x *exchange) {
 		return
 	}
 	x.readHeaders(&info, max(revision, 1))
+	x.markHiddenKeys(wanted.prefix, revision)
 	x.w.Header()["Content-Type"] = kindNDJSON
 	x.begin(nethttp.StatusOK)
 	for {

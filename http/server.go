@@ -239,7 +239,9 @@ type Server struct {
 	limiter   connLimiter
 	clients   clients
 	tokens    *acl.Resolver // nil without access control
-	owners    ownerLinks
+	// scopesByToken is set once all members keep idempotency keys per token.
+	scopesByToken atomic.Bool
+	owners        ownerLinks
 
 	// stopping is closed when Shutdown begins: uploads end then, and readyz
 	// says no.

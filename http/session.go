@@ -301,6 +301,7 @@ func (s *Server) readSessions(x *exchange, find func(v command.View, give func(c
 		return
 	}
 	x.readHeaders(&info, max(index, 1))
+	x.markHiddenSessions(find)
 	x.replyJSON(nethttp.StatusOK)
 }
 

@@ -57,8 +57,10 @@ func (w streamed) Write(b []byte) (int, error) {
 // whole state, on all nodes.
 func (s *Server) putSnapshot(x *exchange) {
 	body := &archiveBody{x: x}
+	before := x.node.Status().Revision
 	revision, err := x.node.Restore(x.r.Context(), body)
 	if err == nil {
+		x.noteChange("revision of the whole store", before, revision)
 		x.logOrder("restore completed", "revision", revision)
 		x.indexHeader(revision)
 		x.replyEmpty(nethttp.StatusOK)
@@ -80,7 +82,7 @@ func (r *archiveBody) Read(b []byte) (int, error) {
 	if !r.ended {
 		r.x.extendReadDeadline(r.x.s.cfg.BodyTimeout)
 	}
-	n, err := r.x.r.Body.Read(b)
+	n, err := r.x.uploadBody().Read(b)
 	switch {
 	case err == io.EOF:
 		// From here on net/http listens for the client's going away, and must not

@@ -82,7 +82,7 @@ func (s *Server) getSelf(x *exchange) {
 		},
 		"holdfast": {
 			"revision": n(st.Revision),
-			"lineage":  hexOf(st.Lineage),
+			"lineage":  x.visibleLineage(hexOf(st.Lineage)),
 			"leader":   st.Leader,
 			"ready":    strconv.FormatBool(st.Ready),
 		},
@@ -175,7 +175,7 @@ func (s *Server) getSites(x *exchange) {
 	st := x.node.Status()
 	x.statusHeaders(&st)
 	x.indexHeader(revision)
-	x.replyValue(orNone(sites))
+	x.replyValue(orNone(x.visibleSites(sites)))
 }
 
 func (s *Server) getLag(x *exchange) { x.replyValue(x.node.LagHistory(x.r.Context())) }
@@ -185,7 +185,7 @@ func (s *Server) getReplicaStatus(x *exchange) {
 	x.statusHeaders(&st)
 	rs := x.node.ReplicaStatus()
 	rs.Damaged = orNone(rs.Damaged)
-	x.replyValue(rs)
+	x.replyValue(x.visibleReplicaStatus(rs))
 }
 
 func (s *Server) pauseReplica(x *exchange)  { s.orderReplica(x, x.node.Pause) }
@@ -193,10 +193,12 @@ func (s *Server) resumeReplica(x *exchange) { s.orderReplica(x, x.node.Resume) }
 
 // orderReplica carries an order out and answers with how the copy is then.
 func (s *Server) orderReplica(x *exchange, order func(context.Context) error) {
+	wasRunning := x.node.ReplicaStatus().Running
 	if err := order(x.r.Context()); err != nil {
 		x.fail(err)
 		return
 	}
+	x.noteChange("replication running", wasRunning, x.node.ReplicaStatus().Running)
 	s.getReplicaStatus(x)
 }
 

@@ -68,7 +68,14 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 	if err != nil {
 		return command.Result{}, err
 	}
+	var changes []auditChange
+	if x.auditing() {
+		changes = x.settingChanges(c)
+	}
 	res, err := x.node.Propose(x.r.Context(), c)
+	if err == nil && res.OK {
+		x.changes = append(x.changes, changes...)
+	}
 	if w.wanted() {
 		x.releaseBody() // the wait may take minutes, and does not need the body
 	}

@@ -403,6 +403,10 @@ func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client
 	if slices.ContainsFunc(all, func(t client.Token) bool { return strings.EqualFold(t.AccessorID, name) }) {
 		return c, name, nil
 	}
+	if t, _, err := c.TokenBySecret(ctx, name); err == nil {
+		return c, t.AccessorID, nil
+	}
+	// The caller may not read tokens, or the node is too old for the lookup. Every token may read itself.
 	bearer := *f
 	bearer.token = name
 	own, err := bearer.open()

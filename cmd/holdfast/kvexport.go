@@ -15,10 +15,11 @@ import (
 
 func newKVExport() *cobra.Command {
 	var (
-		conn   connectFlags
-		reads  readFlags
-		output string
-		format string
+		conn    connectFlags
+		reads   readFlags
+		output  string
+		format  string
+		partial bool
 	)
 	cmd := &cobra.Command{
 		Use:   "export [PREFIX]",
@@ -27,7 +28,10 @@ func newKVExport() *cobra.Command {
 all as they are at one revision, or with --rev as they were at that one. The form is that of consul kv export, a JSON
 array, or with --format ndjson one JSON object per line; kv import reads both.
 The file of --output appears, or is replaced, only once it is complete; a device or a
-pipe of that name is written into.`,
+pipe of that name is written into.
+
+The export fails if the token may not read all of the keys. With --partial it
+contains only those that the token may read.`,
 		Args: exactArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if format != "json" && format != "ndjson" {
@@ -36,6 +40,9 @@ pipe of that name is written into.`,
 			opts, err := reads.options(cmd)
 			if err != nil {
 				return err
+			}
+			if partial {
+				opts = append(opts, client.Partial())
 			}
 			c, err := conn.open()
 			if err != nil {
@@ -86,6 +93,7 @@ pipe of that name is written into.`,
 	reads.addRev(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
 	cmd.Flags().StringVar(&format, "format", "json", "json or ndjson")
+	cmd.Flags().BoolVar(&partial, "partial", false, "export only the keys that the token may read, instead of failing")
 	return cmd
 }
 

@@ -1,0 +1,99 @@
+package http
+
+import (
+	"encoding/json"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
+)
+
+// auditChange is one thing that a request changed. From is null if it was created, and To is null if it was deleted.
+type auditChange struct {
+	What string `json:"what"`
+	From any    `json:"from"`
+	To   any    `json:"to"`
+}
+
+// auditing reports whether the node writes an audit log.
+func (x *exchange) auditing() bool { return x.s.cfg.Audit != nil }
+
+// noteChange adds a change to the request's audit entry. The values must not contain secrets.
+func (x *exchange) noteChange(what string, from, to any) {
+	x.changes = append(x.changes, auditChange{what, from, to})
+}
+
+// settingChanges returns the old and new values of the settings that c changes. Call it before proposing c.
+func (x *exchange) settingChanges(c command.Command) (changes []auditChange) {
+	var settings []command.SettingChange
+	switch c := c.(type) {
+	case *command.Once:
+		return x.settingChanges(c.Command)
+	case *command.SettingPut:
+		settings = []command.SettingChange{{Name: c.Name, Value: c.Value}}
+	case *command.SettingsChange:
+		settings = c.Changes
+	default:
+		return nil
+	}
+	old := make([][]byte, len(settings))
+	_, err := x.s.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		for i, s := range settings {
+			value, _, err := v.Setting(s.Name)
+			if err != nil {
+				return err
+			}
+			old[i] = append([]byte(nil), value...)
+		}
+		return nil
+	})
+	for i, s := range settings {
+		change := auditChange{s.Name, settingValue(old[i]), settingValue(s.Value)}
+		if err != nil {
+			change.From = "<unknown>"
+		}
+		if strings.HasPrefix(s.Name, "acl/") {
+			// The names of ACL settings and the values of their indexes contain hashes of secrets.
+			kind, _, isRecord := acl.Describe(s.Name, nil)
+			if !isRecord {
+				continue
+			}
+			change.What = kind
+		}
+		changes = append(changes, change)
+	}
+	return changes
+}
+
+// settingValue returns the value of a setting as it appears in the audit log.
+func settingValue(value []byte) any {
+	switch {
+	case len(value) == 0:
+		return nil
+	case json.Valid(value):
+		return json.RawMessage(value)
+	}
+	return string(value)
+}
+
+// auditedMember describes a member in the audit log.
+type auditedMember struct {
+	ID, Name, Site string
+	Role           command.Role `json:",omitempty"`
+	Address        string
+}
+
+// memberForAudit looks a member up by ID, name or address. If this node does not know it, the result has only those.
+func (x *exchange) memberForAudit(id, address string) auditedMember {
+	found := auditedMember{ID: id, Address: address}
+	if !x.auditing() {
+		return found
+	}
+	health, _ := x.s.node.LocalHealth()
+	for _, m := range health.Members {
+		if id != "" && (m.ID == id || m.Name == id) || address != "" && m.Address == address {
+			found = auditedMember{m.ID, m.Name, m.Site, m.Role, m.Address}
+		}
+	}
+	return found
+}

@@ -1,0 +1,82 @@
+package http
+
+import (
+	"context"
+	"io"
+	"sync"
+	"time"
+)
+
+// onRevocation calls revoked, on another goroutine, when the request's token expires, is deleted or no longer allows the
+// route. After stop has returned, revoked is not running and will not be called. The exchange must have a guard.
+func (x *exchange) onRevocation(revoked func(error)) (stop func()) {
+	stopped := make(chan struct{})
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for {
+			token, err := x.watchToken()
+			if err != nil {
+				revoked(err)
+				return
+			}
+			select {
+			case <-token.changed:
+				token.stop()
+				if x.r.Context().Err() != nil {
+					return
+				}
+			case <-stopped:
+				token.stop()
+				return
+			}
+		}
+	})
+	return func() { close(stopped); watching.Wait() }
+}
+
+// whileAuthorized runs wait with a context that is canceled when the request's token is revoked. In that case it returns
+// the reason instead of the cancellation error.
+func (x *exchange) whileAuthorized(ctx context.Context, wait func(context.Context) error) error {
+	if x.guard == nil {
+		return wait(ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer x.onRevocation(cancel)()
+	err := wait(ctx)
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// uploadBody returns the request body for a long upload. Reading fails once the token is revoked, even if the client has
+// stopped sending.
+func (x *exchange) uploadBody() io.Reader {
+	if x.guard == nil {
+		return x.r.Body
+	}
+	return authorizedBody{x}
+}
+
+type authorizedBody struct{ x *exchange }
+
+func (b authorizedBody) Read(p []byte) (int, error) {
+	x := b.x
+	if err := x.guard.identify(); err != nil {
+		return 0, err
+	}
+	var revoked error
+	stop := x.onRevocation(func(err error) {
+		revoked = err
+		x.extendReadDeadline(time.Nanosecond)
+	})
+	n, err := x.r.Body.Read(p)
+	if stop(); revoked != nil {
+		return 0, revoked
+	}
+	if err := x.guard.identify(); err != nil {
+		return 0, err
+	}
+	return n, err
+}

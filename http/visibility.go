@@ -1,0 +1,250 @@
+package http
+
+import (
+	"fmt"
+	nethttp "net/http"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
+)
+
+// headerFiltered is Consul's X-Consul-Results-Filtered-By-ACLs in canonical form.
+const headerFiltered = "X-Consul-Results-Filtered-By-Acls"
+
+// markFiltered tells the client that results were left out. As in Consul, the anonymous token is not told, so that a
+// client without credentials cannot probe for names.
+func (x *exchange) markFiltered() {
+	if x.guard.who().Accessor != acl.Anonymous {
+		x.setHeader(headerFiltered, "true")
+	}
+}
+
+// mayReadTree reports whether the client may read every possible key under prefix.
+func (x *exchange) mayReadTree(prefix string) bool {
+	return x.guard == nil || x.guard.who().DecideTree(acl.Read, acl.Key, x.root()+prefix).Allowed
+}
+
+// hidesKeys reports whether, at revision, there is a key under prefix that the client may not read. For the anonymous
+// token the result depends only on its rules, so it does not reveal whether such a key exists.
+func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err error) {
+	if x.mayReadTree(prefix) {
+		return false, nil
+	}
+	who := x.guard.who()
+	if who.Accessor == acl.Anonymous {
+		return true, nil
+	}
+	prefix = who.Root + prefix
+	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
+	_, err = x.s.node.Read(x.r.Context(), o, func(v command.View) error {
+		if v.Revision() != revision {
+			v = past{View: v, revision: revision}
+		}
+		// One key decides for all that follow it under the same rule, so this takes one seek per rule.
+		hidden = false
+		for after, more := "", true; more; {
+			more = false
+			err := v.ScanKeys(prefix, after, func(key string, _ uint64) bool {
+				if hidden = !who.May(acl.Read, acl.Key, key); !hidden {
+					after, more = who.Skip(acl.Key, key)
+				}
+				return false
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return hidden, err
+}
+
+// markHiddenKeys marks a response about the keys under prefix as filtered, unless it is known to be complete.
+func (x *exchange) markHiddenKeys(prefix string, revision uint64) {
+	if hidden, err := x.hidesKeys(prefix, revision); hidden || err != nil {
+		x.markFiltered()
+	}
+}
+
+// markHiddenSessions marks the response as filtered if find yields a session that the client may not read.
+func (x *exchange) markHiddenSessions(find func(command.View, func(command.Session) bool) error) {
+	g := x.guard
+	if g == nil || g.who().DecideTree(acl.Read, acl.Session, "").Allowed {
+		return
+	}
+	hidden := false
+	_, err := x.s.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		return find(v, func(s command.Session) bool {
+			hidden = g.knowsSession(&s) && !g.who().May(acl.Read, acl.Session, s.Node)
+			return !hidden
+		})
+	})
+	if hidden || err != nil {
+		x.markFiltered()
+	}
+}
+
+// checkExport rejects an export that would leave out keys, unless the client asks for a partial one.
+func (x *exchange) checkExport(prefix string, revision uint64) error {
+	partial, err := x.q.boolean(paramPartial)
+	if err != nil {
+		return err
+	}
+	hidden, err := x.hidesKeys(prefix, revision)
+	switch {
+	case err != nil || !hidden:
+		return err
+	case partial:
+		x.markFiltered()
+		return nil
+	}
+	who := "the token"
+	if x.guard.who().Accessor == acl.Anonymous {
+		who = "the request has no token, and the anonymous token"
+	}
+	return &problem{
+		status: nethttp.StatusForbidden, code: codeForbidden, hintInText: true,
+		text: fmt.Sprintf("Permission denied: %s may not read all keys under %q, so the export would be incomplete", who, prefix),
+		hint: "use a token that may read them, or export only the readable keys with ?partial (holdfast kv export --partial)",
+	}
+}
+
+// seesEverything reports whether the client may read every key, directly or from a snapshot. Other clients get no
+// lineages, because a lineage is a hash that confirms a guessed value, and no diagnostics that can name a key.
+func (x *exchange) seesEverything() bool {
+	return x.guard == nil || x.root() == "" && (x.mayReadTree("") || x.guard.who().May(acl.Write, acl.ACL, ""))
+}
+
+// redactedProblem replaces a diagnostic message that may name keys.
+const redactedProblem = "details are hidden because the token may not read all affected keys"
+
+func redactProblem(text *string) {
+	if *text != "" {
+		*text = redactedProblem
+	}
+}
+
+// visibleLineage returns lineage if the client may see it, and otherwise a placeholder.
+func (x *exchange) visibleLineage(lineage string) string {
+	if x.seesEverything() {
+		return lineage
+	}
+	return hidden
+}
+
+// The following functions return copies, because the node may share its values between requests.
+
+func (x *exchange) visibleSites(sites []command.Site) []command.Site {
+	if x.seesEverything() {
+		return sites
+	}
+	sites = slices.Clone(sites)
+	for i := range sites {
+		servers := slices.Clone(sites[i].Servers)
+		for j := range servers {
+			if servers[j].Lineage != "" { // an empty one means that the node has not reported
+				servers[j].Lineage = hidden
+			}
+		}
+		sites[i].Servers = servers
+	}
+	return sites
+}
+
+func (x *exchange) visibleReplicaStatus(s command.ReplicaStatus) command.ReplicaStatus {
+	if x.seesEverything() {
+		return s
+	}
+	s.Lineage, s.Damaged = hidden, slices.Clone(s.Damaged)
+	for i, d := range s.Damaged {
+		s.Damaged[i] = command.Damage{Table: d.Table, From: hidden, To: hidden, Problem: redactedProblem, Found: d.Found}
+	}
+	return s
+}
+
+func (x *exchange) visibleJournals(journals []command.Journal) []command.Journal {
+	if x.seesEverything() {
+		return journals
+	}
+	journals = slices.Clone(journals)
+	for i := range journals {
+		j := &journals[i]
+		j.Durable.Lineage, j.Coverage = "", withoutLineages(j.Coverage)
+		redactProblem(&j.Problem)
+	}
+	return journals
+}
+
+func (x *exchange) visibleBackup(b command.Backup) command.Backup {
+	if x.seesEverything() {
+		return b
+	}
+	b.Coverage, b.Losses = withoutLineages(b.Coverage), x.visibleLosses(b.Losses)
+	if b.Journal != nil {
+		b.Journal = &x.visibleJournals([]command.Journal{*b.Journal})[0]
+	}
+	if b.Check != nil {
+		check := *b.Check
+		redactProblem(&check.Problem)
+		b.Check = &check
+	}
+	return b
+}
+
+func (x *exchange) visibleLosses(losses []command.Loss) []command.Loss {
+	if x.seesEverything() {
+		return losses
+	}
+	losses = slices.Clone(losses)
+	for i := range losses {
+		losses[i].First.Lineage, losses[i].Last.Lineage = "", ""
+	}
+	return losses
+}
+
+func withoutLineages(c command.Coverage) command.Coverage {
+	c = slices.Clone(c)
+	for i := range c {
+		c[i].First.Lineage, c[i].Last.Lineage = "", ""
+	}
+	return c
+}
+
+// mayReadScope reports whether the client may read all keys of scope.
+func (x *exchange) mayReadScope(scope command.Scope) bool {
+	return x.guard == nil || x.guard.who().DecideScope(acl.Read, scope).Allowed
+}
+
+// mayReadJob reports whether the client may read all keys that a job reads or writes in this cluster.
+func (x *exchange) mayReadJob(job *command.Job) bool {
+	return !slices.ContainsFunc(append([]command.Endpoint{job.From}, job.To...), func(e command.Endpoint) bool {
+		return e.Local() && !x.mayReadScope(command.Scope{Prefix: e.Prefix, Except: job.Except})
+	})
+}
+
+// visibleJob removes key names, prefixes and counts from a job whose keys the client may not read. The job is still
+// listed with its state, so that monitoring notices a failure.
+func (x *exchange) visibleJob(job command.Job) command.Job {
+	if x.mayReadJob(&job) {
+		return job
+	}
+	job.From.Prefix, job.Owner.Prefix, job.To = hidden, "", slices.Clone(job.To)
+	for i := range job.To {
+		job.To[i].Prefix = hidden
+	}
+	job.Keys, job.Except, job.Reason, job.Counts, job.Notes = nil, nil, "", command.JobCounts{}, []string{redactedProblem}
+	redactProblem(&job.Problem)
+	if job.Lag != nil {
+		job.Lag = &command.MirrorLag{Revision: job.Lag.Revision, Changes: -1, Seconds: job.Lag.Seconds}
+	}
+	return job
+}
+
+// visibleMirror removes the prefixes from a mirror whose keys the client may not read.
+func (x *exchange) visibleMirror(m command.MirrorStatus) command.MirrorStatus {
+	if !x.mayReadScope(m.Scope) {
+		m.Scope, m.Owner.Prefix = command.Scope{Prefix: hidden}, hidden
+	}
+	return m
+}
