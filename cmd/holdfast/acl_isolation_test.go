@@ -63,7 +63,10 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 	t.Run("a session of another root cannot lock", func(t *testing.T) {
 		a := tokenFrom(t, "acl", "token", "create", "--policy=team", "--root=a/").SecretID
 		b := tokenFrom(t, "acl", "token", "create", "--policy=team", "--root=b/").SecretID
-		session := strings.TrimSpace(cli(t, "", "session", "create", "--token", a).out)
+		session, _, err := connect(a).CreateSession(t.Context(), client.Session{})
+		if err != nil {
+			t.Fatal(err)
+		}
 		for token, want := range map[string]bool{a: true, b: false} {
 			if ok, _, err := connect(token).Put(t.Context(), "lock", nil, client.Acquire(session)); ok != want {
 				t.Errorf("acquired is %v, want %v: %v", ok, want, err)
