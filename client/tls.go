@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // TLS says whom a client trusts and what it shows. The zero value trusts the authorities of the system and shows
@@ -58,14 +60,11 @@ func (t TLS) Config() (*tls.Config, error) {
 		files = append(files, t.CAFile)
 	}
 	if t.CAPath != "" {
-		in, err := filepath.Glob(filepath.Join(t.CAPath, "*"))
+		pool, err := loadCAPath(t.CAPath)
 		if err != nil {
 			return nil, err
 		}
-		if len(in) == 0 {
-			return nil, fmt.Errorf("%s holds no certificates", t.CAPath)
-		}
-		files = append(files, in...)
+		c.RootCAs = pool
 	}
 	for _, file := range files {
 		b, err := readText(file)
@@ -85,6 +84,10 @@ func (t TLS) Config() (*tls.Config, error) {
 	if t.CertFile != "" {
 		pair, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile)
 		if err != nil {
+			key, _ := os.ReadFile(t.KeyFile) // err already says if it cannot be read
+			if encrypted := command.CheckKeyUnencrypted(key); encrypted != nil {
+				err = fmt.Errorf("%s: %w", t.KeyFile, encrypted)
+			}
 			return nil, err
 		}
 		c.Certificates = []tls.Certificate{pair}
@@ -93,6 +96,31 @@ func (t TLS) Config() (*tls.Config, error) {
 }
 
 // readText reads a file as UTF-8, however an editor has saved it: with a byte-order mark, or in UTF-16.
+// loadCAPath returns the certificates in the files of a directory. It skips subdirectories, dangling links and files
+// without certificates, which mounted Kubernetes secrets and /etc/ssl/certs contain.
+func loadCAPath(dir string) (*x509.CertPool, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	pool, found := x509.NewCertPool(), false
+	for _, entry := range entries {
+		file := filepath.Join(dir, entry.Name())
+		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		b, err := readText(file)
+		if err != nil {
+			return nil, err
+		}
+		found = pool.AppendCertsFromPEM(b) || found
+	}
+	if !found {
+		return nil, fmt.Errorf("%s holds no certificates", dir)
+	}
+	return pool, nil
+}
+
 func readText(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

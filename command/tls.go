@@ -1,6 +1,8 @@
 package command
 
 import (
+	"bytes"
+	"errors"
 	"strings"
 	"time"
 )
@@ -52,4 +54,12 @@ type TLSState struct {
 	Problem string `json:",omitempty"`
 	// Refused are the hosts of nodes that were refused in the last minute because they speak no TLS.
 	Refused []string `json:",omitempty"`
+}
+
+// CheckKeyUnencrypted returns an error if a private key in PEM format is protected by a passphrase.
+func CheckKeyUnencrypted(key []byte) error {
+	if bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")) {
+		return errors.New("the private key is encrypted with a passphrase, which is not supported: decrypt it with 'openssl pkey -in KEY -out NEW'")
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/units"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -84,7 +86,8 @@ func (h *Host) examineCredentials(s *Settings) {
 		return
 	}
 	if pair, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile); err != nil {
-		h.CredentialErrors = append(h.CredentialErrors, err.Error())
+		key, _ := os.ReadFile(s.KeyFile) // err already says if it cannot be read
+		h.CredentialErrors = append(h.CredentialErrors, cmp.Or(command.CheckKeyUnencrypted(key), err).Error())
 	} else {
 		h.CertificateExpires = pair.Leaf.NotAfter
 	}

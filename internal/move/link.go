@@ -124,6 +124,9 @@ func tlsConfig(e *command.Endpoint, base *tls.Config) (*tls.Config, error) {
 		}
 	}
 	if c := e.Credentials; c.Certificate != "" || c.Key != "" {
+		if err := command.CheckKeyUnencrypted([]byte(c.Key)); err != nil {
+			return nil, err
+		}
 		pair, err := tls.X509KeyPair([]byte(c.Certificate), []byte(c.Key))
 		if err != nil {
 			return nil, err
