@@ -33,6 +33,11 @@ tls:
   learnersHaveSecret: false
   # For cert-manager: an issuer that gives ca.crt, of one authority at all sites.
   issuerRef: {}
+  # For cert-manager: a ConfigMap with the CAs that nodes trust, such as one that trust-manager maintains. Without it each
+  # pod trusts only the ca.crt of its own certificate, and a new CA key splits the cluster.
+  caBundle:
+    configMapName: ""
+    key: ca.crt
 
 # Further flags of `holdfast agent`, such as {acl: true, max-value: 1MiB}. Secrets belong in extraEnv.
 settings:

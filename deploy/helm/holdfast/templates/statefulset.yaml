@@ -4,6 +4,10 @@
 {{- $auto := eq .Values.tls.mode "auto" -}}
 {{- $files := eq .Values.tls.mode "cert-manager" -}}
 {{- $secret := and $auto (or (eq .Values.role "voter") .Values.tls.learnersHaveSecret) -}}
+{{- $bundle := (.Values.tls.caBundle | default dict).configMapName -}}
+{{- if and $bundle (not $files) -}}
+{{- fail "tls.caBundle needs tls.mode cert-manager" -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -91,7 +95,7 @@ spec:
             {{- else if $files }}
             - --tls-cert=/tls/$(POD_NAME)/tls.crt
             - --tls-key=/tls/$(POD_NAME)/tls.key
-            - --tls-ca=/tls/$(POD_NAME)/ca.crt
+            - --tls-ca=/tls/{{ if $bundle }}ca-bundle.crt{{ else }}$(POD_NAME)/ca.crt{{ end }}
             {{- end }}
           env:
             - name: POD_NAME
@@ -159,11 +163,16 @@ spec:
                   name: {{ .Values.tls.secretName | quote }}
                   items: [{key: secret, path: secret}]
               {{- else }}
+              {{- if $bundle }}
+              - configMap:
+                  name: {{ $bundle | quote }}
+                  items: [{key: {{ .Values.tls.caBundle.key | default "ca.crt" | quote }}, path: ca-bundle.crt}]
+              {{- end }}
               {{- range $i := $pods }}
               - secret:
                   name: {{ $name }}-{{ $i }}-tls
                   items:
-                    {{- range list "tls.crt" "tls.key" "ca.crt" }}
+                    {{- range ternary (list "tls.crt" "tls.key" "ca.crt") (list "tls.crt" "tls.key") (empty $bundle) }}
                     - {key: {{ . }}, path: {{ $name }}-{{ $i }}/{{ . }}}
                     {{- end }}
               {{- end }}
