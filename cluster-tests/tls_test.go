@@ -219,14 +219,10 @@ func TestOnlyASiteWithTheSecretBecomesHome(t *testing.T) {
 	}
 	c.waitLevel(30 * time.Second)
 	c.kill(c.voters()...)
-	var plan command.PromotionPlan
-	c.soon("there is a plan for east", func() bool {
-		out, _, err := c.run(10*time.Second, east, "operator", "promote-site", "east", "--json")
-		return err == nil && json.Unmarshal([]byte(out), &plan) == nil
+	c.soon("the plan for a site without the secret is rejected", func() bool {
+		_, errs, err := c.run(10*time.Second, east, "operator", "promote-site", "east")
+		return err != nil && strings.Contains(errs, "--tls-secret-file")
 	})
-	if out, errs, err := c.run(60*time.Second, east, "operator", "promote-site", "east", "--confirm", plan.Confirm); err == nil || !strings.Contains(errs, "--tls-secret-file") {
-		t.Errorf("a site without the secret: %v\n%s%s", err, out, errs)
-	}
 	c.promote(west, "west")
 	c.soon("the new home takes writes", func() bool { return put(west, "b", "1", "").ok })
 	c.soon("the other site follows it", func() bool {

@@ -132,6 +132,8 @@ type Standing struct {
 	Reaches []string
 	// Unfit is why its contents cannot be a new home's, empty when they can.
 	Unfit string
+	// MayOnlyLearn is true if the member has a learner's certificate, and so cannot be the seed.
+	MayOnlyLearn bool `json:",omitempty"`
 }
 
 // PromotionPlan is what making a site the home would do.

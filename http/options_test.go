@@ -105,6 +105,12 @@ var promisesOfRoutes = map[string]string{
 	"DELETE /v1/operator/raft/peer":            "",
 	"POST /v1/operator/raft/transfer-leader":   "",
 	"POST /v1/operator/promote-site":           "",
+	"GET /v1/operator/lockouts":                boundedRead,
+	"PUT /v1/operator/lockouts":                "",
+	"DELETE /v1/operator/lockouts/*name":       "",
+	"GET /v1/operator/join-tokens":             boundedRead,
+	"PUT /v1/operator/join-tokens":             "",
+	"DELETE /v1/operator/join-tokens/*id":      "",
 	"GET /v1/operator/tls":                     boundedRead,
 	"PUT /v1/operator/tls":                     "Idempotency-Key",
 

@@ -162,7 +162,9 @@ type Config struct {
 
 	// Jobs are the cluster's sends and mirrors. Dial reaches the owners of mirrors; nil is TCP.
 	Jobs Jobs
-	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Lockouts serves the routes that change lockouts and join tokens. If it is nil, they fail.
+	Lockouts Lockouts
+	Dial     func(ctx context.Context, address string) (net.Conn, error)
 
 	// OpenAPI is the description served at /v1/openapi.json.
 	OpenAPI []byte

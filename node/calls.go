@@ -25,34 +25,35 @@ const (
 	methodJoin            uint8 = 8 // join -> joined; sent on to the leader
 	methodPing            uint8 = 9 // nothing or inquiry -> pong
 	methodSites           uint8 = 10
-	methodFetch           uint8 = 11 // take a copy from the caller; answers when it is complete
-	methodLineage         uint8 = 12 // revision -> lineage there
-	methodDecided         uint8 = 13 // term, write's ID -> applied index; leader only
-	methodRenew           uint8 = 14 // session's ID -> encoded session; leader only
-	methodProposeTraced   uint8 = 15 // span, and as methodPropose
-	methodTraceEntry      uint8 = 16 // span, index of an entry -> nothing; from the leader
-	methodReplicas        uint8 = 30 // nothing -> learners as the leader sees them; leader only
-	methodLag             uint8 = 35 // nothing -> command.LagHistory
-	methodWaiters         uint8 = 36 // nothing -> command.Waiters of the node
-	methodAllWaiters      uint8 = 37 // nothing -> command.Waiters of all members, from the leader
-	methodHealth          uint8 = 20 // nothing -> command.Health; leader only
-	methodTransfer        uint8 = 21 // id or name of a voter -> nothing; leader only
-	methodRemove          uint8 = 22 // removal -> nothing; leader only
-	methodAssessLeader    uint8 = 40 // leaderView -> leaderView; between voters
-	methodReserveTerm     uint8 = 41 // leaderView -> 1 if the term is left to the caller, else 0; between voters
-	methodPromotionStatus uint8 = 50 // nothing -> command.Standing
-	methodPromote         uint8 = 51 // command.Promotion -> nothing; the caller's order to be the seed
-	methodTail            uint8 = 52 // tail -> tailPage
-	methodOrigins         uint8 = 53 // nothing -> origins
-	methodClaim           uint8 = 55 // claim -> nothing; between those who may be the seed of a new home
-	methodBuild           uint8 = 54 // building -> 1 once the state of a restore is built, else 0
-	methodStartAnew       uint8 = 60 // nothing -> nothing; from the leader, whose log does not reach the member
-	methodClaimDuty       uint8 = 70 // dutyClaim -> whether it is held; leader only
-	methodDuties          uint8 = 71 // nothing -> duties; leader only
-	methodAckJournal      uint8 = 72 // namedAck -> revision that writers wait for; leader only
-	methodAwaitJournals   uint8 = 73 // journalWait -> names; leader only
-	methodJournals        uint8 = 74 // nothing -> journals; leader only
-	methodJobs            uint8 = 90 // whatever Config.Jobs takes and gives
+	methodFetch           uint8 = 11  // take a copy from the caller; answers when it is complete
+	methodLineage         uint8 = 12  // revision -> lineage there
+	methodDecided         uint8 = 13  // term, write's ID -> applied index; leader only
+	methodRenew           uint8 = 14  // session's ID -> encoded session; leader only
+	methodProposeTraced   uint8 = 15  // span, and as methodPropose
+	methodTraceEntry      uint8 = 16  // span, index of an entry -> nothing; from the leader
+	methodReplicas        uint8 = 30  // nothing -> learners as the leader sees them; leader only
+	methodLag             uint8 = 35  // nothing -> command.LagHistory
+	methodWaiters         uint8 = 36  // nothing -> command.Waiters of the node
+	methodAllWaiters      uint8 = 37  // nothing -> command.Waiters of all members, from the leader
+	methodHealth          uint8 = 20  // nothing -> command.Health; leader only
+	methodTransfer        uint8 = 21  // id or name of a voter -> nothing; leader only
+	methodRemove          uint8 = 22  // removal -> nothing; leader only
+	methodAssessLeader    uint8 = 40  // leaderView -> leaderView; between voters
+	methodReserveTerm     uint8 = 41  // leaderView -> 1 if the term is left to the caller, else 0; between voters
+	methodPromotionStatus uint8 = 50  // nothing -> command.Standing
+	methodPromote         uint8 = 51  // command.Promotion -> nothing; the caller's order to be the seed
+	methodTail            uint8 = 52  // tail -> tailPage
+	methodOrigins         uint8 = 53  // nothing -> origins
+	methodClaim           uint8 = 55  // claim -> nothing; between those who may be the seed of a new home
+	methodBuild           uint8 = 54  // building -> 1 once the state of a restore is built, else 0
+	methodStartAnew       uint8 = 60  // nothing -> nothing; from the leader, whose log does not reach the member
+	methodClaimDuty       uint8 = 70  // dutyClaim -> whether it is held; leader only
+	methodDuties          uint8 = 71  // nothing -> duties; leader only
+	methodAckJournal      uint8 = 72  // namedAck -> revision that writers wait for; leader only
+	methodAwaitJournals   uint8 = 73  // journalWait -> names; leader only
+	methodJournals        uint8 = 74  // nothing -> journals; leader only
+	methodJobs            uint8 = 90  // whatever Config.Jobs takes and gives
+	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
 )
 
 // isQuery reports whether a call of atLeader changes nothing, and so may be made again when its answer is lost.
@@ -206,6 +207,8 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return nil, n.answerStartAnew(ctx, from.ID)
 	case methodClaimDuty:
 		return answerWith(ctx, req, func(_ context.Context, c dutyClaim) (bool, error) { return n.lendDuty(from.ID, c) })
+	case methodAdmission:
+		return n.answerAdmission(ctx, from, req)
 	case methodJobs:
 		return n.answerJobs(ctx, req)
 	case methodDuties:

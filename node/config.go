@@ -90,6 +90,8 @@ type Config struct {
 	// MayVote, when set, says why this node could not vote though it were asked to: its certificate allows it only to
 	// learn.
 	MayVote func() error
+	// OwnCA says that certificates are issued by the holders of the cluster secret.
+	OwnCA bool
 	// JournalAcked, when set, is called on the leader for each acknowledgement of a journal.
 	JournalAcked func(ctx context.Context, name string, ack *command.JournalAck)
 	// Judge, when set, is asked on the leader whether the encoded author of a write that came by

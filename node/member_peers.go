@@ -50,6 +50,12 @@ func (n *Node) pruneStrangers() {
 	}
 	n.parts.Transport.Prune(func(id string) bool { return members[id] })
 	gone := func(id string) bool { return !members[id] && n.parts.Transport.Link(id).LastContact.IsZero() }
+	n.learnerCertificates.Range(func(id, _ any) bool {
+		if gone(id.(string)) {
+			n.learnerCertificates.Delete(id)
+		}
+		return true
+	})
 	pruneMap(&n.seen, &n.seen.incarnation, gone)
 	pruneMap(&n.traffic.mu, &n.traffic.byID, gone)
 	pruneMap(&n.reports.mu, &n.reports.byID, gone)
@@ -85,6 +91,11 @@ func (n *Node) Check(peer command.Hello) error {
 	}
 	if peer.Starts == 0 {
 		return nil // it only asks, and has not opened its data directory yet
+	}
+	if peer.MayOnlyLearn {
+		n.learnerCertificates.LoadOrStore(peer.ID, true)
+	} else if peer.TLS {
+		n.learnerCertificates.Store(peer.ID, false)
 	}
 	if n.judgedBefore(peer) {
 		return nil

@@ -94,7 +94,10 @@ type Node struct {
 	fencedBecause atomic.Pointer[fencing]
 	learning      sync.Mutex // held while that is decided
 	claimed       claimed
-	left          chan struct{} // holds one: told once it is so
+	// learnerCertificates maps the ID of each member that has connected with TLS to whether it has only ever presented
+	// a learner's certificate.
+	learnerCertificates sync.Map
+	left                chan struct{} // holds one: told once it is so
 
 	indexWait atomic.Pointer[indexWait] // the last that reach has begun, until it ends
 	unseen    unseen                    // see AwaitWrite

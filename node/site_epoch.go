@@ -106,7 +106,12 @@ func (n *Node) isSuperseded(ctx context.Context, members []command.Member) bool 
 			}
 			_, err := n.parts.Transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
 			var refusal interface{ OfPeer() bool }
-			later <- errors.Is(err, command.ErrStaleEpoch) && errors.As(err, &refusal) && !refusal.OfPeer()
+			refused := errors.As(err, &refusal) && !refusal.OfPeer()
+			var unconfirmed *command.UnconfirmedError
+			if errors.As(err, &unconfirmed) { // A learner's word is enough to give up, which is safer than a second home.
+				err = unconfirmed.Claim
+			}
+			later <- refused && errors.Is(err, command.ErrStaleEpoch)
 		}()
 	}
 	for range members {

@@ -101,6 +101,9 @@ func (n *Node) planPromotion(ctx context.Context, site string, force bool) (comm
 		return plan, order, err
 	}
 	order, err = chooseSeed(&plan)
+	if err == nil && n.cfg.MayVote != nil && n.cfg.MayVote() != nil { // the seed would reject this node's order
+		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", n.cfg.Self.Name, plan.Seed)
+	}
 	return plan, order, err
 }
 
@@ -162,6 +165,7 @@ func (n *Node) promotionStatus(ctx context.Context) command.Standing {
 		s.Unfit = err.Error()
 	}
 	s.Reaches = n.reaches(ctx)
+	s.MayOnlyLearn = n.cfg.MayVote != nil && n.cfg.MayVote() != nil
 	switch unfit := n.Unfit(); {
 	case s.Unfit != "":
 	case unfit != nil:
@@ -271,7 +275,9 @@ func chooseSeed(p *command.PromotionPlan) (order command.Promotion, err error) {
 		if source == nil || further(s, source) {
 			source = s
 		}
-		if s.Site == p.Site && (seed == nil || further(s, seed)) {
+		if s.Site == p.Site && s.MayOnlyLearn {
+			unfit = fmt.Sprintf("%s has a learner's certificate: start it with the cluster secret in --tls-secret-file, or with a voter's certificate", s.Name)
+		} else if s.Site == p.Site && (seed == nil || further(s, seed)) {
 			seed = s
 		}
 	}

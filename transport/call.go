@@ -278,7 +278,7 @@ func (l *callLink) answered(f frame) error {
 	case frameAnswer:
 		w.answer = f.body
 	case frameError:
-		w.err = command.DecodeError(f.body)
+		w.err = errorFrom(l.remote, f.body)
 	default:
 		w.err = unknown(l.to, fmt.Errorf("answer of unknown kind %d", f.kind))
 	}

@@ -202,7 +202,7 @@ func (s *copyReader) next() error {
 			}
 			return io.EOF
 		case chunkError:
-			return command.DecodeError(body)
+			return errorFrom(s.c.remote, body)
 		default:
 			return fmt.Errorf("%w: chunk of unknown kind %d after %d bytes", ErrCorrupt, kind, s.total)
 		}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"net"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -60,4 +61,14 @@ func isEncrypted(nc net.Conn) bool {
 	}
 	proof, _ := known.Credential()
 	return proof != command.Credential{}
+}
+
+// errorFrom decodes an error that a peer has sent. Only a voter's certificate entitles a peer to an error that makes
+// this node stop or discard its data.
+func errorFrom(peer command.Hello, encoded []byte) error {
+	err := command.DecodeError(encoded)
+	if peer.MayOnlyLearn && (command.Permanent(err) || errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrFenced)) {
+		return &command.UnconfirmedError{Claim: err}
+	}
+	return err
 }

@@ -150,3 +150,21 @@ func TestRaftGetsNothingInAnothersNameAndNoChangedEntry(t *testing.T) {
 		}
 	}
 }
+
+func TestHandshake_LearnerCannotAnnounceANewHome(t *testing.T) {
+	b := newBook()
+	var told, none atomic.Int32
+	cfg := shown{credential: command.Credential{Site: "home", Node: "n2"}}.to(testConfig(t, b, hello("n1")))
+	cfg.Node.(*testNode).newer = func([]command.Fork) { told.Add(1) }
+	n1 := start(t, b, cfg, nil)
+	learner := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
+	if meet(t, learner, n1, purposeCall) == nil {
+		t.Error("a node of another epoch was accepted")
+	}
+	if err := meet(t, n1, learner, purposeCall); err == nil || command.Permanent(err) {
+		t.Errorf("dialing the learner: got %v, want an error that is not permanent", err)
+	}
+	if told.Load() != 0 {
+		t.Error("the learner's announcement reached the node")
+	}
+}

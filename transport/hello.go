@@ -165,7 +165,8 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 			}
 		}
 	}
-	if _, newer := command.ForkAfter(theirs.Forks, mine.Epoch); newer {
+	if _, newer := command.ForkAfter(theirs.Forks, mine.Epoch); newer && !theirs.MayOnlyLearn {
+		// A later epoch fences this node, so a learner's word is not enough. The new home's leader dials every member.
 		t.cfg.Node.Newer(theirs.Forks)
 	}
 	return nil
@@ -324,7 +325,7 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 	case errors.Is(own, command.ErrStaleEpoch):
 		return command.Hello{}, &RefusedError{Peer: name, Err: own}
 	case len(theirs.Refusal) > 0:
-		reason := command.DecodeError(theirs.Refusal)
+		reason := errorFrom(theirs.Hello, theirs.Refusal)
 		t.cfg.Node.Refused(theirs.Hello, reason)
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason}
 	case own == nil && p == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):

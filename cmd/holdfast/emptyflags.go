@@ -38,6 +38,7 @@ var flagsThatNeedValues = map[string][]string{
 	"journal write":            {"recipient"},
 	"mirror":                   {"to", "from"},
 	"operator join-token":      {"site"},
+	"operator lockout add":     {"node", "site"},
 	"operator transfer-leader": {"id"},
 	"restore":                  {"from", "to", "output"},
 	"send":                     {"to", "keys", "file"},

@@ -54,6 +54,8 @@ var declaredCommands = map[string]commandFlags{
 	"jobs": {}, "jobs end": {}, "jobs follow": {}, "jobs list": {}, "jobs pause": {}, "jobs resume": {}, "jobs show": {}, "jobs switch": {},
 	"operator autopilot get-config": {}, "operator autopilot health": {}, "operator autopilot set-config": {}, "operator autopilot state": {},
 	"operator ca": {}, "operator join-token": {notEmpty: "site"}, "operator list-peers": {}, "operator promote-site": {}, "operator remove-peer": {},
+	"operator lockout add": {notEmpty: "node site"}, "operator lockout list": {}, "operator lockout lift": {},
+	"operator join-token list": {}, "operator join-token revoke": {},
 	"operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
 	"doctor": {}, "support-bundle": {}, "version": {},

@@ -19,7 +19,7 @@ func newOperator() *cobra.Command {
 		Short: "Look after the cluster",
 		Long:  "Look after the cluster: who leads, who belongs to it, and how its members do.",
 	}
-	cmd.AddCommand(newTransferLeader(), newPromoteSite(), newRemovePeer(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
+	cmd.AddCommand(newTransferLeader(), newPromoteSite(), newRemovePeer(), newLockout(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 	group(cmd)
 	return cmd
 }
@@ -66,7 +66,7 @@ func newRemovePeer() *cobra.Command {
 		Short: "Take a member out of the cluster for good",
 		Long: `Take a member out of the cluster for good. If it runs it learns of it and ends. It
 cannot come back under its old identity; started with an empty data directory it
-is a new member.`,
+is a new member. For a lost or stolen host, use "holdfast operator lockout add".`,
 		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if id == "" {

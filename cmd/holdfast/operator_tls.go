@@ -52,14 +52,28 @@ the node's user can read, or in HOLDFAST_TLS_SECRET. Who has it can make certifi
 cluster. Remote sites that may become home need it too.
 
 To replace it, put a new one in the first line of each of these files, above the old one, and
-take the old one out once all nodes have a certificate of the new one.`,
+take the old one out once all nodes have a certificate of the new one, and all HTTPS clients
+and mirrors have the new output of "holdfast operator ca".`,
 		Example: `  holdfast operator tls-secret > /etc/holdfast/tls-secret`,
 		Args:    exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), pki.NewSecret())
-			return err
+			return printSecret(cmd, pki.NewSecret())
 		},
 	}
+}
+
+// printSecret writes a secret to standard output. If that is an empty file, as after a shell redirection, it first makes
+// the file private. A file with other contents, such as a log, keeps its mode.
+func printSecret(cmd *cobra.Command, secret string) error {
+	if f, ok := cmd.OutOrStdout().(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 {
+			if err := f.Chmod(info.Mode().Perm() &^ 0o077); err != nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: other users may be able to read the output file: %v\n", err)
+			}
+		}
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), secret)
+	return err
 }
 
 // secretFlags say where the cluster's secret is.
@@ -91,14 +105,17 @@ func newJoinToken() *cobra.Command {
 	var secret secretFlags
 	var role, site string
 	var ttl time.Duration
+	var conn connectFlags
+	var singleUse, register bool
+	var hosts []string
 	cmd := &cobra.Command{
 		Use:   "join-token --site NAME [flags]",
-		Short: "Make a token with which a node without the secret enters",
-		Long: `Make a token with which a new node enters a cluster with --tls auto that is not to have the
-cluster's secret. The token says what the node may become, and by what to know the cluster. It
-is made of the secret, without a server.`,
-		Example: `  holdfast operator join-token --role learner --site east --ttl 1h --tls-secret-file /etc/holdfast/tls-secret
-  holdfast agent --tls auto --join-token hfjoin_... --join 10.0.0.1:8300 --node e1 --data-dir /var/lib/holdfast`,
+		Short: "Create, list and revoke the tokens with which nodes join",
+		Long: `Create a token with which a node that does not hold the cluster secret joins a cluster that
+uses --tls auto. The token names the node's site and role, and identifies the cluster's CA.
+Creating it needs the secret, and a server only with --register.`,
+		Example: `  holdfast operator join-token --site east --single-use --register --tls-secret-file /etc/holdfast/tls-secret
+  HOLDFAST_JOIN_TOKEN=hfjoin_... holdfast agent --tls auto --join 10.0.0.1:8300 --node e1 --data-dir /var/lib/holdfast`,
 		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -111,17 +128,38 @@ is made of the secret, without a server.`,
 			if err != nil {
 				return err
 			}
-			token, err := authorities.NewToken(command.Role(role), site, time.Now().Add(ttl))
+			token, err := authorities.SignToken(pki.JoinToken{Role: command.Role(role), Site: site, Expires: time.Now().Add(ttl), SingleUse: singleUse, Hosts: hosts})
 			if err != nil {
 				return refuse("give voter or learner", "%w", err)
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), token)
-			return err
+			parsed, err := pki.ParseToken(token)
+			if err != nil {
+				return err
+			}
+			if register {
+				c, err := conn.open()
+				if err != nil {
+					return err
+				}
+				defer c.Close()
+				if _, err := c.RecordJoinToken(cmd.Context(), parsed.Record()); err != nil {
+					return err
+				}
+			}
+			if conn.json {
+				return writeJSON(cmd.OutOrStdout(), struct{ ID, Token string }{parsed.ID, token})
+			}
+			return printSecret(cmd, token)
 		},
 	}
 	cmd.Flags().StringVar(&role, "role", string(command.RoleLearner), "what the node may become: voter or learner")
 	cmd.Flags().StringVar(&site, "site", "", "site of the node")
 	cmd.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid")
+	cmd.Flags().BoolVar(&singleUse, "single-use", false, "admit only one node with the token")
+	cmd.Flags().BoolVar(&register, "register", false, "record the token at the voter at --http-addr, so that it can be listed")
+	cmd.Flags().StringSliceVar(&hosts, "allow-host", nil, "host names of other sites, such as a shared load balancer, that the node's certificate may have")
+	conn.add(cmd)
+	cmd.AddCommand(newJoinTokenList(), newJoinTokenRevoke())
 	secret.add(cmd)
 	return cmd
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"sync"
 	"time"
 
@@ -14,62 +15,88 @@ import (
 	"github.com/holdfast-db/holdfast/internal/pki"
 )
 
-// clientCAPeriod is how often the file of --client-ca is read.
-const clientCAPeriod = time.Second
-
-// clientAuthorities are those that clients need a certificate of: what their file held when it was last usable.
+// clientAuthorities verifies client certificates against the last usable contents of the --client-ca file.
 type clientAuthorities struct {
 	mu      sync.Mutex
-	text    []byte         // guarded by mu
-	pool    *x509.CertPool // guarded by mu; nil before the file was usable
-	problem error          // guarded by mu: why it is not usable now
+	text    []byte     // guarded by mu
+	trust   *pki.Trust // guarded by mu; nil before the file was usable
+	problem error      // guarded by mu: why the file is not usable now
+
+	rechecking sync.Mutex // serializes recheck, because runs of the node can overlap
+	open       sync.Map   // net.Conn to *pki.Peer, for the connections whose certificate was accepted
 }
 
-func (a *clientAuthorities) current() (*x509.CertPool, error) {
+func (a *clientAuthorities) current() (*pki.Trust, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.pool, a.problem
+	return a.trust, a.problem
 }
 
 func (a *clientAuthorities) read(file string, log hclog.Logger) {
 	text, err := pki.ReadText(file)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err == nil && (a.pool == nil || !bytes.Equal(text, a.text)) {
-		if pool := x509.NewCertPool(); pool.AppendCertsFromPEM(text) {
-			a.text, a.pool = text, pool
+	if err == nil && (a.trust == nil || !bytes.Equal(text, a.text)) {
+		if trust, invalid := pki.ParseTrust(text); invalid == nil {
+			a.text, a.trust = text, trust
 		} else {
-			err = fmt.Errorf("%s holds no certificate", file)
+			err = fmt.Errorf("%s: %w", file, invalid)
 		}
 	}
-	if err != nil && a.problem == nil && a.pool != nil {
-		log.Warn("--client-ca is not usable, the authorities before stay in force", "error", err)
+	if err != nil && a.problem == nil && a.trust != nil {
+		log.Warn("--client-ca is not usable; the previous CAs stay in force", "error", err)
 	}
 	a.problem = err
 }
 
-// require has a port check its clients against a file, which is followed until ctx ends.
-func (a *clientAuthorities) require(ctx context.Context, conf *tls.Config, file string, log hclog.Logger) error {
+// require makes conf demand a client certificate from the CAs in a file. Until ctx ends, it reloads the file and closes
+// connections whose certificate is no longer valid. admit can reject a certificate that is otherwise valid.
+func (a *clientAuthorities) require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) error {
 	a.read(file, log)
-	if pool, err := a.current(); pool == nil {
+	if trust, err := a.current(); trust == nil {
 		return err
+	}
+	check := func(peer *pki.Peer) error {
+		trust, _ := a.current()
+		if err := peer.Check(trust, time.Now()); err != nil {
+			return err
+		}
+		return admit(peer.Chain[0])
 	}
 	conf.ClientAuth = tls.RequireAndVerifyClientCert
 	base := conf.Clone()
-	conf.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		now := base.Clone()
-		now.ClientCAs, _ = a.current()
+		trust, _ := a.current()
+		now.ClientCAs = trust.Pool()
+		now.VerifyConnection = func(cs tls.ConnectionState) error { // also runs for resumed sessions
+			peer := &pki.Peer{Chain: cs.PeerCertificates, Usage: x509.ExtKeyUsageClientAuth}
+			if err := check(peer); err != nil {
+				return err
+			}
+			a.open.Store(hello.Conn, peer)
+			return nil
+		}
 		return now, nil
 	}
-	go func() {
-		for {
-			select {
-			case <-time.After(clientCAPeriod):
-				a.read(file, log)
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
+	go everyRecheck(ctx, func() {
+		a.read(file, log)
+		a.recheck(check, log)
+	})
 	return nil
+}
+
+// recheck closes the connections that fail check.
+func (a *clientAuthorities) recheck(check func(*pki.Peer) error, log hclog.Logger) {
+	a.rechecking.Lock()
+	defer a.rechecking.Unlock()
+	a.open.Range(func(key, peer any) bool {
+		if err := check(peer.(*pki.Peer)); err != nil {
+			conn := key.(net.Conn)
+			log.Warn("closing a client connection", "address", conn.RemoteAddr(), "reason", err)
+			_ = conn.Close()
+			a.open.Delete(key)
+		}
+		return true
+	})
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"os"
 	"path/filepath"
@@ -38,7 +39,7 @@ func TestTheAuthoritiesOfClientsFollowTheirFile(t *testing.T) {
 			<-time.After(5 * time.Second) // virtual
 			conf := port
 			if port.GetConfigForClient != nil {
-				conf, err = port.GetConfigForClient(nil)
+				conf, err = port.GetConfigForClient(&tls.ClientHelloInfo{})
 				must(err)
 			}
 			if !conf.ClientCAs.Equal(want) || conf.ClientAuth != port.ClientAuth {

@@ -2,11 +2,14 @@ package agent
 
 import (
 	"crypto/tls"
+	"errors"
+	"io"
 	"net"
 	"os"
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // cutScheme takes the scheme off an address that has one: unix:///run/holdfast.sock.
@@ -35,7 +38,8 @@ func listenUnix(path string) (net.Listener, error) {
 // tlsListener encrypts what it accepts. The handshake comes with the first byte that is read.
 type tlsListener struct {
 	net.Listener
-	conf *tls.Config
+	conf    *tls.Config
+	clients *clientAuthorities
 }
 
 // Accept implements net.Listener.
@@ -44,11 +48,45 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &clientConn{tls.Server(raw, l.conf)}, nil
+	return &clientConn{tls.Server(raw, l.conf), l.clients}, nil
 }
 
 // clientConn is an encrypted connection whose socket can be looked at.
-type clientConn struct{ *tls.Conn }
+type clientConn struct {
+	*tls.Conn
+	clients *clientAuthorities
+}
+
+// plainRequestResponse is sent to a client that speaks plain HTTP to the HTTPS port.
+const plainRequestResponse = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
+	"Client sent an HTTP request to an HTTPS server: use https:// in the address.\n"
+
+// Read implements net.Conn. It responds to a plain HTTP request with an explanation.
+func (c *clientConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err == nil {
+		return n, nil
+	}
+	var header tls.RecordHeaderError
+	if errors.As(err, &header) && header.Conn != nil && 'A' <= header.RecordHeader[0] && header.RecordHeader[0] <= 'Z' {
+		raw := header.Conn
+		_ = raw.SetDeadline(time.Now().Add(time.Second))
+		_, _ = io.WriteString(raw, plainRequestResponse)
+		if half, ok := raw.(interface{ CloseWrite() error }); ok {
+			_ = half.CloseWrite()
+		}
+		_, _ = io.Copy(io.Discard, raw) // closing with unread data would reset the connection and lose the response
+		_ = raw.Close()
+	}
+	return n, err
+}
+
+// Close implements net.Conn.
+func (c *clientConn) Close() error {
+	err := c.Conn.Close()
+	c.clients.open.Delete(c.NetConn())
+	return err
+}
 
 // SyscallConn implements syscall.Conn.
 func (c *clientConn) SyscallConn() (syscall.RawConn, error) {

@@ -183,7 +183,7 @@ func (r *nodeRun) listenForClients() error {
 		if err != nil {
 			return addressProblem("--https", r.cfg.HTTPS, err)
 		}
-		listeners = append(listeners, &tlsListener{l, conf})
+		listeners = append(listeners, &tlsListener{l, conf, &r.recovery.clientCA})
 	}
 	r.clients = http.NewStandIn(merge(listeners))
 	r.closers = append(r.closers, func() { _ = r.clients.Close() })
@@ -232,7 +232,7 @@ func (r *nodeRun) renewOutdated() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
-		MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, JournalAcked: r.journalAcked,
+		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, JournalAcked: r.journalAcked,
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	if r.outdated.Outdated != nil && !r.start.renew(r.outdated, r.nodeConfig, r.transport) {
@@ -336,7 +336,7 @@ func (r *nodeRun) newNode() error {
 	r.jobs = r.newJobs(front)
 	r.api = http.New(http.Config{
 		Datacenter: cfg.Datacenter, Version: cfg.Version, MaxValue: int64(cfg.MaxValue), Tracer: r.host.Tracer,
-		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Dial: r.host.dial,
+		SessionTTLMin: cfg.SessionTTLMin, OnceRetention: cfg.OnceRetention, OnceBytes: cfg.OnceBytes, Backups: r.backups, Changes: r.backups, Jobs: r.jobs, Lockouts: n, Dial: r.host.dial,
 		Access: r.clientAccess(), ACL: r.acl(), Audit: auditLog(cfg.AuditLog), OpenAPI: docs.OpenAPI, Metrics: slices.Concat(storeMetrics(r.disk, r.state, r.logs, r.transport, r.recovery), nodeMetrics(n), jobMetrics(r.jobs), r.certificates.metrics()), Log: r.log.Named("http"),
 	}, front)
 	return nil

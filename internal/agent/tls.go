@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"net/netip"
@@ -50,12 +51,13 @@ func (t *TLS) on() bool { return t.Mode == TLSAuto || t.Mode == TLSFiles }
 
 // certificates are a node's own, and what its cluster has agreed on about TLS.
 type certificates struct {
-	keeper  *pki.Keeper
-	net     atomic.Pointer[tlsnet.Network] // nil before there is one
-	log     hclog.Logger
-	info    *nodeInfo
-	clients *clientAuthorities
-	changed chan struct{} // holds one word when there are new ones
+	keeper    *pki.Keeper
+	net       atomic.Pointer[tlsnet.Network] // nil before there is one
+	log       hclog.Logger
+	info      *nodeInfo
+	clients   *clientAuthorities
+	admission *nodeAdmission
+	changed   chan struct{} // holds one word when there are new ones
 	// born: the node has met its cluster with TLS, so that it never was without.
 	born bool
 	// required: nodes without TLS are refused. marker is there on disk since.
@@ -74,11 +76,11 @@ func (r *nodeRun) certify() error {
 	}
 	dir := filepath.Join(r.cfg.DataDir, store.CertificatesName)
 	c := &certificates{changed: make(chan struct{}, 1), log: r.log.Named("tls"), info: r.info, born: r.info.identity.ClusterID == "", marker: filepath.Join(dir, "required")}
-	c.clients = &r.recovery.clientCA
+	c.clients, c.admission = &r.recovery.clientCA, &nodeAdmission{info: r.info}
 	_, err := os.Stat(c.marker)
 	c.required.Store(err == nil)
 	keep := pki.Config{
-		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg),
+		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
 		Cluster: r.members, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.tell, Log: c.log,
 	}
@@ -86,7 +88,7 @@ func (r *nodeRun) certify() error {
 		keep.CertFile, keep.KeyFile, keep.CAFile = cfg.CertFile, cfg.KeyFile, cfg.CAFile
 	}
 	c.keeper = pki.New(keep)
-	if info, err := os.Stat(cfg.SecretFile); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 {
+	if info, err := os.Stat(cfg.SecretFile); err == nil && pki.SecretExposed(info) {
 		c.log.Warn("others on this host may read the cluster's secret: make the file yours alone, with chmod 600", "file", cfg.SecretFile)
 	}
 	for said := ""; ; {
@@ -210,8 +212,9 @@ func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), fun
 		return &nodeListener{l, r.ranges}, nil
 	}
 	if c := r.certificates; c != nil {
-		secure := tlsnet.New(tlsnet.Config{Keeper: c.keeper, Listener: listen, Dialer: dial, Plain: c.plainAllowed, Barred: c.barred, Log: c.log})
+		secure := tlsnet.New(tlsnet.Config{Keeper: c.keeper, Listener: listen, Dialer: dial, Plain: c.plainAllowed, Admission: c.admission, Log: c.log})
 		c.net.Store(secure)
+		r.monitoring.Go(func() { everyRecheck(r.ctx, secure.Recheck) })
 		listen, dial = secure.Listen, secure.Dial
 	}
 	if r.host.Between != nil {
@@ -269,20 +272,6 @@ func (a *nodeInfo) agreedTLS() (string, uint64) {
 		return "", 0
 	}
 	return string(value), at
-}
-
-func (c *certificates) barred(id string) bool {
-	d := c.info.disk.Load()
-	if d == nil {
-		return false
-	}
-	view, err := d.state.View()
-	if err != nil {
-		return false
-	}
-	defer view.Close()
-	is, err := view.Barred(id)
-	return err == nil && is
 }
 
 // state is how the certificate does, and who is refused for want of one.
@@ -418,7 +407,21 @@ func (r *nodeRun) forClients() (*tls.Config, error) {
 		},
 	}
 	if file := r.cfg.TLS.ClientCAFile; file != "" {
-		return conf, r.recovery.clientCA.require(r.ctx, conf, file, r.log.Named("tls"))
+		return conf, r.recovery.clientCA.require(r.ctx, conf, file, r.admitClient, r.log.Named("tls"))
 	}
 	return conf, nil
+}
+
+// admitClient rejects a client certificate that belongs to a node that was removed or locked out. Node certificates are
+// valid client certificates if --client-ca includes the nodes' CA.
+func (r *nodeRun) admitClient(cert *x509.Certificate) error {
+	name, err := pki.NameOf(cert)
+	if err != nil {
+		return nil
+	}
+	c := r.info.certificates.Load()
+	if c == nil {
+		return errors.New("the node has no certificate yet")
+	}
+	return c.admission.CheckNode(name.Credential(), pki.EnrollmentOf(cert))
 }

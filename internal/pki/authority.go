@@ -19,6 +19,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 const (
@@ -30,6 +32,8 @@ const (
 	minSecret = 32
 	// rounds make each guess at a secret that people chose cost something.
 	rounds = 200_000
+	// authorityName is the common name of every Authority.
+	authorityName = "Holdfast cluster authority"
 )
 
 // NewSecret draws a secret for a new cluster.
@@ -70,7 +74,7 @@ func NewAuthority(secret string) (*Authority, error) {
 	// All of it is the same wherever it is made, the signature too.
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
-		Subject:               pkix.Name{CommonName: "Holdfast cluster authority"},
+		Subject:               pkix.Name{CommonName: authorityName},
 		NotBefore:             time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC),
 		NotAfter:              time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -113,7 +117,7 @@ func Fingerprint(authority *x509.Certificate) string {
 }
 
 // issue signs a certificate for a node and the names of its host.
-func (a *Authority) issue(key any, name Name, hosts []string, now time.Time) ([]byte, error) {
+func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []string, now time.Time) ([]byte, error) {
 	var serial [16]byte
 	rand.Read(serial[:])
 	template := &x509.Certificate{
@@ -123,7 +127,7 @@ func (a *Authority) issue(key any, name Name, hosts []string, now time.Time) ([]
 		NotAfter:     now.Add(Lifetime),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		URIs:         []*url.URL{name.URI()},
+		URIs:         []*url.URL{name.URI(), enrollmentURI(e)},
 	}
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
@@ -179,7 +183,12 @@ func ParseSecrets(b []byte) (Authorities, error) {
 // Issue makes the chain of certificates that a node shows: its own, its authority as the older ones vouch for it,
 // and that itself.
 func (l Authorities) Issue(key any, name Name, hosts []string, now time.Time) (chain [][]byte, err error) {
-	leaf, err := l[0].issue(key, name, hosts, now)
+	// No lockout can bind a holder of the secret, who can put any time here.
+	return l.issue(key, name, command.Enrollment{Cleared: now}, hosts, now)
+}
+
+func (l Authorities) issue(key any, name Name, e command.Enrollment, hosts []string, now time.Time) (chain [][]byte, err error) {
+	leaf, err := l[0].issue(key, name, e, hosts, now)
 	if err != nil {
 		return nil, err
 	}

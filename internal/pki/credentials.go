@@ -18,9 +18,7 @@ type Credentials struct {
 	Certificate tls.Certificate
 	// Name is what the certificate says of the node.
 	Name Name
-	// Authorities are those that are trusted.
-	Authorities []*x509.Certificate
-	roots       *x509.CertPool
+	*Trust
 	// expires is when the first certificate ends of those that lead to an authority.
 	expires time.Time
 	// secrets are those that they were made by, if this node made them.
@@ -28,8 +26,8 @@ type Credentials struct {
 }
 
 // newCredentials checks that a chain, its key and the authorities fit each other.
-func newCredentials(chain [][]byte, key crypto.PrivateKey, authorities []*x509.Certificate, now time.Time) (*Credentials, error) {
-	c := &Credentials{Certificate: tls.Certificate{Certificate: chain, PrivateKey: key}, Authorities: authorities, roots: x509.NewCertPool()}
+func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
+	c := &Credentials{Certificate: tls.Certificate{Certificate: chain, PrivateKey: key}, Trust: trust}
 	if len(chain) == 0 {
 		return nil, errors.New("there is no certificate")
 	}
@@ -46,31 +44,16 @@ func newCredentials(chain [][]byte, key crypto.PrivateKey, authorities []*x509.C
 	if c.Name, err = NameOf(leaf); err != nil {
 		return nil, err
 	}
-	for _, a := range authorities {
-		c.roots.AddCert(a)
-	}
-	var others []*x509.Certificate
+	parsed := []*x509.Certificate{leaf}
 	for _, der := range chain[1:] {
 		other, err := x509.ParseCertificate(der)
 		if err != nil {
 			return nil, err
 		}
-		others = append(others, other)
+		parsed = append(parsed, other)
 	}
-	ways, err := c.waysFrom(leaf, others, now)
-	if err != nil {
+	if c.expires, err = trust.Verify(parsed, x509.ExtKeyUsageAny, now); err != nil {
 		return nil, err
-	}
-	for _, way := range ways { // the one that holds longest counts
-		ends := leaf.NotAfter
-		for _, cert := range way {
-			if cert.NotAfter.Before(ends) {
-				ends = cert.NotAfter
-			}
-		}
-		if ends.After(c.expires) {
-			c.expires = ends
-		}
 	}
 	return c, nil
 }
@@ -95,19 +78,9 @@ func (c *Credentials) names(hosts []string) bool {
 }
 
 // verify checks that a certificate is of a trusted authority and valid now.
-func (c *Credentials) verify(leaf *x509.Certificate, others []*x509.Certificate, now time.Time) error {
-	_, err := c.waysFrom(leaf, others, now)
+func (t *Trust) verify(leaf *x509.Certificate, others []*x509.Certificate, now time.Time) error {
+	_, err := t.Verify(append([]*x509.Certificate{leaf}, others...), x509.ExtKeyUsageAny, now)
 	return err
-}
-
-// waysFrom are the chains that lead from a certificate to a trusted authority.
-func (c *Credentials) waysFrom(leaf *x509.Certificate, others []*x509.Certificate, now time.Time) ([][]*x509.Certificate, error) {
-	between := x509.NewCertPool()
-	for _, o := range others {
-		between.AddCert(o)
-	}
-	ways, err := leaf.Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-	return ways, explain(leaf, err)
 }
 
 // explain names what is wrong with a certificate, and whose it is.

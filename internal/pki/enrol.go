@@ -2,6 +2,7 @@ package pki
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -35,8 +36,8 @@ func (k *Keeper) ForEnrolment() *tls.Config {
 	return c
 }
 
-// Enrol answers one question for a certificate. barred says whether the member of an id was removed.
-func (k *Keeper) Enrol(ctx context.Context, conn *tls.Conn, barred func(id string) bool) error {
+// Enrol answers one question for a certificate. admission decides whether the node may have one.
+func (k *Keeper) Enrol(ctx context.Context, conn *tls.Conn, admission Admission) error {
 	ctx, cancel := context.WithTimeout(ctx, enrolLimit)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
@@ -44,9 +45,9 @@ func (k *Keeper) Enrol(ctx context.Context, conn *tls.Conn, barred func(id strin
 	if err := json.NewDecoder(&limited{conn, maxEnrol}).Decode(&ask); err != nil {
 		return err
 	}
-	name, answer, err := k.certify(conn, ask, barred)
+	name, answer, err := k.certify(ctx, conn, ask, admission)
 	if err != nil {
-		answer = &enrolled{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret)}
+		answer = &enrolled{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret) || errors.Is(err, ErrTryElsewhere)}
 	} else {
 		k.cfg.Log.Info("a certificate was made", "for", name, "address", conn.RemoteAddr())
 	}
@@ -55,7 +56,7 @@ func (k *Keeper) Enrol(ctx context.Context, conn *tls.Conn, barred func(id strin
 
 var errNoSecret = errors.New("this node has no secret to make one with")
 
-func (k *Keeper) certify(conn *tls.Conn, ask enrolment, barred func(id string) bool) (name Name, answer *enrolled, err error) {
+func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrolment, admission Admission) (name Name, answer *enrolled, err error) {
 	s, ok := k.source.(*secretSource)
 	if !ok {
 		return name, nil, errNoSecret
@@ -71,30 +72,52 @@ func (k *Keeper) certify(conn *tls.Conn, ask enrolment, barred func(id string) b
 	if name, err = NameOf(&x509.Certificate{URIs: request.URIs}); err != nil {
 		return name, nil, err
 	}
-	if barred(name.Node) {
-		return name, nil, command.ErrRemoved.With("%s", name.Node)
+	// This comes before the checks, so that the certificate is not cleared of a lockout that arrives during them.
+	enrollment := command.Enrollment{Automatic: true}
+	if enrollment.Cleared, err = admission.LatestLockout(); err != nil {
+		return name, nil, err
 	}
 	now := time.Now()
+	var token JoinToken
+	var granted []string
 	if ask.Token != "" {
-		t, err := authorities.Accept(ask.Token, now)
+		if token, err = authorities.Accept(ask.Token, now); err != nil {
+			return name, nil, err
+		}
+		if token.Site != name.Site || token.Role != name.Role && name.Role != command.RoleLearner {
+			return name, nil, fmt.Errorf("the join token is for a %s at site %s, and %s would be a %s at %s", token.Role, token.Site, name.Node, name.Role, name.Site)
+		}
+		granted = token.Hosts
+	} else {
+		had, err := k.mayRenew(conn.ConnectionState(), name, admission)
 		if err != nil {
 			return name, nil, err
 		}
-		if t.Site != name.Site || t.Role != name.Role && name.Role != command.RoleLearner {
-			return name, nil, fmt.Errorf("the join token is for a %s at site %s, and %s would be a %s at %s", t.Role, t.Site, name.Node, name.Role, name.Site)
+		leaf := conn.ConnectionState().PeerCertificates[0]
+		previous := EnrollmentOf(leaf)
+		enrollment.Predecessor, granted = k.cfg.predecessor(had.Node, previous, name.Node), hostsOf(leaf.DNSNames, leaf.IPAddresses)
+		if previous.Cleared.After(enrollment.Cleared) {
+			enrollment.Cleared = previous.Cleared
 		}
-	} else if err := k.mayRenew(conn.ConnectionState(), name, barred); err != nil {
+	}
+	if err := admission.CheckNode(name.Credential(), enrollment); err != nil {
 		return name, nil, err
 	}
-	var hosts []string
-	for _, ip := range request.IPAddresses {
-		hosts = append(hosts, ip.String())
-	}
-	hosts = append(hosts, request.DNSNames...)
+	hosts := hostsOf(request.DNSNames, request.IPAddresses)
 	if err := k.checkNames(name, hosts, conn.RemoteAddr()); err != nil {
 		return name, nil, err
 	}
-	chain, err := authorities.Issue(request.PublicKey, name, hosts, now)
+	if err := k.checkReserved(name, hosts, granted, conn.RemoteAddr()); err != nil {
+		return name, nil, err
+	}
+	if ask.Token != "" { // This comes last, so that a rejected request does not use up the token.
+		use := token.Record()
+		use.UsedBy, use.UsedKey = name.Node, fmt.Sprintf("%x", sha256.Sum256(request.RawSubjectPublicKeyInfo))
+		if err := admission.UseToken(ctx, use); err != nil {
+			return name, nil, err
+		}
+	}
+	chain, err := authorities.issue(request.PublicKey, name, enrollment, hosts, now)
 	if err != nil {
 		return name, nil, err
 	}
@@ -133,21 +156,17 @@ func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
 
 // mayRenew checks that who asks has a certificate of the same node. A node that enters anew has another id with
 // the same name.
-func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, barred func(id string) bool) error {
+func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission) (had Name, err error) {
 	if err := k.verify(cs); err != nil {
-		return err
+		return had, err
 	}
-	had, err := NameOf(cs.PeerCertificates[0])
-	if err != nil {
-		return err
+	if had, err = NameOf(cs.PeerCertificates[0]); err != nil {
+		return had, err
 	}
-	switch {
-	case had.Site != name.Site || had.Role != name.Role && name.Role != command.RoleLearner || nameOfID(had.Node) != nameOfID(name.Node):
-		return fmt.Errorf("who has the certificate of %s gets none for %s", had, name)
-	case barred(had.Node):
-		return command.ErrRemoved.With("%s", had.Node)
+	if had.Site != name.Site || had.Role != name.Role && name.Role != command.RoleLearner || nameOfID(had.Node) != nameOfID(name.Node) {
+		return had, fmt.Errorf("who has the certificate of %s gets none for %s", had, name)
 	}
-	return nil
+	return had, admission.CheckNode(had.Credential(), EnrollmentOf(cs.PeerCertificates[0]))
 }
 
 // nameOfID is a node's name, which is the first part of its id.

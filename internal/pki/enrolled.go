@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/ecdsa"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -55,6 +56,8 @@ type enrolledSource struct {
 	cfg  *Config
 	have *Credentials
 	kept *Credentials // those in the file
+	// key is the key of the next certificate. Retries keep it, because a single-use token is bound to its first key.
+	key *ecdsa.PrivateKey
 }
 
 func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
@@ -68,12 +71,14 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	due := !usable || s.cfg.Token != "" && s.cfg.Role.MayVote() && !s.have.Name.Credential().Votes
 	if !due && !starting { // a start does not wait for this: the site may be cut off
 		due = stale || !now.Before(s.have.renewAt()) || !s.have.names(s.cfg.Hosts)
+		// A member drops the reference to its predecessor, which would reject it if autopilot removed it for a while.
+		due = due || EnrollmentOf(s.have.Certificate.Leaf).Predecessor != "" && s.cfg.isMember(s.cfg.ID)
 	}
 	var problem error
 	if due {
 		var next *Credentials
 		if next, problem = s.renew(ctx, now, stale); problem == nil {
-			s.have = next
+			s.have, s.key = next, nil
 		} else if !usable {
 			return nil, problem
 		}
@@ -188,10 +193,12 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 	if issuer, err := NameOf(conn.ConnectionState().PeerCertificates[0]); err != nil || issuer.Role != command.RoleVoter {
 		return nil, errors.New("it is no voter, and may neither see a token nor name authorities")
 	}
-	key, err := newKey()
-	if err != nil {
-		return nil, err
+	if s.key == nil {
+		if s.key, err = newKey(); err != nil {
+			return nil, err
+		}
 	}
+	key := s.key
 	name := Name{Site: s.cfg.Site, Role: s.cfg.role(), Node: s.cfg.ID}
 	request := &x509.CertificateRequest{URIs: []*url.URL{name.URI()}}
 	for _, host := range s.cfg.Hosts {
@@ -227,7 +234,7 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 		}
 		authorities = append(authorities, a)
 	}
-	return newCredentials(answer.Chain, key, authorities, now)
+	return newCredentials(answer.Chain, key, newTrust(authorities), now)
 }
 
 // isOf checks that a chain ends at the authority with a fingerprint.
@@ -236,9 +243,7 @@ func isOf(fingerprint string, chain []*x509.Certificate, now time.Time) error {
 		if Fingerprint(a) != fingerprint {
 			continue
 		}
-		trusted := &Credentials{roots: x509.NewCertPool()}
-		trusted.roots.AddCert(a)
-		return trusted.verify(chain[0], chain[1:], now)
+		return newTrust([]*x509.Certificate{a}).verify(chain[0], chain[1:], now)
 	}
 	return errors.New("this is another cluster than that of the join token")
 }
@@ -333,7 +338,7 @@ func readCredentials(path string, now time.Time) (*Credentials, error) {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	c, err := newCredentials(chain, key, authorities, now)
+	c, err := newCredentials(chain, key, newTrust(authorities), now)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -22,6 +22,8 @@ type Config struct {
 	ID, Name, Site string
 	Role           command.Role
 	Hosts          []string
+	// ServesHTTPS says that clients verify the certificate too.
+	ServesHTTPS bool
 
 	// Secret, or SecretFile, has the cluster's secrets, one a line: the first signs, all are trusted.
 	Secret, SecretFile string
@@ -70,6 +72,8 @@ type Keeper struct {
 	source  source
 	current atomic.Pointer[Credentials]
 	stale   chan struct{} // holds one word when a peer has other authorities than this node
+	// reserved holds a reservation for each host name in the certificates of voters that this node has seen.
+	reserved sync.Map
 
 	mu      sync.Mutex
 	problem string // guarded by mu: why there are no newer ones; empty: there need not be
@@ -147,6 +151,7 @@ func (k *Keeper) look(ctx context.Context, stale bool) error {
 	old := k.current.Load()
 	next, err := k.source.load(ctx, time.Now(), stale)
 	if next != nil && next != old {
+		k.reserveHosts(next.Name, next.Certificate.Leaf)
 		k.current.Store(next)
 		k.cfg.Last.Store(next)
 		k.cfg.Log.Info("certificate in force", "name", next.Name, "until", next.Expires().UTC().Format(time.RFC3339), "authority", Fingerprint(next.Authorities[0]))
@@ -160,10 +165,16 @@ func (k *Keeper) look(ctx context.Context, stale bool) error {
 	} else if c := k.Current(); c != nil && time.Until(c.Expires()) < warnBefore && time.Now().After(c.renewAt()) {
 		problem = "it ends soon, and no newer one is there"
 	}
+	warning := "the certificate is not renewed, the one before stays in force"
+	if c := k.Current(); problem == "" && c != nil && k.cfg.ServesHTTPS {
+		if err := checkServesHTTPS(c); err != nil {
+			warning, problem = "the certificate is not usable for --https", err.Error()
+		}
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if problem != k.problem && problem != "" && k.Current() != nil {
-		k.cfg.Log.Warn("the certificate is not renewed, the one before stays in force", "until", k.Current().Expires().UTC().Format(time.RFC3339), "error", problem)
+		k.cfg.Log.Warn(warning, "until", k.Current().Expires().UTC().Format(time.RFC3339), "error", problem)
 	}
 	k.problem = problem
 	return err
@@ -198,6 +209,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	var name Name
 	if err == nil {
 		name, err = NameOf(leaf)
+		k.reserveHosts(name, leaf)
 	}
 	differs := name.Role == command.RoleVoter && !slices.Equal(shownBy(cs.PeerCertificates), c.succession())
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]

@@ -3,10 +3,12 @@
 package pki
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -26,7 +28,11 @@ type Name struct {
 
 // URI is the name as a certificate has it.
 func (n Name) URI() *url.URL {
-	return &url.URL{Scheme: scheme, Host: n.Site, Path: "/" + string(n.Role) + "/" + n.Node}
+	u := &url.URL{Scheme: scheme, Host: n.Site, Path: "/" + string(n.Role) + "/" + n.Node}
+	if slices.Contains(strings.Split(n.Site, "."), "") { // X.509 allows no empty labels in the host of a URI
+		u.Host, u.RawQuery = "", url.Values{"site": {n.Site}}.Encode()
+	}
+	return u
 }
 
 // String implements fmt.Stringer.
@@ -53,7 +59,7 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 
 func parseName(u *url.URL) (Name, error) {
 	role, node, ok := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
-	n := Name{Site: u.Host, Role: command.Role(role), Node: node}
+	n := Name{Site: cmp.Or(u.Host, u.Query().Get("site")), Role: command.Role(role), Node: node}
 	if !ok || n.Site == "" || n.Node == "" || strings.Contains(node, "/") || n.Role != command.RoleVoter && n.Role != command.RoleLearner {
 		return Name{}, fmt.Errorf("the certificate's name %s is not of the form holdfast://SITE/ROLE/NODE, ROLE being voter or learner", u)
 	}

@@ -131,7 +131,7 @@ func TestANewAuthorityIsVouchedForByTheOld(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = newCredentials(chain, key, c.knows.Roots(), now)
+		_, err = newCredentials(chain, key, newTrust(c.knows.Roots()), now)
 		if (err == nil) != c.trusted {
 			t.Errorf("%s: %v", c.what, err)
 		}
@@ -253,11 +253,11 @@ func TestACertificateEndsWithWhatItRestsOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := between.issue(key.Public(), Name{Site: "home", Role: command.RoleVoter, Node: "n1"}, nil, now)
+	leaf, err := between.issue(key.Public(), Name{Site: "home", Role: command.RoleVoter, Node: "n1"}, command.Enrollment{}, nil, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := newCredentials([][]byte{leaf, middle}, key, []*x509.Certificate{root.Cert}, now)
+	c, err := newCredentials([][]byte{leaf, middle}, key, newTrust([]*x509.Certificate{root.Cert}), now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,7 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	have, err := newCredentials(chain, key, authorities.Roots(), now)
+	have, err := newCredentials(chain, key, newTrust(authorities.Roots()), now)
 	if err != nil {
 		return nil, err
 	}
@@ -109,15 +109,18 @@ func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 	if same {
 		return s.have, nil
 	}
+	if err := command.CheckKeyUnencrypted(read[1]); err != nil {
+		return nil, fmt.Errorf("%s: %w", s.cfg.KeyFile, err)
+	}
 	pair, err := tls.X509KeyPair(read[0], read[1])
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", s.cfg.CertFile, s.cfg.KeyFile, err)
 	}
-	authorities, err := parseCertificates(read[2])
+	trust, err := ParseTrust(read[2])
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.cfg.CAFile, err)
 	}
-	have, err := newCredentials(pair.Certificate, pair.PrivateKey, authorities, now)
+	have, err := newCredentials(pair.Certificate, pair.PrivateKey, trust, now)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.cfg.CertFile, err)
 	}

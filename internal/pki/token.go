@@ -26,25 +26,43 @@ type JoinToken struct {
 	Site      string       `json:"site"`
 	Expires   time.Time    `json:"exp"`
 	ID        string       `json:"id"`
+	// Issued is zero in tokens of earlier versions.
+	Issued time.Time `json:"iat,omitzero"`
+	// SingleUse limits the token to one node.
+	SingleUse bool `json:"once,omitempty"`
+	// Hosts are names of other sites, such as that of a shared load balancer, that the node's certificate may have.
+	Hosts []string `json:"hosts,omitempty"`
 }
 
-// NewToken makes the text of a token. It needs no server: only the secret.
+// Record returns the token in the form that the cluster stores.
+func (t JoinToken) Record() command.JoinTokenRecord {
+	return command.JoinTokenRecord{ID: t.ID, Site: t.Site, Role: t.Role, Issued: t.Issued, Expires: t.Expires, SingleUse: t.SingleUse}
+}
+
+// NewToken returns the text of a reusable token. It needs only the secret, and no server.
 func (l Authorities) NewToken(role command.Role, site string, expires time.Time) (string, error) {
-	if role != command.RoleVoter && role != command.RoleLearner {
-		return "", fmt.Errorf("a certificate is for a voter or a learner, not for a %q", role)
+	return l.SignToken(JoinToken{Role: role, Site: site, Expires: expires})
+}
+
+// SignToken sets the Authority, ID and Issued fields of t, and returns the token's text.
+func (l Authorities) SignToken(t JoinToken) (string, error) {
+	if t.Role != command.RoleVoter && t.Role != command.RoleLearner {
+		return "", fmt.Errorf("a certificate is for a voter or a learner, not for a %q", t.Role)
 	}
-	body, err := json.Marshal(JoinToken{
-		Authority: Fingerprint(l[0].Cert), Role: role, Site: site, Expires: expires.UTC().Truncate(time.Second), ID: rand.Text()[:10],
-	})
+	t.Authority, t.ID, t.Issued, t.Expires = Fingerprint(l[0].Cert), rand.Text()[:10], time.Now().UTC(), t.Expires.UTC().Truncate(time.Second)
+	body, err := json.Marshal(t)
 	if err != nil {
 		return "", err
 	}
 	text := base64.RawURLEncoding.EncodeToString(body)
-	return tokenPrefix + text + "." + l[0].sign(text), nil
+	return tokenPrefix + text + "." + l[0].sign(text, t.SingleUse), nil
 }
 
-func (a *Authority) sign(text string) string {
+func (a *Authority) sign(text string, singleUse bool) string {
 	h := hmac.New(sha256.New, a.token)
+	if singleUse { // Earlier versions would allow any number of uses, so the signature must be invalid for them.
+		h.Write([]byte("single-use:"))
+	}
 	h.Write([]byte(text))
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:16])
 }
@@ -73,7 +91,7 @@ func (l Authorities) Accept(text string, now time.Time) (JoinToken, error) {
 	}
 	encoded, signature, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(text), tokenPrefix), ".")
 	for _, a := range l {
-		if hmac.Equal([]byte(a.sign(encoded)), []byte(signature)) {
+		if hmac.Equal([]byte(a.sign(encoded, t.SingleUse)), []byte(signature)) {
 			if now.After(t.Expires) {
 				return t, fmt.Errorf("the join token ended at %s: make a new one", t.Expires.Format(time.RFC3339))
 			}

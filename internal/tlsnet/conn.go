@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -22,7 +23,14 @@ type Conn struct {
 	tls      *tls.Conn
 	out      *patient
 	who      command.Credential
-	removed  error // who is a member that was removed
+
+	net        *Network // nil until the handshake is complete
+	enrollment command.Enrollment
+	admit      sync.Once
+	rejection  error // set by admit: why the peer may not connect
+	// peer and rejected belong to Network.Recheck.
+	peer     pki.Peer
+	rejected bool
 }
 
 func newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls.Config) *Conn {
@@ -30,22 +38,15 @@ func newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls
 	return &Conn{Conn: raw, out: out, tls: side(out, conf)}
 }
 
-// identify notes what the certificate of the other side says.
-func (c *Conn) identify(barred func(id string) bool) error {
-	c.out.lasting.Store(true)
-	name, err := pki.NameOf(c.tls.ConnectionState().PeerCertificates[0])
-	c.who = name.Credential()
-	if barred != nil && barred(name.Node) {
-		c.removed = command.ErrRemoved.With("%s", name.Node)
-	}
-	return err
-}
-
 // NetConn is the connection beneath.
 func (c *Conn) NetConn() net.Conn { return c.Conn }
 
-// Credential is what the other side has proved of itself.
-func (c *Conn) Credential() (command.Credential, error) { return c.who, c.removed }
+// Credential is what the other side has proved of itself, with an error if it was removed or locked out. That is decided
+// at the first call, because a starting node completes handshakes before it has opened its state.
+func (c *Conn) Credential() (command.Credential, error) {
+	c.admit.Do(func() { c.rejection = c.net.cfg.Admission.CheckNode(c.who, c.enrollment) })
+	return c.who, c.rejection
+}
 
 // Read implements net.Conn. The end of the other side is an end, whether it said so or not: what travels here
 // says by itself when it is whole.
@@ -78,7 +79,12 @@ func (c *Conn) Write(b []byte) (done int, err error) {
 }
 
 // Close ends the connection at once. TLS would say goodbye first, and wait for who does not listen.
-func (c *Conn) Close() error { return c.Conn.Close() }
+func (c *Conn) Close() error {
+	if c.net != nil {
+		c.net.open.Delete(c)
+	}
+	return c.Conn.Close()
+}
 
 // patient never tells TLS of a deadline that has passed: it keeps what the system has not taken.
 type patient struct {

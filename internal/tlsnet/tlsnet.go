@@ -30,14 +30,15 @@ type Config struct {
 	Dialer   func(ctx context.Context, address string) (net.Conn, error)
 	// Plain says whether connections to and from nodes without TLS are allowed now.
 	Plain func() bool
-	// Barred says whether the member of an id was removed.
-	Barred func(id string) bool
-	Log    hclog.Logger
+	// Admission decides which nodes may connect and obtain certificates.
+	Admission pki.Admission
+	Log       hclog.Logger
 }
 
 // Network makes encrypted connections.
 type Network struct {
-	cfg Config
+	cfg  Config
+	open sync.Map // the set of encrypted connections, as *Conn
 
 	mu      sync.Mutex
 	refused map[string]time.Time // guarded by mu: hosts whose nodes have no TLS, and when they came last
@@ -77,7 +78,7 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	c := newConn(raw, tls.Client, n.cfg.Keeper.ForPeers())
 	err = c.tls.HandshakeContext(ctx)
 	if err == nil {
-		return c, c.identify(n.cfg.Barred)
+		return c, n.track(c)
 	}
 	_ = raw.Close()
 	var header tls.RecordHeaderError
@@ -180,7 +181,7 @@ func (g *gate) accept() {
 			select {
 			case g.conns <- c:
 			case <-g.ctx.Done():
-				_ = raw.Close()
+				_ = c.Close()
 			}
 		})
 	}
@@ -228,11 +229,11 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 		return nil, err
 	}
 	if enrols {
-		err := n.cfg.Keeper.Enrol(ctx, c.tls, n.cfg.Barred)
+		err := n.cfg.Keeper.Enrol(ctx, c.tls, n.cfg.Admission)
 		_ = c.tls.Close()
 		return nil, err
 	}
-	return c, c.identify(n.cfg.Barred)
+	return c, n.track(c)
 }
 
 // refusedFor is how long a host is remembered whose node was refused for want of TLS.

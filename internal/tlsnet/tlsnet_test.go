@@ -43,6 +43,16 @@ func inVirtualTime(t *testing.T, test func(w *world)) {
 	})
 }
 
+// CheckNode, LatestLockout and UseToken implement pki.Admission for a cluster without lockouts.
+func (w *world) CheckNode(c command.Credential, _ command.Enrollment) error {
+	if _, removed := w.bars.Load(c.Node); removed {
+		return command.ErrRemoved.With("%s", c.Node)
+	}
+	return nil
+}
+func (w *world) LatestLockout() (time.Time, error)                       { return time.Time{}, nil }
+func (w *world) UseToken(context.Context, command.JoinTokenRecord) error { return nil }
+
 // side is one node, with a listener at port 1 of its host.
 type side struct {
 	*Network
@@ -78,7 +88,7 @@ func (w *world) node(name, site string, cfg *pki.Config) *side {
 	}
 	s.Network = New(Config{
 		Keeper: s.keeper, Listener: s.host.Listen, Dialer: s.host.Dial, Log: log,
-		Plain: func() bool { return s.plain }, Barred: func(id string) bool { _, is := w.bars.Load(id); return is },
+		Plain: func() bool { return s.plain }, Admission: w,
 	})
 	l, err := s.Listen(name + ":1")
 	if err != nil {

@@ -1,0 +1,193 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/pki"
+)
+
+// withClient completes cmd with the connection flags, and runs it with an open client.
+func withClient(cmd *cobra.Command, run func(conn *connectFlags, c *client.Client, args []string) error) *cobra.Command {
+	var conn connectFlags
+	conn.add(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		c, err := conn.open()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return run(&conn, c, args)
+	}
+	return cmd
+}
+
+func newLockout() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "lockout",
+		Short: "Lock a lost or stolen host, or a whole site, out of the cluster",
+		Long:  "Lock a lost or stolen host, or a whole site, out of the cluster, and list and lift lockouts.",
+	}
+	cmd.AddCommand(newLockoutAdd(), newLockoutList(), newLockoutLift())
+	group(cmd)
+	return cmd
+}
+
+func newLockoutAdd() *cobra.Command {
+	var r command.LockoutRequest
+	cmd := &cobra.Command{
+		Use:   "add [--node NAME] [--site NAME]",
+		Short: "Remove a host or a site and invalidate its credentials",
+		Long: `Remove a host or all hosts of a site from the cluster. Their connections close within
+seconds. Their certificates, and all join tokens created for the site so far, become invalid.
+A replacement can join with a join token or a certificate that is issued afterwards.
+
+Send the command to a voter. It fails if the host can still get in, for example because it
+held the cluster secret, and says what else to do. The lockout is in force even then.`,
+		Example: `  holdfast operator lockout add --node e1
+  holdfast operator lockout add --site east`,
+		Args: exactArgs(0, 0),
+	}
+	cmd.Flags().StringVar(&r.Node, "node", "", "name or ID of the node to lock out")
+	cmd.Flags().StringVar(&r.Site, "site", "", "site to lock out; with --node, the site of that node")
+	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, such as after remove-peer; requires --site")
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		if r.Node == "" && r.Site == "" {
+			return refuse("give --node NAME or --site NAME", "the host or site to lock out is missing")
+		}
+		result, _, err := c.LockOut(cmd.Context(), r)
+		if err != nil {
+			return err
+		}
+		if err := conn.line(cmd, result, "%s", describeLockout(result)); err != nil || len(result.Gaps) == 0 {
+			return err
+		}
+		return refuse("follow the steps above", "the lockout of %s is recorded, but the host can still get in", result.Name())
+	})
+}
+
+func describeLockout(r command.LockoutResult) string {
+	lines := []string{
+		"Locked out " + r.Name() + ".",
+		"Removed members: " + cmp.Or(strings.Join(r.Removed, ", "), "none"),
+		"Remaining members at the site: " + cmp.Or(strings.Join(r.Kept, ", "), "none"),
+	}
+	for _, warning := range r.Warnings {
+		lines = append(lines, "Warning: "+warning)
+	}
+	for _, gap := range r.Gaps {
+		lines = append(lines, "Action required: "+gap)
+	}
+	for i := range lines {
+		lines[i] = printable(lines[i])
+	}
+	return strings.Join(lines, "\n")
+}
+
+func newLockoutList() *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the lockouts that are in force", Args: exactArgs(0, 0)}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		all, _, err := c.Lockouts(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if conn.json {
+			return writeJSON(cmd.OutOrStdout(), all)
+		}
+		rows := [][]string{{"NAME", "SINCE", "REMOVED MEMBERS"}}
+		for _, l := range all {
+			rows = append(rows, []string{l.Name(), moment(l.Time), strings.Join(l.Removed, ", ")})
+		}
+		return table(cmd.OutOrStdout(), rows)
+	})
+}
+
+func newLockoutLift() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "lift SITE[/NODE]",
+		Short: "Lift a lockout",
+		Long: `Lift a lockout, which makes the certificates and join tokens from before it valid again.
+Removed members stay removed, and must join with an empty data directory. A replacement
+host does not need the lockout to be lifted.`,
+		Args: exactArgs(1, 1),
+	}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		if _, err := c.LiftLockout(cmd.Context(), args[0]); err != nil {
+			return err
+		}
+		return conn.line(cmd, struct{ Lifted string }{args[0]}, "Lifted the lockout of %s.", args[0])
+	})
+}
+
+func newJoinTokenList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the join tokens that the cluster knows",
+		Long: `List the join tokens that were created with --register or revoked, and the single-use tokens
+that were used. Other tokens are created without a server, so the cluster does not know them.`,
+		Args: exactArgs(0, 0),
+	}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		all, _, err := c.JoinTokens(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if conn.json {
+			return writeJSON(cmd.OutOrStdout(), all)
+		}
+		rows := [][]string{{"ID", "SITE", "ROLE", "EXPIRES", "STATE"}}
+		for _, t := range all {
+			rows = append(rows, []string{t.ID, t.Site, string(t.Role), moment(t.Expires), joinTokenState(t)})
+		}
+		if err := table(cmd.OutOrStdout(), rows); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(cmd.ErrOrStderr(), "Valid tokens that were created without --register are not listed.")
+		return err
+	})
+}
+
+func joinTokenState(t command.JoinTokenRecord) string {
+	switch {
+	case t.UsedBy != "":
+		return "used by " + t.UsedBy
+	case t.Revoked:
+		return "revoked"
+	case time.Now().After(t.Expires):
+		return "expired"
+	case t.SingleUse:
+		return "valid once"
+	}
+	return "valid"
+}
+
+func newJoinTokenRevoke() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke ID|TOKEN",
+		Short: "Revoke a join token",
+		Long: `Revoke a join token, given by the ID that "join-token list" shows or by its full text.
+Nodes that have already joined with it stay members: see "holdfast operator lockout".`,
+		Args: exactArgs(1, 1),
+	}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		id := args[0]
+		token, err := pki.ParseToken(id)
+		if err == nil {
+			record := token.Record()
+			id, record.Revoked = record.ID, true
+			_, err = c.RecordJoinToken(cmd.Context(), record)
+		} else {
+			_, err = c.RevokeJoinToken(cmd.Context(), id)
+		}
+		if err != nil {
+			return err
+		}
+		return conn.line(cmd, struct{ Revoked string }{id}, "Revoked join token %s.", id)
+	})
+}

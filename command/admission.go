@@ -1,0 +1,138 @@
+package command
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// SettingsOfLockouts holds each Lockout under its Name, and SettingsOfJoinTokens each JoinTokenRecord under its ID.
+const (
+	SettingsOfLockouts   = "sites/lockout/"
+	SettingsOfJoinTokens = "sites/join/"
+)
+
+// A Lockout invalidates the certificates and join tokens that a host or a whole site held at a point in time.
+// Credentials issued later are valid, so a replacement can join while the lockout stays in force.
+type Lockout struct {
+	Site string
+	// Node is the name of the host's node. It is empty if the whole site is locked out.
+	Node string `json:",omitempty"`
+	// Time is when the lockout was made. Each lockout has a later time than those before it.
+	Time time.Time
+	// Removed holds the IDs of the members that the lockout removed.
+	Removed []string `json:",omitempty"`
+	// Kept holds the IDs of the site's other members, whose certificates remain valid.
+	Kept []string `json:",omitempty"`
+}
+
+// Name returns "SITE" or "SITE/NODE".
+func (l Lockout) Name() string {
+	if l.Node == "" {
+		return l.Site
+	}
+	return l.Site + "/" + l.Node
+}
+
+// Enrollment describes where a node's certificate comes from.
+type Enrollment struct {
+	// Automatic is true if the cluster's own CA issued the certificate.
+	Automatic bool
+	// Cleared is the time up to which lockouts do not apply to the certificate. The cluster's CA sets it to the time of
+	// the latest lockout that the issuing node had checked, so a renewal at a node that has not received a lockout yet
+	// does not escape it. For other certificates it is the start of their validity.
+	Cleared time.Time
+	// Predecessor is the member whose certificate was used to obtain this one for a different node ID.
+	Predecessor string
+}
+
+// Covers reports whether the lockout invalidates a certificate.
+func (l Lockout) Covers(c Credential, e Enrollment) bool {
+	switch {
+	case c.Site != l.Site || !e.Cleared.Before(l.Time):
+		return false
+	case l.Node == "" || c.Node == l.Node || slices.Contains(l.Removed, c.Node):
+		return true
+	}
+	// With a join token the host may have obtained certificates under any name, so only known members are exempt.
+	return e.Automatic && !slices.Contains(l.Kept, c.Node) && !slices.Contains(l.Kept, e.Predecessor)
+}
+
+// LockoutRequest names the host or the site to lock out.
+type LockoutRequest struct {
+	// Site may be empty if Node is a member.
+	Site string `json:",omitempty"`
+	// Node is the name or ID of a node. If it is empty, the whole site is locked out.
+	Node string `json:",omitempty"`
+	// Force records the lockout even if no member matches.
+	Force bool `json:",omitempty"`
+}
+
+// LockoutResult is a lockout that is in force, and its limits.
+type LockoutResult struct {
+	Lockout
+	// Gaps lists the ways in which the host can still get into the cluster, each with its remedy.
+	Gaps []string `json:",omitempty"`
+	// Warnings lists risks that the cluster cannot assess.
+	Warnings []string `json:",omitempty"`
+}
+
+// JoinTokenRecord is what the cluster stores about a join token. It does not contain the token's signature, so it
+// cannot be used to join.
+type JoinTokenRecord struct {
+	ID        string
+	Site      string
+	Role      Role
+	Issued    time.Time `json:",omitzero"`
+	Expires   time.Time
+	SingleUse bool `json:",omitempty"`
+	Revoked   bool `json:",omitempty"`
+	// UsedBy is the ID of the node that used a single-use token, and UsedKey the hash of its public key. The same key
+	// may use the token again, because the response to its first request may have been lost.
+	UsedBy  string `json:",omitempty"`
+	UsedKey string `json:",omitempty"`
+}
+
+// RevokedBy returns the lockout that invalidates the token, if any. The cluster cannot know which tokens a host held,
+// so a lockout invalidates all earlier tokens for its site.
+func (t JoinTokenRecord) RevokedBy(lockouts []Lockout) (Lockout, bool) {
+	for _, l := range lockouts {
+		if l.Site == t.Site && !t.Issued.After(l.Time) {
+			return l, true
+		}
+	}
+	return Lockout{}, false
+}
+
+// Lockouts returns the lockouts in a view, ordered by name.
+func Lockouts(v View) ([]Lockout, error) { return decodeSettingsUnder[Lockout](v, SettingsOfLockouts) }
+
+// JoinTokenRecords returns the join tokens in a view, ordered by ID.
+func JoinTokenRecords(v View) ([]JoinTokenRecord, error) {
+	return decodeSettingsUnder[JoinTokenRecord](v, SettingsOfJoinTokens)
+}
+
+func decodeSettingsUnder[T any](v View, prefix string) ([]T, error) {
+	all := []T{}
+	var invalid error
+	err := v.Settings(prefix, "", func(s Setting) bool {
+		var value T
+		if err := json.Unmarshal(s.Value, &value); err != nil {
+			invalid = fmt.Errorf("decode setting %s: %w", s.Name, err)
+		}
+		all = append(all, value)
+		return invalid == nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, invalid
+}
+
+// UnconfirmedError is a permanent error, such as ErrRemoved, reported by a peer with a learner's certificate. It has no
+// Unwrap method, so that errors.Is does not match it and a learner cannot make another node stop or reset itself.
+type UnconfirmedError struct{ Claim error }
+
+// Error implements error.
+func (e *UnconfirmedError) Error() string { return "according to a learner: " + e.Claim.Error() }

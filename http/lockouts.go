@@ -1,0 +1,125 @@
+package http
+
+import (
+	"context"
+	"regexp"
+	"strings"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Lockouts changes which nodes may connect to the cluster. It is implemented by node.Node.
+type Lockouts interface {
+	LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error)
+	LiftLockout(ctx context.Context, name string) error
+	RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error
+	RevokeJoinToken(ctx context.Context, id string) error
+}
+
+const (
+	lockoutsPath   = "/v1/operator/lockouts"
+	joinTokensPath = "/v1/operator/join-tokens"
+)
+
+// admissionName matches the name of a site or a node, and the ID of a node or a join token.
+var admissionName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
+
+// settingsHandler returns a handler that responds with the result of list.
+func settingsHandler[T any](list func(command.View) (T, error)) func(*Server, *exchange) {
+	return func(_ *Server, x *exchange) {
+		opts, err := x.readOptions()
+		if err != nil {
+			x.fail(err)
+			return
+		}
+		var all T
+		info, err := x.node.Read(x.r.Context(), opts, func(v command.View) (err error) { all, err = list(v); return err })
+		if err != nil {
+			x.failRead(&info, err)
+			return
+		}
+		x.replyValue(all)
+	}
+}
+
+// lockoutHandler returns a handler that responds with the result of change.
+func lockoutHandler(change func(Lockouts, *exchange) (any, error)) func(*Server, *exchange) {
+	return func(s *Server, x *exchange) {
+		if s.cfg.Lockouts == nil {
+			x.fail(badRequest("this node does not manage lockouts and join tokens"))
+			return
+		}
+		result, err := change(s.cfg.Lockouts, x)
+		if err != nil {
+			x.fail(err)
+			return
+		}
+		x.replyValue(result)
+	}
+}
+
+func listLockouts(v command.View) ([]command.Lockout, error) { return command.Lockouts(v) }
+
+// listJoinTokens also marks the tokens that a lockout has revoked.
+func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
+	lockouts, err := command.Lockouts(v)
+	if err != nil {
+		return nil, err
+	}
+	tokens, err := command.JoinTokenRecords(v)
+	for i, t := range tokens {
+		_, lockedOut := t.RevokedBy(lockouts)
+		tokens[i].Revoked, tokens[i].UsedKey = t.Revoked || lockedOut, ""
+	}
+	return tokens, err
+}
+
+func (x *exchange) decodeAdmission(into any) error {
+	body, err := x.readBody(largestSetting, func(sizes string) error {
+		return tooLarge("request is too large ("+sizes+")", "send only the documented fields")
+	})
+	if err != nil {
+		return err
+	}
+	if err := decodeStrictly(body, into); err != nil {
+		return badRequest("Request decode failed: " + err.Error())
+	}
+	return nil
+}
+
+func putLockout(l Lockouts, x *exchange) (any, error) {
+	var r command.LockoutRequest
+	if err := x.decodeAdmission(&r); err != nil {
+		return nil, err
+	}
+	if r.Site+r.Node == "" || r.Site != "" && !admissionName.MatchString(r.Site) || r.Node != "" && !admissionName.MatchString(r.Node) {
+		return nil, badRequest("Site, Node or both must be set to a valid name")
+	}
+	return l.LockOut(x.r.Context(), r)
+}
+
+func deleteLockout(l Lockouts, x *exchange) (any, error) {
+	return true, l.LiftLockout(x.r.Context(), strings.TrimPrefix(x.r.URL.Path, lockoutsPath+"/"))
+}
+
+func putJoinToken(l Lockouts, x *exchange) (any, error) {
+	var t command.JoinTokenRecord
+	if err := x.decodeAdmission(&t); err != nil {
+		return nil, err
+	}
+	switch {
+	case !admissionName.MatchString(t.ID) || !admissionName.MatchString(t.Site) || t.Expires.IsZero() || t.Role != command.RoleVoter && t.Role != command.RoleLearner:
+		return nil, badRequest("ID, Site, Role and Expires must be those of the join token")
+	case t.UsedBy != "" || t.UsedKey != "":
+		return nil, badRequest("UsedBy and UsedKey are read-only")
+	}
+	return true, l.RecordJoinToken(x.r.Context(), t)
+}
+
+func deleteJoinToken(l Lockouts, x *exchange) (any, error) {
+	id := strings.TrimPrefix(x.r.URL.Path, joinTokensPath+"/")
+	if !admissionName.MatchString(id) {
+		return nil, badRequest("the path must end with the ID of a join token")
+	}
+	return true, l.RevokeJoinToken(x.r.Context(), id)
+}

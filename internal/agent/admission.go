@@ -1,0 +1,154 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/pki"
+)
+
+// nodeAdmission implements pki.Admission on this node's replica of the state.
+type nodeAdmission struct {
+	info *nodeInfo
+
+	mu       sync.Mutex
+	loaded   bool              // guarded by mu
+	version  uint64            // guarded by mu: State.SettingsChanged when lockouts was read
+	lockouts []command.Lockout // guarded by mu
+}
+
+// read calls fn with a view of the state, unless the state is not open yet.
+func (a *nodeAdmission) read(fn func(command.View) error) error {
+	d := a.info.disk.Load()
+	if d == nil {
+		return nil
+	}
+	view, err := d.state.View()
+	if err != nil {
+		return err
+	}
+	defer view.Close()
+	return fn(view)
+}
+
+// currentLockouts returns the lockouts. If the state cannot be read, it returns the last known ones with the error.
+func (a *nodeAdmission) currentLockouts() ([]command.Lockout, error) {
+	d := a.info.disk.Load()
+	if d == nil {
+		return nil, nil
+	}
+	version := d.state.SettingsChanged()
+	a.mu.Lock()
+	known, fresh := a.lockouts, a.loaded && a.version == version
+	a.mu.Unlock()
+	if fresh {
+		return known, nil
+	}
+	var lockouts []command.Lockout
+	if err := a.read(func(v command.View) (err error) { lockouts, err = command.Lockouts(v); return err }); err != nil {
+		return known, err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.loaded, a.version, a.lockouts = true, version, lockouts
+	return lockouts, nil
+}
+
+// CheckNode implements pki.Admission. A node whose state is corrupt needs its peers for the repair, so read errors
+// reject nobody.
+func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) error {
+	lockouts, _ := a.currentLockouts()
+	for _, l := range lockouts {
+		if l.Covers(c, e) {
+			return command.ErrRemoved.With("%s was locked out at %s, and the certificate of %s is older: the node needs a new join token or certificate",
+				l.Name(), l.Time.Format(time.RFC3339), c.Node)
+		}
+	}
+	var rejection error
+	_ = a.read(func(v command.View) error {
+		if removed, _ := v.Barred(c.Node); removed {
+			rejection = command.ErrRemoved.With("%s", c.Node)
+		} else if e.Predecessor != "" {
+			removed, _ := v.Barred(e.Predecessor)
+			members, _ := v.Members()
+			if removed && !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Node }) {
+				// Not ErrRemoved, which is final: a node that replaces its predecessor is in this state for a moment.
+				rejection = command.ErrWrongCertificate.With("the certificate of %s was obtained with that of %s, which was removed", c.Node, e.Predecessor)
+			}
+		}
+		return nil
+	})
+	return rejection
+}
+
+// LatestLockout implements pki.Admission.
+func (a *nodeAdmission) LatestLockout() (latest time.Time, err error) {
+	if a.info.disk.Load() == nil && a.info.identity.ClusterID != "" {
+		return latest, fmt.Errorf("%w: it is starting", pki.ErrTryElsewhere)
+	}
+	lockouts, err := a.currentLockouts()
+	if err != nil {
+		return latest, fmt.Errorf("%w: %w", pki.ErrTryElsewhere, err)
+	}
+	for _, l := range lockouts {
+		if l.Time.After(latest) {
+			latest = l.Time
+		}
+	}
+	return latest, nil
+}
+
+// UseToken implements pki.Admission. Reusable tokens are checked against the local replica, so that they work while
+// there is no leader.
+func (a *nodeAdmission) UseToken(ctx context.Context, t command.JoinTokenRecord) error {
+	var lockouts []command.Lockout
+	var records []command.JoinTokenRecord
+	err := a.read(func(v command.View) (err error) {
+		if lockouts, err = command.Lockouts(v); err == nil {
+			records, err = command.JoinTokenRecords(v)
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", pki.ErrTryElsewhere, err)
+	}
+	if l, revoked := t.RevokedBy(lockouts); revoked {
+		return fmt.Errorf("the join token was revoked when %s was locked out at %s: create a new one with the current version of holdfast", l.Name(), l.Time.Format(time.RFC3339))
+	}
+	if slices.ContainsFunc(records, func(r command.JoinTokenRecord) bool { return r.ID == t.ID && r.Revoked }) {
+		return fmt.Errorf("join token %s was revoked", t.ID)
+	}
+	if !t.SingleUse {
+		return nil
+	}
+	n := a.info.node.Load()
+	if n == nil {
+		return fmt.Errorf("%w: it is starting", pki.ErrTryElsewhere)
+	}
+	if err = n.RecordJoinToken(ctx, t); err != nil && !errors.Is(err, command.ErrWrongCertificate) {
+		return fmt.Errorf("%w: record the use of the join token: %w", pki.ErrTryElsewhere, err)
+	}
+	return err
+}
+
+// recheckPeriod is how often the certificates of open connections are checked again.
+const recheckPeriod = time.Second
+
+// everyRecheck calls check once per recheckPeriod until ctx ends.
+func everyRecheck(ctx context.Context, check func()) {
+	ticker := time.NewTicker(recheckPeriod)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			check()
+		case <-ctx.Done():
+			return
+		}
+	}
+}

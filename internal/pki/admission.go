@@ -1,0 +1,138 @@
+package pki
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Admission is the cluster's replicated state about which nodes may connect and obtain certificates.
+type Admission interface {
+	// CheckNode returns an error if the holder of a certificate was removed or locked out.
+	CheckNode(c command.Credential, e command.Enrollment) error
+	// LatestLockout returns the time of the latest lockout that this node knows, or the zero time.
+	LatestLockout() (time.Time, error)
+	// UseToken returns an error if a join token was revoked or used up. Otherwise it records the use of a single-use token.
+	UseToken(ctx context.Context, t command.JoinTokenRecord) error
+}
+
+// ErrTryElsewhere marks errors of an Admission after which another node, or this one later, may issue the certificate.
+var ErrTryElsewhere = errors.New("this node cannot issue the certificate now")
+
+// enrollmentScheme is the scheme of the URI that holds a certificate's command.Enrollment. Earlier versions ignore it.
+const enrollmentScheme = "holdfast-enrollment"
+
+func enrollmentURI(e command.Enrollment) *url.URL {
+	values := url.Values{"cleared": {e.Cleared.UTC().Format(time.RFC3339Nano)}}
+	if e.Predecessor != "" {
+		values.Set("predecessor", e.Predecessor)
+	}
+	return &url.URL{Scheme: enrollmentScheme, Opaque: values.Encode()}
+}
+
+// EnrollmentOf returns the origin of a verified certificate.
+func EnrollmentOf(cert *x509.Certificate) command.Enrollment {
+	e := command.Enrollment{Automatic: cert.Issuer.CommonName == authorityName}
+	if !e.Automatic {
+		e.Cleared = cert.NotBefore
+		return e
+	}
+	for _, u := range cert.URIs {
+		if u.Scheme == enrollmentScheme {
+			// Invalid values leave the time zero, to which all lockouts apply.
+			values, _ := url.ParseQuery(u.Opaque)
+			e.Cleared, _ = time.Parse(time.RFC3339Nano, values.Get("cleared"))
+			e.Predecessor = values.Get("predecessor")
+		}
+	}
+	return e
+}
+
+// isMember reports whether this node knows a member with the given ID.
+func (c *Config) isMember(id string) bool {
+	return c.Cluster != nil && slices.ContainsFunc(c.Cluster(), func(m command.Member) bool { return m.ID == id })
+}
+
+// predecessor returns the Predecessor of a certificate for the node ID next that is obtained with the certificate had.
+// Any number of renewals under new IDs still leads back to the member, so that its removal invalidates them all.
+func (c *Config) predecessor(had string, e command.Enrollment, next string) string {
+	switch {
+	case e.Predecessor != "" && !c.isMember(had):
+		return e.Predecessor
+	case had == next:
+		return ""
+	}
+	return had
+}
+
+// hostsOf returns the DNS names and IP addresses of a certificate or a certificate request.
+func hostsOf(names []string, addresses []net.IP) []string {
+	hosts := slices.Clone(names)
+	for _, ip := range addresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts
+}
+
+func canonicalHost(host string) string {
+	if ip := net.ParseIP(host); ip != nil {
+		return ip.String()
+	}
+	return strings.ToLower(strings.TrimSuffix(host, "."))
+}
+
+// reserveHosts remembers the host names in a verified voter's certificate.
+func (k *Keeper) reserveHosts(owner Name, cert *x509.Certificate) {
+	if owner.Role != command.RoleVoter {
+		return
+	}
+	for _, host := range hostsOf(cert.DNSNames, cert.IPAddresses) {
+		k.reserved.Store(reservation{canonicalHost(host), owner.Site}, true)
+	}
+}
+
+// reservation is a host name that a voter at a site serves clients under.
+type reservation struct{ host, site string }
+
+// checkReserved rejects host names under which clients reach another site, such as the name of its load balancer.
+// granted lists the names that the join token allows or that the node's previous certificate had.
+func (k *Keeper) checkReserved(name Name, hosts, granted []string, from net.Addr) error {
+	owners := map[string]string{}
+	k.reserved.Range(func(key, _ any) bool {
+		if r := key.(reservation); r.site != name.Site {
+			owners[r.host] = r.site
+		}
+		return true
+	})
+	if k.cfg.Cluster != nil {
+		for _, m := range k.cfg.Cluster() {
+			if host, _, err := net.SplitHostPort(m.HTTPAddr); err == nil && m.Site != name.Site {
+				owners[canonicalHost(host)] = m.Site
+			}
+		}
+	}
+	source, _, _ := net.SplitHostPort(from.String())
+	shared := append([]string{"localhost", source}, granted...)
+	// Nodes on one machine share its name, and machines made from one image often share an unqualified name.
+	if machine, err := os.Hostname(); err == nil && (!strings.Contains(machine, ".") || net.ParseIP(source).IsLoopback()) {
+		shared = append(shared, machine)
+	}
+	for _, host := range shared {
+		delete(owners, canonicalHost(host))
+	}
+	for _, host := range hosts {
+		if site, taken := owners[canonicalHost(host)]; taken && !net.ParseIP(host).IsLoopback() {
+			return fmt.Errorf("clients reach site %s at %s: remove the name from this node, or allow it with 'holdfast operator join-token --allow-host %[2]s'", site, host)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+package pki
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestKeeper_IssuesCertificatesForAllValidNames(t *testing.T) {
+	for _, name := range []string{"inc.", "a..b", "A_b-"} {
+		k := New(Config{ID: name + "-01", Site: name, Hosts: []string{name}, Secret: secret, Log: hclog.NewNullLogger()})
+		if err := k.Begin(t.Context()); err != nil || k.Current().Name.Site != name {
+			t.Errorf("site and node %q: %v", name, err)
+		}
+	}
+}
+
+func TestKeeper_ExplainsUnusableFiles(t *testing.T) {
+	ca := authorities(t, secret)[0]
+	key, _ := newKey()
+	keyDER, _ := x509.MarshalPKCS8PrivateKey(key)
+	for want, c := range map[string]struct {
+		keyType string
+		usage   x509.ExtKeyUsage
+		hosts   []string
+	}{
+		"passphrase":  {"ENCRYPTED PRIVATE KEY", x509.ExtKeyUsageServerAuth, []string{"n1"}},
+		"serverAuth":  {keyBlock, x509.ExtKeyUsageClientAuth, []string{"n1"}},
+		"no DNS name": {keyBlock, x509.ExtKeyUsageServerAuth, nil},
+	} {
+		der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+			NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(Lifetime), ExtKeyUsage: []x509.ExtKeyUsage{c.usage}, DNSNames: c.hosts,
+			URIs: []*url.URL{Name{Site: "home", Role: command.RoleVoter, Node: "n1"}.URI()},
+		}, ca.Cert, key.Public(), ca.key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		file := func(kind string, der []byte) string {
+			path := filepath.Join(t.TempDir(), "pem")
+			if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			return path
+		}
+		k := New(Config{
+			Name: "n1", Site: "home", ServesHTTPS: true, Log: hclog.NewNullLogger(),
+			CertFile: file(chainBlock, der), KeyFile: file(c.keyType, keyDER), CAFile: file(chainBlock, ca.Cert.Raw),
+		})
+		_ = k.Begin(t.Context())
+		if problem := k.State().Problem; !strings.Contains(problem, want) {
+			t.Errorf("problem is %q, want it to mention %q", problem, want)
+		}
+	}
+}

@@ -1,0 +1,261 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// admissionChange is the request of methodAdmission. Exactly one field is set.
+type admissionChange struct {
+	LockOut *command.LockoutRequest  `json:"lock_out,omitempty"`
+	Lift    string                   `json:"lift,omitempty"`
+	Token   *command.JoinTokenRecord `json:"token,omitempty"`
+	Revoke  string                   `json:"revoke,omitempty"`
+}
+
+// LockOut removes a host or all hosts of a site from the cluster, and invalidates their certificates and join tokens.
+// It can be repeated after any error.
+//
+// Errors: command.ErrNoTarget if no member matches or the cluster needs the voter for its majority;
+// command.ErrCommandLevel if a member would ignore the lockout.
+func (n *Node) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
+	return askLeader(ctx, n, methodAdmission, admissionChange{LockOut: &r}, n.changeAdmission)
+}
+
+// LiftLockout deletes the lockout with the given name. The members that it removed stay removed.
+func (n *Node) LiftLockout(ctx context.Context, name string) error {
+	_, err := askLeader(ctx, n, methodAdmission, admissionChange{Lift: name}, n.changeAdmission)
+	return err
+}
+
+// RecordJoinToken registers a join token, revokes it if t.Revoked is set, or uses it up if t.UsedBy is set. A revocation
+// or a use is never undone. Using a token that is revoked or used up fails with command.ErrWrongCertificate.
+func (n *Node) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
+	_, err := askLeader(ctx, n, methodAdmission, admissionChange{Token: &t}, n.changeAdmission)
+	return err
+}
+
+// RevokeJoinToken revokes a join token that the cluster has a record of.
+func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
+	_, err := askLeader(ctx, n, methodAdmission, admissionChange{Revoke: id}, n.changeAdmission)
+	return err
+}
+
+// answerAdmission serves methodAdmission. The request carries no ACL token, so only voters and spares may send it.
+func (n *Node) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+	mayVote := func(m command.Member) bool { return m.ID == from.ID && m.Role.MayVote() }
+	if from.MayOnlyLearn || !slices.ContainsFunc(n.parts.State.Members(), mayVote) {
+		return nil, command.ErrForbidden.With("%s is a learner: send requests about lockouts and join tokens to a voter", from.Name)
+	}
+	return answerWith(ctx, req, n.changeAdmission)
+}
+
+// changeAdmission runs on the leader. It holds the membership lock, so no node joins between a lockout and its removals,
+// and each change sees the one before.
+func (n *Node) changeAdmission(ctx context.Context, c admissionChange) (result command.LockoutResult, err error) {
+	unlock, err := n.lockMembers(ctx)
+	if err != nil {
+		return result, err
+	}
+	defer unlock()
+	if _, err := n.judgeHealth(); err != nil { // fails on any node but the leader
+		return result, err
+	}
+	view, err := n.parts.State.View()
+	if err != nil {
+		return result, err
+	}
+	lockouts, lockoutsErr := command.Lockouts(view)
+	tokens, tokensErr := command.JoinTokenRecords(view)
+	tls, _, tlsErr := view.Setting(command.SettingTLS)
+	tlsRequired := string(tls) == command.TLSRequired
+	view.Close()
+	if err := cmp.Or(lockoutsErr, tokensErr, tlsErr); err != nil {
+		return result, err
+	}
+	switch {
+	case c.LockOut != nil:
+		return n.lockOut(ctx, *c.LockOut, lockouts, tlsRequired)
+	case c.Token != nil:
+		return result, n.storeJoinToken(ctx, *c.Token, tokens)
+	case c.Revoke != "":
+		if !slices.ContainsFunc(tokens, func(t command.JoinTokenRecord) bool { return t.ID == c.Revoke }) {
+			return result, command.ErrNoTarget.With("the cluster has no record of join token %q: revoke it by its full text", c.Revoke)
+		}
+		return result, n.storeJoinToken(ctx, command.JoinTokenRecord{ID: c.Revoke, Revoked: true}, tokens)
+	case !slices.ContainsFunc(lockouts, func(l command.Lockout) bool { return l.Name() == c.Lift }):
+		return result, command.ErrNoTarget.With("there is no lockout named %q", c.Lift)
+	}
+	return result, n.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + c.Lift, Delete: true})
+}
+
+func (n *Node) changeSettings(ctx context.Context, changes ...command.SettingChange) error {
+	res, err := n.Propose(ctx, &command.SettingsChange{Changes: changes})
+	return cmp.Or(err, res.Err)
+}
+
+// requireLevelSites fails if a member, other than those with the excepted IDs, would ignore lockouts and revocations.
+func (n *Node) requireLevelSites(except []string) error {
+	for _, m := range n.parts.State.Members() {
+		if m.Level < command.LevelSites && !slices.Contains(except, m.ID) {
+			return command.ErrCommandLevel.With("%s runs version %s, which ignores lockouts and join token records", m.Name, m.Version)
+		}
+	}
+	return nil
+}
+
+func (n *Node) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, tlsRequired bool) (command.LockoutResult, error) {
+	var result command.LockoutResult
+	cluster, members, err := n.clusterTable()
+	if err != nil {
+		return result, err
+	}
+	l, targets, err := planLockout(r, cluster.HomeSite, members, earlier, n.cfg.Clock.Wall())
+	if err != nil {
+		return result, err
+	}
+	if err := n.requireLevelSites(l.Removed); err != nil {
+		return result, err
+	}
+	for _, m := range targets {
+		if err := n.canSpare(ctx, m.ID); err != nil {
+			return result, err
+		}
+		if m.ID == n.id {
+			return result, cmp.Or(n.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the next leader continues
+		}
+	}
+	result.Lockout = l
+	result.Gaps, result.Warnings = n.lockoutLimits(l, targets, tlsRequired)
+	value, err := json.Marshal(l)
+	if err != nil {
+		return result, err
+	}
+	if err := n.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + l.Name(), Value: value}); err != nil {
+		return result, err
+	}
+	n.log.Warn("locked out", "name", l.Name(), "members", l.Removed)
+	for _, m := range targets {
+		if _, err := n.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true}); err != nil {
+			return result, err
+		}
+	}
+	return result, n.removeSelf(ctx)
+}
+
+// planLockout returns the lockout for a request, and the members to remove.
+func planLockout(r command.LockoutRequest, home string, members []command.Member, earlier []command.Lockout, now time.Time) (l command.Lockout, targets []command.Member, err error) {
+	l = command.Lockout{Site: r.Site, Node: r.Node, Time: now.UTC()}
+	for _, m := range members {
+		if r.Node != "" && (m.Name == r.Node || m.ID == r.Node) && (r.Site == "" || r.Site == m.Site) {
+			l.Site, l.Node = m.Site, m.Name
+		}
+	}
+	for _, e := range earlier {
+		if l.Site == "" && (e.Node == r.Node || slices.Contains(e.Removed, r.Node)) { // the request is repeated
+			l.Site, l.Node = e.Site, e.Node
+		}
+		if !l.Time.After(e.Time) {
+			l.Time = e.Time.Add(time.Nanosecond)
+		}
+	}
+	repeated := slices.IndexFunc(earlier, func(e command.Lockout) bool { return e.Name() == l.Name() })
+	if repeated >= 0 {
+		l.Removed = slices.Clone(earlier[repeated].Removed)
+	}
+	for _, m := range members {
+		switch {
+		case m.Site != l.Site:
+		case l.Node != "" && m.Name != l.Node:
+			l.Kept = append(l.Kept, m.ID)
+		default:
+			targets = append(targets, m)
+			if !slices.Contains(l.Removed, m.ID) {
+				l.Removed = append(l.Removed, m.ID)
+			}
+		}
+	}
+	switch {
+	case l.Node == "" && l.Site == home:
+		err = command.ErrNoTarget.With("%s is the home site: lock out single nodes, or promote another site first", home)
+	case l.Site == "" || len(targets) == 0 && repeated < 0 && !r.Force:
+		err = command.ErrNoTarget.With("no member matches %q: to lock out a former member, name its site and force the lockout", cmp.Or(r.Node, r.Site))
+	}
+	return l, targets, err
+}
+
+// lockoutLimits explains what a lockout cannot achieve.
+func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, tlsRequired bool) (gaps, warnings []string) {
+	if !tlsRequired {
+		gaps = append(gaps, "The cluster does not require TLS between nodes, so the host can join again under any name. "+
+			"Block its address with --allow-nodes or a firewall, and enable TLS on all nodes.")
+	}
+	if !n.cfg.OwnCA {
+		if tlsRequired {
+			warnings = append(warnings, "Certificates that become valid after the lockout are accepted. Revoke the host's access to your CA.")
+		}
+		return gaps, warnings
+	}
+	const replaceSecret = "Replace the secret on all other nodes, without keeping the old one."
+	unknown := len(targets) == 0
+	for _, m := range targets {
+		switch onlyLearns, seen := n.learnerCertificates.Load(m.ID); {
+		case m.Role.MayVote() || seen && !onlyLearns.(bool):
+			gaps = append(gaps, fmt.Sprintf("%s had a voter's certificate, so it probably holds the cluster secret and can issue itself new certificates. %s", m.Name, replaceSecret))
+		case !seen:
+			unknown = true
+		}
+	}
+	if unknown {
+		warnings = append(warnings, "The leader cannot tell whether the host held the cluster secret. If it did, it can issue itself new certificates. "+replaceSecret)
+	}
+	if len(l.Kept) > 0 {
+		warnings = append(warnings, "If the host's join token was reusable and still valid after the theft, it may have been used to impersonate "+
+			"the site's other members. In that case, lock out the whole site.")
+	}
+	return gaps, warnings
+}
+
+// expiredTokenRetention is how long the record of an expired join token is kept. It covers clock differences between
+// the nodes that accept tokens.
+const expiredTokenRetention = 24 * time.Hour
+
+// storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
+func (n *Node) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord) error {
+	if err := n.requireLevelSites(nil); err != nil {
+		return err
+	}
+	var changes []command.SettingChange
+	record := t
+	for _, old := range tokens {
+		if old.ID == t.ID {
+			record = old
+		} else if n.cfg.Clock.Wall().Sub(old.Expires) > expiredTokenRetention {
+			changes = append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + old.ID, Delete: true})
+		}
+	}
+	if t.UsedBy != "" {
+		switch {
+		case record.Revoked:
+			return command.ErrWrongCertificate.With("join token %s was revoked", t.ID)
+		case record.UsedBy != "" && (record.UsedBy != t.UsedBy || record.UsedKey != t.UsedKey):
+			return command.ErrWrongCertificate.With("join token %s is single-use and was already used by %s", t.ID, record.UsedBy)
+		}
+		record.UsedBy, record.UsedKey = t.UsedBy, t.UsedKey
+	}
+	record.Revoked = record.Revoked || t.Revoked
+	if t.Expires.After(record.Expires) {
+		record.Expires = t.Expires
+	}
+	value, err := json.Marshal(record)
+	if err != nil {
+		return err
+	}
+	return n.changeSettings(ctx, append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + t.ID, Value: value})...)
+}
