@@ -141,7 +141,7 @@ alerts:
     for: 15m
     summary: A node's certificate ends within a week.
     cause: Nobody replaces its files, or it reaches no node with the secret.
-    remedy: "[Renew it](SECURITY.md) before the others refuse the node."
+    remedy: "[Renew it](TLS.md) before the others refuse the node."
   - name: HoldfastCertificateNotRenewed
     severity: warning
     expr: holdfast_tls_certificate_problem == 1
