@@ -26,6 +26,9 @@ type Author struct {
 	Reason string `json:",omitempty"`
 	// Written is when the change was first made, for one that a job has brought from another cluster.
 	Written time.Time `json:",omitzero"`
+	// Node and Site are those of the node that the change came through, as the leader has verified them.
+	Node string `json:",omitempty"`
+	Site string `json:",omitempty"`
 }
 
 // CheckReason says what is wrong with a reason; nil when it can be kept.
@@ -73,25 +76,28 @@ func (c *authored) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// AuthorOf is the author that the context carries, encoded; nil when it has none.
-func AuthorOf(ctx context.Context) []byte {
-	a, ok := ctx.Value(authorKey{}).(*Author)
-	if !ok || a == nil {
-		return nil
-	}
-	return a.encode()
+// AuthorIn returns the author that the context carries, or nil.
+func AuthorIn(ctx context.Context) *Author {
+	a, _ := ctx.Value(authorKey{}).(*Author)
+	return a
 }
 
-// An encoded author is the accessor, the token's name, the address (0, 4 or 16 bytes) and the
-// reason, each a uvarint length and its bytes; then, maybe, Written as a varint.
-// Who knows less than there is leaves the rest.
-func (a *Author) encode() []byte {
+// AuthorOf is the author that the context carries, encoded; nil when it has none.
+func AuthorOf(ctx context.Context) []byte { return AuthorIn(ctx).Encode() }
+
+// Encode returns the author as the log and history keep it; nil for nil. That is the accessor, the token's name, the address
+// (0, 4 or 16 bytes) and the reason, each as a uvarint length and its bytes. Written may follow as a varint, and after that
+// the node and the site. Older versions ignore the fields that they do not know.
+func (a *Author) Encode() []byte {
+	if a == nil {
+		return nil
+	}
 	token := a.Token
 	for len(token) > maxTokenName {
 		_, n := utf8.DecodeLastRuneInString(token)
 		token = token[:len(token)-n]
 	}
-	b := make([]byte, 0, len(a.Accessor)+len(token)+16+len(a.Reason)+5)
+	b := make([]byte, 0, len(a.Accessor)+len(token)+16+len(a.Reason)+len(a.Node)+len(a.Site)+8)
 	if a.Accessor == (UUID{}) {
 		b = append(b, 0)
 	} else {
@@ -102,6 +108,11 @@ func (a *Author) encode() []byte {
 	b = appendBytes(b, a.Reason)
 	if !a.Written.IsZero() {
 		b = binary.AppendVarint(b, a.Written.UnixNano())
+	} else if a.Node != "" {
+		b = binary.AppendVarint(b, 0)
+	}
+	if a.Node != "" {
+		b = appendBytes(appendBytes(b, a.Node), a.Site)
 	}
 	return b
 }
@@ -113,7 +124,7 @@ func WithWritten(author []byte, written int64) []byte {
 	}
 	a := cmp.Or(DecodeAuthor(author), &Author{})
 	a.Written = time.Unix(0, written)
-	return a.encode()
+	return a.Encode()
 }
 
 // DecodeAuthor is the inverse of AuthorOf; nil when there is no author.
@@ -130,6 +141,7 @@ func DecodeAuthor(b []byte) *Author {
 	if written := f.Varint(); written != 0 {
 		a.Written = time.Unix(0, written).UTC()
 	}
+	a.Node, a.Site = f.string(), f.string()
 	return a
 }
 

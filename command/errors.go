@@ -74,7 +74,7 @@ var (
 	// ErrInvalidSession: the session named by acquire does not exist.
 	ErrInvalidSession = sentinel("invalid_session", "invalid session", "create a session first: it may have expired or been destroyed")
 	// ErrForbidden: the token of who asks does not allow it, or is no more.
-	ErrForbidden = sentinel("forbidden", "Permission denied", "the token, or what it may do, was changed lately: ask for another one")
+	ErrForbidden = sentinel("forbidden", "Permission denied", "holdfast acl can shows what a token may do, and holdfast sites policies what a site may do")
 	// ErrSessionNotFound: there is no such session.
 	ErrSessionNotFound = sentinel("session_not_found", "session not found", "it has expired or was destroyed: create a new one")
 	// ErrKeyReused: the idempotency key was used for another request.

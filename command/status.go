@@ -66,6 +66,8 @@ type Site struct {
 	Home    bool
 	Leader  bool // the leader is at this site
 	Servers []Server
+	// Policy is the one that applies to the site; nil if there is none.
+	Policy *SitePolicy `json:",omitempty"`
 }
 
 // Server is one member and what the answering node knows of it.

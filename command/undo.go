@@ -67,7 +67,7 @@ func (u *UndoChange) Change() Change {
 		Record: Record{Key: string(u.Key), Value: u.Value, Flags: u.Flags, CreateRevision: u.Index, ModifyRevision: u.Index},
 	}
 	if u.Author != nil {
-		c.Author = u.Author.encode()
+		c.Author = u.Author.Encode()
 	}
 	return c
 }
@@ -97,7 +97,7 @@ func (a *Author) Names() (names []string) {
 
 // Matches reports whether name is one of the author's Names, or a long description of which history keeps the beginning.
 func (a *Author) Matches(name string) bool {
-	if a != nil && len(name) > maxTokenName && a.Token == DecodeAuthor((&Author{Token: name}).encode()).Token {
+	if a != nil && len(name) > maxTokenName && a.Token == DecodeAuthor((&Author{Token: name}).Encode()).Token {
 		return true
 	}
 	return slices.Contains(a.Names(), name)

@@ -2,7 +2,6 @@ package http
 
 import (
 	"encoding/json"
-	"errors"
 	nethttp "net/http"
 	"strings"
 	"testing"
@@ -73,28 +72,5 @@ func TestAReasonThatCannotBeKeptIsRefused(t *testing.T) {
 				t.Errorf("%.20q: %d %s", reason, w.Code, w.Body)
 			}
 		}
-	}
-}
-
-func TestTheLeaderJudgesWhatOtherNodesLetThrough(t *testing.T) {
-	s := newGuarded(t)
-	_, accessor := s.token(`key_prefix "team/" { policy = "write" }`)
-	judge := func(who, key string) error {
-		ctx := command.WithAuthor(t.Context(), &command.Author{Accessor: command.ParseUUID(who)})
-		return s.Judge(ctx, command.AuthorOf(ctx), &command.Put{Key: key})
-	}
-	if err := judge(accessor, "team/a"); err != nil {
-		t.Errorf("what a token allows is refused: %v", err)
-	}
-	if err := judge("", "team/a"); err != nil {
-		t.Errorf("a write of a node without access control is refused: %v", err)
-	}
-	if err := judge(accessor, "other"); !errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), "lacks permission 'key:write' on \"other\"") {
-		t.Errorf("what it does not allow: %v", err)
-	}
-	var done bool
-	s.json(&done, s.root, "DELETE", "/v1/acl/token/"+accessor, "")
-	if err := judge(accessor, "team/a"); !errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), "ACL not found") {
-		t.Errorf("once it is deleted: %v", err)
 	}
 }

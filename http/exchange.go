@@ -175,6 +175,7 @@ func (x *exchange) serve(rt route) {
 	} else if headerValue(x.r.Header, headerReason) != "" {
 		x.node = &reasoned{x.s.node, x}
 	}
+	x.carryProof(&rt)
 	if rt.scoped() {
 		err := x.checkOptions(&rt)
 		if err == nil && rt.readBarrier {

@@ -137,6 +137,7 @@ func appendAuthor(b []byte, a *command.Author) []byte {
 	start := len(b)
 	for _, field := range [...]struct{ name, value string }{
 		{"AccessorID", a.Accessor.String()}, {"Token", a.Token}, {"Address", addressText(a.Address)}, {"Reason", a.Reason},
+		{"Node", a.Node}, {"Site", a.Site},
 	} {
 		if field.value != "" {
 			b = append(b, `,"`...)

@@ -114,6 +114,10 @@ var promisesOfRoutes = map[string]string{
 	"GET /v1/operator/tls":                     boundedRead,
 	"PUT /v1/operator/tls":                     "Idempotency-Key",
 
+	"GET /v1/site-policies":          boundedRead,
+	"PUT /v1/site-policies/*name":    "",
+	"DELETE /v1/site-policies/*name": "",
+
 	"GET /v1/sites":               blockingRead,
 	"GET /v1/sites/:name/applied": "index",
 	"GET /v1/lag":                 "",

@@ -60,7 +60,7 @@ func routes() []route {
 	changes := reads | set(paramFrom, paramTo, paramLimit)
 	feed := changes | set(paramStream, paramInit)
 	current := everywhere | paramsOfConsistency
-	return withOptions(slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), jobRoutes(everywhere), []route{
+	return withOptions(slices.Concat(aclRoutes(everywhere, reads, writes), backupRoutes(), sitePolicyRoutes(everywhere), jobRoutes(everywhere), []route{
 		{method: get, path: keyPath + "*key", params: getKey, handle: (*Server).getKey, rule: ruleData, fast: true},
 		{method: put, path: keyPath + "*key", params: putKey, handle: (*Server).putKey, rule: ruleData, fast: true},
 		{method: del, path: keyPath + "*key", params: deleteKey, handle: (*Server).deleteKey, rule: ruleData, fast: true},

@@ -169,6 +169,7 @@ func (s *Server) getSites(x *exchange) {
 		x.fail(err)
 		return
 	}
+	x.addSitePolicies(sites)
 	for i := range sites {
 		sites[i].Servers = orNone(sites[i].Servers)
 	}

@@ -31,6 +31,7 @@ const (
 	methodRenew           uint8 = 14  // session's ID -> encoded session; leader only
 	methodProposeTraced   uint8 = 15  // span, and as methodPropose
 	methodTraceEntry      uint8 = 16  // span, index of an entry -> nothing; from the leader
+	methodOnBehalf        uint8 = 17  // a client's proof, and another call; see forward.go
 	methodReplicas        uint8 = 30  // nothing -> learners as the leader sees them; leader only
 	methodLag             uint8 = 35  // nothing -> command.LagHistory
 	methodWaiters         uint8 = 36  // nothing -> command.Waiters of the node
@@ -67,6 +68,12 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 	case <-n.started:
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+	if method == methodOnBehalf {
+		var err error
+		if ctx, method, req, err = unwrapCall(ctx, req); err != nil {
+			return nil, err
+		}
 	}
 	n.traffic.asked(from.ID, method)
 	return n.onceLeading(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
@@ -106,6 +113,9 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 			return nil, command.ErrLearnersCertificate(from.Name)
 		}
 		return nil, command.ErrWrongCertificate.With("that of %s is a learner's: ask a voter", from.Name)
+	}
+	if err := n.authorizeCall(ctx, from, method, req); err != nil {
+		return nil, err
 	}
 	switch method {
 	case methodPropose:

@@ -809,11 +809,11 @@ func TestAWriteSaysWhoMadeItOnceAllMembersKnowThat(t *testing.T) {
 func TestTheLeaderMayRefuseWhoWritesThroughAnotherNode(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) {
-			cfg.Judge = func(_ context.Context, author []byte, _ command.Command) error {
-				if command.DecodeAuthor(author).Reason == "none" {
-					return command.ErrForbidden.With("no reason")
+			cfg.Authorize = func(_ context.Context, f *command.Forwarded) (*command.Author, error) {
+				if f.Author != nil && f.Author.Reason == "none" {
+					return nil, command.ErrForbidden.With("no reason")
 				}
-				return nil
+				return f.Author, nil
 			}
 		})
 		for reason, want := range map[string]error{"ticket 42": nil, "none": command.ErrForbidden} {

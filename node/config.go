@@ -94,9 +94,9 @@ type Config struct {
 	OwnCA bool
 	// JournalAcked, when set, is called on the leader for each acknowledgement of a journal.
 	JournalAcked func(ctx context.Context, name string, ack *command.JournalAck)
-	// Judge, when set, is asked on the leader whether the encoded author of a write that came by
-	// another node may make it.
-	Judge func(ctx context.Context, author []byte, c command.Command) error
+	// Authorize, when set, is called on the leader for each request that another node forwards. It returns the verified
+	// author, or command.ErrForbidden.
+	Authorize func(ctx context.Context, f *command.Forwarded) (*command.Author, error)
 	// Jobs, when set, answers AskJobs.
 	Jobs func(ctx context.Context, question []byte) ([]byte, error)
 	// Tracer, when set, records the way of writes whose context has a sampled span.

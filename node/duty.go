@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -110,6 +111,9 @@ func (n *Node) lendDuty(id string, c dutyClaim) (lent bool, err error) {
 	if i < 0 {
 		return false, nil
 	}
+	if rules, err := n.currentSiteRules(); err != nil || strings.HasPrefix(c.Duty, "job/") && rules.restriction(members[i].Site) != nil {
+		return false, err
+	}
 	learns := func(m command.Member) bool { return m.Role != command.RoleVoter }
 	err = n.withLeases(func(d *duties, now time.Duration) {
 		l := d.leases[c.Duty]
@@ -135,6 +139,16 @@ func (n *Node) lendDuty(id string, c dutyClaim) (lent bool, err error) {
 		}
 	})
 	return lent, err
+}
+
+// hasHeldDuty reports whether this leader has lent a member a duty whose name begins with prefix.
+func (n *Node) hasHeldDuty(member, prefix string) (held bool) {
+	_ = n.withLeases(func(d *duties, _ time.Duration) { // a node that does not lead has lent none
+		for name, l := range d.leases {
+			held = held || strings.HasPrefix(name, prefix) && l.had[member]
+		}
+	})
+	return held
 }
 
 func (n *Node) listDuties(context.Context, struct{}) (all []command.Duty, err error) {

@@ -17,6 +17,8 @@ import (
 
 // Node is one running member.
 type Node struct {
+	siteRules siteRulesCache
+
 	cfg   Config
 	parts Parts
 	id    string

@@ -355,7 +355,7 @@ func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, er
 			session, err = n.renew(ctx, id)
 			return err
 		}
-		answer, err := n.parts.Transport.Call(ctx, leader, methodRenew, []byte(id))
+		answer, err := n.callMember(ctx, leader, methodRenew, []byte(id))
 		if err == nil {
 			session, err = decodeSession(answer)
 		}

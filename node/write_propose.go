@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -39,10 +40,7 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Deletes: deletesKeys(c), Ends: endedSession(c), Once: onceKey(c), Trees: treeCommand(c)}
 		res     command.Result
 	)
-	author := command.AuthorOf(ctx)
-	if author != nil && n.parts.State.Level() < command.LevelTokens {
-		author = nil // a member would not understand it
-	}
+	author := n.ownAuthor(ctx, c)
 	defer func() {
 		if pending != nil {
 			n.pendingWrites.end(pending)
@@ -78,6 +76,19 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 	})
 	n.availability.wrote(len(w.Encoded), lost, err)
 	return res, err
+}
+
+// ownAuthor returns the encoded author of a command that this node proposes, or nil. If another node leads, that one
+// replaces it with what it has verified.
+func (n *Node) ownAuthor(ctx context.Context, c command.Command) []byte {
+	if n.parts.State.Level() < command.LevelTokens {
+		return nil // a member would not understand it
+	}
+	rules, err := n.currentSiteRules()
+	if err != nil {
+		rules = &siteRules{}
+	}
+	return rules.origin(command.AuthorIn(ctx), c, n.cfg.Self.Name, n.cfg.Self.Site).Encode()
 }
 
 // sendToLeader hands a write to the leader and waits for its answer.
@@ -136,15 +147,20 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 	if err := command.Validate(c); err != nil {
 		return nil, err
 	}
-	if from.MayOnlyLearn && !ofClients(c) {
-		return nil, command.ErrWrongCertificate.With("that of %s is a learner's, and what it asks for is for operators: ask a voter", from.Name)
+	author, err := n.authorize(ctx, from, command.Forwarded{Command: c, Author: command.DecodeAuthor(p.Author)})
+	if from.MayOnlyLearn && !ofClients(c) && err == nil {
+		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change the cluster's settings: send the request to a voter", from.Name)
 	}
-	if n.cfg.Judge != nil && len(p.Author) > 0 {
-		if err := n.cfg.Judge(ctx, p.Author, c); errors.Is(err, command.ErrForbidden) {
-			return command.AppendResult(nil, command.Result{Err: err}), nil
-		} else if err != nil {
-			return nil, err
-		}
+	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && n.requiresProofs() {
+		return nil, err // see callMember
+	} else if errors.Is(err, command.ErrForbidden) {
+		return command.AppendResult(nil, command.Result{Err: err}), nil // released versions take it as final only in this form
+	} else if err != nil {
+		return nil, err
+	}
+	if verified := author.Encode(); !bytes.Equal(verified, p.Author) && n.parts.State.Level() >= command.LevelTokens {
+		p.Author = verified
+		w.Encoded = command.AppendProposal(nil, &p)
 	}
 	w.ID, w.Grows, w.Adds, w.Deletes, w.Once, w.Trees = p.ID, grows(c), adds(c), deletesKeys(c), onceKey(c), treeCommand(c)
 	w.Ends = endedSession(c)
@@ -328,7 +344,7 @@ func (n *Node) callOn(ctx context.Context, id string, method uint8, req []byte, 
 	if id == n.id {
 		return do(ctx, req)
 	}
-	return n.parts.Transport.Call(ctx, id, method, req)
+	return n.callMember(ctx, id, method, req)
 }
 
 // retryInterval is how often a waiting request looks for the leader without

@@ -60,10 +60,10 @@ func endSpan(span trace.Span, err error) {
 // forward calls methodPropose on the leader.
 func (n *Node) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
 	if !n.traced(ctx) || n.parts.State.Level() < command.LevelTraces {
-		return n.parts.Transport.Call(ctx, leader, methodPropose, req)
+		return n.callMember(ctx, leader, methodPropose, req)
 	}
 	_, span := n.cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
-	answer, err := n.parts.Transport.Call(ctx, leader, methodProposeTraced, command.AppendLarge(appendSpan(nil, span.SpanContext()), req))
+	answer, err := n.callMember(ctx, leader, methodProposeTraced, command.AppendLarge(appendSpan(nil, span.SpanContext()), req))
 	endSpan(span, err)
 	return answer, err
 }

@@ -31,6 +31,7 @@ const (
 // presentSpaces are the settings that no archive replaces.
 var presentSpaces = []string{
 	SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfCoverage, SpaceSettings + command.SettingsOfMoves,
+	SpaceSettings + command.SettingsOfSites,
 }
 
 func ofThePresent(key string) bool {

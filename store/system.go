@@ -163,13 +163,17 @@ func (s *State) Level() uint32 {
 }
 
 // LevelUsed is the command level that the state's contents need: that of the first release, until there are tokens,
-// jobs, mirrors, or changes with an author.
+// jobs, mirrors, or changes with an author; and the latest once remote sites are restricted.
 func (s *State) LevelUsed() (uint32, error) {
 	v, err := s.View()
 	if err != nil {
 		return 0, err
 	}
 	defer v.Close()
+	restricted := false
+	if err := v.Settings(command.SettingsOfSites, "", func(command.Setting) bool { restricted = true; return false }); err != nil || restricted {
+		return command.LevelSites, err
+	}
 	used := s.current.Load().meta.Authored
 	if err := v.Settings(command.SettingsOfTokens, "", func(command.Setting) bool { used = true; return false }); err != nil || used {
 		return command.LevelTokens, err

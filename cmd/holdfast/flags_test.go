@@ -58,6 +58,7 @@ var declaredCommands = map[string]commandFlags{
 	"operator join-token list": {}, "operator join-token revoke": {},
 	"operator tls": {}, "operator transfer-leader": {notEmpty: "id"},
 	"replica pause": {}, "replica resume": {}, "replica status": {}, "replicas": {}, "sites": {}, "status": {},
+	"sites set": {}, "sites unset": {}, "sites policies": {},
 	"doctor": {}, "support-bundle": {}, "version": {},
 }
 

@@ -117,6 +117,9 @@ func authorLine(a *command.Author) string {
 	if a.Address.IsValid() {
 		who = strings.TrimSpace(who + " " + a.Address.String())
 	}
+	if a.Node != "" {
+		who = strings.TrimSpace(who + " via " + a.Node + " at " + a.Site)
+	}
 	if a.Reason != "" {
 		who += ": " + a.Reason
 	}

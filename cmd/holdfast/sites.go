@@ -32,6 +32,7 @@ knows them, also one that is cut off.`,
 		},
 	}
 	conn.add(cmd)
+	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())
 	return cmd
 }
 
@@ -41,6 +42,8 @@ func siteRows(sites []command.Site) [][]string {
 		name := site.Name
 		if site.Home {
 			name += " (home)"
+		} else if site.Policy != nil {
+			name += " (" + site.Policy.Describe(site.Name) + ")"
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{

@@ -71,9 +71,21 @@ func (r *nodeRun) acl() *http.ACL {
 	return a
 }
 
-// judge is whether a client of another node may write. Peers are answered only once the API is there.
-func (r *nodeRun) judge(ctx context.Context, author []byte, c command.Command) error {
-	return r.api.Judge(ctx, author, c)
+// authorize is node.Config.Authorize. Peers are answered only once the API exists.
+func (r *nodeRun) authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
+	return r.api.Authorize(ctx, f)
+}
+
+// requireProofs has a leader with ACLs stop taking remote nodes' word for tokens, once all members forward their secrets.
+func (r *nodeRun) requireProofs() {
+	if r.state.Level() < command.LevelSites || r.node.Status().State != "Leader" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, tokensPeriod)
+	defer cancel()
+	if res, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingProofsRequired, Value: []byte("true"), CAS: true}); err == nil && res.OK {
+		r.log.Info("all members forward the secrets of tokens; from now on the leader requires them, and older versions cannot join")
+	}
 }
 
 // tokensPeriod is how often the node looks at the cluster's first token.
@@ -93,12 +105,16 @@ func (r *nodeRun) followTokens() {
 			continue
 		}
 		now, err := acl.Bootstrapped(view)
+		_, required, _ := view.Setting(command.SettingProofsRequired)
 		view.Close()
+		if r.cfg.ACL.Enabled && now > 0 && required == 0 {
+			r.requireProofs()
+		}
 		switch {
 		case err != nil:
 			continue
 		case !r.cfg.ACL.Enabled && now > 0 && !r.unguarded.Swap(true):
-			r.log.Warn("this cluster has tokens, and this node lets everybody in: start it with --acl")
+			r.log.Warn("this cluster has tokens, and this node lets everybody read: start it with --acl")
 		case r.cfg.ACL.Enabled && looked && known > 0 && now > known:
 			r.log.Warn("an operator has made a new first token on the host of a voter: it may do everything", "revision", now)
 		}

@@ -12,7 +12,7 @@ import (
 // newJobs makes what runs sends and mirrors. The API, which judges their tokens, is there before any runs.
 func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 	return jobs.New(jobs.Config{
-		Node: n, Self: r.info.self, Dir: r.cfg.DataDir,
+		Node: n, Self: r.info.self, Dir: r.cfg.DataDir, MayRun: r.node.MayRunJobs,
 		Server: func(a command.Author) *move.Server { return r.api.Transfers(a) },
 		Dial:   r.host.dial, WANRate: r.cfg.WANRate, Log: r.log.Named("jobs"),
 	})

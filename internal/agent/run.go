@@ -232,7 +232,7 @@ func (r *nodeRun) renewOutdated() error {
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
-		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Judge: r.judge, Jobs: r.answerJobs, JournalAcked: r.journalAcked,
+		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Jobs: r.answerJobs, JournalAcked: r.journalAcked,
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
 	if r.outdated.Outdated != nil && !r.start.renew(r.outdated, r.nodeConfig, r.transport) {

@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -72,7 +73,7 @@ func (m *Manager) attend(ctx context.Context, rec *record) {
 			hasKey = err == nil
 		}
 		pause, asked := claimEvery, time.Now()
-		if rec.due() {
+		if rec.due() && m.mayRun(rec) {
 			if held, _ := m.Node.Claim(ctx, rec.duty(), nil); held && m.hold(ctx, rec, asked) {
 				pause = standAside
 			}
@@ -81,6 +82,13 @@ func (m *Manager) attend(ctx context.Context, rec *record) {
 			return
 		}
 	}
+}
+
+// mayRun reports whether the leader would accept this node's work on a job.
+func (m *Manager) mayRun(rec *record) bool {
+	s := &rec.Spec
+	writes := s.Kind != command.JobCompare && (s.Mode == command.ModeMove && s.From.Local() || slices.ContainsFunc(s.To, command.Endpoint.Local))
+	return m.MayRun == nil || m.MayRun(writes)
 }
 
 // hold runs a job for as long as this node keeps its duty, and reports whether it is to leave that alone for a while.
@@ -101,6 +109,9 @@ func (m *Manager) hold(ctx context.Context, rec *record, claimed time.Time) (asi
 	defer func() { cancel(); <-ended; r.ended.Store(true) }()
 	for {
 		asked := time.Now()
+		if !m.mayRun(rec) {
+			return false
+		}
 		switch held, err := m.Node.Claim(ctx, rec.duty(), mustJSON(r.progress())); {
 		case held:
 			r.renew(asked)

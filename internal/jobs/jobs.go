@@ -35,6 +35,8 @@ type Config struct {
 	Self command.Member
 	// Server returns what reads and writes this cluster with the rights of an author's token.
 	Server func(command.Author) *move.Server
+	// MayRun, unless nil, says whether this node may run a job at present; writes is true if the job changes this cluster.
+	MayRun func(writes bool) bool
 	// Dir has the keys of credentials, and temporary files.
 	Dir string
 	// Dial reaches other stores, and WANRate bounds the bytes per second to and from each; 0 is no bound.

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func newSitesSet() *cobra.Command {
+	var (
+		conn   connectFlags
+		policy command.SitePolicy
+	)
+	cmd := &cobra.Command{
+		Use:   "set SITE",
+		Short: "Restrict what can be changed through a remote site",
+		Long: `Set the policy of a remote site, replacing the one that it has. SITE may be a pattern in
+which * matches any text. The leader enforces the policy, with or without ACLs, and a write
+that it forbids gets status 403. The home site is never restricted.
+
+A policy with the site's own name wins over patterns, and a longer pattern over a shorter
+one. A restricted site cannot change settings, tokens, jobs or members.`,
+		Example: `  holdfast sites set east --read-only
+  holdfast sites set 'shop-*' --write-prefix 'shops/{site}/' --write-prefix locks/`,
+		Args: exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			policy.Site = args[0]
+			if err := policy.Validate(); err != nil {
+				return refuse("give a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
+			}
+			c, err := conn.open()
+			if err != nil {
+				return err
+			}
+			if _, err := c.SetSitePolicy(cmd.Context(), policy); err != nil {
+				return err
+			}
+			for _, prefix := range policy.WritePrefixes {
+				if strings.HasSuffix(prefix, "{site}") {
+					fmt.Fprintf(cmd.ErrOrStderr(), "warning: with %q, a site can also write the keys of a site whose name begins with its own; end it with a slash\n", prefix)
+				}
+			}
+			return printSitePolicies(cmd, &conn, c)
+		},
+	}
+	conn.add(cmd)
+	conn.addReason(cmd)
+	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "forbid all changes")
+	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
+	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the patterns that match it")
+	return cmd
+}
+
+func newSitesUnset() *cobra.Command {
+	var conn connectFlags
+	cmd := &cobra.Command{
+		Use:     "unset SITE",
+		Short:   "Remove the policy of a site or pattern",
+		Example: "  holdfast sites unset east",
+		Args:    exactArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c, err := conn.open()
+			if err != nil {
+				return err
+			}
+			if _, err := c.DeleteSitePolicy(cmd.Context(), args[0]); err != nil {
+				return err
+			}
+			return printSitePolicies(cmd, &conn, c)
+		},
+	}
+	conn.add(cmd)
+	conn.addReason(cmd)
+	return cmd
+}
+
+func newSitesPolicies() *cobra.Command {
+	var conn connectFlags
+	cmd := &cobra.Command{
+		Use:   "policies",
+		Short: "List the site policies, and the sites that each applies to",
+		Args:  exactArgs(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := conn.open()
+			if err != nil {
+				return err
+			}
+			return printSitePolicies(cmd, &conn, c)
+		},
+	}
+	conn.add(cmd)
+	return cmd
+}
+
+func printSitePolicies(cmd *cobra.Command, conn *connectFlags, c *client.Client) error {
+	all, _, err := c.SitePolicies(cmd.Context(), client.Stale())
+	if err != nil {
+		return err
+	}
+	if len(all) == 0 {
+		return conn.line(cmd, all, "no site policies: every site may write everything")
+	}
+	sites, _, err := c.Sites(cmd.Context())
+	if err != nil {
+		return err
+	}
+	rows := [][]string{{"POLICY", "ALLOWS", "APPLIES TO"}}
+	for i := range all {
+		var names []string
+		for _, site := range sites {
+			if !site.Home && all.For(site.Name) == &all[i] {
+				names = append(names, site.Name)
+			}
+		}
+		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(strings.Join(names, ", "), "no site at present")})
+	}
+	return conn.table(cmd, all, rows)
+}

@@ -1,0 +1,164 @@
+package http
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	nethttp "net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
+)
+
+// carryProof lets the leader authorize whatever this request forwards to it. A node without ACLs passes tokens on too.
+func (x *exchange) carryProof(rt *route) {
+	if x.r.Method == nethttp.MethodGet || rt.rule == ruleOpen {
+		return
+	}
+	secret := x.secret()
+	if secret == "" && rt.rule == ruleData { // the leader treats a change of data without a proof as anonymous
+		return
+	}
+	x.r = x.r.WithContext(command.WithProof(x.r.Context(), command.Proof{Secret: secret, Restore: rt.path == "/v1/snapshot", Checked: x.guard != nil}))
+}
+
+// Authorize is called on the leader for each request that another node forwards. It returns command.ErrForbidden unless the
+// client's token allows the request, and otherwise the author as this node knows it.
+func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
+	if s.tokens == nil || isVotersOwn(f) || s.isFirstBootstrap(ctx, f) {
+		return f.Author, nil
+	}
+	who, err := s.identifyForwarded(ctx, f)
+	if err == nil {
+		err = s.mayForward(ctx, who, f)
+	}
+	var p *problem
+	switch {
+	case errors.Is(err, acl.ErrNotFound):
+		err = command.ErrForbidden.With("%v", err)
+	case errors.As(err, &p):
+		err = command.ErrForbidden.With("%s; %s", strings.TrimPrefix(p.text, command.ErrForbidden.Message+": "), p.hint)
+	}
+	if errors.Is(err, command.ErrForbidden) {
+		s.auditForwarded(f, who)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var author command.Author
+	if f.Author != nil {
+		author = *f.Author
+	}
+	author.Accessor, author.Token = who.ID, who.Description
+	return &author, nil
+}
+
+// isVotersOwn reports whether a request needs no token: a voter makes it by itself, or has authorized a restore. A restore
+// is not checked again, because it replaces the token that has started it.
+func isVotersOwn(f *command.Forwarded) bool {
+	switch {
+	case f.Proof != nil:
+		return f.Voter && f.Proof.Restore && f.Proof.Checked
+	case f.Author != nil:
+		return false
+	case f.Action == command.ActionRenew, f.Action == command.ActionJournal:
+		return f.Lenient // released versions say nothing about who has asked
+	case command.IsData(f.Command):
+		return false
+	}
+	return f.Voter || f.Lenient
+}
+
+// isFirstBootstrap reports whether a request creates the first token, which anybody may do.
+func (s *Server) isFirstBootstrap(ctx context.Context, f *command.Forwarded) bool {
+	change, ok := f.Command.(*command.SettingsChange)
+	if !ok || f.Proof != nil || slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool { return !strings.HasPrefix(c.Name, command.SettingsOfTokens) }) {
+		return false
+	}
+	var first uint64
+	err := s.readTokens(ctx, false, func(v command.View) (err error) {
+		first, err = acl.Bootstrapped(v)
+		return err
+	})
+	return err == nil && first == 0
+}
+
+// identifyForwarded finds the token of a forwarded request. Every member has the accessors and hashes of all tokens, so only
+// the secret shows that a client was there.
+func (s *Server) identifyForwarded(ctx context.Context, f *command.Forwarded) (*acl.Identity, error) {
+	var secret string
+	if f.Proof != nil {
+		secret = f.Proof.Secret
+	}
+	if secret != "" || f.Author == nil || f.Author.Accessor == (command.UUID{}) || f.Author.Accessor.String() == acl.Anonymous {
+		return s.tokens.Resolve(ctx, secret, nil)
+	}
+	who, err := s.tokens.ResolveAccessor(ctx, f.Author.Accessor)
+	// A client certificate cannot be passed on. Binding its token to a site says that the site's word for it counts.
+	if err != nil || f.Voter || f.Lenient || len(who.Certificates) > 0 && slices.Contains(who.Sites, f.Site) {
+		return who, err
+	}
+	return nil, command.ErrForbidden.With("%s has not shown the secret of the token with AccessorID '%s'; to write with a client certificate at site %s, bind its token to that site",
+		f.Node, who.Accessor, f.Site)
+}
+
+// mayForward checks a forwarded request against a token, as the node that has received it should have.
+func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.Forwarded) error {
+	if len(who.Sites) > 0 && !slices.Contains(who.Sites, f.Site) {
+		return command.ErrForbidden.With("token with AccessorID '%s' does not hold at site %s", who.Accessor, f.Site)
+	}
+	if len(who.Addresses) > 0 && f.Action == command.ActionWrite && command.IsData(f.Command) && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {
+		return command.ErrForbidden.With("token with AccessorID '%s' does not hold from the client's address", who.Accessor)
+	}
+	for key := range command.NamedKeys(f.Command) {
+		if !strings.HasPrefix(key, who.Root) {
+			return command.ErrForbidden.With("token with AccessorID '%s' has a root prefix, which %s has not applied", who.Accessor, f.Node)
+		}
+	}
+	g := &guard{Node: s.node}
+	g.found.Store(who)
+	switch {
+	case f.Action == command.ActionJournal, f.Proof != nil && f.Proof.Restore:
+		return g.need(acl.Write, acl.ACL, "")
+	case f.Action == command.ActionOperate, changesOnlyJobs(f.Command):
+		return g.need(acl.Write, acl.Operator, "")
+	}
+	return g.mayPropose(ctx, f.Command)
+}
+
+func changesOnlyJobs(c command.Command) bool {
+	change, ok := c.(*command.SettingsChange)
+	return ok && !slices.ContainsFunc(change.Changes, func(c command.SettingChange) bool {
+		return !strings.HasPrefix(c.Name, command.SettingsOfJobs) && !strings.HasPrefix(c.Name, command.SettingsOfOutcomes)
+	})
+}
+
+// auditForwarded records at the leader that it has rejected a forwarded request. who is nil if the token is not known.
+func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
+	s.log.Warn("rejected a request that another node has let through", "via", f.Node, "site", f.Site)
+	if s.cfg.Audit == nil {
+		return
+	}
+	e := struct {
+		auditEntry
+		Via  string `json:"via"`
+		Site string `json:"site"`
+	}{auditEntry{Time: time.Now().UTC(), Node: s.node.Status().Name, Method: "FORWARDED", Status: nethttp.StatusForbidden}, f.Node, f.Site}
+	for key := range command.NamedKeys(f.Command) {
+		e.Path = keyPath + key
+		break
+	}
+	if who != nil {
+		e.Accessor, e.Token = who.Accessor, who.Description
+	}
+	if f.Author != nil && f.Author.Address.IsValid() {
+		e.Client = f.Author.Address.String()
+	}
+	line, _ := json.Marshal(&e) // it has only plain fields
+	if _, err := s.cfg.Audit.Write(append(line, '\n')); err != nil {
+		s.log.Error("the audit log cannot be written", "error", err)
+	}
+}

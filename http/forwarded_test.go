@@ -1,0 +1,56 @@
+package http
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
+	s := newGuarded(t)
+	secret, accessor := s.token(`key_prefix "team/" { policy = "write" }`)
+	var admin struct{ AccessorID string }
+	s.json(&admin, s.root, "GET", "/v1/acl/token/self", "")
+	by := func(accessor string) *command.Author {
+		return &command.Author{Accessor: command.ParseUUID(accessor), Token: "made up"}
+	}
+	own, other, setting := &command.Put{Key: "team/a"}, &command.Put{Key: "prod/db"}, &command.SettingPut{Name: "autopilot"}
+	shown := &command.Proof{Secret: secret}
+	type forwarded = command.Forwarded
+	for name, test := range map[string]struct {
+		f       forwarded
+		refusal string
+	}{
+		"the secret":                     {forwarded{Command: own, Proof: shown}, ""},
+		"the secret, for another key":    {forwarded{Command: other, Proof: shown}, `'key:write' on "prod/db"`},
+		"a weak secret, a strong author": {forwarded{Command: other, Proof: shown, Author: by(admin.AccessorID)}, `'key:write' on "prod/db"`},
+		"an unknown secret":              {forwarded{Command: own, Proof: &command.Proof{Secret: "guess"}}, "ACL not found"},
+		"only the accessor":              {forwarded{Command: own, Author: by(accessor)}, "has not shown the secret"},
+		"the accessor, from a voter":     {forwarded{Command: own, Author: by(accessor), Voter: true}, ""},
+		"the accessor, in an upgrade":    {forwarded{Command: own, Author: by(accessor), Lenient: true}, ""},
+		"no token":                       {forwarded{Command: own}, "anonymous"},
+		"no token, from a voter":         {forwarded{Command: own, Voter: true, Lenient: true}, "anonymous"},
+		"a setting without a token":      {forwarded{Command: setting}, "anonymous"},
+		"a voter's own setting":          {forwarded{Command: setting, Voter: true}, ""},
+		"a setting of a voter's client":  {forwarded{Command: setting, Voter: true, Proof: &command.Proof{}}, "anonymous"},
+		"a restore said to be checked":   {forwarded{Command: &command.Stage{ID: "x"}, Proof: &command.Proof{Restore: true, Checked: true}}, "acl:write"},
+		"a second first token":           {forwarded{Command: &command.SettingsChange{Changes: []command.SettingChange{{Name: "acl/bootstrap"}}}}, "acl:write"},
+		"removing a member":              {forwarded{Action: command.ActionOperate, Proof: shown}, "operator:write"},
+		"a journal's report":             {forwarded{Action: command.ActionJournal}, "acl:write"},
+	} {
+		author, err := s.Authorize(t.Context(), &test.f)
+		if test.refusal == "" && err != nil || test.refusal != "" && (!errors.Is(err, command.ErrForbidden) || !strings.Contains(err.Error(), test.refusal)) {
+			t.Errorf("%s: %v, want %q", name, err, test.refusal)
+		}
+		if err == nil && test.f.Command == own && (author.Accessor.String() != accessor || author.Token == "made up") {
+			t.Errorf("%s: the author is %+v", name, author)
+		}
+	}
+	var done bool
+	s.json(&done, s.root, "DELETE", "/v1/acl/token/"+accessor, "")
+	if _, err := s.Authorize(t.Context(), &forwarded{Command: own, Proof: shown}); !errors.Is(err, command.ErrForbidden) {
+		t.Errorf("once the token is deleted: %v", err)
+	}
+}

@@ -1,0 +1,110 @@
+package http
+
+import (
+	"encoding/json"
+	nethttp "net/http"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const sitePoliciesPath = "/v1/site-policies"
+
+func sitePolicyRoutes(everywhere params) []route {
+	return []route{
+		{method: nethttp.MethodGet, path: sitePoliciesPath, params: everywhere | paramsOfConsistency, handle: (*Server).getSitePolicies, rule: ruleToken},
+		{method: nethttp.MethodPut, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).putSitePolicy, rule: ruleOperatorWrite},
+		{method: nethttp.MethodDelete, path: sitePoliciesPath + "/*name", params: everywhere, handle: (*Server).deleteSitePolicy, rule: ruleOperatorWrite},
+	}
+}
+
+func (x *exchange) readSitePolicies(o command.ReadOptions) (all command.SitePolicies, err error) {
+	_, err = x.node.Read(x.r.Context(), o, func(v command.View) (err error) {
+		all, err = command.ReadSitePolicies(v)
+		return err
+	})
+	return all, err
+}
+
+// addSitePolicies fills in the policy of each remote site. A node that cannot read its state still lists the sites.
+func (x *exchange) addSitePolicies(sites []command.Site) {
+	all, _ := x.readSitePolicies(command.ReadOptions{Mode: command.ReadStale})
+	for i := range sites {
+		if !sites[i].Home {
+			sites[i].Policy = all.For(sites[i].Name)
+		}
+	}
+}
+
+// getSitePolicies is GET /v1/site-policies.
+func (s *Server) getSitePolicies(x *exchange) {
+	o, err := x.readOptions()
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	x.replyOrFail(x.readSitePolicies(o))
+}
+
+// putSitePolicy is PUT /v1/site-policies/NAME, which replaces the policy of a site or a pattern.
+func (s *Server) putSitePolicy(x *exchange) {
+	p := command.SitePolicy{Site: x.named()}
+	err := x.decodeSetting("Site policy", decodeStrictly, &p)
+	if err == nil {
+		err = x.checkSitePolicy(&p)
+	}
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	value, _ := json.Marshal(p) // it has only plain fields
+	x.storeSitePolicy(p.Site, value, p.Describe(""))
+}
+
+func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
+	if p.Site != x.named() {
+		return badRequest("Invalid site policy: its Site differs from the name in the path")
+	}
+	if err := p.Validate(); err != nil {
+		return badRequest("Invalid site policy: " + err.Error()).advise("holdfast sites set --help has examples")
+	}
+	_, err := x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+		if p.Site == v.Cluster().HomeSite {
+			return badRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").advise("use ACLs to restrict its clients")
+		}
+		members, err := v.Members()
+		for _, m := range members {
+			if m.Level < command.LevelSites {
+				return command.ErrCommandLevel.With("%s does not know site policies: its version is %s", m.Name, m.Version)
+			}
+		}
+		return err
+	})
+	return err
+}
+
+// deleteSitePolicy is DELETE /v1/site-policies/NAME.
+func (s *Server) deleteSitePolicy(x *exchange) {
+	name := x.named()
+	all, err := x.readSitePolicies(command.ReadOptions{Mode: command.ReadConsistent})
+	if err == nil && !slices.ContainsFunc(all, func(p command.SitePolicy) bool { return p.Site == name }) {
+		missing := &problem{status: nethttp.StatusNotFound, code: "unknown_site", text: "No site policy has that name", hint: "holdfast sites policies lists them"}
+		if p := all.For(name); p != nil {
+			missing.hint = "the pattern " + p.Site + " applies to that site: remove it, or exempt the site with holdfast sites set --unrestricted"
+		}
+		err = missing
+	}
+	if err != nil {
+		x.fail(err)
+		return
+	}
+	x.storeSitePolicy(name, nil, "removed")
+}
+
+func (x *exchange) storeSitePolicy(name string, value []byte, described string) {
+	x.object = &auditObject{ID: name, Name: described}
+	x.proposeAndReply(&command.SettingPut{Name: command.SettingsOfSitePolicies + name, Value: value}, "")
+	if x.w.Status() == nethttp.StatusOK {
+		x.logOrder("changed a site policy", "policy", name, "now", described)
+	}
+}

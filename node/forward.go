@@ -1,0 +1,65 @@
+package node
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A node that forwards a client's request wraps it in methodOnBehalf, together with what the client has shown:
+//
+//	method (1) | flags (1) | length of the secret (uvarint) | secret | request
+
+const (
+	proofRestore = 1 << iota
+	proofChecked
+)
+
+// onBehalf lists the methods that may be wrapped.
+var onBehalf = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAckJournal}
+
+// callMember calls another member. If the context has a client's proof and the method takes one, the call carries it.
+func (n *Node) callMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
+	proof := command.ProofOf(ctx)
+	if proof == nil || !slices.Contains(onBehalf, method) {
+		return n.parts.Transport.Call(ctx, id, method, req)
+	}
+	if m, _ := n.member(id); m.Level < command.LevelSites {
+		// This copy may be too far behind to know that the member was upgraded. Only an upgraded one rejects a call.
+		if answer, err := n.parts.Transport.Call(ctx, id, method, req); !errors.Is(err, command.ErrForbidden) {
+			return answer, err
+		}
+	}
+	var flags byte
+	if proof.Restore {
+		flags |= proofRestore
+	}
+	if proof.Checked {
+		flags |= proofChecked
+	}
+	wrapped := append(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, flags)
+	wrapped = append(binary.AppendUvarint(wrapped, uint64(len(proof.Secret))), proof.Secret...)
+	return n.parts.Transport.Call(ctx, id, methodOnBehalf, command.AppendLarge(wrapped, req))
+}
+
+// unwrapCall decodes methodOnBehalf. The context that it returns has the proof.
+func unwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method uint8, req []byte, err error) {
+	size, n := binary.Uvarint(wrapped[min(2, len(wrapped)):])
+	if n <= 0 || size > uint64(len(wrapped)-2-n) || !slices.Contains(onBehalf, wrapped[0]) {
+		return ctx, 0, nil, command.ErrInvalidCommand.With("forwarded request of %d bytes", len(wrapped))
+	}
+	flags, rest := wrapped[1], wrapped[2+n:]
+	proof := command.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0}
+	return command.WithProof(ctx, proof), wrapped[0], rest[size:], nil
+}
+
+func (n *Node) member(id string) (command.Member, bool) {
+	members := n.parts.State.Members()
+	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id }); i >= 0 {
+		return members[i], true
+	}
+	return command.Member{}, false
+}

@@ -1,0 +1,170 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// The leader decides about every request that another node forwards. It first applies the policy of that node's site, and
+// then has Config.Authorize check the client's token.
+
+// siteRules are the settings that say what remote sites may do.
+type siteRules struct {
+	changed, term uint64 // State.SettingsChanged and the Raft term when they were read
+	home          string // the home site, which changes only with the term
+	policies      command.SitePolicies
+	// proofsRequired is command.SettingProofsRequired.
+	proofsRequired bool
+}
+
+// siteRulesCache keeps the rules until a setting changes.
+type siteRulesCache struct{ atomic.Pointer[siteRules] }
+
+func (n *Node) currentSiteRules() (*siteRules, error) {
+	changed, term := n.parts.State.SettingsChanged(), n.raft.CurrentTerm()
+	if rules := n.siteRules.Load(); rules != nil && rules.changed == changed && rules.term == term {
+		return rules, nil
+	}
+	v, err := n.View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	rules := &siteRules{changed: changed, term: term, home: v.Cluster().HomeSite}
+	if rules.policies, err = command.ReadSitePolicies(v); err != nil {
+		return nil, err
+	}
+	_, since, err := v.Setting(command.SettingProofsRequired)
+	if err != nil {
+		return nil, err
+	}
+	rules.proofsRequired = since > 0
+	n.siteRules.Store(rules)
+	return rules, nil
+}
+
+func (n *Node) requiresProofs() bool {
+	rules, err := n.currentSiteRules()
+	return err == nil && rules.proofsRequired
+}
+
+// restriction returns the policy that restricts a site, or nil.
+func (r *siteRules) restriction(site string) *command.SitePolicy {
+	if p := r.policies.For(site); p != nil && !p.Unrestricted && site != r.home {
+		return p
+	}
+	return nil
+}
+
+// origin returns the author that the log gets for a command from a node: the given one, which may be nil, with the name and
+// the site of the node.
+func (r *siteRules) origin(a *command.Author, c command.Command, node, site string) *command.Author {
+	if a == nil && (len(r.policies) == 0 || !command.IsData(c)) {
+		return nil // authors take space, and keep a cluster from going back to the first release
+	}
+	var with command.Author
+	if a != nil {
+		with = *a
+	}
+	with.Node, with.Site = node, site
+	// Released versions rewrite the author of a transfer without these fields, and would diverge. Either setting keeps
+	// them out of the cluster.
+	if _, transfer := c.(*command.Transfer); transfer && !r.proofsRequired && len(r.policies) == 0 {
+		with.Node, with.Site = "", ""
+	}
+	return &with
+}
+
+// MayRunJobs reports whether the leader would let this node run a job; writes says that the job changes this cluster. A job
+// has no secret to show for its token, so with ACLs only voters can run one that writes.
+func (n *Node) MayRunJobs(writes bool) bool {
+	rules, err := n.currentSiteRules()
+	if err != nil || rules.restriction(n.cfg.Self.Site) != nil {
+		return false
+	}
+	return !writes || !rules.proofsRequired || n.votesAtHome(command.Hello{ID: n.id}, rules.home)
+}
+
+// votesAtHome reports whether a peer is a voter, or a spare that may become one.
+func (n *Node) votesAtHome(peer command.Hello, home string) bool {
+	m, _ := n.member(peer.ID)
+	return !peer.MayOnlyLearn && (m.Role.MayVote() && m.Site == home || n.IsVoter(peer.ID))
+}
+
+// authorize returns command.ErrForbidden unless the leader allows a request that a peer has forwarded. Otherwise it returns
+// the request's verified author, which may be nil.
+func (n *Node) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
+	// Only a leader that has applied its term's first entry is certain to have the current rules.
+	if n.raft.State() != raft.Leader || n.winning() {
+		return nil, command.ErrNotLeader
+	}
+	rules, err := n.currentSiteRules()
+	if err != nil {
+		return nil, err
+	}
+	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = from.Name, from.Site, command.ProofOf(ctx), n.votesAtHome(from, rules.home), !rules.proofsRequired
+	if m, ok := n.member(from.ID); ok {
+		f.Node, f.Site = m.Name, m.Site
+	}
+	if f.Action == command.ActionWrite && f.Proof == nil && n.isHousekeeping(from.ID, f.Command) {
+		return nil, nil
+	}
+	if p := rules.restriction(f.Site); p != nil {
+		if err := n.applySitePolicy(p, &f); err != nil {
+			return nil, err
+		}
+	}
+	author := f.Author
+	if n.cfg.Authorize != nil {
+		if author, err = n.cfg.Authorize(ctx, &f); err != nil {
+			return nil, err
+		}
+	}
+	return rules.origin(author, f.Command, f.Node, f.Site), nil
+}
+
+// isHousekeeping reports whether a command is one that any member may propose by itself: it notes when tokens were used, or
+// the outcome of a job that the member runs.
+func (n *Node) isHousekeeping(member string, c command.Command) bool {
+	settings, ok := c.(*command.SettingsChange)
+	if !ok {
+		return false
+	}
+	for _, change := range settings.Changes {
+		job, isOutcome := strings.CutPrefix(change.Name, command.SettingsOfOutcomes)
+		if !strings.HasPrefix(change.Name, command.SettingsOfUses) && !(isOutcome && n.hasHeldDuty(member, "job/"+job+"/")) {
+			return false
+		}
+	}
+	return true
+}
+
+// authorizeCall is authorize for the calls other than writes that change something.
+func (n *Node) authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
+	var f command.Forwarded
+	switch method {
+	case methodRenew:
+		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
+	case methodTransfer, methodRemove:
+		f.Action = command.ActionOperate
+	case methodAckJournal:
+		var ack struct{ Name string }
+		if json.Unmarshal(req, &ack) == nil && ack.Name == command.BackupJournal {
+			if !n.hasHeldDuty(from.ID, command.BackupJournal) {
+				return command.ErrNotLeader // so that it asks again: it may be about to renew its lease with a new leader
+			}
+			return nil
+		}
+		f.Action = command.ActionJournal
+	default:
+		return nil
+	}
+	_, err = n.authorize(ctx, from, f)
+	return err
+}

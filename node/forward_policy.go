@@ -1,0 +1,110 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// applySitePolicy returns command.ErrForbidden if a site's policy forbids a request.
+func (n *Node) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) error {
+	var what string
+	switch {
+	case f.Action == command.ActionJournal, f.Action == command.ActionRenew && !p.ReadOnly:
+		return nil // neither changes data
+	case f.Action == command.ActionOperate:
+		what = "change the cluster's members"
+	case p.ReadOnly:
+		what = "change anything"
+	default:
+		v, err := n.View()
+		if err != nil {
+			return err
+		}
+		defer v.Close()
+		if what, err = (&sitePolicyCheck{p, f.Site, v}).forbids(f.Command); what == "" || err != nil {
+			return err
+		}
+	}
+	n.log.Warn("a site policy has rejected a request", "policy", p.Site, "site", f.Site, "node", f.Node)
+	return command.ErrForbidden.With("site %s may not %s, because of the site policy %q (%s); send the request to the home site", f.Site, what, p.Site, p.Describe(f.Site))
+}
+
+// sitePolicyCheck applies a policy with write prefixes to the commands of one site.
+type sitePolicyCheck struct {
+	policy *command.SitePolicy
+	site   string
+	state  command.View
+}
+
+// forbids returns what a command would do against the policy, or "" if the policy allows it.
+func (s *sitePolicyCheck) forbids(c command.Command) (what string, err error) {
+	for key, writes := range command.NamedKeys(c) {
+		if writes && !s.policy.AllowsPrefix(s.site, key) {
+			return fmt.Sprintf("change %q", key), nil
+		}
+	}
+	switch c := c.(type) {
+	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn:
+		return "", nil
+	case *command.Once:
+		return s.forbids(c.Command)
+	case *command.SessionCreate:
+		return s.forbidsNode(c.Session.Node, "create")
+	case *command.SessionDestroy:
+		return s.forbidsDestroy(c.ID)
+	case *command.Transfer:
+		return s.forbidsMirror(c.Mirror)
+	case *command.MirrorSet:
+		if m := &c.Mirror; m.Forward || !c.Release && !s.policy.AllowsPrefix(s.site, m.Prefix) {
+			return fmt.Sprintf("set up this mirror of %q", m.Prefix), nil
+		}
+		return s.forbidsMirror(c.Mirror.ID)
+	}
+	return "change the cluster's settings, tokens or jobs, or restore it", nil
+}
+
+// forbidsNode restricts a site to the sessions of its own nodes.
+func (s *sitePolicyCheck) forbidsNode(node, verb string) (string, error) {
+	members, err := s.state.Members()
+	if err != nil || slices.ContainsFunc(members, func(m command.Member) bool { return m.Name == node && m.Site == s.site }) {
+		return "", err
+	}
+	return fmt.Sprintf("%s a session of %q, which is not one of its nodes", verb, node), nil
+}
+
+// forbidsDestroy also looks at the session's locks, because its end releases or deletes those keys.
+func (s *sitePolicyCheck) forbidsDestroy(id string) (what string, err error) {
+	session, err := s.state.Session(id)
+	if errors.Is(err, command.ErrSessionNotFound) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	if what, err = s.forbidsNode(session.Node, "destroy"); what != "" || err != nil {
+		return what, err
+	}
+	err = s.state.Locks("", func(key, holder string) bool {
+		if holder == id && !s.policy.AllowsPrefix(s.site, key) {
+			what = "destroy a session that holds a lock outside its prefixes"
+		}
+		return what == "" && holder <= id // locks come in the order of their sessions
+	})
+	return what, err
+}
+
+// forbidsMirror restricts a site to the mirrors within its prefixes. An empty or unknown ID is allowed.
+func (s *sitePolicyCheck) forbidsMirror(id string) (string, error) {
+	if id == "" {
+		return "", nil
+	}
+	setting, _, err := s.state.Setting(command.SettingMirrors)
+	mirrors, invalid := command.DecodeMirrors(setting)
+	if slices.ContainsFunc(mirrors, func(m command.Mirror) bool { return m.ID == id && !s.policy.AllowsPrefix(s.site, m.Prefix) }) {
+		return "change the mirror " + id, nil
+	}
+	return "", cmp.Or(err, invalid)
+}
