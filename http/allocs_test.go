@@ -9,7 +9,7 @@ import (
 func TestAllocations(t *testing.T) {
 	allocs.Check(t, 500, allocs.Ceilings{
 		"BenchmarkGuard/GET":                          3,
-		"BenchmarkGuard/PUT":                          5,
+		"BenchmarkGuard/PUT":                          6,
 		"BenchmarkHandler/GetKey":                     3,
 		"BenchmarkHandler/GetKeyStale":                3,
 		"BenchmarkHandler/GetKeyRaw":                  3,

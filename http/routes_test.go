@@ -29,7 +29,7 @@ func TestEveryRouteIsBehindARule(t *testing.T) {
 // rulesFor gives the least that an operation needs, and the most that is not enough. Both are empty if any token will do.
 func rulesFor(t *testing.T, method, path string) (right, weak string) {
 	area := strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1]
-	if area == "sites" || area == "revision" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/agent/members" {
+	if area == "sites" || area == "revision" || area == "lag" || area == "syntax" || area == "replicas" || path == "/v1/agent/members" || path == "/v1/site-policies" {
 		return "", ""
 	}
 	switch {
@@ -48,7 +48,7 @@ func rulesFor(t *testing.T, method, path string) (right, weak string) {
 		`key_prefix "" { policy = "?" } `:     {"kv", "search", "locks", "txn", "transfer", "bulk", "history", "changes", "internal"},
 		`session_prefix "" { policy = "?" } `: {"session"},
 		`agent_prefix "" { policy = "?" } `:   {"agent", "replica", "metrics"},
-		`operator = "?" `:                     {"operator", "jobs", "mirrors"},
+		`operator = "?" `:                     {"operator", "jobs", "mirrors", "site-policies"},
 		`acl = "?" `:                          {"acl", "snapshot"},
 	} {
 		access := "write"

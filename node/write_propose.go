@@ -162,6 +162,12 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 		p.Author = verified
 		w.Encoded = command.AppendProposal(nil, &p)
 	}
+	return n.commitForwarded(ctx, from, w, &p)
+}
+
+// commitForwarded commits an authorized write of another node, and returns the encoded result.
+func (n *Node) commitForwarded(ctx context.Context, from command.Hello, w groupcommit.Write, p *command.Proposal) ([]byte, error) {
+	c := p.Command
 	w.ID, w.Grows, w.Adds, w.Deletes, w.Once, w.Trees = p.ID, grows(c), adds(c), deletesKeys(c), onceKey(c), treeCommand(c)
 	w.Ends = endedSession(c)
 	if end, ok := ctx.Deadline(); ok {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -22,7 +23,9 @@ type proposeLink struct {
 func (proposeLink) Hurry(string) {}
 
 func (l proposeLink) Call(ctx context.Context, _ string, _ uint8, req []byte) ([]byte, error) {
-	answer, err := l.leader.answerPropose(ctx, command.Hello{}, req)
+	w := groupcommit.Write{Term: binary.BigEndian.Uint64(req), Encoded: req[8:]}
+	p, _, _ := command.DecodeProposal(w.Encoded)
+	answer, err := l.leader.commitForwarded(ctx, command.Hello{}, w, &p)
 	if ctx.Err() != nil {
 		return nil, command.ErrOutcomeUnknown
 	}
