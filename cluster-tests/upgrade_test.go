@@ -19,10 +19,16 @@ import (
 const firstRelease = "cfe687c"
 
 // released is the program of the first release, made of the history of this checkout.
-var released = sync.OnceValues(func() (string, error) {
-	sources, program := filepath.Join(buildDir, "released"), filepath.Join(buildDir, "holdfast-released")
+var released = sync.OnceValues(func() (string, error) { return buildRelease(firstRelease) })
+
+// secondRelease is the commit of the release that introduced ACLs.
+const secondRelease = "ca15011"
+
+// buildRelease builds the program of an earlier commit.
+func buildRelease(commit string) (string, error) {
+	sources, program := filepath.Join(buildDir, commit), filepath.Join(buildDir, "holdfast-"+commit)
 	for _, command := range []string{
-		fmt.Sprintf("mkdir %[1]s && git archive --format tar %[2]s -- . ':!cluster-tests' | tar x -C %[1]s", sources, firstRelease),
+		fmt.Sprintf("mkdir %[1]s && git archive --format tar %[2]s -- . ':!cluster-tests' | tar x -C %[1]s", sources, commit),
 		fmt.Sprintf("cd %s && go build -ldflags=-w -o %s ./cmd/holdfast", sources, program),
 	} {
 		cmd := exec.Command("sh", "-c", command)
@@ -32,7 +38,7 @@ var released = sync.OnceValues(func() (string, error) {
 		}
 	}
 	return program, nil
-})
+}
 
 // upgrade starts a node anew with this release, or with the first again.
 func (c *cluster) upgrade(n *node, program string) {
@@ -96,6 +102,49 @@ func TestARunningClusterIsUpgradedNodeByNode(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
+	t.Parallel()
+	if out, err := exec.Command("git", "cat-file", "-e", secondRelease+"^{commit}").CombinedOutput(); err != nil {
+		t.Skipf("this checkout has no history back to the release %s: %v %s", secondRelease, err, out)
+	}
+	old, err := buildRelease(secondRelease)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := newCluster(t, append(slices.Clone(voters), threeSites[3]))
+	c.spoiled = true // the final inspection has no token
+	for _, n := range c.nodes {
+		n.bin, n.args = old, append(n.args, "--acl")
+		c.start(n)
+	}
+	for _, n := range c.nodes {
+		c.waitReady(n)
+	}
+	var admin struct{ SecretID string }
+	c.must(json.Unmarshal([]byte(c.expect(c.nodes[0], true, "", "acl", "bootstrap", "--json")), &admin))
+	c.env = append(c.env, "HOLDFAST_TOKEN="+admin.SecretID)
+	useAll := func(step string) {
+		for _, n := range c.nodes {
+			c.expect(n, true, "", "kv", "put", step+"/"+n.name, "1")
+			c.expect(n, true, "", "lock", "locks/"+n.name, "--", "true")
+		}
+		c.expect(c.nodes[0], true, "", "send", step+"/", "--to", "here/copy/"+step+"/")
+	}
+	east := c.nodes[3]
+	for _, n := range []*node{c.nodes[0], east, c.nodes[1], c.nodes[2]} {
+		c.expect(c.nodes[0], false, "", "sites", "set", "west", "--read-only")
+		c.expectSoon(c.nodes[0], true, "", "operator", "autopilot", "health")
+		c.stop(n)
+		n.bin = c.bin
+		c.start(n)
+		c.waitReady(n)
+		useAll(n.name)
+	}
+	c.expectSoon(c.nodes[0], true, "west", "sites", "set", "west", "--read-only")
+	useAll("all")
+	c.expectSoon(c.nodes[0], true, "", "operator", "autopilot", "health") // which no diverged replica is
 }
 
 // Each sample is a data directory that a voter of the release with that state format has left, and answers.json: the bodies

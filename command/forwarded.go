@@ -50,7 +50,7 @@ const (
 	ActionWrite Action = iota
 	// ActionRenew renews the session that Forwarded.Command, a SessionDestroy, names.
 	ActionRenew
-	// ActionOperate transfers leadership or removes a member.
+	// ActionOperate transfers leadership, removes a member, or changes lockouts or join tokens.
 	ActionOperate
 	// ActionJournal reports what a journal has on disk.
 	ActionJournal

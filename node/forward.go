@@ -19,7 +19,7 @@ const (
 )
 
 // onBehalf lists the methods that may be wrapped.
-var onBehalf = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAckJournal}
+var onBehalf = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAdmission, methodAckJournal}
 
 // callMember calls another member. If the context has a client's proof and the method takes one, the call carries it.
 func (n *Node) callMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {

@@ -151,7 +151,7 @@ func (n *Node) authorizeCall(ctx context.Context, from command.Hello, method uin
 	switch method {
 	case methodRenew:
 		f.Action, f.Command = command.ActionRenew, &command.SessionDestroy{ID: string(req)}
-	case methodTransfer, methodRemove:
+	case methodTransfer, methodRemove, methodAdmission:
 		f.Action = command.ActionOperate
 	case methodAckJournal:
 		var ack struct{ Name string }

@@ -47,7 +47,7 @@ func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
 	return err
 }
 
-// answerAdmission serves methodAdmission. The request carries no ACL token, so only voters and spares may send it.
+// answerAdmission serves methodAdmission, which only voters and spares may send.
 func (n *Node) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	mayVote := func(m command.Member) bool { return m.ID == from.ID && m.Role.MayVote() }
 	if from.MayOnlyLearn || !slices.ContainsFunc(n.parts.State.Members(), mayVote) {
