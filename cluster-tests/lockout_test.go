@@ -249,3 +249,28 @@ func TestJoinToken_SingleUseListAndRevoke(t *testing.T) {
 		c.expectRejected(c.startRemote(fmt.Sprint("x", i), nil, joinWith(token)...), "was revoked")
 	}
 }
+
+// This test follows "Rotate the CA" in docs/TLS.md.
+func TestCARotation_KeepsHTTPSClientsWorking(t *testing.T) {
+	t.Parallel()
+	var secret string
+	https := freePort(t)
+	c, _ := startSecured(t, func(c *cluster) []string {
+		secret = c.newSecret()
+		return append(c.withTLS(c.nodes[0], secret), "--https", https)
+	})
+	caFile := filepath.Join(c.dir, "ca.pem")
+	old, err := os.ReadFile(secret)
+	c.must(err)
+	next := pki.NewSecret()
+	for _, secrets := range []string{next + "\n" + string(old), next} {
+		// The client has the CAs from before each change of the secret file.
+		c.must(os.WriteFile(caFile, []byte(c.operator("ca", "--tls-secret-file", secret)), 0o600))
+		c.must(os.WriteFile(secret, []byte(secrets), 0o600))
+		c.soon("the node has reloaded the secret file", func() bool {
+			status, ok := c.nodes[0].status()
+			return ok && len(status.TLS.Authorities) == len(strings.Fields(secrets))
+		})
+		c.operator("list-peers", "--http-addr", "https://"+https, "--ca-file", caFile)
+	}
+}
