@@ -25,33 +25,48 @@ type admissionChange struct {
 // Errors: command.ErrNoTarget if no member matches or the cluster needs the voter for its majority;
 // command.ErrCommandLevel if a member would ignore the lockout.
 func (n *Node) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
-	return askLeader(ctx, n, methodAdmission, admissionChange{LockOut: &r}, n.changeAdmission)
+	return n.askAdmission(ctx, admissionChange{LockOut: &r})
 }
 
 // LiftLockout deletes the lockout with the given name. The members that it removed stay removed.
 func (n *Node) LiftLockout(ctx context.Context, name string) error {
-	_, err := askLeader(ctx, n, methodAdmission, admissionChange{Lift: name}, n.changeAdmission)
+	_, err := n.askAdmission(ctx, admissionChange{Lift: name})
 	return err
 }
 
 // RecordJoinToken registers a join token, revokes it if t.Revoked is set, or uses it up if t.UsedBy is set. A revocation
 // or a use is never undone. Using a token that is revoked or used up fails with command.ErrWrongCertificate.
 func (n *Node) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
-	_, err := askLeader(ctx, n, methodAdmission, admissionChange{Token: &t}, n.changeAdmission)
+	_, err := n.askAdmission(ctx, admissionChange{Token: &t})
 	return err
 }
 
 // RevokeJoinToken revokes a join token that the cluster has a record of.
 func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
-	_, err := askLeader(ctx, n, methodAdmission, admissionChange{Revoke: id}, n.changeAdmission)
+	_, err := n.askAdmission(ctx, admissionChange{Revoke: id})
 	return err
+}
+
+// askAdmission sends a change to the leader.
+func (n *Node) askAdmission(ctx context.Context, c admissionChange) (command.LockoutResult, error) {
+	leader := n.leaderID()
+	for _, m := range n.parts.State.Members() {
+		if m.ID == leader && m.Level < command.LevelSites { // it would report an unknown method
+			return command.LockoutResult{}, errIgnoresLockouts(m)
+		}
+	}
+	return askLeader(ctx, n, methodAdmission, c, n.changeAdmission)
+}
+
+func errIgnoresLockouts(m command.Member) error {
+	return command.ErrCommandLevel.With("%s runs version %s, which ignores lockouts and join token records", m.Name, m.Version)
 }
 
 // answerAdmission serves methodAdmission, which only voters and spares may send.
 func (n *Node) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	mayVote := func(m command.Member) bool { return m.ID == from.ID && m.Role.MayVote() }
 	if from.MayOnlyLearn || !slices.ContainsFunc(n.parts.State.Members(), mayVote) {
-		return nil, command.ErrForbidden.With("%s is a learner: send requests about lockouts and join tokens to a voter", from.Name)
+		return nil, command.ErrNoTarget.With("%s is a learner: send requests about lockouts and join tokens to a voter", from.Name)
 	}
 	return answerWith(ctx, req, n.changeAdmission)
 }
@@ -104,7 +119,7 @@ func (n *Node) changeSettings(ctx context.Context, changes ...command.SettingCha
 func (n *Node) requireLevelSites(except []string) error {
 	for _, m := range n.parts.State.Members() {
 		if m.Level < command.LevelSites && !slices.Contains(except, m.ID) {
-			return command.ErrCommandLevel.With("%s runs version %s, which ignores lockouts and join token records", m.Name, m.Version)
+			return errIgnoresLockouts(m)
 		}
 	}
 	return nil

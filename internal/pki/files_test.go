@@ -4,11 +4,14 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -59,6 +62,20 @@ func TestKeeper_ExplainsUnusableFiles(t *testing.T) {
 		_ = k.Begin(t.Context())
 		if problem := k.State().Problem; !strings.Contains(problem, want) {
 			t.Errorf("problem is %q, want it to mention %q", problem, want)
+		}
+	}
+}
+
+func TestSecretExposed_AcceptsKubernetesMounts(t *testing.T) {
+	self, group := uint32(os.Geteuid()), uint32(os.Getegid())
+	for _, c := range []struct {
+		mode     fs.FileMode
+		uid, gid uint32
+		want     bool
+	}{{0o600, self, group, false}, {0o440, self + 1, group, false}, {0o440, self, group, true}, {0o440, self + 1, group + 1, true}, {0o444, self + 1, group, true}} {
+		info, err := fstest.MapFS{"secret": {Mode: c.mode, Sys: &syscall.Stat_t{Uid: c.uid, Gid: c.gid}}}.Stat("secret")
+		if err != nil || SecretExposed(info) != c.want {
+			t.Errorf("%+v: got the opposite, or %v", c, err)
 		}
 	}
 }
