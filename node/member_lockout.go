@@ -230,7 +230,7 @@ func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, tlsReq
 	if unknown {
 		warnings = append(warnings, "The leader cannot tell whether the host held the cluster secret. If it did, it can issue itself new certificates. "+replaceSecret)
 	}
-	if len(l.Kept) > 0 {
+	if len(l.Kept) > 0 && l.Site != n.cfg.Self.Site { // the home site cannot be locked out
 		warnings = append(warnings, "If the host's join token was reusable and still valid after the theft, it may have been used to impersonate "+
 			"the site's other members. In that case, lock out the whole site.")
 	}
