@@ -70,9 +70,9 @@ func routeOptions() map[string]options {
 		// Consul's clients send their query options to these status routes. Consul does not apply them there either.
 		consulStatus = options{tolerated: set(paramConsistent, paramIndex)}
 		clusterState = options{implemented: paramsOfConsistency, readBarrier: true}
-		// A write ignores the consistency parameters. For a plan, undoing.begin reads them.
-		undo    = options{implemented: paramsOfSelection | paramsOfWaits, tolerated: paramsOfConsistency}
-		restore = options{implemented: set(paramAuthor, paramFirstRev, paramLastRev) | paramsOfWaits}
+		undo         = options{implemented: paramsOfSelection | paramsOfWaits, tolerated: paramsOfConsistency}
+		plan         = options{implemented: paramsOfSelection | paramsOfWaits | paramsOfConsistency}
+		restore      = options{implemented: set(paramAuthor, paramFirstRev, paramLastRev) | paramsOfWaits}
 	)
 	return map[string]options{
 		"GET /v1/kv/*key":    {conditional: true},
@@ -84,7 +84,7 @@ func routeOptions() map[string]options {
 		"PUT /v1/session/destroy/*id": idempotent, // by nature, as is a renewal
 		"PUT /v1/session/renew/*id":   idempotent,
 
-		"GET /v1/undo/*prefix":     undo,
+		"GET /v1/undo/*prefix":     plan,
 		"PUT /v1/undo/*prefix":     undo,
 		"POST /v1/restore/*prefix": restore,
 		"PUT /v1/restore/*prefix":  restore,

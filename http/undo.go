@@ -89,10 +89,6 @@ func (u *undoing) begin() (err error) {
 	}
 	o := command.ReadOptions{Mode: command.ReadConsistent, MinRevision: index}
 	if x.r.Method == nethttp.MethodGet {
-		// The route only tolerates the consistency parameters, so they have not been parsed yet.
-		if err := x.q.parse(x.r.URL.RawQuery, x.q.given|paramsOfConsistency); err != nil {
-			return err
-		}
 		// A plan is linearizable or is for a fixed index, so a valid max_stale needs no further action.
 		asked, err := x.readOptions()
 		if err != nil {
@@ -331,7 +327,7 @@ func uploadedChanges(body io.Reader, prefix string, cfg *Config) undo.Log {
 			err := decodeStrictly(lines.Bytes(), &line)
 			ch := line.Change()
 			if err == nil && (ch.Record.Key == "" || line.Index == 0) {
-				err = errors.New("Key and Index are required")
+				err = errors.New("the fields Key and Index are required")
 			}
 			if err = cmp.Or(err, checkPair(&pair{Key: ch.Record.Key, Value: line.Value}, cfg.MaxValue)); err != nil {
 				return cmp.Or[error](lines.Err(), badRequest(fmt.Sprintf("Invalid change in line %d: %v", n, err)))

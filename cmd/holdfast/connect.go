@@ -176,10 +176,16 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 		return nil, refuse("give a duration such as 5s", "--max-stale %v is not a bound", f.maxStale)
 	case f.wait < 0:
 		return nil, refuse("give a duration such as 5s", "--wait %v is negative", f.wait)
-	case f.wait > 0 && !cmd.Flags().Changed("min-index") && !cmd.Flags().Changed("rev"):
-		return nil, refuse("remove it, or use holdfast kv watch to wait for a change", "--wait only applies to --min-index and --rev")
 	case f.rev == 0 && cmd.Flags().Changed("rev"):
 		return nil, refuse("give 1 or more, or leave --rev out for the newest state", "--rev 0 is not a revision")
+	}
+	// --wait is an upper bound: 0 does not wait, and a read with nothing to wait for meets any bound.
+	switch waits := cmd.Flags().Changed("min-index") || cmd.Flags().Changed("rev"); {
+	case f.wait == 0 && waits && cmd.Flags().Changed("wait"):
+		f.wait = time.Millisecond // a node takes 0 for its default of 5 s
+	case f.wait > 0 && !waits:
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
+		f.wait = 0
 	}
 	var opts []client.ReadOption
 	switch {

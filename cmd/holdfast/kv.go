@@ -19,28 +19,8 @@ func newKV() *cobra.Command {
 		Short: "Read and write keys",
 	}
 	cmd.AddCommand(newKVGet(), newKVPut(), newKVDelete(), newKVList(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport())
-	for _, sub := range cmd.Commands() {
-		if sub.Flags().Lookup("min-index") != nil {
-			sub.PreRunE = prepareReadWait
-		}
-	}
 	group(cmd)
 	return cmd
-}
-
-// prepareReadWait makes --wait an upper bound in all cases: 0 does not wait, and a read with nothing to wait for meets any
-// bound.
-func prepareReadWait(cmd *cobra.Command, _ []string) error {
-	flags := cmd.Flags()
-	wait, err := flags.GetDuration("wait")
-	switch waits := flags.Changed("min-index") || flags.Changed("rev"); {
-	case wait == 0 && waits && flags.Changed("wait"):
-		return flags.Set("wait", "1ms") // a node takes 0 for its default of 5 s
-	case wait > 0 && !waits:
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
-		return flags.Set("wait", "0")
-	}
-	return err
 }
 
 // kvEntry is a record as the HTTP API shows it, the value in base64.
