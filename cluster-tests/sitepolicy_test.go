@@ -37,6 +37,9 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 	c.expect(home, true, "", "kv", "put", "prod/db", "right")
 	foreign, locking := c.newSession(home), c.newSession(east)
 	c.statusOf(east, http.MethodPut, "/v1/kv/prod/lock?acquire="+locking, "")
+	c.expect(home, true, "", "backup", "set", "--to", t.TempDir(), "--wait", "1m")
+	other := startCluster(t, threeSites[:1])
+	c.expect(home, true, "", "mirror", "prod/", "--to", "http://"+other.nodes[0].http+"/prod/", "--id", "m")
 	before := exported(t, c, home)
 
 	for _, policy := range [][]string{{"east", "--read-only"}, {"ea*", "--write-prefix", "{site}/"}} {
@@ -48,7 +51,7 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 			{"PUT", "/v1/bulk/", `{"key":"prod/db","value":"eA=="}`},
 			{"PUT", "/v1/session/create", `{"Node":"n1"}`}, {"PUT", "/v1/session/destroy/" + foreign}, {"PUT", "/v1/session/destroy/" + locking},
 			{"PUT", "/v1/operator/autopilot/configuration", "{}"}, {"DELETE", "/v1/site-policies/" + policy[0]},
-			{"PUT", "/v1/backup", `{"To":"/tmp"}`}, {"POST", "/v1/operator/raft/transfer-leader"},
+			{"PUT", "/v1/backup", `{"To":"/nowhere"}`}, {"DELETE", "/v1/backup"}, {"DELETE", "/v1/jobs/m"}, {"POST", "/v1/operator/raft/transfer-leader"},
 			{"POST", "/v1/jobs", `{"Kind":"send","From":{"Prefix":"prod/"},"To":[{"Prefix":"copy/"}]}`},
 		} {
 			if status, body := c.statusOf(east, r[0], r[1], r[2]); status != http.StatusForbidden || !strings.Contains(strings.ReplaceAll(body, `\`, ""), named) {
@@ -60,6 +63,7 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 		if exported(t, c, home) != before {
 			t.Fatalf("%v: the keys have changed", policy)
 		}
+		other.expect(other.nodes[0], false, "mirror", "kv", "put", "prod/db", "released")
 		if policy[0] == "east" {
 			c.expect(east, false, named, "kv", "put", "east/a", "1")
 			c.expect(home, true, "no site policies", "sites", "unset", "east")
@@ -72,6 +76,7 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 	c.expect(home, true, "via e1 at east", "kv", "history", "east/a")
 	c.expect(home, true, "", "send", "prod/", "--to", "here/copy/") // which the learner leaves to the voter
 	c.expect(home, false, "never restricted", "sites", "set", home.site, "--read-only")
+	c.expect(home, true, "", "jobs", "end", "m")
 	c.expect(home, true, "", "snapshot", "restore", snapshot)
 	c.expect(east, false, "site policy", "kv", "put", "prod/db", "wrong")
 }

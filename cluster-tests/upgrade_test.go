@@ -133,6 +133,15 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 		c.expect(c.nodes[0], true, "", "send", step+"/", "--to", "here/copy/"+step+"/")
 	}
 	east := c.nodes[3]
+	once := func() string { // returns the index of a write that is to happen only once
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, east.api().URL+"/v1/kv/once", nil)
+		req.Header = http.Header{"X-Consul-Token": {admin.SecretID}, "Idempotency-Key": {"first"}}
+		res, err := http.DefaultClient.Do(req)
+		c.must(err)
+		defer res.Body.Close()
+		return res.Status + res.Header.Get("X-Consul-Index")
+	}
+	first := once()
 	for _, n := range []*node{c.nodes[0], east, c.nodes[1], c.nodes[2]} {
 		c.expect(c.nodes[0], false, "", "sites", "set", "west", "--read-only")
 		c.expectSoon(c.nodes[0], true, "", "operator", "autopilot", "health")
@@ -144,6 +153,9 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 	}
 	c.expectSoon(c.nodes[0], true, "west", "sites", "set", "west", "--read-only")
 	useAll("all")
+	if again := once(); again != first {
+		t.Errorf("a write from before the upgrade is repeated: %s, then %s", first, again)
+	}
 	c.expectSoon(c.nodes[0], true, "", "operator", "autopilot", "health") // which no diverged replica is
 }
 

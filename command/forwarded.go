@@ -12,6 +12,8 @@ type Proof struct {
 	Secret string
 	// Restore says that the request is part of the restore of a snapshot file.
 	Restore bool
+	// Operator says that the request is for a route that only operators may use.
+	Operator bool
 	// Checked says that the node runs with ACLs, and has authorized the request itself.
 	Checked bool
 }

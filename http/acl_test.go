@@ -387,3 +387,5 @@ func TestAnAccessorIsNeitherTheSecretNorZero(t *testing.T) {
 		}
 	}
 }
+
+func (fakeView) Remembers(string) (bool, error) { return false, nil }

@@ -22,11 +22,14 @@ func (x *exchange) carryProof(rt *route) {
 	if secret == "" && rt.rule == ruleData { // the leader treats a change of data without a proof as anonymous
 		return
 	}
-	x.r = x.r.WithContext(command.WithProof(x.r.Context(), command.Proof{Secret: secret, Restore: rt.path == "/v1/snapshot", Checked: x.guard != nil}))
+	x.r = x.r.WithContext(command.WithProof(x.r.Context(), command.Proof{
+		Secret: secret, Restore: rt.path == "/v1/snapshot", Operator: rt.rule == ruleOperatorWrite, Checked: x.guard != nil,
+	}))
 }
 
 // Authorize is called on the leader for each request that another node forwards. It returns command.ErrForbidden unless the
-// client's token allows the request, and otherwise the author as this node knows it.
+// client's token allows the request, and otherwise the author as this node knows it. It may
+// rename the idempotency key of the command.
 func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
 	if s.tokens == nil || isVotersOwn(f) || s.isFirstBootstrap(ctx, f) {
 		return f.Author, nil
@@ -51,6 +54,9 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	var author command.Author
 	if f.Author != nil {
 		author = *f.Author
+	}
+	if once, ok := f.Command.(*command.Once); ok && author.Accessor == (command.UUID{}) { // a node without ACLs has not scoped it
+		once.Key = s.storedIdempotencyKey(ctx, who, once.Key)
 	}
 	author.Accessor, author.Token = who.ID, who.Description
 	return &author, nil
@@ -111,7 +117,7 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 		return command.ErrForbidden.With("token with AccessorID '%s' does not hold at site %s", who.Accessor, f.Site)
 	}
 	if len(who.Addresses) > 0 && f.Action == command.ActionWrite && command.IsData(f.Command) && (f.Author == nil || !within(who.Addresses, f.Author.Address)) {
-		return command.ErrForbidden.With("token with AccessorID '%s' does not hold from the client's address", who.Accessor)
+		return command.ErrForbidden.With("token with AccessorID '%s' is bound to addresses, and %s has not reported one of them for the client; does it run with --acl?", who.Accessor, f.Node)
 	}
 	for key := range command.NamedKeys(f.Command) {
 		if !strings.HasPrefix(key, who.Root) {
@@ -120,6 +126,16 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 	}
 	g := &guard{Node: s.node}
 	g.found.Store(who)
+	if f.Proof != nil && f.Proof.Operator {
+		if err := g.need(acl.Write, acl.Operator, ""); err != nil {
+			return err
+		}
+	}
+	if put, ok := f.Command.(*command.SettingPut); ok && put.Name == command.SettingBackup { // a backup has all tokens
+		if err := g.need(acl.Write, acl.ACL, ""); err != nil {
+			return err
+		}
+	}
 	switch {
 	case f.Action == command.ActionJournal, f.Proof != nil && f.Proof.Restore:
 		return g.need(acl.Write, acl.ACL, "")

@@ -37,6 +37,7 @@ func TestAuthorize_TakesOnlyASecretAsProofFromARemoteNode(t *testing.T) {
 		"a setting of a voter's client":  {forwarded{Command: setting, Voter: true, Proof: &command.Proof{}}, "anonymous"},
 		"a restore said to be checked":   {forwarded{Command: &command.Stage{ID: "x"}, Proof: &command.Proof{Restore: true, Checked: true}}, "acl:write"},
 		"a second first token":           {forwarded{Command: &command.SettingsChange{Changes: []command.SettingChange{{Name: "acl/bootstrap"}}}}, "acl:write"},
+		"an operator's route":            {forwarded{Command: own, Proof: &command.Proof{Secret: secret, Operator: true}}, "operator:write"},
 		"removing a member":              {forwarded{Action: command.ActionOperate, Proof: shown}, "operator:write"},
 		"a journal's report":             {forwarded{Action: command.ActionJournal}, "acl:write"},
 	} {

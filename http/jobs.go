@@ -105,31 +105,48 @@ func (r *jobRequest) jobForAudit() (job command.Job) {
 }
 
 func (r *jobRequest) results() (any, error) {
-	if !r.x.mayReadTree("") { // Results checks this too, but its error names the job's prefix
-		job, err := r.jobs.Get(r.ctx, r.id)
-		if err != nil {
-			return nil, err
-		}
-		if !r.x.mayReadJob(&job) {
-			return nil, move.Forbidden("the token may not read all keys of job %s", r.id)
-		}
+	if err := r.checkReadable(func(*command.Job) bool { return true }); err != nil {
+		return nil, err
 	}
 	return r.jobs.Results(r.ctx, r.by, r.id, r.x.q.get(paramAfter))
 }
 
+// checkReadable rejects a request for a job whose keys the token may not read, if the request uses those keys. The job would
+// fail on that too, but later, and with an error that names its prefix.
+func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
+	if r.x.mayReadTree("") {
+		return nil
+	}
+	job, err := r.jobs.Get(r.ctx, r.id)
+	if err == nil && usesKeys(&job) && !r.x.mayReadJob(&job) {
+		return move.Forbidden("the token may not read all keys of job %s", r.id)
+	}
+	return err
+}
+
 func (r *jobRequest) end() (any, error) {
+	abandon := r.x.q.has(paramForce) && r.x.q.get(paramForce) != "false"
+	releases := func(j *command.Job) bool {
+		return !abandon && j.Kind == command.JobMirror && j.State != command.JobDone
+	}
+	if err := r.checkReadable(releases); err != nil {
+		return nil, err
+	}
 	r.x.noteChange("job", auditedJob(r.jobForAudit()), nil)
-	return true, r.jobs.End(r.ctx, r.by, r.id, r.x.q.has(paramForce) && r.x.q.get(paramForce) != "false")
+	return true, r.jobs.End(r.ctx, r.by, r.id, abandon)
 }
 
 // auditedJob describes a job in the audit log, without its list of keys and its CA certificates.
 func auditedJob(job command.Job) any {
 	return struct {
-		ID       string
-		Kind     command.JobKind
-		Mode     command.SendMode `json:",omitempty"`
-		From, To string
-	}{job.ID, job.Kind, job.Mode, job.From.String(), fmt.Sprint(job.To)}
+		ID                          string
+		Kind                        command.JobKind
+		Mode                        command.SendMode `json:",omitempty"`
+		From, To                    string
+		Except                      []string `json:",omitempty"`
+		FirstRevision, LastRevision uint64   `json:",omitempty"`
+		Replace                     bool     `json:",omitempty"`
+	}{job.ID, job.Kind, job.Mode, job.From.String(), fmt.Sprint(job.To), job.Except, job.FirstRevision, job.LastRevision, job.Replace}
 }
 
 func (r *jobRequest) create() (any, error) {
@@ -149,6 +166,9 @@ func (r *jobRequest) create() (any, error) {
 func (r *jobRequest) resume() (any, error) {
 	var renewed []command.JobRenewal
 	if err := r.decode(&renewed); err != nil {
+		return nil, err
+	}
+	if err := r.checkReadable(func(*command.Job) bool { return true }); err != nil { // the job gets the caller's rights
 		return nil, err
 	}
 	return r.changeState(func(ctx context.Context, id string) (command.Job, error) {

@@ -1,12 +1,14 @@
 package http
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/acl"
 )
 
 // idempotent returns c, or, when the request has an idempotency key, the command
@@ -25,9 +27,8 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	if key == "" || len(key) > command.MaxOnceKey || !printable(key) {
 		return nil, badRequest("Invalid Idempotency-Key: it must be 1 to " + strconv.Itoa(command.MaxOnceKey) + " printable ASCII characters")
 	}
-	if scope := x.idempotencyScope(); scope != "" {
-		sum := sha256.Sum256([]byte(scope + "\x00" + key))
-		key = fmt.Sprintf("%x", sum)
+	if x.guard != nil {
+		key = x.s.storedIdempotencyKey(x.r.Context(), x.guard.who(), key)
 	}
 	once := &command.Once{Key: key, Retention: x.s.cfg.OnceRetention, Limit: uint64(x.s.cfg.OnceBytes), Command: c}
 	sum := sha256.Sum256(command.Append(nil, c))
@@ -35,26 +36,31 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	return once, nil
 }
 
-// idempotencyScope returns the namespace of the request's idempotency key: each token has its own. Older versions only
-// separate roots. That is kept until all members are upgraded, so that a retry at an older node is still recognized.
-func (x *exchange) idempotencyScope() string {
-	if x.guard == nil {
-		return ""
+// storedIdempotencyKey returns the name under which the result of a request is kept: each token has its own keys. Older
+// versions only separate roots. Their name is used until all members are upgraded, and for as long as a result is kept
+// under it, so that a retry is recognized throughout an upgrade.
+func (s *Server) storedIdempotencyKey(ctx context.Context, who *acl.Identity, key string) string {
+	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
+	stored := key
+	if who.Root != "" {
+		stored = scoped(who.Root)
 	}
-	if !x.s.scopesByToken.Load() {
-		// If the members cannot be read, the write fails too.
-		_, _ = x.s.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+	// If the state cannot be read, the write fails too.
+	_, _ = s.node.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		if !s.scopesByToken.Load() {
 			members, err := v.Members()
-			if len(members) > 0 && !slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
-				x.s.scopesByToken.Store(true)
+			if len(members) == 0 || slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
+				return err
 			}
-			return err
-		})
-	}
-	if x.s.scopesByToken.Load() {
-		return x.guard.who().Accessor
-	}
-	return x.root()
+			s.scopesByToken.Store(true)
+		}
+		remembered, err := v.Remembers(stored)
+		if !remembered {
+			stored = scoped(who.Accessor)
+		}
+		return err
+	})
+	return stored
 }
 
 func printable(s string) bool {

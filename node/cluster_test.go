@@ -819,7 +819,7 @@ func TestTheLeaderMayRefuseWhoWritesThroughAnotherNode(t *testing.T) {
 		for reason, want := range map[string]error{"ticket 42": nil, "none": command.ErrForbidden} {
 			ctx := command.WithAuthor(t.Context(), &command.Author{Reason: reason})
 			res, err := c.followers()[0].n.Load().Propose(ctx, &command.Put{Key: reason})
-			if err != nil || !errors.Is(res.Err, want) {
+			if !errors.Is(err, want) {
 				t.Errorf("%s: %+v, %v", reason, res, err)
 			}
 		}

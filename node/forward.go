@@ -16,6 +16,7 @@ import (
 const (
 	proofRestore = 1 << iota
 	proofChecked
+	proofOperator
 )
 
 // onBehalf lists the methods that may be wrapped.
@@ -40,6 +41,9 @@ func (n *Node) callMember(ctx context.Context, id string, method uint8, req []by
 	if proof.Checked {
 		flags |= proofChecked
 	}
+	if proof.Operator {
+		flags |= proofOperator
+	}
 	wrapped := append(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, flags)
 	wrapped = append(binary.AppendUvarint(wrapped, uint64(len(proof.Secret))), proof.Secret...)
 	return n.parts.Transport.Call(ctx, id, methodOnBehalf, command.AppendLarge(wrapped, req))
@@ -52,7 +56,7 @@ func unwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method 
 		return ctx, 0, nil, command.ErrInvalidCommand.With("forwarded request of %d bytes", len(wrapped))
 	}
 	flags, rest := wrapped[1], wrapped[2+n:]
-	proof := command.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0}
+	proof := command.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0, Operator: flags&proofOperator != 0}
 	return command.WithProof(ctx, proof), wrapped[0], rest[size:], nil
 }
 

@@ -112,7 +112,7 @@ func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupc
 		if res, err = command.DecodeResult(answer); err != nil {
 			return res, command.ErrOutcomeUnknown.With("%v", err)
 		}
-		if errors.Is(res.Err, command.ErrBusy) { // see answerPropose
+		if errors.Is(res.Err, command.ErrBusy) || errors.Is(res.Err, command.ErrForbidden) { // see answerPropose
 			return command.Result{}, res.Err
 		}
 		return res, nil

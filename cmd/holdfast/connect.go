@@ -208,7 +208,7 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 // report warns about a filtered response, and with --verbose prints where the response came from and how old it is.
 func (f *readFlags) report(w io.Writer, m client.Meta) {
 	if m.Filtered {
-		_, _ = fmt.Fprintln(w, "warning: some keys are left out because the token may not read them")
+		_, _ = fmt.Fprintln(w, "warning: some results are left out because the token may not read them")
 	}
 	if f.verbose {
 		_, _ = fmt.Fprintf(w, "index %d, answered by %s at %s (%s) which has applied %d, %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))

@@ -50,6 +50,11 @@ follows as with --init.`,
 			if err != nil {
 				return err
 			}
+			if token, _ := conn.secret(); token != "" { // the anonymous token is never told; any error comes again with the watch
+				if _, meta, _ := c.Count(cmd.Context(), strings.Join(args, ""), client.Stale()); meta.Filtered {
+					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes of some keys are left out because the token may not read them")
+				}
+			}
 			print := printEvent
 			if conn.json {
 				print = printEventJSON

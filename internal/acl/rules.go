@@ -282,6 +282,10 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 		return nil, nil
 	}
 	access, err := accessOf(value, r)
+	if word, _ := stringOf(value); err == nil && !r.named() && word != access.String() {
+		// Consul accepts it, but compares these rules by their exact text when it merges policies, so it has no effect.
+		p.reject(wrong(value.Pos(), "%q has no effect in Consul; write %q", word, access))
+	}
 	if err != nil {
 		return nil, err
 	}

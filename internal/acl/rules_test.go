@@ -232,3 +232,11 @@ func TestNamesAsOtherProgramsWriteThem(t *testing.T) {
 		t.Error("an escape that means nothing is taken")
 	}
 }
+
+func TestParse_RejectsLevelsThatHaveNoEffectInConsul(t *testing.T) {
+	for text, accepted := range map[string]bool{`acl = "WRITE"`: false, `operator = "Read"`: false, `key "a" { policy = "WRITE" }`: true} {
+		if _, _, err := Parse(text); (err == nil) != accepted {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}

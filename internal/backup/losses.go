@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -109,7 +110,7 @@ func (s *Service) changeRecords(ctx context.Context, change func(*storedRecord) 
 				continue
 			}
 			res, err := s.Propose(ctx, r.Put(r.setting, r.revision))
-			if err != nil {
+			if err = cmp.Or(err, res.Err); err != nil {
 				return err
 			}
 			if again = again || !res.OK; res.OK {

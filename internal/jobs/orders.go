@@ -67,6 +67,9 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if err := m.admit(ctx, r); err != nil {
 		return command.Job{}, err
 	}
+	if err := m.mayChange(ctx, spec.ID); err != nil {
+		return command.Job{}, err
+	}
 	if err := m.keys.seal(r, credentials); err != nil {
 		return command.Job{}, err
 	}
@@ -186,6 +189,9 @@ func (m *Manager) order(ctx context.Context, id string, edit func(*record) (comm
 	if r.outcome.State == command.JobDone && r.Spec.Kind == command.JobMirror {
 		return command.Job{}, command.ErrInvalidJob.With("the mirror %s has been switched", id)
 	}
+	if err := m.mayChange(ctx, id); err != nil {
+		return command.Job{}, err
+	}
 	progress, err := edit(r)
 	if err == nil {
 		err = m.change(ctx, r.ordering(progress)...)
@@ -239,6 +245,9 @@ func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon
 		return err
 	}
 	if r.Spec.Kind == command.JobMirror && r.outcome.State != command.JobDone && !abandon {
+		if err := m.mayChange(ctx, id); err != nil {
+			return err
+		}
 		r.Author = by
 		t, err := m.open(ctx, r, &move.Tally{})
 		if err == nil {

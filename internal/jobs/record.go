@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -142,6 +143,16 @@ func (m *Manager) change(ctx context.Context, changes ...command.SettingChange) 
 	res, err := m.Node.Propose(ctx, &command.SettingsChange{Changes: changes})
 	if err = cmp.Or(err, res.Err); err == nil && !res.OK {
 		return errChanged
+	}
+	return err
+}
+
+// mayChange returns the error with which the leader would reject a change of a job. An order asks before it touches another
+// store, so that a rejected one changes nothing. The change that it proposes has a condition that cannot hold.
+func (m *Manager) mayChange(ctx context.Context, id string) error {
+	err := m.change(ctx, command.SettingChange{Name: command.SettingsOfJobs + id, Delete: true, CAS: true, Index: math.MaxInt64})
+	if err == errChanged {
+		return nil
 	}
 	return err
 }
