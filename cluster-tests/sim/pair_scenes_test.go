@@ -270,7 +270,7 @@ func TestPairTokensAreJudgedOnBothSidesAndEnd(t *testing.T) {
 		a.ordered(a.as(here.SecretID).StartJob(a.ctx, spec))
 		a.wantResults("s", false, "refused fixed token "+there.AccessorID+" may not write it")
 		_, err = a.as(ours(`key_prefix "s/" { policy = "deny" }`).SecretID).JobResults(a.ctx, "s", "")
-		wantError(t, err, command.ErrForbidden, "s/")
+		wantError(t, err, command.ErrForbidden, "all keys of job s")
 		spec.ID, spec.Kind, spec.Replace = "m", command.JobMirror, true
 		_, err = a.kv.StartJob(a.ctx, spec)
 		wantError(t, err, command.ErrForbidden, `key "s/fixed"`)
