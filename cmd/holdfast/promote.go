@@ -110,7 +110,9 @@ voter and goes on with what %s holds: revision %d and what is in its log behind 
 
 May be lost: every write that was acknowledged at %s after %s.
 `, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, moment(p.Certified))
-	text += `The backup or a journal may have some of these writes. Keep its files: after the promotion,
+	text += `That includes lockouts, join token revocations and site policies. Repeat any that were made
+after that time as soon as the promotion is complete: until then, a locked-out host can get in.
+The backup or a journal may have some of these writes. Keep its files: after the promotion,
 holdfast journal recover LOCATION writes them to the new home.
 `
 	if len(p.HomeReached) > 0 {
