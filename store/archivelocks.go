@@ -3,8 +3,11 @@ package store
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -21,26 +24,109 @@ import (
 // have none, or let in strangers. And an archive without tokens leaves those there are, with
 // their policies and roles: else whoever asks first would get one that may do everything.
 // Journals, the backup, jobs and mirrors stay too: see command.SettingsOfBackups and SettingsOfMoves.
+// Lockouts, join token records and site policies are merged: see AddedSiteSettings.
 
 const (
 	tlsSettingKey = SpaceSettings + command.SettingTLS
 	spaceTokens   = SpaceSettings + command.SettingsOfTokens
 	spaceUses     = SpaceSettings + command.SettingsOfUses
+	spaceSites    = SpaceSettings + command.SettingsOfSites
 )
 
 // presentSpaces are the settings that no archive replaces.
 var presentSpaces = []string{
 	SpaceSettings + command.SettingsOfBackups, SpaceSettings + command.SettingsOfCoverage, SpaceSettings + command.SettingsOfMoves,
-	SpaceSettings + command.SettingsOfSites,
+	spaceSites,
 }
 
 func ofThePresent(key string) bool {
 	return slices.ContainsFunc(presentSpaces, func(space string) bool { return strings.HasPrefix(key, space) })
 }
 
-// Restorable reports whether a restore takes a record from the archive, as opposed to the present state.
-func Restorable(key string) bool {
+// Restorable reports whether a restore may take a record from the archive, as opposed to the present state.
+func Restorable(key string) bool { return replacedByRestore(key) || mergedByRestore(key) }
+
+// replacedByRestore reports whether the archive alone determines a record.
+func replacedByRestore(key string) bool {
 	return !isSystem(key) || key != tlsSettingKey && !strings.HasPrefix(key, SpaceSessions) && !ofThePresent(key)
+}
+
+// mergedByRestore reports whether a restore takes a record from the archive only if the cluster does not have it.
+func mergedByRestore(key string) bool {
+	return strings.HasPrefix(key, spaceSites) && key != SpaceSettings+command.SettingProofsRequired
+}
+
+// AddedSiteSettings returns the sorted names of the lockouts, join token records and site policies that a restore adds:
+// those that the archive has and the cluster does not. Both maps hold the values of settings by name.
+//
+// A restore must not lift a restriction, so it fails with command.ErrArchive if an added policy allows writes and may
+// take precedence over a pattern that restricts sites now.
+func AddedSiteSettings(present, archived map[string]string) (added []string, err error) {
+	for _, name := range slices.Sorted(maps.Keys(archived)) {
+		if _, exists := present[name]; exists || !mergedByRestore(SpaceSettings+name) {
+			continue
+		}
+		added = append(added, name)
+		policy, ok := decodeSitePolicy(name, archived[name])
+		if !ok || policy.ReadOnly {
+			continue
+		}
+		for other, value := range present {
+			if pattern, ok := decodeSitePolicy(other, value); ok && !pattern.Unrestricted && mayOverride(policy, pattern) {
+				return nil, command.ErrArchive.With("its site policy %q (%s) would override the cluster's policy %q (%s): "+
+					"first run 'holdfast sites set' for %[1]q, or 'holdfast sites unset' for %[3]q",
+					policy.Site, policy.Describe(""), pattern.Site, pattern.Describe(""))
+			}
+		}
+	}
+	return added, nil
+}
+
+// decodeSitePolicy returns the policy in a setting. ok is false for other settings and for a policy that was removed.
+func decodeSitePolicy(name, value string) (p command.SitePolicy, ok bool) {
+	ok = strings.HasPrefix(name, command.SettingsOfSitePolicies) && json.Unmarshal([]byte(value), &p) == nil
+	return p, ok
+}
+
+// mayOverride reports whether p may apply to a site in place of other. For two patterns it errs towards true.
+func mayOverride(p, other command.SitePolicy) bool {
+	a, b := strings.Split(p.Site, "*"), strings.Split(other.Site, "*")
+	if len(a) == 1 {
+		return other.Matches(p.Site)
+	}
+	endA, endB := a[len(a)-1], b[len(b)-1]
+	return len(b) > 1 && len(strings.Join(a, "")) >= len(strings.Join(b, "")) &&
+		(strings.HasPrefix(a[0], b[0]) || strings.HasPrefix(b[0], a[0])) &&
+		(strings.HasSuffix(endA, endB) || strings.HasSuffix(endB, endA))
+}
+
+// addSiteSettings adds those of an archive's site settings that the present state lacks.
+func (p *presentLocks) addSiteSettings(records []command.Record, members []command.Member) error {
+	values := func(records []command.Record) map[string]string {
+		byName := map[string]string{}
+		for _, rec := range records {
+			if mergedByRestore(rec.Key) {
+				byName[rec.Key[len(SpaceSettings):]] = string(rec.Value)
+			}
+		}
+		return byName
+	}
+	added, err := AddedSiteSettings(values(p.records), values(records))
+	if err != nil || len(added) == 0 {
+		return err
+	}
+	for _, m := range members {
+		if m.Level < command.LevelSites {
+			return fmt.Errorf("the snapshot file has lockouts, join token records or site policies: %w",
+				command.ErrCommandLevel.With("%s runs version %s, which would ignore them", m.Name, m.Version))
+		}
+	}
+	for _, rec := range records {
+		if _, found := slices.BinarySearch(added, rec.Key[len(SpaceSettings):]); found {
+			p.add(rec)
+		}
+	}
+	return nil
 }
 
 // keptRecords counts what a restore keeps of an archive, if no key is held now.
@@ -49,11 +135,15 @@ type keptRecords struct {
 	changed   bool // a record is left out, or loses its holder
 	hasTokens bool
 	uses      map[string]bool
+	sites     []command.Record // not counted, because the present state decides which of them are restored
 }
 
 func (k *keptRecords) add(at position, rec *command.Record) error {
 	switch {
-	case !Restorable(rec.Key):
+	case mergedByRestore(rec.Key):
+		k.changed, k.sites = true, append(k.sites, outlastingView(*rec))
+		return nil
+	case !replacedByRestore(rec.Key):
 		k.changed = true
 		return nil
 	case strings.HasPrefix(rec.Key, spaceUses): // the anonymous token is used before any is made
@@ -79,6 +169,9 @@ func (s *State) SpoolRestore(ctx context.Context, r io.Reader, ready func() erro
 		}
 		p, err := s.presentLocks()
 		if err != nil {
+			return err
+		}
+		if err := p.addSiteSettings(a.kept.sites, s.Members()); err != nil {
 			return err
 		}
 		for _, rec := range p.tokens {
@@ -187,7 +280,7 @@ func (p *presentLocks) join(ctx context.Context, a *spooled, out io.Writer) erro
 		if _, err := readArchive(contextReader{ctx, a.file}, archiveTaker{
 			begin: func(*ArchiveInfo) error { return nil },
 			record: func(at position, rec *command.Record) error {
-				if _, held := p.held.Keys[rec.Key]; held || !Restorable(rec.Key) {
+				if _, held := p.held.Keys[rec.Key]; held || !replacedByRestore(rec.Key) {
 					return nil
 				}
 				rec.Session = ""

@@ -101,7 +101,20 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(then)), isACL) { // a file without tokens leaves the current ones
 		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })
 	}
-	both, changes := maps.Clone(now), []settingChange{}
+	added, err := store.AddedSiteSettings(now, then)
+	if err != nil {
+		return nil, err
+	}
+	changes := []settingChange{}
+	for _, name := range added {
+		if then[name] != "" { // an empty value is a policy that was removed
+			changes = append(changes, describeSiteSetting(name))
+		}
+	}
+	isOfSites := func(name, _ string) bool { return strings.HasPrefix(name, command.SettingsOfSites) }
+	maps.DeleteFunc(now, isOfSites)
+	maps.DeleteFunc(then, isOfSites)
+	both := maps.Clone(now)
 	maps.Copy(both, then)
 	for name, value := range both {
 		change := settingChange{"revert", "setting", name}
@@ -125,7 +138,19 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 	return changes, nil
 }
 
-// readSettings returns the settings in a snapshot file that a restore replaces, without the records of when tokens were used.
+// describeSiteSetting returns the change that adds a lockout, a join token record or a site policy.
+func describeSiteSetting(name string) settingChange {
+	for prefix, kind := range map[string]string{
+		command.SettingsOfLockouts: "lockout", command.SettingsOfJoinTokens: "join token record", command.SettingsOfSitePolicies: "site policy",
+	} {
+		if rest, ok := strings.CutPrefix(name, prefix); ok {
+			return settingChange{"create", kind, rest}
+		}
+	}
+	return settingChange{"create", "setting", name}
+}
+
+// readSettings returns the restorable settings in a snapshot file, without the records of when tokens were used.
 func readSettings(archive io.Reader) (map[string]string, error) {
 	settings := map[string]string{}
 	_, err := store.ReplayArchive(bufio.NewReaderSize(archive, 64<<10), func(c *command.Change) error {
