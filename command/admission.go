@@ -45,14 +45,22 @@ type Enrollment struct {
 	Cleared time.Time
 	// Predecessor is the member whose certificate was used to obtain this one for a different node ID.
 	Predecessor string
+	// Token is the ID of the join token that the certificate goes back to. Renewals keep it until the node is a member.
+	Token string
 }
 
 // Covers reports whether the lockout invalidates a certificate.
 func (l Lockout) Covers(c Credential, e Enrollment) bool {
 	switch {
-	case c.Site != l.Site || !e.Cleared.Before(l.Time):
+	case c.Site != l.Site:
 		return false
-	case l.Node == "" || c.Node == l.Node || slices.Contains(l.Removed, c.Node):
+	case slices.Contains(l.Removed, c.Node) || slices.Contains(l.Removed, e.Predecessor):
+		// An ID is never reused, so the date does not matter. A rebuilt cluster has not barred these IDs, and may have
+		// renewed their certificates before the restore brought the lockout back.
+		return true
+	case !e.Cleared.Before(l.Time):
+		return false
+	case l.Node == "" || c.Node == l.Node:
 		return true
 	}
 	// With a join token the host may have obtained certificates under any name, so only known members are exempt.
@@ -92,6 +100,14 @@ type JoinTokenRecord struct {
 	// may use the token again, because the response to its first request may have been lost.
 	UsedBy  string `json:",omitempty"`
 	UsedKey string `json:",omitempty"`
+	// Kept holds the IDs of the site's members at the time of the revocation, whose certificates remain valid.
+	Kept []string `json:",omitempty"`
+}
+
+// Covers reports whether the token's revocation invalidates a certificate. A node that has missed the revocation still
+// issues certificates for the token, so only the nodes that were already members are exempt.
+func (t JoinTokenRecord) Covers(c Credential, e Enrollment) bool {
+	return t.Revoked && e.Token == t.ID && !slices.Contains(t.Kept, c.Node) && !slices.Contains(t.Kept, e.Predecessor)
 }
 
 // RevokedBy returns the lockout that invalidates the token, if any. The cluster cannot know which tokens a host held,

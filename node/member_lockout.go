@@ -89,14 +89,13 @@ func (n *Node) changeAdmission(ctx context.Context, c admissionChange) (result c
 	lockouts, lockoutsErr := command.Lockouts(view)
 	tokens, tokensErr := command.JoinTokenRecords(view)
 	tls, _, tlsErr := view.Setting(command.SettingTLS)
-	tlsRequired := string(tls) == command.TLSRequired
 	view.Close()
 	if err := cmp.Or(lockoutsErr, tokensErr, tlsErr); err != nil {
 		return result, err
 	}
 	switch {
 	case c.LockOut != nil:
-		return n.lockOut(ctx, *c.LockOut, lockouts, tlsRequired)
+		return n.lockOut(ctx, *c.LockOut, lockouts, string(tls))
 	case c.Token != nil:
 		return result, n.storeJoinToken(ctx, *c.Token, tokens)
 	case c.Revoke != "":
@@ -125,7 +124,7 @@ func (n *Node) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (n *Node) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, tlsRequired bool) (command.LockoutResult, error) {
+func (n *Node) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
 	cluster, members, err := n.clusterTable()
 	if err != nil {
@@ -147,7 +146,7 @@ func (n *Node) lockOut(ctx context.Context, r command.LockoutRequest, earlier []
 		}
 	}
 	result.Lockout = l
-	result.Gaps, result.Warnings = n.lockoutLimits(l, targets, tlsRequired)
+	result.Gaps, result.Warnings = n.lockoutLimits(l, targets, cluster, tlsSetting)
 	value, err := json.Marshal(l)
 	if err != nil {
 		return result, err
@@ -205,9 +204,28 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 	return l, targets, err
 }
 
+// oldSecret is the value in Node.learnerCertificates for a member that has not connected since the secret was replaced.
+type oldSecret struct{}
+
+// NoteSecretReplaced records that none of the earlier CAs is trusted any more, so a member is not known to hold the
+// cluster secret until it connects again. The caller must then close all encrypted connections.
+func (n *Node) NoteSecretReplaced() {
+	for _, m := range n.parts.State.Members() {
+		if onlyLearns, _ := n.learnerCertificates.Load(m.ID); onlyLearns != true && m.ID != n.id {
+			n.learnerCertificates.Store(m.ID, oldSecret{})
+		}
+	}
+}
+
 // lockoutLimits explains what a lockout cannot achieve.
-func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, tlsRequired bool) (gaps, warnings []string) {
-	if !tlsRequired {
+func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
+	tlsRequired := tlsSetting == command.TLSRequired
+	switch {
+	case tlsRequired:
+	case n.cfg.MayVote != nil && tlsSetting != command.TLSOptional: // MayVote is set if this node has TLS
+		gaps = append(gaps, "TLS between nodes is not required yet. It becomes required a few seconds after all members have connected with TLS. "+
+			"Repeat the lockout when 'holdfast operator tls' shows that it is. Until then, block the host's address with --allow-nodes or a firewall.")
+	default:
 		gaps = append(gaps, "The cluster does not require TLS between nodes, so the host can join again under any name. "+
 			"Block its address with --allow-nodes or a firewall, and enable TLS on all nodes.")
 	}
@@ -219,9 +237,17 @@ func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, tlsReq
 	}
 	const replaceSecret = "Replace the secret on all other nodes, without keeping the old one."
 	unknown := len(targets) == 0
+	// The cluster keeps no record of the roles of former members, or of which site was its first home.
+	if len(l.Removed) == 0 && (l.Site == cluster.HomeSite || cluster.Epoch > 1) {
+		unknown = false
+		gaps = append(gaps, fmt.Sprintf("%s is not a member and may have been a voter, so it may hold the cluster secret and issue itself new certificates. %s "+
+			"If you have done so since the host was lost, or it never had the secret, no further action is needed.", l.Name(), replaceSecret))
+	}
 	for _, m := range targets {
 		switch onlyLearns, seen := n.learnerCertificates.Load(m.ID); {
-		case m.Role.MayVote() || seen && !onlyLearns.(bool):
+		case onlyLearns == (oldSecret{}):
+			warnings = append(warnings, fmt.Sprintf("%s has not connected since the cluster secret was replaced. If the host was given the new secret, replace it again.", m.Name))
+		case m.Role.MayVote() || onlyLearns == false:
 			gaps = append(gaps, fmt.Sprintf("%s had a voter's certificate, so it probably holds the cluster secret and can issue itself new certificates. %s", m.Name, replaceSecret))
 		case !seen:
 			unknown = true
@@ -241,6 +267,10 @@ func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, tlsReq
 // the nodes that accept tokens.
 const expiredTokenRetention = 24 * time.Hour
 
+// revokedTokenRetention is the same for a revoked token. It outlasts the certificates issued for the token, which are
+// valid for 30 days.
+const revokedTokenRetention = 30*24*time.Hour + expiredTokenRetention
+
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
 func (n *Node) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord) error {
 	if err := n.requireLevelSites(nil); err != nil {
@@ -248,23 +278,35 @@ func (n *Node) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, to
 	}
 	var changes []command.SettingChange
 	record := t
+	record.Revoked, record.Kept = false, nil // set below
 	for _, old := range tokens {
+		retention := expiredTokenRetention
+		if old.Revoked {
+			retention = revokedTokenRetention
+		}
 		if old.ID == t.ID {
 			record = old
-		} else if n.cfg.Clock.Wall().Sub(old.Expires) > expiredTokenRetention {
+		} else if n.cfg.Clock.Wall().Sub(old.Expires) > retention {
 			changes = append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + old.ID, Delete: true})
 		}
 	}
 	if t.UsedBy != "" {
 		switch {
-		case record.Revoked:
+		case record.Revoked || t.Revoked:
 			return command.ErrWrongCertificate.With("join token %s was revoked", t.ID)
 		case record.UsedBy != "" && (record.UsedBy != t.UsedBy || record.UsedKey != t.UsedKey):
 			return command.ErrWrongCertificate.With("join token %s is single-use and was already used by %s", t.ID, record.UsedBy)
 		}
 		record.UsedBy, record.UsedKey = t.UsedBy, t.UsedKey
 	}
-	record.Revoked = record.Revoked || t.Revoked
+	if t.Revoked && !record.Revoked {
+		record.Revoked = true
+		for _, m := range n.parts.State.Members() {
+			if m.Site == record.Site {
+				record.Kept = append(record.Kept, m.ID)
+			}
+		}
+	}
 	if t.Expires.After(record.Expires) {
 		record.Expires = t.Expires
 	}

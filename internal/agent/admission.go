@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -73,6 +74,8 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 	_ = a.read(func(v command.View) error {
 		if removed, _ := v.Barred(c.Node); removed {
 			rejection = command.ErrRemoved.With("%s", c.Node)
+		} else if tokenRevoked(v, c, e) {
+			rejection = command.ErrRemoved.With("join token %s was revoked before %s joined: the node needs an empty data directory and a new join token", e.Token, c.Node)
 		} else if e.Predecessor != "" {
 			removed, _ := v.Barred(e.Predecessor)
 			members, _ := v.Members()
@@ -84,6 +87,16 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 		return nil
 	})
 	return rejection
+}
+
+// tokenRevoked reports whether the revocation of its join token invalidates a certificate.
+func tokenRevoked(v command.View, c command.Credential, e command.Enrollment) bool {
+	if e.Token == "" {
+		return false
+	}
+	var record command.JoinTokenRecord
+	value, _, err := v.Setting(command.SettingsOfJoinTokens + e.Token)
+	return err == nil && json.Unmarshal(value, &record) == nil && record.Covers(c, e)
 }
 
 // LatestLockout implements pki.Admission.

@@ -314,6 +314,9 @@ func (r *nodeRun) agree() {
 			if now := c.authorities(); !slices.Equal(now, authorities) {
 				// Only at a handshake does a node without the secret hear of the change, and is one refused whose
 				// authority was taken out.
+				if len(authorities) > 0 && !slices.ContainsFunc(authorities, func(a string) bool { return slices.Contains(now, a) }) {
+					r.node.NoteSecretReplaced()
+				}
 				authorities = now
 				r.transport.Drop(func(end transport.End) bool { return end.Encrypted })
 			}

@@ -36,6 +36,9 @@ func enrollmentURI(e command.Enrollment) *url.URL {
 	if e.Predecessor != "" {
 		values.Set("predecessor", e.Predecessor)
 	}
+	if e.Token != "" {
+		values.Set("token", e.Token)
+	}
 	return &url.URL{Scheme: enrollmentScheme, Opaque: values.Encode()}
 }
 
@@ -51,7 +54,7 @@ func EnrollmentOf(cert *x509.Certificate) command.Enrollment {
 			// Invalid values leave the time zero, to which all lockouts apply.
 			values, _ := url.ParseQuery(u.Opaque)
 			e.Cleared, _ = time.Parse(time.RFC3339Nano, values.Get("cleared"))
-			e.Predecessor = values.Get("predecessor")
+			e.Predecessor, e.Token = values.Get("predecessor"), values.Get("token")
 		}
 	}
 	return e

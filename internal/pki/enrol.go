@@ -87,7 +87,7 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrolment, adm
 		if token.Site != name.Site || token.Role != name.Role && name.Role != command.RoleLearner {
 			return name, nil, fmt.Errorf("the join token is for a %s at site %s, and %s would be a %s at %s", token.Role, token.Site, name.Node, name.Role, name.Site)
 		}
-		granted = token.Hosts
+		enrollment.Token, granted = token.ID, token.Hosts
 	} else {
 		had, err := k.mayRenew(conn.ConnectionState(), name, admission)
 		if err != nil {
@@ -98,6 +98,12 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrolment, adm
 		enrollment.Predecessor, granted = k.cfg.predecessor(had.Node, previous, name.Node), hostsOf(leaf.DNSNames, leaf.IPAddresses)
 		if previous.Cleared.After(enrollment.Cleared) {
 			enrollment.Cleared = previous.Cleared
+		}
+		// A replica that has the member also has any revocation from before it joined, so the check is repeated.
+		if !k.cfg.isMember(had.Node) {
+			enrollment.Token = previous.Token
+		} else if err := admission.CheckNode(had.Credential(), previous); err != nil {
+			return name, nil, err
 		}
 	}
 	if err := admission.CheckNode(name.Credential(), enrollment); err != nil {

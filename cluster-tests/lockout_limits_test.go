@@ -1,0 +1,78 @@
+package clustertests
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/pki"
+)
+
+func TestRestore_BringsLockoutsIntoARebuiltCluster(t *testing.T) {
+	t.Parallel()
+	old, operator, secret := startWithSecret(t)
+	token := joinWith(operator("join-token", "--site", "east", "--tls-secret-file", secret))
+	stolen, neighbor := old.expectAdmitted(old.startRemote("e1", nil, token...)), old.expectAdmitted(old.startRemote("e2", nil, token...))
+	operator("lockout", "add", "--node", "e1")
+	neighbor.kill()
+	file := filepath.Join(old.dir, "snapshot")
+	_, _, err := old.run(30*time.Second, old.nodes[0], "snapshot", "save", file)
+	old.must(err)
+
+	c, _ := startSecured(t, func(c *cluster) []string { return c.withTLS(c.nodes[0], secret) })
+	out, _, err := c.run(30*time.Second, c.nodes[0], "restore", "--from", file, "--dry-run")
+	if err != nil || !strings.Contains(out, "lockout east/e1") {
+		t.Fatalf("the preview does not list the lockout: %v\n%s", err, out)
+	}
+	_, _, err = c.run(30*time.Second, c.nodes[0], "restore", "--from", file, "--yes")
+	c.must(err)
+	c.expectRejected(c.startRemote("e1", stolen, "--tls", "auto"), "locked out")
+	c.expectRejected(c.startRemote("x1", nil, token...), "locked out")
+	c.expectAdmitted(c.startRemote("e2", neighbor, "--tls", "auto"))
+}
+
+func TestJoinToken_RevocationInvalidatesCertificatesOfNonMembers(t *testing.T) {
+	t.Parallel()
+	c, operator, secret := startWithSecret(t)
+	text := operator("join-token", "--site", "east", "--tls-secret-file", secret)
+	member := c.expectAdmitted(c.startRemote("e1", nil, joinWith(text)...))
+	// These obtain certificates without becoming members, as they would from a node that has missed the revocation.
+	outsider := c.expectRejected(c.startRemote("x1", nil, append(joinWith(text), "--datacenter", "other")...), "datacenter")
+	renewed := c.expectRejected(c.startRemote("x1", outsider, "--tls", "auto", "--datacenter", "other"), "datacenter")
+	operator("join-token", "revoke", text)
+	c.expectRejected(c.startRemote("x1", nil, "--tls", "auto", "--data-dir", outsider.data), "was revoked")
+	c.expectRejected(c.startRemote("x1", renewed, "--tls", "auto"), "was revoked")
+	member.kill()
+	c.expectAdmitted(c.startRemote("e1", member, "--tls", "auto"))
+}
+
+func TestLockout_AsksForANewSecretOnlyIfTheHostMayHoldIt(t *testing.T) {
+	t.Parallel()
+	c, _, secret := startWithSecret(t)
+	lockOut := func(args ...string) (string, error) {
+		out, _, err := c.run(30*time.Second, c.nodes[0], append([]string{"operator", "lockout", "add"}, args...)...)
+		return out, err
+	}
+	if out, err := lockOut("--node", "former", "--site", c.nodes[0].site, "--force"); err == nil || !strings.Contains(out, "Replace the secret") {
+		t.Errorf("locking out a former voter: %v\n%s", err, out)
+	}
+
+	old := filepath.Join(c.dir, "stolen-secret")
+	text, err := os.ReadFile(secret)
+	c.must(err)
+	c.must(os.WriteFile(old, text, 0o600))
+	c.expectAdmitted(c.startRemote("e1", nil, "--tls", "auto", "--tls-secret-file", old))
+	next := c.operator("tls-secret")
+	c.must(os.WriteFile(secret, []byte(next), 0o600))
+	authorities, err := pki.ParseSecrets([]byte(next))
+	c.must(err)
+	c.soon("the voter uses the new secret", func() bool {
+		out, _, _ := c.run(10*time.Second, c.nodes[0], "status", "--json")
+		return strings.Contains(out, pki.Fingerprint(authorities[0].Cert))
+	})
+	if out, err := lockOut("--node", "e1"); err != nil {
+		t.Errorf("locking out a host with the replaced secret: %v\n%s", err, out)
+	}
+}
