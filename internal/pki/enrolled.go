@@ -245,7 +245,7 @@ func isOf(fingerprint string, chain []*x509.Certificate, now time.Time) error {
 		}
 		return newTrust([]*x509.Certificate{a}).verify(chain[0], chain[1:], now)
 	}
-	return errors.New("this is another cluster than that of the join token")
+	return errors.New("the node does not use the CA of the join token: either the cluster secret was replaced and a new token is needed, or the token is for another cluster")
 }
 
 func exchange(conn net.Conn, ask enrolment, answer *enrolled) error {

@@ -7,7 +7,9 @@ import (
 	"encoding/pem"
 	"math/big"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 )
 
 func TestParseTrust_RejectsUnreadableBlocks(t *testing.T) {
@@ -39,5 +41,11 @@ func TestParseTrust_RejectsUnreadableBlocks(t *testing.T) {
 				t.Errorf("accepted a block with the fault %q", name)
 			}
 		}
+	}
+}
+
+func TestIsOf_NamesRotationAsACause(t *testing.T) {
+	if err := isOf("removed CA", nil, time.Now()); err == nil || !strings.Contains(err.Error(), "secret was replaced") {
+		t.Errorf("got %v", err)
 	}
 }

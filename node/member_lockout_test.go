@@ -1,0 +1,17 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func TestLockoutLimits_DoesNotAskAClusterWithTLSToEnableIt(t *testing.T) {
+	n := &Node{cfg: Config{MayVote: func() error { return nil }}}
+	for setting, want := range map[string]string{"": "not required yet", command.TLSMoving: "not required yet", command.TLSOptional: "enable TLS"} {
+		if gaps, _ := n.lockoutLimits(command.Lockout{}, nil, command.Cluster{}, setting); len(gaps) != 1 || !strings.Contains(gaps[0], want) {
+			t.Errorf("with the setting %q: %q", setting, gaps)
+		}
+	}
+}
