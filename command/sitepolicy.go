@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// The settings about remote sites. A restore leaves them as they are, so that an old snapshot cannot lift a restriction.
+// The settings about remote sites. A restore only adds those that the cluster lacks, so that an old snapshot cannot lift a
+// restriction.
 const (
 	SettingsOfSites = "sites/"
 	// SettingsOfSitePolicies holds each SitePolicy under its Site. An empty value is a policy that was removed.
