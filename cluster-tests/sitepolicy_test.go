@@ -1,6 +1,7 @@
 package clustertests
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -97,6 +98,19 @@ func TestForwarding_TheLeaderAuthorizesForALearnerWithoutACLs(t *testing.T) {
 		t.Errorf("a session without a token: %d %s", status, body)
 	}
 	c.expect(east, true, "", "kv", "put", "prod/db", "shown", "--token", admin)
+	sessions := map[string]bool{}
+	for _, n := range c.nodes {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, n.api().URL+"/v1/session/create", nil)
+		req.Header = http.Header{"X-Consul-Token": {admin}, "Idempotency-Key": {"one"}}
+		res, err := http.DefaultClient.Do(req)
+		c.must(err)
+		var made struct{ ID string }
+		c.must(cmp.Or(json.NewDecoder(res.Body).Decode(&made), res.Body.Close()))
+		sessions[made.ID] = true
+	}
+	if len(sessions) != 1 {
+		t.Errorf("nodes with and without ACLs give different sessions for one idempotency key: %v", sessions)
+	}
 	c.as(admin, true, "via e1 at east", "kv", "history", "prod/db")
 	c.as(admin, true, "via n1 at "+c.voter.site, "kv", "history", "prod/db")
 	c.as(admin, true, "", "send", "prod/", "--to", "here/copy/")

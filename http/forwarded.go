@@ -28,8 +28,7 @@ func (x *exchange) carryProof(rt *route) {
 }
 
 // Authorize is called on the leader for each request that another node forwards. It returns command.ErrForbidden unless the
-// client's token allows the request, and otherwise the author as this node knows it. It may
-// rename the idempotency key of the command.
+// client's token allows the request, and otherwise the author as this node knows it.
 func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
 	if s.tokens == nil || isVotersOwn(f) || s.isFirstBootstrap(ctx, f) {
 		return f.Author, nil
@@ -54,9 +53,6 @@ func (s *Server) Authorize(ctx context.Context, f *command.Forwarded) (*command.
 	var author command.Author
 	if f.Author != nil {
 		author = *f.Author
-	}
-	if once, ok := f.Command.(*command.Once); ok && author.Accessor == (command.UUID{}) { // a node without ACLs has not scoped it
-		once.Key = s.storedIdempotencyKey(ctx, who, once.Key)
 	}
 	author.Accessor, author.Token = who.ID, who.Description
 	return &author, nil

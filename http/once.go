@@ -1,7 +1,6 @@
 package http
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -27,36 +26,46 @@ func (x *exchange) idempotent(c command.Command) (command.Command, error) {
 	if key == "" || len(key) > command.MaxOnceKey || !printable(key) {
 		return nil, badRequest("Invalid Idempotency-Key: it must be 1 to " + strconv.Itoa(command.MaxOnceKey) + " printable ASCII characters")
 	}
-	if x.guard != nil {
-		key = x.s.storedIdempotencyKey(x.r.Context(), x.guard.who(), key)
-	}
+	key = x.storedIdempotencyKey(key)
 	once := &command.Once{Key: key, Retention: x.s.cfg.OnceRetention, Limit: uint64(x.s.cfg.OnceBytes), Command: c}
 	sum := sha256.Sum256(command.Append(nil, c))
 	copy(once.Request[:], sum[:])
 	return once, nil
 }
 
-// storedIdempotencyKey returns the name under which the result of a request is kept: each token has its own keys. Older
-// versions only separate roots. Their name is used until all members are upgraded, and for as long as a result is kept
-// under it, so that a retry is recognized throughout an upgrade.
-func (s *Server) storedIdempotencyKey(ctx context.Context, who *acl.Identity, key string) string {
+// storedIdempotencyKey returns the name under which the result of a request is kept. In a cluster with tokens, each token has
+// its own keys. They are told apart by the secret, so that a node without ACLs arrives at the same name.
+//
+// Older versions only separate roots. Their name is used until all members are upgraded, and for as long as a result is
+// kept under it, so that a retry is recognized throughout an upgrade.
+func (x *exchange) storedIdempotencyKey(key string) string {
 	scoped := func(scope string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(scope+"\x00"+key))) }
-	stored := key
-	if who.Root != "" {
-		stored = scoped(who.Root)
+	stored, token := key, ""
+	if root := x.root(); root != "" {
+		stored = scoped(root)
+	}
+	if secret := x.secret(); secret != "" {
+		token = acl.Hash(secret)
+	} else if x.guard != nil && x.guard.who().Accessor != acl.Anonymous { // a client certificate
+		token = x.guard.who().Accessor
+	} else {
+		return stored
 	}
 	// If the state cannot be read, the write fails too.
-	_, _ = s.node.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
-		if !s.scopesByToken.Load() {
+	_, _ = x.s.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		if !x.s.scopesByToken.Load() {
 			members, err := v.Members()
 			if len(members) == 0 || slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
 				return err
 			}
-			s.scopesByToken.Store(true)
+			if first, err := acl.Bootstrapped(v); first == 0 {
+				return err
+			}
+			x.s.scopesByToken.Store(true)
 		}
 		remembered, err := v.Remembers(stored)
 		if !remembered {
-			stored = scoped(who.Accessor)
+			stored = scoped(token)
 		}
 		return err
 	})

@@ -97,7 +97,7 @@ type Node struct {
 	learning      sync.Mutex // held while that is decided
 	claimed       claimed
 	// learnerCertificates maps the ID of each member that has connected with TLS to whether it has only ever presented
-	// a learner's certificate.
+	// a learner's certificate, or to oldSecret.
 	learnerCertificates sync.Map
 	left                chan struct{} // holds one: told once it is so
 
