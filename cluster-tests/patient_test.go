@@ -121,7 +121,7 @@ func (p *patient) work(over *atomic.Bool) {
 				break
 			}
 			if status != 200 && status != 404 {
-				p.lost(fmt.Sprintf("status %d", status), true)
+				p.lost(fmt.Sprintf("status %d at %s: %.300s", status, began.UTC().Format("15:04:05.000"), conn.Body()), true)
 				continue
 			}
 			p.mu.Lock()

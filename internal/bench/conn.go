@@ -276,3 +276,6 @@ func troubleOf(err error) string {
 	}
 	return "connection lost"
 }
+
+// Body returns the body of the last response. It is valid until the next request.
+func (c *Conn) Body() []byte { return c.body }
