@@ -238,6 +238,35 @@ func TestAWriteWhoseAnswerCannotBeReadIsFoundByItsID(t *testing.T) {
 	})
 }
 
+func TestPropose_ResendsALostWriteWhileOtherWritesAreApplied(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := newCluster(t, nil)
+		m := c.prepare("e1", "east", command.RoleLearner, nil)
+		var lose atomic.Bool
+		m.wrapTransport = func(tr node.Transport) node.Transport {
+			return mute{tr, node.MethodPropose, func() (request, answer bool) { return lose.Swap(false), false }}
+		}
+		m.start()
+		m.waitJoined()
+		c.level()
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		var others sync.WaitGroup
+		defer others.Wait()
+		defer cancel()
+		leader := c.leader().n.Load()
+		others.Go(func() {
+			for tick := time.Tick(5 * time.Millisecond); ctx.Err() == nil; <-tick {
+				_, _ = leader.Propose(ctx, &command.Put{Key: "other"})
+			}
+		})
+		lose.Store(true)
+		if res, err := m.n.Load().Propose(ctx, &command.Put{Key: "x", Mode: command.PutCAS}); err != nil || !res.OK || lose.Load() {
+			t.Errorf("got %+v, %v; request was lost: %v", res, err, !lose.Load())
+		}
+	})
+}
+
 // lossy loses promises to one node.
 type lossy struct {
 	node.Transport

@@ -217,7 +217,12 @@ func (n *Node) stateJumped(index uint64) {
 // answered. Errors: command.ErrNotLeader, it never happens; why, which is a
 // command.ErrOutcomeUnknown, when that cannot be told, or not before ctx ends.
 func (n *Node) resolveOutcome(ctx context.Context, w *pendingWrite, leader string, why error) (command.Result, error) {
-	for pause := retryInterval; ; pause = min(2*pause, maxAskPause) {
+	// The timer keeps running when an entry is applied. Otherwise a steady stream of other writes
+	// would postpone the question to the leader for ever.
+	pause := retryInterval
+	nextAsk := time.NewTimer(pause)
+	defer nextAsk.Stop()
+	for {
 		moved := n.pendingWrites.moved.Wait()
 		switch outcome, result := n.pendingWrites.outcome(w); outcome {
 		case outcomeDone:
@@ -232,10 +237,12 @@ func (n *Node) resolveOutcome(ctx context.Context, w *pendingWrite, leader strin
 		}
 		select {
 		case <-moved:
-		case <-time.After(pause):
+		case <-nextAsk.C:
 			if leader != n.id && leader == n.leaderID() {
 				n.ask(ctx, w, leader)
 			}
+			pause = min(2*pause, maxAskPause)
+			nextAsk.Reset(pause)
 		case <-ctx.Done():
 			return command.Result{}, why
 		case <-n.stop:
