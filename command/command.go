@@ -11,7 +11,7 @@ import (
 // refused. Nobody proposes what is above the cluster's.
 const Level = 4
 
-// LevelSites is the level at which the leader enforces what remote sites may do.
+// LevelSites is the lowest protocol version in which the leader enforces restrictions on remote sites.
 const LevelSites = 4
 
 // LevelTokens is the level that has SettingsChange, and commands with an Author.

@@ -40,8 +40,8 @@ home site. This command finds them, shows them, and writes them to the cluster a
 
 Each key gets the last state that it had at the old home. A key that has also been changed
 at the new home is a conflict, and is kept unless you give --force. Locked keys are always
-kept. Keys are written one by one, and running the command again does what is left. Changes
-to tokens and settings are named, but not recovered.
+kept. Keys are written one by one, so you can repeat the command to recover the rest.
+Changes to tokens and settings are named, but not recovered.
 
 After a cluster's disks were rolled back, give the abandoned timeline as --timeline.
 

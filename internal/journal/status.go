@@ -96,7 +96,7 @@ func ReportBroken(ctx context.Context, cfg Config, r *Reader, problem error) {
 	_, _ = cfg.Source.AckJournal(ctx, cfg.Name, ack) // the caller reports the problem in any case
 }
 
-// note records how a part has fared, and logs what is new.
+// note records the latest result of one part of the writer, and logs it if it has changed.
 func (w *Writer) note(ctx context.Context, p part, err error) {
 	text := ""
 	if err != nil {

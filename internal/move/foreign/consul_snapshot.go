@@ -59,9 +59,8 @@ func seek(files *tar.Reader, name string) error {
 	}
 }
 
-// ReadConsulSnapshot calls add for each key in a snapshot's default namespace, and lists what else it has.
-// Nothing is known to be right
-// before it returns: the checksum comes last.
+// ReadConsulSnapshot calls add for each key in a snapshot's default namespace, and returns descriptions of the data
+// that it skipped. The checksum comes last, so the keys are unverified until the function returns without an error.
 func ReadConsulSnapshot(r io.Reader, add func(move.Item) error) (leftBehind []string, err error) {
 	z, err := gzip.NewReader(r)
 	if err != nil {
