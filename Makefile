@@ -89,7 +89,7 @@ race: ## all tests under the race detector, the clusters' processes too
 	go test -race -short -timeout 45m ./cluster-tests
 
 race-quick: ## the race detector where requests meet each other, in a few minutes
-	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica ./internal/{acl,agent,multiplex,pki,tlsnet}
+	go test -race -parallel 2 -timeout 20m ./node/... ./transport ./http ./client ./readreplica ./internal/agent ./internal/security/... ./internal/httpwire/multiplex
 	go test -race -timeout 10m ./cluster-tests/sim -seeds 20
 
 lint: ## gofmt, go vet, staticcheck
@@ -154,7 +154,7 @@ peers: ## bin/peers: etcd and rqlite, built from the Go module proxy; Consul is 
 bin/peers/etcd: cluster-tests/peers/etcd.mod cluster-tests/peers/etcd.sum
 	go build -modfile $< -o $@ go.etcd.io/etcd/server/v3
 
-bin/peers/etcdclient: $(wildcard cluster-tests/peers/etcdclient/* internal/bench/*.go)
+bin/peers/etcdclient: $(wildcard cluster-tests/peers/etcdclient/* internal/devtools/bench/*.go)
 	cd cluster-tests/peers/etcdclient && go build -o $(CURDIR)/$@ .
 
 bin/peers/rqlited: cluster-tests/peers/rqlite.mod cluster-tests/peers/rqlite.sum # SQLite needs a C compiler

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfast-db/holdfast/internal/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
 // sharedConns are the connections that a client's short requests share: see package multiplex.

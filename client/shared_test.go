@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
 // sharing is a server that lets requests share connections, and counts how they come.

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfast-db/holdfast/internal/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
 var alertsFlag = flag.Bool("alerts", false, "run TestAlerts (make alerts-test)")

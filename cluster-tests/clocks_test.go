@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
-	"github.com/holdfast-db/holdfast/internal/fakeclock"
+	"github.com/holdfast-db/holdfast/internal/testutil/fakeclock"
 )
 
 // withClocks gives each node a clock of its own, as on a host of its own.

@@ -24,7 +24,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/fakeclock"
+	"github.com/holdfast-db/holdfast/internal/testutil/fakeclock"
 )
 
 var (

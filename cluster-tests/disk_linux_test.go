@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
 // withDisks puts the data of each named node on a disk of its own that fails, hangs or

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
 var (

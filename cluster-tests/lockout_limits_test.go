@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/pki"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 func TestRestore_BringsLockoutsIntoARebuiltCluster(t *testing.T) {

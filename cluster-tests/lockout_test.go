@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/pki"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 // remoteHost is a learner that the cluster does not supervise, so its process may exit.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/bench"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
 // TestMeasureFeed prints what streams of changes cost, and how soon they tell: make

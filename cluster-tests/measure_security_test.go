@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/bench"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
 // TestMeasureSecurity measures what TLS and tokens cost: make bench-security. The differences are

@@ -15,7 +15,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/bench"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
 // What is measured, and for how long.

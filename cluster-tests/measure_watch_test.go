@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
-	"github.com/holdfast-db/holdfast/internal/bench"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
 const (

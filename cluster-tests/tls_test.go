@@ -18,8 +18,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/bench"
-	"github.com/holdfast-db/holdfast/internal/pki"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 // operator runs the program's command and returns what it prints.

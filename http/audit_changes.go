@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // auditChange is one thing that a request changed. From is null if it was created, and To is null if it was deleted.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // carryProof lets the leader authorize whatever this request forwards to it. A node without ACLs passes tokens on too.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 // Jobs is what the API needs of the cluster's sends, mirrors and comparisons. by is who asks: a job reads and writes this
@@ -45,7 +45,7 @@ func jobRoutes(everywhere params) []route {
 		{method: put, path: jobsPath + "/:id/switch", params: everywhere, handle: jobHandler((*jobRequest).switchOver), rule: ruleOperatorWrite},
 		{method: get, path: "/v1/mirrors", params: everywhere | set(paramStale, paramConsistent), handle: (*Server).getMirrors, rule: ruleOperatorRead},
 		{method: del, path: "/v1/mirrors/*id", params: everywhere, handle: (*Server).deleteMirror, rule: ruleOperatorWrite},
-		{method: post, path: move.Path, params: everywhere, handle: (*Server).postTransfer, rule: ruleData},
+		{method: post, path: transfer.Path, params: everywhere, handle: (*Server).postTransfer, rule: ruleData},
 	}
 }
 
@@ -119,7 +119,7 @@ func (r *jobRequest) checkReadable(usesKeys func(*command.Job) bool) error {
 	}
 	job, err := r.jobs.Get(r.ctx, r.id)
 	if err == nil && usesKeys(&job) && !r.x.mayReadJob(&job) {
-		return move.Forbidden("the token may not read all keys of job %s", r.id)
+		return transfer.Forbidden("the token may not read all keys of job %s", r.id)
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/undo"
+	"github.com/holdfast-db/holdfast/internal/backup/undo"
 )
 
 // Backups is what the API needs for journals, the backup and the past; package backup documents the methods. Its answers do

@@ -4,12 +4,12 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-func (x *exchange) mirrors(o command.ReadOptions) (all []move.Owned, err error) {
+func (x *exchange) mirrors(o command.ReadOptions) (all []transfer.Owned, err error) {
 	_, err = x.s.node.Read(x.r.Context(), o, func(v command.View) (err error) {
-		all, err = move.Mirrors(v)
+		all, err = transfer.Mirrors(v)
 		return err
 	})
 	return all, err
@@ -18,7 +18,7 @@ func (x *exchange) mirrors(o command.ReadOptions) (all []move.Owned, err error) 
 // getMirrors is GET /v1/mirrors: the prefixes that other stores own here.
 func (s *Server) getMirrors(x *exchange) {
 	o, err := x.readOptions()
-	var all []move.Owned
+	var all []transfer.Owned
 	if err == nil {
 		all, err = x.mirrors(o)
 	}
@@ -32,12 +32,12 @@ func (s *Server) getMirrors(x *exchange) {
 // deleteMirror is DELETE /v1/mirrors/ID: its keys become this cluster's own.
 func (s *Server) deleteMirror(x *exchange) {
 	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
-	if i := slices.IndexFunc(all, func(m move.Owned) bool { return m.ID == x.named() }); i >= 0 {
+	if i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.ID == x.named() }); i >= 0 {
 		if !x.mayReadScope(all[i].Scope) {
-			x.fail(move.Forbidden("the token may not read all keys of mirror %s", all[i].ID))
+			x.fail(transfer.Forbidden("the token may not read all keys of mirror %s", all[i].ID))
 			return
 		}
-		_, err = x.transfer(&move.Request{Scope: all[i].Scope, Release: all[i].ID})
+		_, err = x.transfer(&transfer.Request{Scope: all[i].Scope, Release: all[i].ID})
 		x.noteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
 		err = command.ErrJobNotFound.With("%q", x.named())
@@ -46,7 +46,7 @@ func (s *Server) deleteMirror(x *exchange) {
 }
 
 // mirrorOver is the ID of a mirror that owns a key, or any key under a prefix; empty when there is none.
-func mirrorOver(all []move.Owned, name string, prefix bool) string {
+func mirrorOver(all []transfer.Owned, name string, prefix bool) string {
 	for _, m := range all {
 		if m.Contains(name) || prefix && m.Overlaps(command.Scope{Prefix: name}) {
 			return m.ID

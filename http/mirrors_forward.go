@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 const (
@@ -58,7 +58,7 @@ func (x *exchange) forward(c command.Command, refusal error) error {
 		return refusal
 	}
 	all, _ := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
-	i := slices.IndexFunc(all, func(m move.Owned) bool { return m.Forward && m.Contains(w.Key) })
+	i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.Forward && m.Contains(w.Key) })
 	if i < 0 {
 		return refusal
 	}
@@ -104,10 +104,10 @@ const maxOwnerLinks = 256
 // ownerLinks caches the links to the clusters that writes are forwarded to.
 type ownerLinks struct {
 	mu    sync.Mutex
-	links map[[3]string]*move.Link // guarded by mu
+	links map[[3]string]*transfer.Link // guarded by mu
 }
 
-func (s *Server) ownerLink(owner command.Endpoint) (*move.Link, error) {
+func (s *Server) ownerLink(owner command.Endpoint) (*transfer.Link, error) {
 	name := [...]string{owner.String(), owner.CA, owner.ServerName}
 	o := &s.owners
 	o.mu.Lock()
@@ -115,12 +115,12 @@ func (s *Server) ownerLink(owner command.Endpoint) (*move.Link, error) {
 	if link := o.links[name]; link != nil {
 		return link, nil
 	}
-	link, err := move.NewLink(owner, move.Network{Dial: s.cfg.Dial})
+	link, err := transfer.NewLink(owner, transfer.Network{Dial: s.cfg.Dial})
 	if err != nil {
 		return nil, err
 	}
 	if o.links == nil || len(o.links) == maxOwnerLinks {
-		o.links = map[[3]string]*move.Link{} // the connections of the old links close when they are idle
+		o.links = map[[3]string]*transfer.Link{} // the connections of the old links close when they are idle
 	}
 	o.links[name] = link
 	return link, nil

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // idempotent returns c, or, when the request has an idempotency key, the command

@@ -4,7 +4,7 @@ import (
 	nethttp "net/http"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // logDelete logs a successful request that has deleted a key prefix, a token, a policy or a role.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
 // readTogether asks for a target from many goroutines until done, and has check see each answer.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // rootedToken is the secret of a token that sees a folder as the whole store, and may do there what it likes.

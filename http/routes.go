@@ -8,7 +8,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/holdfast-db/holdfast/http/fastconn"
-	"github.com/holdfast-db/holdfast/internal/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
 // keyPath is before the key in the path of a request for one.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/multiplex"
+	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
 // listen serves s on a real port until the test ends.

@@ -6,15 +6,15 @@ import (
 	nethttp "net/http"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/acl"
-	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-var kindTransfer = []string{move.ContentType}
+var kindTransfer = []string{transfer.ContentType}
 
 // Transfers returns what serves a job of this node, with the rights that its author's token has at each moment.
-func (s *Server) Transfers(a command.Author) *move.Server {
-	t := &move.Server{Node: s.node, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
+func (s *Server) Transfers(a command.Author) *transfer.Server {
+	t := &transfer.Server{Node: s.node, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
 	if s.tokens != nil {
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {
 			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)
@@ -35,9 +35,9 @@ func (x *exchange) asker() (command.Author, error) {
 	return x.author(x.guard.who())
 }
 
-// transfer serves a request with the rights of the client. move.Server judges these instead of the guard, which would
+// transfer serves a request with the rights of the client. transfer.Server judges these instead of the guard, which would
 // leave out in silence what may not be read.
-func (x *exchange) transfer(r *move.Request) (*move.Reply, error) {
+func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 	a, err := x.asker()
 	if err != nil {
 		return nil, err
@@ -54,13 +54,13 @@ func (x *exchange) transfer(r *move.Request) (*move.Reply, error) {
 
 // postTransfer is POST /v1/transfer: one call of another cluster's job, or of holdfast compare.
 func (s *Server) postTransfer(x *exchange) {
-	body, err := x.readBody(move.MaxRequest+s.cfg.MaxValue, func(sizes string) error { return tooLarge("Transfer is too large ("+sizes+")", "send less at once") })
+	body, err := x.readBody(transfer.MaxRequest+s.cfg.MaxValue, func(sizes string) error { return tooLarge("Transfer is too large ("+sizes+")", "send less at once") })
 	if err != nil {
 		x.fail(err)
 		return
 	}
-	var r move.Request
-	if r.Items, err = move.Decode(body, &r); err != nil {
+	var r transfer.Request
+	if r.Items, err = transfer.Decode(body, &r); err != nil {
 		x.fail(badRequest("Invalid transfer: " + clientsWords(err).Error()))
 		return
 	}
@@ -69,7 +69,7 @@ func (s *Server) postTransfer(x *exchange) {
 		x.fail(err)
 		return
 	}
-	message := move.Encode(reply, reply.Items)
+	message := transfer.Encode(reply, reply.Items)
 	x.more, x.gathered = [][]byte{message}, int64(len(message))
 	x.reply(nethttp.StatusOK, kindTransfer)
 }

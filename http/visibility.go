@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/acl"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
 // headerFiltered is Consul's X-Consul-Results-Filtered-By-ACLs in canonical form.

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/wake"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // A restore leaves the sessions and locks that there are (store.SpoolRestore), as of the

@@ -24,8 +24,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
-	"github.com/holdfast-db/holdfast/internal/cutnet"
-	"github.com/holdfast-db/holdfast/internal/simnet"
+	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
 	"github.com/holdfast-db/holdfast/store"

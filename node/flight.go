@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/holdfast-db/holdfast/internal/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
 // flight lets many callers share runs of one function, so that each gets the

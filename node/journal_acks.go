@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/wake"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // Journals tell the leader what they have on disk, and writers wait there for them. Only their names are replicated: an

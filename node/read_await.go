@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
 // Await returns when this node's state holds p.Index.

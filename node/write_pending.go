@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/wake"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // pendingWrites is what a node knows of the writes its callers wait for. Each has an id in

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/faultfs"
+	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
 // recorded is a life that was lived undisturbed, and the number of disk

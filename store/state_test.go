@@ -20,7 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/allocs"
+	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
 )
 
 // openTestState opens a state that flushes only when asked, unless cfg says

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
 // callIdle is how long a call connection may go unused before it is closed.

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/cutnet"
+	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
 )
 
 // east is a learner of the remote site.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/wake"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 const (

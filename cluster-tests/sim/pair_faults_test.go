@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
-	"github.com/holdfast-db/holdfast/internal/simnet"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
 // Each of two clusters owns a folder that the other mirrors, and one moves a third, while clients write and faults act on

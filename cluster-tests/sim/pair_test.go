@@ -17,7 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/simnet"
+	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
 // side is one of two clusters on one network, with a client of it.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 // startBootstrapped runs a node with ACLs. Commands use its management token by default.
@@ -74,11 +74,11 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 		}
 	})
 	t.Run("a transfer does not reveal the lineage", func(t *testing.T) {
-		link, err := move.NewLink(command.Endpoint{Addresses: []string{"http://" + l.cfg.HTTP}, Credentials: command.Credentials{Token: team}}, move.Network{})
+		link, err := transfer.NewLink(command.Endpoint{Addresses: []string{"http://" + l.cfg.HTTP}, Credentials: command.Credentials{Token: team}}, transfer.Network{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		reply, err := link.Call(t.Context(), &move.Request{Scope: command.Scope{Prefix: "a/"}, Snapshot: &move.Look{}})
+		reply, err := link.Call(t.Context(), &transfer.Request{Scope: command.Scope{Prefix: "a/"}, Snapshot: &transfer.Look{}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // backupProblem returns an error unless there is no backup, or it is known to be up to date. It also returns one while a

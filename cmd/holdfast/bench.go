@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/internal/bench"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func newBench() *cobra.Command {

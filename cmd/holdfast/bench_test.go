@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/bench"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
 func TestBenchRefusesWhatMakesNoSense(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/bench"
+	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
 // benchByClient runs a load through the Go client of its target.

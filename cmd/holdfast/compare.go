@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
 // compared is one side of a comparison.
@@ -17,7 +17,7 @@ type compared struct {
 	endpoint  command.Endpoint
 	hasPrefix bool // the argument names its own prefix
 	file      string
-	store     move.Store
+	store     transfer.Store
 }
 
 func newCompare() *cobra.Command {
@@ -76,7 +76,7 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 			if err := cmp.Or(a.open(cmd, d, &b), b.open(cmd, d, &a)); err != nil {
 				return err
 			}
-			d.From, d.To, d.notes = from.store, []move.Store{to.store}, nil
+			d.From, d.To, d.notes = from.store, []transfer.Store{to.store}, nil
 			d.Spec.To = []command.Endpoint{to.endpoint}
 			return d.run(cmd.Context())
 		},

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-db/holdfast/internal/devcluster"
+	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/devcluster"
+	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
 // output is what a process writes while it is read.

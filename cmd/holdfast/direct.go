@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/jobs"
-	"github.com/holdfast-db/holdfast/internal/move"
-	"github.com/holdfast-db/holdfast/internal/move/foreign"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
 )
 
 // directPatience is how long a command that moves keys itself waits for a store that has answered before.
@@ -23,10 +23,10 @@ const directPatience = time.Minute
 
 // direct is a task that this process does itself: no node has its files, and a comparison needs no operator.
 type direct struct {
-	move.Task
+	transfer.Task
 	flags   *jobFlags
 	report  *jobReport
-	network move.Network
+	network transfer.Network
 	stale   bool
 	notes   []string
 	began   time.Time
@@ -35,10 +35,10 @@ type direct struct {
 }
 
 func (f *jobFlags) direct(cmd *cobra.Command) *direct {
-	d := &direct{flags: f, began: time.Now(), Task: move.Task{Spec: f.spec, Tally: &move.Tally{}}}
+	d := &direct{flags: f, began: time.Now(), Task: transfer.Task{Spec: f.spec, Tally: &transfer.Tally{}}}
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
 	d.Tally.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary has the error
-	d.network = move.Network{Limits: move.NewLimit(f.spec.Rate), Count: d.Tally.Wire, Reason: f.spec.Reason}
+	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Tally.Wire, Reason: f.spec.Reason}
 	return d
 }
 
@@ -50,19 +50,19 @@ func (d *direct) close() {
 
 // open returns the store at an endpoint, whose keys have the prefix under on the other side. With own, a cluster of
 // Holdfast gets the token and certificates of every command, unless it was given others.
-func (d *direct) open(e command.Endpoint, under string, own bool) (move.Store, error) {
+func (d *direct) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
 	network, scope := d.network, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}
 	if e.System == "" && (own || e.Local()) {
 		if err := d.flags.conn.lend(&e, &network); err != nil {
 			return nil, err
 		}
 	}
-	link, err := move.NewLink(e, network)
+	link, err := transfer.NewLink(e, network)
 	if err != nil {
 		return nil, err
 	}
 	if d.closers = append(d.closers, link.Close); e.System == "" {
-		return &move.Cluster{Scope: scope, Call: link.Call, Stale: d.stale}, nil
+		return &transfer.Cluster{Scope: scope, Call: link.Call, Stale: d.stale}, nil
 	}
 	store, err := foreign.Open(link, foreign.Names{Scope: scope, Under: under}, "")
 	if err == nil {
@@ -72,7 +72,7 @@ func (d *direct) open(e command.Endpoint, under string, own bool) (move.Store, e
 }
 
 // lend gives an endpoint what it lacks of addresses, token and TLS.
-func (f connectFlags) lend(e *command.Endpoint, n *move.Network) (err error) {
+func (f connectFlags) lend(e *command.Endpoint, n *transfer.Network) (err error) {
 	if !e.Local() {
 		f.addresses = e.Addresses
 	}
@@ -105,7 +105,7 @@ func (d *direct) run(ctx context.Context) error {
 	d.UseRetry(d.patiently)
 	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
 		r.sides = d.report.sides
-		preview := move.Task{Spec: *r.spec, From: d.From, To: d.To, Tally: &move.Tally{Each: func(k command.KeyResult) { _ = r.result(k) }}}
+		preview := transfer.Task{Spec: *r.spec, From: d.From, To: d.To, Tally: &transfer.Tally{Each: func(k command.KeyResult) { _ = r.result(k) }}}
 		return d.perform(ctx, &preview, r)
 	})
 	if !proceed {
@@ -115,9 +115,9 @@ func (d *direct) run(ctx context.Context) error {
 }
 
 // perform runs a task, and prints its summary.
-func (d *direct) perform(ctx context.Context, t *move.Task, r *jobReport) (err error) {
+func (d *direct) perform(ctx context.Context, t *transfer.Task, r *jobReport) (err error) {
 	if t.Spec.Kind == command.JobCompare {
-		err = t.Compare(ctx, move.Look{Stale: d.stale})
+		err = t.Compare(ctx, transfer.Look{Stale: d.stale})
 	} else {
 		err = t.Send(ctx)
 	}
@@ -131,7 +131,7 @@ func (d *direct) perform(ctx context.Context, t *move.Task, r *jobReport) (err e
 	}})
 }
 
-// patiently implements move.Retry.
+// patiently implements transfer.Retry.
 func (d *direct) patiently(ctx context.Context, do func() error) error {
 	for began := time.Now(); ; {
 		err := do()
@@ -141,7 +141,7 @@ func (d *direct) patiently(ctx context.Context, do func() error) error {
 		if !d.report.json && !d.waited.Swap(true) {
 			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "trying again for a minute:", printable(err.Error()))
 		}
-		if err := move.Sleep(ctx, time.Second); err != nil {
+		if err := transfer.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}

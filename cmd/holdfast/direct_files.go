@@ -12,22 +12,22 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/move"
-	"github.com/holdfast-db/holdfast/internal/move/foreign"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/store"
 )
 
 // openFile returns the keys under a prefix in a file, which have the prefix under on the other side. It reads all of the
 // file first, so nothing of a damaged one is written anywhere.
-func (d *direct) openFile(cmd *cobra.Command, path, prefix, under string) (move.Store, error) {
+func (d *direct) openFile(cmd *cobra.Command, path, prefix, under string) (transfer.Store, error) {
 	f, err := spoolToFile(cmd, path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
 	names := foreign.Names{Scope: command.Scope{Prefix: prefix, Except: d.Spec.Except}, Under: under}
-	spool, err := move.NewSpool("", func(add func(move.Item) error) (err error) {
-		d.notes, err = readKeys(f, names, func(it move.Item) error { return cmp.Or(cmd.Context().Err(), add(it)) })
+	spool, err := transfer.NewSpool("", func(add func(transfer.Item) error) (err error) {
+		d.notes, err = readKeys(f, names, func(it transfer.Item) error { return cmp.Or(cmd.Context().Err(), add(it)) })
 		return err
 	})
 	if err != nil {
@@ -45,7 +45,7 @@ func isBlank(r io.Reader) bool {
 }
 
 // readKeys reads a file of any kind that has keys, and lists what else it has.
-func readKeys(f *os.File, names foreign.Names, add func(move.Item) error) (leftBehind []string, err error) {
+func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (leftBehind []string, err error) {
 	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
 	var magic [2]byte
 	switch _, _ = f.ReadAt(magic[:], 0); {
@@ -60,7 +60,7 @@ func readKeys(f *os.File, names foreign.Names, add func(move.Item) error) (leftB
 			if !names.Contains(r.Key) {
 				return nil
 			}
-			it := move.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision}
+			it := transfer.Item{Key: strings.TrimPrefix(r.Key, names.Prefix), Value: r.Value, Flags: r.Flags, Revision: r.ModifyRevision}
 			if !written.IsZero() {
 				it.Written = written.UnixNano()
 			}
@@ -72,7 +72,7 @@ func readKeys(f *os.File, names foreign.Names, add func(move.Item) error) (leftB
 	add = names.Adding(add)
 	for p, err := range parsePairs(whole()) {
 		if err == nil {
-			err = add(move.Item{Key: p.Key, Value: p.Value, Flags: p.Flags})
+			err = add(transfer.Item{Key: p.Key, Value: p.Value, Flags: p.Flags})
 		}
 		if err != nil {
 			return nil, err

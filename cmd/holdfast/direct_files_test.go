@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/move/foreign"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
 // A repair deletes what a file lacks.

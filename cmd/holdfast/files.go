@@ -19,7 +19,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"github.com/holdfast-db/holdfast/internal/termsafe"
+	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 // descriptorPath matches the names of what the shell has opened for the program. A file behind one is not ours to replace.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/jobs"
+	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
 )
 
 // destructiveAction describes the data that a job may destroy, or returns "" if it only adds keys.

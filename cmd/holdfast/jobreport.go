@@ -12,8 +12,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/move"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // jobReport prints what a job does: a line for each key, and a summary. With --json each line is an object.
@@ -55,7 +55,7 @@ func (r *jobReport) result(k command.KeyResult) error {
 		return json.NewEncoder(r.out).Encode(k)
 	}
 	line := fmt.Sprintf("%-9s %s", k.Outcome, k.Key)
-	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved && k.Detail != move.WouldMove {
+	if len(r.spec.To) > 1 && k.Outcome != command.OutcomeMoved && k.Detail != transfer.WouldMove {
 		line += "  at " + r.spec.To[k.Target].String()
 	}
 	if k.Detail != "" {

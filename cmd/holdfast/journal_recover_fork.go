@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/journal"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
 )
 
 // fork is where the cluster has left one of a journal's spans.

@@ -376,20 +376,20 @@ func TestImportGivesUpAfterTheTimeout(t *testing.T) {
 
 func TestProgressShowsHowFarItIs(t *testing.T) {
 	for want, v := range map[string]struct {
-		t       transfer
+		t       progressState
 		elapsed time.Duration
 	}{
-		"1 record  5 B": {transfer{records: 1, bytes: 5}, 0},
-		"[############............]  50%  12,345 records  3.0 MiB  1.5 MiB/s  about 2s left": {transfer{records: 12345, bytes: 3 << 20, done: 5, total: 10}, 2 * time.Second},
-		"[########################] 100%  0 records  0 B  0 B/s":                             {transfer{done: 11, total: 10}, time.Second},
-		"2 records  0 B  waiting: No cluster leader":                                         {transfer{records: 2, waiting: "No cluster leader"}, 0},
+		"1 record  5 B": {progressState{records: 1, bytes: 5}, 0},
+		"[############............]  50%  12,345 records  3.0 MiB  1.5 MiB/s  about 2s left": {progressState{records: 12345, bytes: 3 << 20, done: 5, total: 10}, 2 * time.Second},
+		"[########################] 100%  0 records  0 B  0 B/s":                             {progressState{done: 11, total: 10}, time.Second},
+		"2 records  0 B  waiting: No cluster leader":                                         {progressState{records: 2, waiting: "No cluster leader"}, 0},
 	} {
 		if got := v.t.line(v.elapsed); got != want {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
 	}
 	var b strings.Builder
-	newProgress(&b).show(transfer{})
+	newProgress(&b).show(progressState{})
 	if b.Len() > 0 {
 		t.Errorf("shown where nobody looks: %q", b.String())
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func newKVExport() *cobra.Command {
@@ -57,7 +57,7 @@ contains only those that the token may read.`,
 				p.w = nil // the records are progress enough
 			}
 			var (
-				seen transfer
+				seen progressState
 				meta client.Meta
 			)
 			write := func(w io.Writer) error {

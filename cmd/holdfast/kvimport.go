@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // importReport is what an import came to, for programs.
@@ -74,8 +74,8 @@ change nothing.`,
 			counted := &countingReader{r: in}
 			p := newProgress(cmd.ErrOrStderr())
 			var last client.ImportResult
-			state := func(waiting string) transfer {
-				return transfer{records: last.Records, bytes: last.Bytes, done: counted.n.Load(), total: in.size, waiting: waiting}
+			state := func(waiting string) progressState {
+				return progressState{records: last.Records, bytes: last.Bytes, done: counted.n.Load(), total: in.size, waiting: waiting}
 			}
 			p.show(state(""))
 			done, err := c.Import(cmd.Context(), parsePairs(counted), client.ImportOptions{

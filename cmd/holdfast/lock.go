@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/termsafe"
+	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 // lockKillAfter is how long the command may take to end once the lock is lost.

@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-db/holdfast/internal/termsafe"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/termsafe"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func main() {

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/devcluster"
+	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
 // fakeAgents makes this test binary act as the program, with agents that only

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
-	"github.com/holdfast-db/holdfast/internal/problem"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newMan() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 const timeHelp = "such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/pki"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 // withClient completes cmd with the connection flags, and runs it with an open client.

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/holdfast-db/holdfast/internal/termsafe"
+	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
 // writeJSON prints v for programs, on several lines for those who read along.

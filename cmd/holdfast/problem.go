@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/problem"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // progress shows on one line of a terminal how a long transfer goes. Where
@@ -32,8 +32,8 @@ func newProgress(w io.Writer) *progress {
 	return p
 }
 
-// transfer is how far it is.
-type transfer struct {
+// progressState is how far it is.
+type progressState struct {
 	records, bytes uint64
 	// done of total is what share of the whole that is; total 0: not known.
 	done, total int64
@@ -42,7 +42,7 @@ type transfer struct {
 }
 
 // show draws the line, unless it was drawn a moment ago.
-func (p *progress) show(t transfer) {
+func (p *progress) show(t progressState) {
 	if p.w == nil {
 		return
 	}
@@ -70,7 +70,7 @@ func (p *progress) elapsed() time.Duration { return p.now().Sub(p.begin) }
 
 const barWidth = 24
 
-func (t transfer) line(elapsed time.Duration) string {
+func (t progressState) line(elapsed time.Duration) string {
 	var parts []string
 	if t.total > 0 {
 		share := min(1, float64(t.done)/float64(t.total))

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/internal/agent"
-	"github.com/holdfast-db/holdfast/internal/cutnet"
-	"github.com/holdfast-db/holdfast/internal/devcluster"
+	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
+	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 	"github.com/holdfast-db/holdfast/transport"
 )
 

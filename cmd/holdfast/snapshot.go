@@ -13,8 +13,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/journal"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -94,7 +94,7 @@ type shownReader struct {
 
 func (r shownReader) Read(b []byte) (int, error) {
 	n, err := r.countingReader.Read(b)
-	r.p.show(transfer{bytes: uint64(r.n.Load())})
+	r.p.show(progressState{bytes: uint64(r.n.Load())})
 	return n, err
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/agent"
-	"github.com/holdfast-db/holdfast/internal/otlp"
+	"github.com/holdfast-db/holdfast/internal/cli/otlp"
 )
 
 // otlpHeadersVariable holds the collector's credentials. There is no flag: others on the host see those.

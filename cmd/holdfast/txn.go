@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // txnReport is what a transaction came to, for programs.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/units"
+	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // undoFlags are those of undo and restore.
@@ -204,7 +204,7 @@ func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix stri
 func (f *undoFlags) carryOut(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, plan command.UndoPlan, planned command.UndoSummary) (sum command.UndoSummary, err error) {
 	p := newProgress(cmd.ErrOrStderr())
 	defer p.clear()
-	var far transfer
+	var far progressState
 	started := false // some try may have written
 	o.Step = func(s command.UndoStep) error {
 		far.records, far.done, far.bytes = far.records+1, far.done+1, far.bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
@@ -215,7 +215,7 @@ func (f *undoFlags) carryOut(cmd *cobra.Command, c *client.Client, prefix string
 		return f.printStep(cmd.OutOrStdout(), s)
 	}
 	for range 5 {
-		far = transfer{total: int64(planned.Changes() + planned.Conflicts)}
+		far = progressState{total: int64(planned.Changes() + planned.Conflicts)}
 		_, sum, err = c.Undo(cmd.Context(), prefix, o)
 		started = started || far.done > 0 || errors.Is(err, command.ErrOutcomeUnknown)
 		if !errors.Is(err, command.ErrOutcomeUnknown) && !errors.Is(err, command.ErrStopping) && !errors.Is(err, command.ErrNoLeader) {

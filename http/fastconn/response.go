@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/header"
+	"github.com/holdfast-db/holdfast/internal/httpwire/header"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/holdfast-db/holdfast/internal/lockstep"
+	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
 )
 
 // Handler answers a request, and reports whether the response is whole: the connection of

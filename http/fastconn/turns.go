@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/holdfast-db/holdfast/internal/lockstep"
+	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
 )
 
 // Most clients send their next request when they have the response, which saves a system call (package

@@ -3,7 +3,7 @@ package fastconn
 import (
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/lockstep"
+	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
 )
 
 func TestAClientThatWasSeenToSendAheadIsNeverWaitedFor(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/holdfast-db/holdfast/internal/pki"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 // clientAuthorities verifies client certificates against the last usable contents of the --client-ca file.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/holdfast-db/holdfast/internal/pki"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 func TestTheAuthoritiesOfClientsFollowTheirFile(t *testing.T) {

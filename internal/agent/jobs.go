@@ -5,15 +5,15 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
-	"github.com/holdfast-db/holdfast/internal/jobs"
-	"github.com/holdfast-db/holdfast/internal/move"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
 )
 
 // newJobs makes what runs sends and mirrors. The API, which judges their tokens, is there before any runs.
 func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 	return jobs.New(jobs.Config{
 		Node: n, Self: r.info.self, Dir: r.cfg.DataDir, MayRun: r.node.MayRunJobs,
-		Server: func(a command.Author) *move.Server { return r.api.Transfers(a) },
+		Server: func(a command.Author) *transfer.Server { return r.api.Transfers(a) },
 		Dial:   r.host.dial, WANRate: r.cfg.WANRate, Log: r.log.Named("jobs"),
 	})
 }

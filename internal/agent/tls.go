@@ -16,9 +16,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/pki"
-	"github.com/holdfast-db/holdfast/internal/problem"
-	"github.com/holdfast-db/holdfast/internal/tlsnet"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/security/tlsnet"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/transport"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/journal"
-	"github.com/holdfast-db/holdfast/internal/undo"
+	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/backup/undo"
 	"github.com/holdfast-db/holdfast/store"
 )
 

@@ -3,7 +3,7 @@ package groupcommit
 import (
 	"testing"
 
-	"github.com/holdfast-db/holdfast/internal/allocs"
+	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
 )
 
 func TestAllocations(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
 // Config is what a group works with.

@@ -24,7 +24,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/allocs"
+	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"

@@ -1,0 +1,350 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
+	"github.com/holdfast-db/holdfast/store"
+)
+
+// Source is the cluster as a journal uses it: the client has these methods, and so has a node for its own backup.
+type Source interface {
+	// JournalChanges returns the next page, and an empty one after a second without any. With command.ErrCompacted the cluster
+	// does not go on from the moment; with command.ErrJournal it is another cluster.
+	JournalChanges(ctx context.Context, after command.Moment) ([]byte, error)
+	JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error
+	// AckJournal returns the revision that writers wait for: as soon as the journal lacks it, else after a second.
+	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
+}
+
+// What Config has by default.
+const (
+	DefaultInterval  = time.Second
+	DefaultBaseEvery = 24 * time.Hour
+)
+
+// Config says how a journal is written.
+type Config struct {
+	Name       string
+	Source     Source
+	Store      Store
+	Recipients Recipients
+	// Interval is for how long changes are gathered into one segment, unless a writer waits for one.
+	Interval time.Duration
+	// BaseEvery is the time between bases, and Keep for how long every moment stays; 0 is for ever.
+	BaseEvery, Keep time.Duration
+	// Cluster is the short ID of the source's cluster, if the caller knows it.
+	Cluster string
+	// Override, unless it is empty, lets the writer take over a location that has another writer or a stronger policy.
+	// It is an ID that works once at a location.
+	Override string
+	// Scratch gives the place where a base waits until it is whole; nil is the system's.
+	Scratch func() (store.Scratch, error)
+	// Now is the wall clock; nil is the host's.
+	Now func() time.Time
+	Log hclog.Logger
+}
+
+// Policy returns what the writer wants of its location.
+func (c *Config) Policy(cluster string) Policy {
+	return Policy{Cluster: cluster, Writer: c.Name, Keep: c.Keep, Encrypted: len(c.Recipients) > 0}
+}
+
+const (
+	// gatherPause lies between two requests for changes while nobody waits, so that a node does not answer one for each write.
+	gatherPause = 50 * time.Millisecond
+	retryPause  = 500 * time.Millisecond
+)
+
+// Writer follows a cluster into a journal.
+type Writer struct {
+	cfg Config
+	// wanted is the revision that writers wait for, and hurry tells of a higher one.
+	wanted          atomic.Uint64
+	hurry, advanced wake.Signal
+	wantsBase       atomic.Bool
+	abortFailed     atomic.Bool // the last attempt to abort interrupted uploads failed
+	// lingering is since when holds and temporary files have been seen unchanged. Only upkeep uses it.
+	lingering map[Object]time.Time
+	// undeletable is a superfluous file that the store has refused to delete. Only upkeep uses it.
+	undeletable string
+
+	mu       sync.Mutex
+	ack      command.JournalAck // guarded by mu
+	growing  bool               // guarded by mu: the last interval of ack.Coverage ends at ack.Durable
+	listed   *Catalog           // guarded by mu: the one that ack describes; nil before the first
+	lastBase string             // guarded by mu: the name of the base that this writer has written last
+	damaged  []string           // guarded by mu: files that do not count for the coverage
+	checked  bool               // guarded by mu: damaged is from a check, and not from the manifest
+	problems [parts]string      // guarded by mu
+}
+
+// part is a side of the work, which has its own trouble and recovers by itself.
+type part int
+
+const (
+	partStore part = iota
+	partSource
+	partUpkeep
+	partAck
+	parts
+)
+
+// NewWriter returns a writer that has not begun.
+func NewWriter(cfg Config) *Writer {
+	cfg.Interval, cfg.BaseEvery = cmp.Or(cfg.Interval, DefaultInterval), cmp.Or(cfg.BaseEvery, DefaultBaseEvery)
+	if cfg.Scratch == nil {
+		cfg.Scratch = func() (store.Scratch, error) { return store.Scratch{}, nil }
+	}
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	if cfg.Log == nil {
+		cfg.Log = hclog.NewNullLogger()
+	}
+	return &Writer{cfg: cfg, ack: command.JournalAck{Location: cfg.Store.String()}}
+}
+
+// Rebase has the writer add a base soon, so that the newest moments need none of the present files.
+func (w *Writer) Rebase() { w.wantsBase.Store(true) }
+
+// errLookAgain ends a run of following: the files are not as the writer has left them.
+var errLookAgain = errors.New("the journal has changed under its writer")
+
+// Run follows the cluster until ctx ends. It tries again whatever fails, and tells the cluster of it.
+func (w *Writer) Run(ctx context.Context) {
+	var acking sync.WaitGroup
+	defer acking.Wait()
+	acking.Go(func() { w.acknowledge(ctx) })
+	defer w.recordEnd(ctx)
+	for ctx.Err() == nil {
+		if err := w.resume(ctx); !errors.Is(err, errLookAgain) {
+			w.note(ctx, partStore, err)
+			rest(ctx, 2*retryPause, nil)
+		}
+	}
+}
+
+// recordEnd updates the manifest when the writer stops. If that fails, the manifest merely lags behind the files.
+func (w *Writer) recordEnd(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	if ack, _ := w.Status(); ack.Durable.Revision == 0 {
+		return
+	}
+	if v, err := w.inspect(ctx, ""); err == nil && v.newest() != nil && w.owns(v.manifest) {
+		_ = w.renewClaim(ctx, &v)
+	}
+}
+
+// resume goes on where the files end. What a store has lost is so fetched again, as long as history has it.
+func (w *Writer) resume(ctx context.Context) error {
+	if dir, ok := w.cfg.Store.(Dir); ok {
+		if err := dir.Make(); err != nil {
+			return err
+		}
+	}
+	v, err := w.inspect(ctx, "")
+	if err == nil {
+		err = w.fillGaps(ctx, &v)
+	}
+	if err != nil {
+		return err
+	}
+	w.wanted.Store(0)
+	c, s := v.Catalog, v.newest()
+	if s == nil {
+		w.update(func(a *command.JournalAck) { *a = command.JournalAck{Location: a.Location} })
+		return w.beginTimeline(ctx, &v)
+	}
+	if err := w.renewClaim(ctx, &v); err != nil {
+		return err
+	}
+	w.update(func(a *command.JournalAck) {
+		a.Since, a.Durable = s.First().Revision, s.Last
+		w.describe(c)
+	})
+	g, following := errgroup.WithContext(ctx)
+	pages := make(chan page, 8)
+	g.Go(func() error { w.fetch(following, s.Last, pages); return nil })
+	g.Go(func() error { return w.write(following, s, pages) })
+	g.Go(func() error { return w.keepUp(following, s.Timeline) })
+	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {
+		if ctx.Err() == nil && !errors.Is(err, command.ErrJournal) {
+			// A store that is full ends each run before its upkeep, and what has expired would make room.
+			_ = cmp.Or(w.expire(ctx, c), w.sweep(ctx))
+		}
+		return err
+	}
+	w.cfg.Log.Warn("the cluster does not go on from the journal's end: a new timeline begins", "because", err)
+	return w.beginTimeline(ctx, &v)
+}
+
+func (w *Writer) beginTimeline(ctx context.Context, c *survey) error {
+	began := time.Now()
+	err := w.addBase(ctx, command.BaseRequest{Earliest: len(c.files) > 0}, func(base command.Base) (Timeline, error) {
+		t := Timeline{Epoch: base.Epoch, Number: 1, Start: base.Revision}
+		for _, f := range c.files {
+			if f.To.Cluster != base.Cluster || f.Timeline.Epoch > base.Epoch {
+				return t, command.ErrJournal.With("it is of cluster %s in epoch %d, and this is %s in epoch %d", f.To.Cluster, f.Timeline.Epoch, base.Cluster, base.Epoch)
+			}
+			t.Number = max(t.Number, f.Timeline.Number+1)
+		}
+		// Another writer may have come while the archive was made.
+		now, err := w.inspect(ctx, base.Cluster)
+		if err != nil {
+			return t, err
+		}
+		if m := now.manifest; m != nil && m.Cluster != base.Cluster {
+			m.End = nil
+		} else if m != nil && m.End != nil && c.missingEnd() != "" { // the number of a lost timeline is not used again
+			t.Number = max(t.Number, m.End.Timeline.Number+1)
+		}
+		return t, w.claim(ctx, &now, base.Cluster)
+	})
+	if err != nil && !errors.Is(err, errLookAgain) { // a node is not to spend its time on archives that fail
+		w.note(ctx, partStore, err)
+		rest(ctx, time.Since(began), nil)
+	}
+	return cmp.Or(err, errLookAgain)
+}
+
+func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place func(command.Base) (Timeline, error)) error {
+	// A store that takes nothing must not cost the cluster an archive at each try.
+	probe := tempPrefix + rand.Text()
+	if err := putBytes(ctx, w.cfg.Store, probe, []byte(segmentMagic)); err != nil {
+		return err
+	}
+	_ = w.cfg.Store.Delete(ctx, probe) // else upkeep does
+	tmp, err := w.cfg.Scratch()
+	if err != nil {
+		return err
+	}
+	f, err := putBase(ctx, w.cfg.Store, tmp, w.cfg.Recipients, func(f *File, out io.Writer) error {
+		var base command.Base
+		err := w.cfg.Source.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return out })
+		if f.From, f.To = base.Follows, base.Moment; err == nil {
+			f.Timeline, err = place(base)
+		}
+		return err
+	})
+	if err == nil && f.Encrypted {
+		err = putBytes(ctx, w.cfg.Store, w.cfg.Recipients.mark(&f), nil)
+	}
+	if err == nil {
+		w.update(func(*command.JournalAck) { w.lastBase = f.Name })
+		w.cfg.Log.Info("base written", "revision", f.To.Revision, "bytes", f.Size, "to", w.cfg.Store.String())
+	}
+	return err
+}
+
+// page is verified changes, maybe none; or why no more follow.
+type page struct {
+	changes []byte
+	to      command.Moment
+	end     error
+}
+
+// fetch asks the cluster for what follows a moment.
+func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page) {
+	for ctx.Err() == nil {
+		changes, err := w.cfg.Source.JournalChanges(ctx, at)
+		if err == nil {
+			at, err = store.ReadPage(changes, at, math.MaxUint64, nil, nil)
+		}
+		if err != nil && !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrJournal) {
+			w.note(ctx, partSource, err)
+			rest(ctx, retryPause, nil)
+			continue
+		}
+		w.note(ctx, partSource, nil)
+		select {
+		case pages <- page{changes, at, err}:
+		case <-ctx.Done():
+		}
+		if err != nil {
+			return
+		}
+		if hurry := w.hurry.Wait(); len(changes) < blockSize && w.wanted.Load() <= at.Revision {
+			rest(ctx, gatherPause, hurry)
+		}
+	}
+}
+
+// write makes segments of pages.
+func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end error) {
+	segment := newSegment(s.Last, w.cfg.Recipients)
+	var due <-chan time.Time
+	for late := false; ; {
+		hurry := w.hurry.Wait()
+		awaited := w.wanted.Load() > segment.from.Revision && len(pages) == 0
+		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
+			// A location that was emptied, or has lost its volume, would take a segment that no base leads to.
+			if p, ok := w.cfg.Store.(prober); ok && p.lacks(ctx, s.base(s.Last.Revision).Name) {
+				rest(ctx, gatherPause, nil)
+				return errLookAgain
+			}
+			if err := w.put(ctx, segment, s.Timeline); err != nil {
+				return err
+			}
+			due, late = nil, false
+		}
+		if end != nil {
+			return end
+		}
+		select {
+		case p := <-pages:
+			end = p.end
+			if err := segment.add(p.changes, p.to); err != nil {
+				return err
+			}
+			if segment.empty() && end == nil {
+				w.note(ctx, partStore, nil) // it has all there is
+			} else if due == nil {
+				due = time.After(w.cfg.Interval)
+			}
+		case <-due:
+			late = true
+		case <-hurry:
+		case <-ctx.Done():
+			end = ctx.Err()
+		}
+	}
+}
+
+// put writes a segment; when the writer is told to stop, within a short time.
+func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline) error {
+	if ctx.Err() != nil {
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+		defer cancel()
+		ctx = last
+	}
+	f, err := segment.put(ctx, w.cfg.Store, t)
+	if err == nil {
+		w.note(ctx, partStore, nil)
+		w.update(func(a *command.JournalAck) { a.Durable, a.Files, a.Bytes = f.To, a.Files+1, a.Bytes+uint64(f.Size) })
+	}
+	return err
+}
+
+// rest waits for some time or a signal, and reports whether ctx lasts.
+func rest(ctx context.Context, d time.Duration, signal <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+	case <-signal:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,162 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/units"
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// Settings are those of the node that runs on this host, or is to.
+type Settings struct {
+	Node, DataDir                 string
+	Listen, Join                  []string // TCP addresses
+	SecretFile, CertFile, KeyFile string
+}
+
+// Host is what was found on this machine. The zero value has nothing wrong.
+type Host struct {
+	Node string
+	// BadSettings: a node would not start with its settings. Why not is left out, since that may quote a secret.
+	BadSettings    bool
+	Unsynchronized bool // the clock
+	OpenFiles      uint64
+
+	// Of the disk of the data directory: FileSystem is named only if it is unfit.
+	FileSystem, DiskError string
+	FreeBytes             uint64
+
+	InUse, CannotListen, CannotReach []string
+	// Exposed are files with secrets that everybody may read.
+	Exposed, CredentialErrors []string
+	CertificateExpires        time.Time
+}
+
+// Examine looks at this host; without settings, only at its clock. It writes nothing.
+func (h *Host) Examine(ctx context.Context, s *Settings, timeout time.Duration) {
+	h.Unsynchronized = clockUnsynchronized()
+	if s == nil {
+		return
+	}
+	h.Node = s.Node
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {
+		h.OpenFiles = limit.Cur
+	}
+	h.examineDisk(s.DataDir)
+	h.examineCredentials(s)
+	h.examinePorts(ctx, s, timeout)
+}
+
+func (h *Host) examineDisk(dir string) {
+	free, err := disk.Free(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir): // the node will make it
+		h.examineDisk(filepath.Dir(dir))
+	case err != nil:
+		h.DiskError = err.Error()
+	default:
+		h.FreeBytes, h.FileSystem = free, unfitFileSystem(dir)
+	}
+}
+
+func (h *Host) examineCredentials(s *Settings) {
+	for _, file := range []string{s.SecretFile, s.KeyFile} {
+		switch info, err := os.Stat(file); {
+		case file == "":
+		case err != nil:
+			h.CredentialErrors = append(h.CredentialErrors, err.Error())
+		case info.Mode()&0o004 != 0:
+			h.Exposed = append(h.Exposed, file)
+		}
+	}
+	if s.CertFile == "" || h.CredentialErrors != nil {
+		return
+	}
+	if pair, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile); err != nil {
+		key, _ := os.ReadFile(s.KeyFile) // err already says if it cannot be read
+		h.CredentialErrors = append(h.CredentialErrors, cmp.Or(command.CheckKeyUnencrypted(key), err).Error())
+	} else {
+		h.CertificateExpires = pair.Leaf.NotAfter
+	}
+}
+
+// examinePorts holds the free ports while it dials: the node may name itself in Join.
+func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Duration) {
+	for _, address := range s.Listen {
+		switch l, err := net.Listen("tcp", address); {
+		case errors.Is(err, syscall.EADDRINUSE):
+			h.InUse = append(h.InUse, address)
+		case err != nil:
+			h.CannotListen = append(h.CannotListen, err.Error())
+		default:
+			defer l.Close()
+		}
+	}
+	var dialling sync.WaitGroup
+	failures := make([]string, len(s.Join))
+	for i, address := range s.Join {
+		dialling.Go(func() {
+			if conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address); err != nil {
+				failures[i] = err.Error()
+			} else {
+				_ = conn.Close()
+			}
+		})
+	}
+	dialling.Wait()
+	h.CannotReach = slices.DeleteFunc(failures, func(f string) bool { return f == "" })
+}
+
+func (h Host) diagnose(r reporter, c Cluster) {
+	if h.BadSettings {
+		r.add(Critical, "settings", "holdfast agent --validate --config FILE says why; first export the node's variables, such as those in holdfast.env",
+			"a node would not start with these settings and this shell's variables")
+	}
+	if h.Unsynchronized {
+		r.add(Note, "clocks", "run chrony or systemd-timesyncd", "nothing keeps the clock right")
+	}
+	if h.FileSystem != "" {
+		r.add(Warning, "disks", "put data-dir on a local disk or a block volume", "the data directory is on %s", h.FileSystem)
+	}
+	if h.DiskError != "" {
+		r.add(Warning, "disks", "check data-dir, or run doctor as the node's user", "%s", h.DiskError)
+	}
+	for _, file := range h.Exposed {
+		r.add(Warning, "certificates", "chmod o-r "+file, "everybody may read %s", file)
+	}
+	for _, failure := range h.CredentialErrors {
+		r.add(Critical, "certificates", "put the right files there, or run doctor as the node's user", "%s", failure)
+	}
+	for _, failure := range h.CannotListen {
+		r.add(Critical, "ports", "choose an address of this host", "%s", failure)
+	}
+	for _, failure := range h.CannotReach {
+		r.add(Warning, "ports", "start that node, open the firewall, or correct join", "%s", failure)
+	}
+	if h.Node == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == h.Node && n.Unexamined == "" }) {
+		return // a node that runs has the ports, and knows the rest better
+	}
+	for _, address := range h.InUse {
+		r.add(Critical, "ports", "stop what listens there, unless it is the node, or choose another port", "%s is in use, and %s has not answered", address, h.Node)
+	}
+	if h.DiskError == "" && h.FreeBytes < minFreeBytes {
+		r.add(Warning, "disks", moreSpace, "only %s are free", units.Bytes(h.FreeBytes))
+	}
+	if h.OpenFiles < minOpenFiles {
+		r.add(Warning, "limits", "raise ulimit -n", "a node started from here may open only %d files and connections", h.OpenFiles)
+	}
+	diagnoseExpiry(r, h.CertificateExpires)
+}

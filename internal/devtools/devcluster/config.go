@@ -1,0 +1,287 @@
+package devcluster
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// Node is one of the five nodes of a cluster.
+type Node struct {
+	Name, Site string
+	Role       command.Role
+	HTTP, Raft string // addresses
+	HTTPS      string // empty without TLS
+}
+
+// Config describes a cluster.
+type Config struct {
+	// Dir holds the nodes' data and logs. It may be relative; its absolute path must be
+	// short enough for the sockets in it.
+	Dir string
+	// HTTPPort and RaftPort are the first of five ports in a row, for clients and for traffic
+	// between nodes.
+	HTTPPort, RaftPort int
+	// HTTPPortChosen and RaftPortChosen say that somebody asked for these very ports. Others
+	// give way to those of the directory's last run.
+	HTTPPortChosen, RaftPortChosen bool
+	// LogStore and LogLevel are given to each node.
+	LogStore, LogLevel string
+	// TLS encrypts the connections of all nodes.
+	TLS bool
+	// ACL has requests judged by their tokens. The first one is in TokenFile.
+	ACL    bool
+	tokens map[string]string // with which learners enter, by site
+	// Binary is the program whose command "agent" runs a node, Env its environment.
+	Binary string
+	Env    []string
+	// News is told what happens to the nodes, in a sentence without a full stop. It is called
+	// for one at a time, and must not call the cluster.
+	News func(sentence string)
+}
+
+// Nodes lists the nodes of the cluster.
+func (c Config) Nodes() []Node {
+	const home = "home"
+	nodes := []Node{
+		{Name: "n1", Site: home, Role: command.RoleVoter},
+		{Name: "n2", Site: home, Role: command.RoleVoter},
+		{Name: "n3", Site: home, Role: command.RoleVoter},
+		{Name: "e1", Site: "east", Role: command.RoleLearner},
+		{Name: "w1", Site: "west", Role: command.RoleLearner},
+	}
+	for i := range nodes {
+		nodes[i].HTTP = net.JoinHostPort("127.0.0.1", strconv.Itoa(c.HTTPPort+i))
+		nodes[i].Raft = net.JoinHostPort("127.0.0.1", strconv.Itoa(c.RaftPort+i))
+		if c.TLS {
+			nodes[i].HTTPS = net.JoinHostPort("127.0.0.1", strconv.Itoa(c.HTTPPort+httpsOffset+i))
+		}
+	}
+	return nodes
+}
+
+// httpsOffset is from a node's port for clients to that for those who speak TLS.
+const httpsOffset = 100
+
+// AgentArgs is the command line of a node.
+func (c Config) AgentArgs(n Node) []string {
+	args := []string{
+		"agent", "--node", n.Name, "--site", n.Site, "--role", string(n.Role),
+		"--data-dir", filepath.Join(c.Dir, n.Name), "--http", n.HTTP, "--raft", n.Raft,
+		"--log-store", c.LogStore, "--log-level", c.LogLevel,
+		"--fault-switch", c.faultSocket(n), "--with-parent",
+	}
+	if c.TLS {
+		args = append(args, "--tls", "auto", "--https", n.HTTPS)
+		if n.Role.MayVote() {
+			args = append(args, "--tls-secret-file", c.secretFile())
+		} else {
+			args = append(args, "--join-token", c.tokens[n.Site])
+		}
+	}
+	if c.ACL {
+		args = append(args, "--acl")
+	}
+	var voters []string
+	for _, o := range c.Nodes() {
+		if o.Role == command.RoleVoter {
+			voters = append(voters, o.Raft)
+		}
+	}
+	if n.Role == command.RoleVoter {
+		args = append(args, "--home", "--bootstrap-expect", strconv.Itoa(len(voters)))
+	}
+	join := slices.DeleteFunc(voters, func(a string) bool { return a == n.Raft })
+	return append(args, "--join", strings.Join(join, ","))
+}
+
+func (c Config) faultSocket(n Node) string { return filepath.Join(c.Dir, n.Name+".sock") }
+func (c Config) log(n Node) string         { return filepath.Join(c.Dir, n.Name+".log") }
+
+// maxSocketPath is what all systems accept as the path of a unix socket, less
+// the longest name we put in the directory.
+const maxSocketPath = 103 - len("/control.sock")
+
+// absDir is the absolute path of a cluster's directory.
+func absDir(dir string) (string, error) {
+	abs, err := filepath.Abs(dir)
+	if err != nil {
+		return "", problem.Refuse("give an absolute path", "--dir %s cannot be resolved: %w", dir, err)
+	}
+	if len(abs) > maxSocketPath {
+		return "", problem.Refuse(fmt.Sprintf("choose a --dir of at most %d bytes", maxSocketPath), "the path %s is too long for the sockets in it", abs)
+	}
+	return abs, nil
+}
+
+// recordFile marks a directory as a cluster's. It remembers the cluster's ports, which the
+// data in the directory refers to, and is locked while the cluster runs.
+const recordFile = "dev.json"
+
+type record struct {
+	HTTPPort int `json:"http_port"`
+	RaftPort int `json:"raft_port"`
+}
+
+// claimDir makes sure that the cluster can run, and takes its directory until the returned file
+// is closed or the process ends. Nothing is changed on disk if the cluster cannot run.
+func (c *Config) claimDir() (claim *os.File, err error) {
+	path := filepath.Join(c.Dir, recordFile)
+	defer func() {
+		if err != nil && claim != nil {
+			_ = claim.Close()
+			claim = nil
+		}
+	}()
+	claim, err = os.OpenFile(path, os.O_RDWR, 0)
+	isNew := errors.Is(err, os.ErrNotExist)
+	switch {
+	case isNew:
+		claim = nil
+		if err := checkEmpty(c.Dir); err != nil {
+			return nil, err
+		}
+	case err != nil:
+		return nil, problem.File(path, err)
+	default:
+		if err := lockFile(claim, c.Dir); err != nil {
+			return claim, err
+		}
+		if err := c.takePorts(claim); err != nil {
+			return claim, err
+		}
+	}
+	if err := c.checkPorts(); err != nil {
+		return claim, err
+	}
+	if isNew {
+		if err := os.MkdirAll(c.Dir, 0o755); err != nil {
+			return nil, problem.File(c.Dir, err)
+		}
+		if claim, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644); err != nil {
+			return nil, problem.File(path, err)
+		}
+		if err := lockFile(claim, c.Dir); err != nil {
+			return claim, err
+		}
+	}
+	return claim, c.writeRecord(claim)
+}
+
+// checkEmpty refuses a directory that holds anything. There may be none.
+func checkEmpty(dir string) error {
+	entries, err := os.ReadDir(dir)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return nil
+	case err != nil:
+		return problem.File(dir, err)
+	case len(entries) > 0:
+		return problem.Refuse("choose an empty --dir", "%s holds other things than a dev cluster", dir)
+	}
+	return nil
+}
+
+func (c *Config) writeRecord(f *os.File) error {
+	b, err := json.Marshal(record{HTTPPort: c.HTTPPort, RaftPort: c.RaftPort})
+	if err != nil {
+		return err
+	}
+	if err := f.Truncate(0); err != nil {
+		return problem.File(f.Name(), err)
+	}
+	if _, err := f.WriteAt(append(b, '\n'), 0); err != nil {
+		return problem.File(f.Name(), err)
+	}
+	return nil
+}
+
+// takePorts takes the ports of the directory's last run where nobody chose others.
+func (c *Config) takePorts(f *os.File) error {
+	var last record
+	b, err := io.ReadAll(f)
+	if err != nil {
+		return problem.File(f.Name(), err)
+	}
+	if len(b) == 0 { // a first run that was cut short
+		return nil
+	}
+	if err := json.Unmarshal(b, &last); err != nil {
+		return problem.Refuse("remove the directory, or choose another --dir", "%s is damaged: %w", f.Name(), err)
+	}
+	if !c.HTTPPortChosen {
+		c.HTTPPort = last.HTTPPort
+	}
+	if !c.RaftPortChosen {
+		c.RaftPort = last.RaftPort
+	}
+	if c.RaftPort != last.RaftPort {
+		return problem.Refuse(fmt.Sprintf("use --raft-port %d, or another --dir", last.RaftPort),
+			"the nodes in %s know each other by ports from %d on", c.Dir, last.RaftPort)
+	}
+	return nil
+}
+
+// checkPorts refuses ports that are out of range or in use.
+func (c *Config) checkPorts() error {
+	nodes := c.Nodes()
+	last := len(nodes) - 1
+	for _, first := range []struct {
+		flag string
+		port int
+	}{{"--http-port", c.HTTPPort}, {"--raft-port", c.RaftPort}} {
+		if first.port < 1 || first.port+last > 65535 {
+			return problem.Refuse(fmt.Sprintf("give 1 to %d", 65535-last), "%s %d leaves no room for %d ports", first.flag, first.port, len(nodes))
+		}
+	}
+	if d := c.HTTPPort - c.RaftPort; d <= last && d >= -last {
+		return problem.Refuse("keep them five apart", "the five ports from --http-port %d and from --raft-port %d overlap", c.HTTPPort, c.RaftPort)
+	}
+	var held []net.Listener
+	defer func() {
+		for _, l := range held {
+			_ = l.Close()
+		}
+	}()
+	for _, n := range nodes {
+		for _, a := range []struct{ address, use, flag string }{{n.HTTP, "clients", "--http-port"}, {n.HTTPS, "clients with TLS", "--http-port"}, {n.Raft, "other nodes", "--raft-port"}} {
+			if a.address == "" {
+				continue
+			}
+			l, err := net.Listen("tcp", a.address)
+			if errors.Is(err, syscall.EADDRINUSE) {
+				_, port, _ := net.SplitHostPort(a.address)
+				return problem.Refuse("stop the program that uses it, or choose other ports with "+a.flag,
+					"port %s, where %s would listen for %s, is in use", port, n.Name, a.use)
+			}
+			if err != nil {
+				return problem.Refuse("choose other ports with "+a.flag, "%s cannot listen at %s: %w", n.Name, a.address, err)
+			}
+			held = append(held, l)
+		}
+	}
+	return nil
+}
+
+// lockFile refuses when another process has the lock.
+func lockFile(f *os.File, dir string) error {
+	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return problem.Refuse("stop it, or choose another --dir", "another holdfast dev runs the cluster in %s", dir)
+	}
+	if err != nil {
+		return problem.File(f.Name(), err)
+	}
+	return nil
+}

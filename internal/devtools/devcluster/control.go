@@ -1,0 +1,143 @@
+package devcluster
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// request is what another process asks of the cluster: one JSON line, answered by one.
+type request struct {
+	Do   string `json:"do"` // cut, heal, kill, start, status
+	What string `json:"what,omitempty"`
+}
+
+// reply is the answer.
+type reply struct {
+	Text   string      `json:"text,omitempty"`
+	Nodes  []NodeState `json:"nodes,omitempty"`
+	Cause  string      `json:"cause,omitempty"` // set on refusal
+	Remedy string      `json:"remedy,omitempty"`
+}
+
+// NodeState is a node and what has become of it.
+type NodeState struct {
+	Name  string
+	Site  string
+	Role  command.Role
+	State string
+	URL   string
+	HTTP  string
+	Raft  string
+	PID   int // 0 when it does not run
+	Cut   bool
+	Log   string
+}
+
+func controlSocket(dir string) string { return filepath.Join(dir, "control.sock") }
+
+// replyTimeout is more than any order takes.
+const replyTimeout = time.Minute
+
+// Order has the cluster that another process runs in dir do something: cut or heal a site, kill
+// or start a node. It returns a sentence that says what was done.
+func Order(dir, do, what string) (string, error) {
+	r, err := ask(dir, request{Do: do, What: what})
+	return r.Text, err
+}
+
+// Nodes lists the nodes of the cluster that another process runs in dir.
+func Nodes(dir string) ([]NodeState, error) {
+	r, err := ask(dir, request{Do: "status"})
+	return r.Nodes, err
+}
+
+// ask sends one request to the cluster in dir.
+func ask(dir string, r request) (reply, error) {
+	abs, err := absDir(dir)
+	if err != nil {
+		return reply{}, err
+	}
+	c, err := net.DialTimeout("unix", controlSocket(abs), 2*time.Second)
+	if err != nil {
+		return reply{}, problem.Refuse("start one with holdfast dev, or name its --dir", "no dev cluster runs in %s", abs)
+	}
+	defer func() { _ = c.Close() }()
+	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
+		return reply{}, err
+	}
+	if err := json.NewEncoder(c).Encode(r); err != nil {
+		return reply{}, fmt.Errorf("ask the dev cluster: %w", err)
+	}
+	var answer reply
+	if err := json.NewDecoder(c).Decode(&answer); err != nil {
+		return reply{}, fmt.Errorf("the dev cluster in %s did not answer: %w", abs, err)
+	}
+	if answer.Cause != "" {
+		return answer, problem.Refuse(answer.Remedy, "%s", answer.Cause)
+	}
+	return answer, nil
+}
+
+// controlServer answers requests at the control socket.
+type controlServer struct {
+	l       net.Listener
+	running sync.WaitGroup
+}
+
+// serveControl answers every request with what do returns, until close.
+func serveControl(path string, do func(request) (reply, error)) (*controlServer, error) {
+	if err := removeDeadSocket(path); err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		return nil, problem.Refuse("choose another --dir", "socket %s cannot be served: %w", path, err)
+	}
+	s := &controlServer{l: l}
+	s.running.Go(func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return // closed
+			}
+			s.running.Go(func() { answerControl(c, do) })
+		}
+	})
+	return s, nil
+}
+
+func answerControl(c net.Conn, do func(request) (reply, error)) {
+	defer func() { _ = c.Close() }()
+	// A request comes at once; how long its answer takes is for do to bound.
+	if c.SetReadDeadline(time.Now().Add(2*time.Second)) != nil {
+		return
+	}
+	var r request
+	if json.NewDecoder(bufio.NewReader(c)).Decode(&r) != nil {
+		return
+	}
+	answer, err := do(r)
+	if err != nil {
+		answer = reply{Cause: err.Error()}
+		var p *problem.Problem
+		if errors.As(err, &p) {
+			answer.Cause, answer.Remedy = p.Cause, p.Remedy
+		}
+	}
+	_ = json.NewEncoder(c).Encode(answer)
+}
+
+// close returns when all requests are answered.
+func (s *controlServer) close() {
+	_ = s.l.Close()
+	s.running.Wait()
+}

@@ -1,0 +1,47 @@
+package devcluster
+
+import (
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+func (c Config) secretFile() string { return filepath.Join(c.Dir, "tls-secret") }
+
+// AuthorityFile has the authority of the nodes' certificates, for clients.
+func (c Config) AuthorityFile() string { return filepath.Join(c.Dir, "ca.pem") }
+
+// tokenLife is how long learners may enter with the token that they are started with.
+const tokenLife = 24 * time.Hour
+
+// prepareTLS makes the cluster's secret, if there is none, and what follows from it.
+func (c *Config) prepareTLS() error {
+	secret, err := os.ReadFile(c.secretFile())
+	if os.IsNotExist(err) {
+		secret = []byte(pki.NewSecret() + "\n")
+		err = os.WriteFile(c.secretFile(), secret, 0o600)
+	}
+	if err != nil {
+		return problem.File(c.secretFile(), err)
+	}
+	authorities, err := pki.ParseSecrets(secret)
+	if err != nil {
+		return problem.Refuse("remove the file", "%s is damaged: %w", c.secretFile(), err)
+	}
+	if err := os.WriteFile(c.AuthorityFile(), pki.EncodeCertificates(authorities.Roots()), 0o644); err != nil {
+		return problem.File(c.AuthorityFile(), err)
+	}
+	c.tokens = map[string]string{}
+	for _, n := range c.Nodes() {
+		if n.Role.MayVote() {
+			continue
+		}
+		if c.tokens[n.Site], err = authorities.NewToken(n.Role, n.Site, time.Now().Add(tokenLife)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

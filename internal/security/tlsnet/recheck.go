@@ -1,0 +1,51 @@
+package tlsnet
+
+import (
+	"crypto/x509"
+	"errors"
+	"time"
+
+	"github.com/holdfast-db/holdfast/internal/security/pki"
+)
+
+// track identifies the peer of a connection after its handshake, and registers the connection for Recheck.
+func (n *Network) track(c *Conn) error {
+	c.out.lasting.Store(true)
+	chain := c.tls.ConnectionState().PeerCertificates
+	name, err := pki.NameOf(chain[0])
+	if err != nil {
+		_ = c.Close()
+		return err
+	}
+	c.net, c.who, c.enrollment = n, name.Credential(), pki.EnrollmentOf(chain[0])
+	c.peer = pki.Peer{Chain: chain, Usage: x509.ExtKeyUsageAny}
+	n.open.Store(c, true)
+	return nil
+}
+
+// Recheck closes the connections whose peer's certificate has expired, was revoked, is from a CA that is no longer
+// trusted, or belongs to a node that was locked out. If this node's own certificate has expired, it closes all of them,
+// because peers of earlier versions do not. Calls must not overlap.
+func (n *Network) Recheck() {
+	own, now := n.cfg.Keeper.Current(), time.Now()
+	n.open.Range(func(key, _ any) bool {
+		c := key.(*Conn)
+		err := c.peer.Check(own.Trust, now)
+		if err == nil && now.After(own.Expires()) {
+			err = errors.New("this node's certificate has expired")
+		}
+		if err == nil {
+			err = n.cfg.Admission.CheckNode(c.who, c.enrollment)
+			// A rejected peer gets until the next call to receive the reason.
+			if rejectedBefore := c.rejected; err != nil && !rejectedBefore {
+				c.rejected = true
+				return true
+			}
+		}
+		if c.rejected = false; err != nil {
+			n.cfg.Log.Warn("closing a node connection", "peer", c.who.Node, "address", c.RemoteAddr(), "reason", err)
+			_ = c.Close()
+		}
+		return true
+	})
+}

@@ -1,0 +1,275 @@
+// Package tlsnet encrypts the connections between nodes, and knows who is at their other end. It stands between
+// the node and the network, as another listener and dialer.
+//
+// A cluster that was begun without TLS gets it node by node: until all members have it, nodes without are heard
+// and dialled too.
+package tlsnet
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/pki"
+)
+
+// Config is what a Network stands between.
+type Config struct {
+	Keeper *pki.Keeper
+	// Listener and Dialer are the network's; nil is TCP.
+	Listener func(address string) (net.Listener, error)
+	Dialer   func(ctx context.Context, address string) (net.Conn, error)
+	// Plain says whether connections to and from nodes without TLS are allowed now.
+	Plain func() bool
+	// Admission decides which nodes may connect and obtain certificates.
+	Admission pki.Admission
+	Log       hclog.Logger
+}
+
+// Network makes encrypted connections.
+type Network struct {
+	cfg  Config
+	open sync.Map // the set of encrypted connections, as *Conn
+
+	mu      sync.Mutex
+	refused map[string]time.Time // guarded by mu: hosts whose nodes have no TLS, and when they came last
+}
+
+// New returns a Network.
+func New(cfg Config) *Network {
+	if cfg.Listener == nil {
+		cfg.Listener = func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+	}
+	if cfg.Dialer == nil {
+		cfg.Dialer = func(ctx context.Context, address string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+	}
+	return &Network{cfg: cfg, refused: map[string]time.Time{}}
+}
+
+const (
+	// handshakeLimit bounds what a connection may take to say who it is. A request for a
+	// certificate takes up to two round trips.
+	handshakeLimit = 2*time.Second + 2*command.MaxRoundTrip
+	// handshakes is how many connections may be about to.
+	handshakes = 256
+)
+
+// Dial connects to the node port at an address. Of a node that has no TLS it gives a plain connection, where that is
+// allowed.
+func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if n.cfg.Keeper.Current() == nil {
+		return n.cfg.Dialer(ctx, address)
+	}
+	raw, err := n.cfg.Dialer(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	c := newConn(raw, tls.Client, n.cfg.Keeper.ForPeers())
+	err = c.tls.HandshakeContext(ctx)
+	if err == nil {
+		return c, n.track(c)
+	}
+	_ = raw.Close()
+	var header tls.RecordHeaderError
+	if errors.As(err, &header) && string(header.RecordHeader[:4]) == "HTTP" {
+		return nil, fmt.Errorf("%s is a port for clients: name the node's port for other nodes (--raft)", address)
+	}
+	if ctx.Err() != nil || !speaksNoTLS(err) {
+		return nil, fmt.Errorf("TLS with %s: %w", address, err)
+	}
+	if !n.cfg.Plain() {
+		return nil, fmt.Errorf("%s speaks no TLS, and this cluster does: start it with --tls; but a cluster that is still without takes a new node only without --tls", address)
+	}
+	return n.cfg.Dialer(ctx, address)
+}
+
+// speaksNoTLS reports whether the other side has hung up on a handshake, or answered something else, as a node
+// without TLS does.
+func speaksNoTLS(err error) bool {
+	var header tls.RecordHeaderError
+	var alert tls.AlertError
+	var invalid *tls.CertificateVerificationError
+	return errors.As(err, &header) || !errors.As(err, &alert) && !errors.As(err, &invalid) && hungUp(err)
+}
+
+// Listen takes an address.
+func (n *Network) Listen(address string) (net.Listener, error) {
+	l, err := n.cfg.Listener(address)
+	if err != nil {
+		return nil, err
+	}
+	g := &gate{Listener: l, n: n, conns: make(chan net.Conn), room: make(chan struct{}, handshakes)}
+	g.ctx, g.stop = context.WithCancel(context.Background())
+	g.running.Go(g.accept)
+	return g, nil
+}
+
+// A gate has each connection say who it is before the node gets it, all at the same time.
+type gate struct {
+	net.Listener
+	n       *Network
+	conns   chan net.Conn
+	room    chan struct{}
+	ctx     context.Context
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	failed  atomic.Pointer[error] // why accept has ended; nil while the gate was closed first
+}
+
+// Accept implements net.Listener.
+func (g *gate) Accept() (net.Conn, error) {
+	select {
+	case c := <-g.conns:
+		return c, nil
+	case <-g.ctx.Done():
+		if err := g.failed.Load(); err != nil {
+			return nil, *err
+		}
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (g *gate) Close() error {
+	err := g.Listener.Close()
+	g.stop()
+	g.running.Wait()
+	return err
+}
+
+func (g *gate) accept() {
+	for pause := time.Millisecond; ; {
+		raw, err := g.Listener.Accept()
+		if err != nil {
+			if ne, ok := err.(interface{ Temporary() bool }); ok && ne.Temporary() && g.ctx.Err() == nil {
+				time.Sleep(pause)
+				pause = min(2*pause, time.Second)
+				continue
+			}
+			g.failed.Store(&err)
+			g.stop()
+			return
+		}
+		pause = time.Millisecond
+		select {
+		case g.room <- struct{}{}:
+		case <-g.ctx.Done():
+			_ = raw.Close()
+			return
+		}
+		g.running.Go(func() {
+			defer func() { <-g.room }()
+			c, err := g.n.receive(g.ctx, raw)
+			if err != nil && g.ctx.Err() == nil {
+				g.n.cfg.Log.Warn("connection refused", "from", raw.RemoteAddr(), "error", err)
+			}
+			if c == nil {
+				_ = raw.Close()
+				return
+			}
+			select {
+			case g.conns <- c:
+			case <-g.ctx.Done():
+				_ = c.Close()
+			}
+		})
+	}
+}
+
+// receive finds out who connects. It gives nil for a connection that is not for the node.
+func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeLimit)
+	defer cancel()
+	if err := raw.SetReadDeadline(time.Now().Add(handshakeLimit)); err != nil {
+		return nil, err
+	}
+	var first [1]byte
+	if _, err := raw.Read(first[:]); err != nil {
+		return nil, nil // who says nothing is a check of the port
+	}
+	if err := raw.SetReadDeadline(time.Time{}); err != nil {
+		return nil, err
+	}
+	begun := &begunConn{Conn: raw, first: first[:]}
+	if n.cfg.Keeper.Current() == nil { // it is as a node without TLS, and asks nobody for a certificate
+		if first[0] == handshakeRecord {
+			return nil, nil
+		}
+		return begun, nil
+	}
+	if first[0] != handshakeRecord {
+		c := &plainConn{Conn: begun}
+		if !n.cfg.Plain() {
+			n.refuse(raw.RemoteAddr())
+			c.refusal = command.ErrTLSRequired.With("it speaks no TLS, and this cluster does: start it with --tls")
+		}
+		return c, nil
+	}
+	enrols := false
+	conf := n.cfg.Keeper.ForPeers()
+	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if enrols = pki.Enrols(hello); enrols {
+			return n.cfg.Keeper.ForEnrolment(), nil
+		}
+		return nil, nil
+	}
+	c := newConn(begun, tls.Server, conf)
+	if err := c.tls.HandshakeContext(ctx); err != nil {
+		return nil, err
+	}
+	if enrols {
+		err := n.cfg.Keeper.Enrol(ctx, c.tls, n.cfg.Admission)
+		_ = c.tls.Close()
+		return nil, err
+	}
+	return c, n.track(c)
+}
+
+// refusedFor is how long a host is remembered whose node was refused for want of TLS.
+const refusedFor = time.Minute
+
+// refuse notes that a node without TLS was refused, and says so once a while.
+func (n *Network) refuse(from net.Addr) {
+	host, _, err := net.SplitHostPort(from.String())
+	if err != nil {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if time.Since(n.refused[host]) > refusedFor {
+		n.cfg.Log.Warn("a node speaks no TLS, and this cluster needs it: it is refused", "address", host)
+	}
+	n.refused[host] = time.Now()
+	for h, at := range n.refused {
+		if time.Since(at) > refusedFor {
+			delete(n.refused, h)
+		}
+	}
+}
+
+// Refused are the hosts whose nodes were refused lately, for want of TLS.
+func (n *Network) Refused() (hosts []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for h, at := range n.refused {
+		if time.Since(at) <= refusedFor {
+			hosts = append(hosts, h)
+		}
+	}
+	slices.Sort(hosts)
+	return hosts
+}
+
+// handshakeRecord is the first byte that comes from who speaks TLS.
+const handshakeRecord = 0x16

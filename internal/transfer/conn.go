@@ -1,0 +1,117 @@
+package transfer
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// MinRate is the lowest rate in bytes per second at which the batches in flight all arrive before their target gives up.
+const MinRate = 16 << 10
+
+// How much a connection moves at once, with a limit and without.
+const (
+	limitedPiece = 8 << 10
+	piece        = 256 << 10
+)
+
+// NewLimit returns what keeps connections within so many bytes per second: nothing for 0.
+func NewLimit(perSecond int64) []*rate.Limiter {
+	if perSecond <= 0 {
+		return nil
+	}
+	return []*rate.Limiter{rate.NewLimiter(rate.Limit(max(perSecond, MinRate)), int(max(perSecond/20, limitedPiece)))}
+}
+
+func (n *Network) dial(ctx context.Context, address string, stall time.Duration) (conn net.Conn, err error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	if n.Dial != nil {
+		conn, err = n.Dial(ctx, address)
+	} else {
+		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c := &shapedConn{Conn: conn, network: n, stall: stall, piece: piece}
+	if len(n.Limits) > 0 {
+		c.piece = limitedPiece
+	}
+	c.open, c.end = context.WithCancel(context.Background())
+	return c, nil
+}
+
+// shapedConn counts its bytes, keeps them within limits, and fails when none moves for a while. A deadline for whole
+// requests would not fit slow lines.
+type shapedConn struct {
+	net.Conn
+	network *Network
+	stall   time.Duration
+	piece   int
+	open    context.Context
+	end     context.CancelFunc
+}
+
+func (c *shapedConn) Read(b []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.stall))
+	n, err := c.Conn.Read(b[:min(len(b), c.piece)])
+	c.pay(n)
+	return n, err
+}
+
+func (c *shapedConn) Write(b []byte) (done int, err error) {
+	for done < len(b) && err == nil {
+		n := min(len(b)-done, c.piece)
+		c.pay(n)
+		_ = c.SetDeadline(time.Now().Add(c.stall)) // also of the read that waits for the answer
+		n, err = c.Conn.Write(b[done : done+n])
+		done += n
+	}
+	return done, err
+}
+
+func (c *shapedConn) pay(bytes int) {
+	if c.network.Count != nil {
+		c.network.Count(bytes)
+	}
+	for _, limit := range c.network.Limits {
+		_ = limit.WaitN(c.open, bytes) // fails only once the connection is closed
+	}
+}
+
+func (c *shapedConn) Close() error {
+	c.end()
+	return c.Conn.Close()
+}
+
+// Throttle limits the keys and values that pass through call, in both directions. It is for a store that is reached
+// without a connection.
+func Throttle(call func(context.Context, *Request) (*Reply, error), limits []*rate.Limiter) func(context.Context, *Request) (*Reply, error) {
+	wait := func(ctx context.Context, items []Item) error {
+		bytes := 0
+		for i := range items {
+			bytes += len(items[i].Key) + len(items[i].Value)
+		}
+		for _, limit := range limits {
+			for left := bytes; left > 0; left -= limit.Burst() {
+				if err := limit.WaitN(ctx, min(left, limit.Burst())); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	return func(ctx context.Context, r *Request) (*Reply, error) {
+		if err := wait(ctx, r.Items); err != nil {
+			return nil, err
+		}
+		reply, err := call(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		return reply, wait(ctx, reply.Items)
+	}
+}

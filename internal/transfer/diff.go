@@ -1,0 +1,216 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// pair is one key on two sides; nil where it is absent.
+type pair struct{ from, to *Item }
+
+func (p pair) key() string {
+	if p.from != nil {
+		return p.from.Key
+	}
+	return p.to.Key
+}
+
+// same reports whether both sides agree. Where both have the key, the items must have their hashes.
+func (p pair) same(noFlags bool) bool {
+	if p.from == nil || p.to == nil {
+		return p.from == p.to
+	}
+	return p.from.Sum == p.to.Sum && (noFlags || p.from.Flags == p.to.Flags)
+}
+
+// present is nil for an item that says that its key is absent.
+func present(it *Item) *Item {
+	if it.Deleted {
+		return nil
+	}
+	return it
+}
+
+// equality says which differences between two stores do not count, because one of them cannot represent them.
+type equality struct {
+	noFlags bool
+	// noFolderMarker is set if one side is the root of a store, which cannot hold the key of the prefix itself.
+	noFolderMarker bool
+}
+
+func equalityOf(from, to *Info) equality {
+	return equality{noFlags: from.NoFlags || to.NoFlags, noFolderMarker: from.isRoot() || to.isRoot()}
+}
+
+// skips reports whether the pair is a folder marker that only one side can hold.
+func (e equality) skips(p pair) bool {
+	return e.noFolderMarker && (p.from == nil || p.to == nil) && cmp.Or(p.from, p.to).isFolderMarker()
+}
+
+// differ finds the keys in which two snapshots differ, holding a page of each at most.
+type differ struct {
+	from, to *Snapshot
+	equality
+	// values: found will want the source's values, so they are read at once where the target has nothing.
+	values bool
+	tally  *Tally
+	// found gets the differences in the order of their keys. It may write these keys to a target that is read live.
+	found func([]pair) error
+}
+
+var errBadPage = command.ErrRemote.With("its answer does not fit the question")
+
+// all compares all keys.
+func (d *differ) all(ctx context.Context) error {
+	for rest := (Range{}); ; {
+		first, err := d.to.read(ctx, Query{Range: rest, Limit: 1})
+		if err != nil {
+			return err
+		}
+		if len(first.Items) == 0 {
+			return d.merge(ctx, &listing{s: d.from, q: Query{Range: rest, Values: d.values}}, &listing{ended: true})
+		}
+		if rest.From, err = d.parts(ctx, rest.From); err != nil || rest.From == "" {
+			return err
+		}
+	}
+}
+
+// parts compares a page of parts by their hashes, and returns where it ends.
+func (d *differ) parts(ctx context.Context, from string) (end string, err error) {
+	ours, err := d.from.read(ctx, Query{Range: Range{From: from}, Split: true, NoFlags: d.noFlags})
+	if err != nil {
+		return "", err
+	}
+	theirs, err := d.to.read(ctx, Query{Range: Range{From: from}, Match: ours.Parts, NoFlags: d.noFlags})
+	if err != nil {
+		return "", err
+	}
+	if len(ours.Parts) == 0 || len(theirs.Same) != len(ours.Parts) {
+		return "", errBadPage
+	}
+	for i, part := range ours.Parts {
+		switch q := (Query{Range: Range{from, part.Before}}); {
+		case theirs.Same[i]:
+			d.tally.equal(part.Keys)
+		case i+1 < len(ours.Parts) && !theirs.Same[i+1]:
+			continue // neighbours are listed together
+		default:
+			if err := d.merge(ctx, &listing{s: d.from, q: q}, &listing{s: d.to, q: q}); err != nil {
+				return "", err
+			}
+		}
+		from = part.Before
+	}
+	return from, nil
+}
+
+// merge compares two listings key by key.
+func (d *differ) merge(ctx context.Context, from, to *listing) error {
+	for {
+		if err := from.fill(ctx); err != nil {
+			return err
+		}
+		if err := to.fill(ctx); err != nil {
+			return err
+		}
+		var pairs []pair
+		for from.ready() && to.ready() && len(from.items)+len(to.items) > 0 {
+			switch {
+			case len(to.items) == 0 || len(from.items) > 0 && from.items[0].Key < to.items[0].Key:
+				pairs = append(pairs, pair{from: from.pop()})
+			case len(from.items) == 0 || to.items[0].Key < from.items[0].Key:
+				pairs = append(pairs, pair{to: to.pop()})
+			default:
+				pairs = append(pairs, pair{from.pop(), to.pop()})
+			}
+		}
+		if len(pairs) == 0 {
+			return nil
+		}
+		if err := d.judge(pairs); err != nil {
+			return err
+		}
+	}
+}
+
+// judge counts the pairs that agree, and passes the others on.
+func (d *differ) judge(pairs []pair) error {
+	pairs = slices.DeleteFunc(pairs, d.skips)
+	different := pairs[:0]
+	for _, p := range pairs {
+		if !p.same(d.noFlags) {
+			different = append(different, p)
+		}
+	}
+	d.tally.equal(uint64(len(pairs) - len(different)))
+	return d.found(different)
+}
+
+// pairUp finds what the target has for each of the source's items.
+func pairUp(ctx context.Context, items []Item, to *Snapshot) (pairs []pair, err error) {
+	keys := make([]string, len(items))
+	for i := range items {
+		keys[i] = items[i].Key
+	}
+	err = to.lookUp(ctx, keys, false, func(theirs []Item) error {
+		for i := range theirs {
+			pairs = append(pairs, pair{present(&items[len(pairs)]), present(&theirs[i])})
+		}
+		return nil
+	})
+	return pairs, err
+}
+
+// lookUp gives fn one item for each key, page by page.
+func (s *Snapshot) lookUp(ctx context.Context, keys []string, values bool, fn func([]Item) error) error {
+	const most = 512 // of the longest keys, escaped, fit into a request
+	for ask := most; len(keys) > 0; {
+		p, err := s.read(ctx, Query{Keys: keys[:min(ask, len(keys))], Values: values})
+		if err != nil {
+			return err
+		}
+		n := len(p.Items)
+		if n == 0 || n > len(keys) {
+			return errBadPage
+		}
+		if err := fn(p.Items); err != nil {
+			return err
+		}
+		keys, ask = keys[n:], min(2*n, most)
+	}
+	return nil
+}
+
+// listing reads a range page by page.
+type listing struct {
+	s     *Snapshot
+	q     Query
+	items []Item
+	ended bool // nothing follows items
+}
+
+// ready reports whether the next item, or that there is none, is known.
+func (l *listing) ready() bool { return l.ended || len(l.items) > 0 }
+
+func (l *listing) fill(ctx context.Context) error {
+	if l.ready() {
+		return nil
+	}
+	p, err := l.s.read(ctx, l.q)
+	if l.items, l.ended = p.Items, !p.More; len(p.Items) > 0 {
+		l.q.From = behind(p.Items[len(p.Items)-1].Key)
+	} else if p.More {
+		return errBadPage
+	}
+	return err
+}
+
+func (l *listing) pop() *Item {
+	it := &l.items[0]
+	l.items = l.items[1:]
+	return it
+}

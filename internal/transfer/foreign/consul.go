@@ -1,0 +1,457 @@
+package foreign
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// consul is a prefix of Consul's KV store. Consul has no history: to follow it is to wait for its index to change, and
+// to compare again.
+type consul struct {
+	link  *transfer.Link
+	names Names
+	dir   string
+	// counted is when a count of all keys last agreed with a position.
+	counted atomic.Pointer[time.Time]
+	// confirmed is the last position that a query found unchanged.
+	confirmed atomic.Pointer[confirmation]
+	newest    highWater
+}
+
+// confirmation records that a revision was the newest at some time.
+type confirmation struct {
+	revision uint64
+	at       time.Time
+}
+
+// consulWait is the duration of a mirror's blocking queries. Each query makes Consul's leader load the whole prefix.
+const consulWait = 10 * time.Second
+
+// The index of a prefix can hide deletes: it falls back when Consul drops their tombstones, after 15 minutes, and the
+// delete of a folder above leaves none under the prefix. So a position has the number of keys as its lineage, and
+// Changes counts them again every recountEvery.
+const recountEvery = time.Minute
+
+func lineageOf(keys uint64) []byte { return binary.AppendUvarint(nil, keys) }
+
+// consulEntry is a key, in the API and in snapshots.
+type consulEntry struct {
+	Key, Session       string
+	Value              []byte
+	Flags, ModifyIndex uint64
+	// Namespace and Partition are set by Consul Enterprise.
+	Namespace, Partition string
+}
+
+func (e *consulEntry) item() transfer.Item {
+	return transfer.Item{Key: e.Key, Value: e.Value, Flags: e.Flags, Revision: e.ModifyIndex, Held: e.Session != ""}
+}
+
+func (c *consul) do(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	return c.link.Do(ctx, method, path, map[string]string{"X-Consul-Token": c.link.Credentials.Token}, body)
+}
+
+func escapedPath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
+
+// fitsPath reports whether a key can be named in a path. Consul redirects others, and takes them in transactions only.
+func fitsPath(key string) bool {
+	return key == "" || path.Clean("/kv/"+key) == "/kv/"+strings.TrimSuffix(key, "/")
+}
+
+// said is the beginning of an answer's text.
+func said(res *http.Response) string {
+	b, _ := io.ReadAll(io.LimitReader(res.Body, 512))
+	return strings.Join(strings.Fields(string(b)), " ")
+}
+
+func (c *consul) failure(res *http.Response, text string) error {
+	if res.StatusCode == http.StatusForbidden {
+		return transfer.Forbidden("at %v: %s", c.link.Endpoint, text)
+	}
+	return c.link.Failed(fmt.Errorf("%s: %s", res.Status, text))
+}
+
+// isFiltered reports whether Consul has left out results that the token may not read.
+func isFiltered(res *http.Response) bool {
+	return res.Header.Get("X-Consul-Results-Filtered-By-Acls") == "true"
+}
+
+// read asks the leader for a key or prefix, and has use, if set, read what there is.
+func (c *consul) read(ctx context.Context, key, query string, use func(*json.Decoder) error) (at transfer.Position, h http.Header, err error) {
+	res, err := c.do(ctx, http.MethodGet, escapedPath("/v1/kv/"+key)+"?consistent"+query, nil)
+	if err != nil {
+		return at, nil, err
+	}
+	defer res.Body.Close()
+	index, noIndex := strconv.ParseUint(res.Header.Get("X-Consul-Index"), 10, 64)
+	switch {
+	case res.StatusCode != http.StatusOK && res.StatusCode != http.StatusNotFound:
+		err = c.failure(res, said(res))
+	case noIndex != nil: // a proxy's 404 must not pass for an empty store
+		err = c.link.Failed(errors.New("it answers " + res.Status + ", and not as Consul would"))
+	case isFiltered(res):
+		err = transfer.Forbidden("at %v: Consul hides some of the keys from the token", c.link.Endpoint)
+	case res.StatusCode == http.StatusOK && use != nil:
+		err = use(json.NewDecoder(res.Body))
+	default:
+		_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be used again
+	}
+	return transfer.EndOf(max(index, 1)), res.Header, err
+}
+
+// topLevel is the cheapest read that has the index of a whole prefix.
+const topLevel = "&keys&separator=/"
+
+// probe reads a key that is unlikely to exist, and returns the index of the whole store, which Consul reports for a
+// missing key. It fails for a token that may read nothing, whose listings would just be empty.
+func (c *consul) probe(ctx context.Context) (index uint64, h http.Header, err error) {
+	observe := c.newest.expect(c.link)
+	at, h, err := c.read(ctx, c.names.Prefix+"-", "", nil)
+	if err != nil {
+		return 0, nil, err
+	}
+	applied, _ := strconv.ParseUint(h.Get("X-Holdfast-Applied"), 10, 64) // 0 unless the store is Holdfast
+	index = max(at.Revision, applied)
+	observe(index)
+	return index, h, nil
+}
+
+// Info implements transfer.Store. Consul names no cluster, so its address stands for it.
+func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
+	info := transfer.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
+	if !fitsPath(c.names.Prefix) {
+		return info, command.ErrInvalidJob.With("the prefix %q cannot be asked of Consul: it has an empty segment, or one of dots", c.names.Prefix)
+	}
+	index, h, err := c.probe(ctx)
+	info.Index, info.Interruptions = index, c.link.Interruptions()
+	if err != nil || h.Get("X-Holdfast-Node") == "" {
+		return info, err
+	}
+	// Holdfast speaks this dialect, too, and a move to itself would delete all.
+	res, err := c.do(ctx, http.MethodGet, "/v1/changes/?from=1&to=0", nil)
+	if err != nil {
+		return info, err
+	}
+	defer res.Body.Close()
+	if res.StatusCode >= http.StatusInternalServerError {
+		return info, c.failure(res, said(res))
+	}
+	info.Cluster = cmp.Or(res.Header.Get("X-Holdfast-Cluster"), info.Cluster)
+	// Holdfast filters Consul-style listings without saying so. Its transfer endpoint rejects a token that cannot read the
+	// whole scope. Releases without that endpoint cannot be checked.
+	if _, err := c.link.Call(ctx, &transfer.Request{Scope: c.names.Scope}); err != nil && !errors.Is(err, transfer.ErrNoTransfers) {
+		return info, err
+	}
+	return info, nil
+}
+
+// Snapshot implements transfer.Store. One listing is of one state.
+func (c *consul) Snapshot(ctx context.Context, _ transfer.Look) (*transfer.Snapshot, error) {
+	var (
+		at   transfer.Position
+		keys uint64
+	)
+	spool, err := transfer.NewSpool(c.dir, func(add func(transfer.Item) error) (err error) {
+		add = c.names.Adding(distinct(add))
+		at, _, err = c.read(ctx, c.names.Prefix, "&recurse", func(d *json.Decoder) error {
+			return eachListed(c.link, d, func(e consulEntry) error { keys++; return add(e.item()) })
+		})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	at.Lineage = lineageOf(keys)
+	c.counted.Store(nil) // so that the next query for changes checks the listing's length
+	return spool.As(at, c.listKeys), nil
+}
+
+// listKeys implements transfer.Relist. Consul may omit a key from a listing if the token may not read it, but it rejects a
+// direct read of that key.
+func (c *consul) listKeys(ctx context.Context, missing string) (*transfer.Spool, error) {
+	if _, err := c.Info(ctx); err != nil {
+		return nil, err
+	}
+	return transfer.NewSpool(c.dir, func(add func(transfer.Item) error) error {
+		add = c.names.Adding(add)
+		if key := c.names.theirs(missing); key != "" && fitsPath(key) {
+			if _, _, err := c.read(ctx, key, "", func(d *json.Decoder) error {
+				return eachListed(c.link, d, func(e consulEntry) error { return add(transfer.Item{Key: e.Key}) })
+			}); err != nil {
+				return err
+			}
+		}
+		_, _, err := c.read(ctx, c.names.Prefix, "&keys", func(d *json.Decoder) error {
+			return eachListed(c.link, d, func(key string) error { return add(transfer.Item{Key: key}) })
+		})
+		return err
+	})
+}
+
+// Close implements Store.
+func (*consul) Close() {}
+
+// distinct refuses keys that have become one: Consul's JSON has U+FFFD for each byte that is not UTF-8.
+func distinct(add func(transfer.Item) error) func(transfer.Item) error {
+	seen := map[string]bool{}
+	return func(it transfer.Item) error {
+		if seen[it.Key] {
+			return command.ErrInvalidJob.With("Consul lists several keys that are not UTF-8 as %q: rename them, leave them out with --except, or import a snapshot", it.Key)
+		}
+		if strings.ContainsRune(it.Key, utf8.RuneError) {
+			seen[it.Key] = true
+		}
+		return add(it)
+	}
+}
+
+// eachListed reads a listing entry by entry, to its end.
+func eachListed[E any](link *transfer.Link, d *json.Decoder, fn func(E) error) error {
+	if first, err := d.Token(); err != nil {
+		return link.Failed(err)
+	} else if first != json.Delim('[') {
+		return link.Failed(errors.New("the listing is not a JSON array"))
+	}
+	for d.More() {
+		var e E
+		if err := d.Decode(&e); err != nil {
+			return link.Failed(err)
+		}
+		if err := fn(e); err != nil {
+			return err
+		}
+	}
+	if _, err := d.Token(); err != nil {
+		return link.Failed(fmt.Errorf("the listing was cut off: %w", err))
+	}
+	return nil
+}
+
+// Changes implements transfer.Store. A query that only counts is answered from the result of the last other one, so that
+// measuring the lag puts no load on Consul.
+func (c *consul) Changes(ctx context.Context, q transfer.ChangeQuery) (transfer.Changes, error) {
+	if q.CountOnly {
+		changes := transfer.Changes{Reached: q.After, Unconfirmed: true}
+		if last := c.confirmed.Load(); last != nil && last.revision == q.After.Revision {
+			changes.AsOf = last.at
+		}
+		return changes, nil
+	}
+	query, now, last := topLevel, time.Now(), c.counted.Load()
+	recount := last == nil || now.Sub(*last) >= recountEvery
+	if recount {
+		query = "&keys"
+	}
+	if q.Wait > 0 && !recount {
+		query += fmt.Sprintf("&index=%d&wait=%dms", q.After.Revision, q.Wait/time.Millisecond)
+	}
+	var keys uint64
+	at, _, err := c.read(ctx, c.names.Prefix, query, func(d *json.Decoder) error {
+		return eachListed(c.link, d, func(string) error { keys++; return nil })
+	})
+	switch {
+	case err != nil:
+	case at.Revision != q.After.Revision, (recount || keys == 0) && !bytes.Equal(lineageOf(keys), q.After.Lineage):
+		err = transfer.ErrNoHistory
+	case recount:
+		c.counted.Store(&now)
+	}
+	if err == nil {
+		c.confirmed.Store(&confirmation{at.Revision, time.Now()})
+	}
+	return transfer.Changes{Reached: q.After}, err
+}
+
+// Apply implements transfer.Store.
+func (c *consul) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied, error) {
+	if b.Mirror == "" || len(b.Items) == 0 {
+		return c.apply(ctx, b)
+	}
+	// Consul restores a snapshot without dropping connections, so only its index shows that a mirror's writes are lost. The
+	// index is read before the writes can raise it again, and afterwards to know how far they have raised it.
+	if _, _, err := c.probe(ctx); err != nil {
+		return transfer.Applied{}, err
+	}
+	applied, err := c.apply(ctx, b)
+	if err == nil {
+		_, _, err = c.probe(ctx)
+	}
+	return applied, err
+}
+
+func (c *consul) apply(ctx context.Context, b transfer.Batch) (transfer.Applied, error) {
+	return applyInTransactions(b.Items, func(items []transfer.Item) error {
+		err := c.write(ctx, items, b.Mirror == "")
+		if len(items) == 1 && errors.Is(err, refusal("")) {
+			return c.unlessThere(ctx, &items[0])
+		}
+		return err
+	})
+}
+
+func (c *consul) write(ctx context.Context, items []transfer.Item, conditional bool) error {
+	path, body, err := c.request(items, conditional)
+	if err != nil {
+		return err
+	}
+	res, err := c.do(ctx, http.MethodPut, path, body)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode == http.StatusOK && path == consulTxnPath {
+		return c.checkResults(res.Body, items)
+	}
+	switch text, status := said(res), res.StatusCode; {
+	case status == http.StatusOK && text == "true":
+		return nil
+	case status == http.StatusOK && text != "false":
+		return c.link.Failed(errUnconfirmedWrite)
+	case strings.Contains(text, "Permission denied"), status == http.StatusRequestEntityTooLarge, status == http.StatusBadRequest:
+		return refusal(cmp.Or(text, res.Status))
+	case status == http.StatusOK, status == http.StatusConflict && conditional:
+		return refusal("")
+	case status == http.StatusConflict:
+		return refusal(cmp.Or(text, res.Status))
+	default:
+		return c.failure(res, text)
+	}
+}
+
+const consulTxnPath = "/v1/txn"
+
+// checkResults checks that the response to a transaction confirms it. Consul returns a result for each put, in order, and
+// none for a delete. The field Results is there even if it is empty.
+func (c *consul) checkResults(body io.Reader, items []transfer.Item) error {
+	text, err := io.ReadAll(io.LimitReader(body, 16<<20)) // far above the keys and values of one transaction
+	if err != nil {
+		return c.link.Failed(err)
+	}
+	var (
+		response struct {
+			Results json.RawMessage
+			Errors  []struct{}
+		}
+		results []struct{ KV struct{ Key string } }
+	)
+	if json.Unmarshal(text, &response) != nil || len(response.Errors) > 0 || json.Unmarshal(response.Results, &results) != nil {
+		return c.link.Failed(errUnconfirmedWrite)
+	}
+	for _, it := range items {
+		switch {
+		case len(results) > 0 && results[0].KV.Key == c.names.theirs(it.Key):
+			results = results[1:]
+		case !it.Deleted:
+			return c.link.Failed(errUnconfirmedWrite)
+		}
+	}
+	return nil
+}
+
+// request is a transaction, which takes keys as they are; or a plain put of a value that in base64 would not fit into one.
+func (c *consul) request(items []transfer.Item, conditional bool) (path string, body []byte, err error) {
+	type op struct {
+		Verb, Key    string
+		Value        []byte `json:",omitempty"`
+		Flags, Index uint64
+	}
+	var ops []struct{ KV op }
+	for _, it := range items {
+		o := op{Verb: "set", Key: c.names.theirs(it.Key), Value: it.Value, Flags: it.Flags}
+		if !utf8.ValidString(o.Key) || o.Key == "" {
+			return "", nil, refusal("Consul takes only text as a key")
+		}
+		switch {
+		case conditional && it.Deleted:
+			o.Verb, o.Index = "delete-cas", it.Revision
+		case conditional:
+			o.Verb, o.Index = "cas", it.Revision
+		case it.Deleted:
+			o.Verb = "delete"
+		}
+		ops = append(ops, struct{ KV op }{o})
+	}
+	if o := ops[0].KV; len(o.Value) > txnBytes { // which comes alone
+		if !fitsPath(o.Key) {
+			return "", nil, refusal("Consul takes such a key only in a transaction, for which the value is too large")
+		}
+		path = fmt.Sprintf("%s?flags=%d", escapedPath("/v1/kv/"+o.Key), o.Flags)
+		if conditional {
+			path += fmt.Sprint("&cas=", o.Index)
+		}
+		return path, o.Value, nil
+	}
+	body, err = json.Marshal(ops)
+	return consulTxnPath, body, err
+}
+
+// unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
+func (c *consul) unlessThere(ctx context.Context, it *transfer.Item) error {
+	if !fitsPath(c.names.theirs(it.Key)) {
+		return refusal("")
+	}
+	var now []consulEntry
+	if _, _, err := c.read(ctx, c.names.theirs(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
+		return err
+	}
+	if it.Deleted && len(now) == 0 || !it.Deleted && len(now) == 1 && now[0].Flags == it.Flags && bytes.Equal(now[0].Value, it.Value) {
+		return nil
+	}
+	return refusal("")
+}
+
+// LeftBehind implements Store.
+func (c *consul) LeftBehind(ctx context.Context) []string {
+	left := leftovers{}
+	var services map[string]any
+	left.unknown("services", c.list(ctx, "/v1/catalog/services", &services))
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		left.add("services", name)
+	}
+	for kind, path := range map[string]string{"sessions": "/v1/session/list", "prepared queries": "/v1/query", "ACL policies": "/v1/acl/policies"} {
+		var all []struct{ Name string }
+		left.unknown(kind, c.list(ctx, path, &all))
+		for _, one := range all {
+			left.add(kind, one.Name)
+		}
+	}
+	return left.lines()
+}
+
+// list reads what a path lists; nothing where the feature is off.
+func (c *consul) list(ctx context.Context, path string, into any) error {
+	res, err := c.do(ctx, http.MethodGet, path, nil)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	switch res.StatusCode {
+	case http.StatusOK:
+		if isFiltered(res) {
+			return errors.New("the token may not read all of them")
+		}
+		return json.NewDecoder(res.Body).Decode(into)
+	case http.StatusNotFound, http.StatusUnauthorized:
+		return nil
+	}
+	return errors.New(res.Status)
+}

@@ -1,0 +1,169 @@
+package foreign
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// fakeConsul serves keys under app/ at a constant index, and records deletes without applying them.
+type fakeConsul struct {
+	mu sync.Mutex
+	// listings are the keys of successive listings, such as "a b". The last one is repeated.
+	listings []string
+	listed   int
+	deleted  []string
+	index    int // 5 unless set
+	// direct, unless 0, is the status of a read of the key app/a.
+	direct int
+}
+
+func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	q := r.URL.Query()
+	if wait, err := time.ParseDuration(q.Get("wait")); err == nil {
+		if transfer.Sleep(r.Context(), wait) != nil {
+			return
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w.Header().Set("X-Consul-Index", strconv.Itoa(cmp.Or(f.index, 5)))
+	if r.URL.Path == "/v1/kv/app/a" && f.direct != 0 {
+		w.WriteHeader(f.direct)
+		_, _ = io.WriteString(w, `[{"Key":"app/a"}]`)
+		return
+	}
+	if r.URL.Path == "/v1/txn" {
+		var ops []struct{ KV struct{ Verb, Key string } }
+		_ = json.NewDecoder(r.Body).Decode(&ops)
+		for _, op := range ops {
+			if strings.HasPrefix(op.KV.Verb, "delete") {
+				f.deleted = append(f.deleted, op.KV.Key)
+			}
+		}
+		_, _ = io.WriteString(w, `{"Results":[],"Errors":null}`)
+		return
+	}
+	var listing []any
+	if q.Has("keys") || q.Has("recurse") {
+		for key := range strings.FieldsSeq(f.listings[min(f.listed, len(f.listings)-1)]) {
+			if q.Has("keys") {
+				listing = append(listing, "app/"+key)
+			} else {
+				listing = append(listing, consulEntry{Key: "app/" + key})
+			}
+		}
+		f.listed++
+	}
+	if listing == nil {
+		w.WriteHeader(http.StatusNotFound)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(listing)
+}
+
+func TestRepair_DeletesOnlyWhatTwoListingsLack(t *testing.T) {
+	for name, c := range map[string]struct {
+		listings, deleted []string
+		direct            int
+		want              error
+	}{
+		"deleted":                     {[]string{"a"}, []string{"app/b"}, 0, nil},
+		"first listing is short":      {[]string{"a", "a b"}, nil, 0, nil},
+		"first listing is empty":      {[]string{"", "a"}, nil, 0, nil},
+		"all keys are deleted":        {[]string{""}, []string{"app/a", "app/b"}, 0, nil},
+		"keys are hidden from token":  {[]string{""}, nil, http.StatusForbidden, command.ErrForbidden},
+		"a direct read finds the key": {[]string{""}, nil, http.StatusOK, nil},
+	} {
+		for _, kind := range []command.JobKind{command.JobSend, command.JobCompare} {
+			target := &fakeConsul{listings: []string{"a b"}}
+			var previewed []string
+			task := transfer.Task{
+				Spec: command.JobSpec{Kind: kind, Mode: command.ModeRepair},
+				From: elsewhere{openStore(t, command.SystemConsul, "", &fakeConsul{listings: c.listings, direct: c.direct})},
+				To:   []transfer.Store{openStore(t, command.SystemConsul, "", target)},
+				Tally: &transfer.Tally{Each: func(r command.KeyResult) {
+					if strings.HasPrefix(r.Detail, "would be deleted") {
+						previewed = append(previewed, "app/"+r.Key)
+					}
+				}},
+			}
+			var err error
+			if kind == command.JobSend {
+				err = task.Send(t.Context())
+			} else {
+				err = task.Compare(t.Context(), transfer.Look{})
+			}
+			if deleted := append(previewed, target.deleted...); !errors.Is(err, c.want) || !slices.Equal(deleted, c.deleted) {
+				t.Errorf("%s, %s: deleted %v with error %v, want %v and %v", name, kind, deleted, err, c.deleted, c.want)
+			}
+		}
+	}
+}
+
+// elsewhere gives a fake a cluster name of its own, because all fakes have the same address.
+type elsewhere struct{ transfer.Store }
+
+func (e elsewhere) Info(ctx context.Context) (transfer.Info, error) {
+	info, err := e.Store.Info(ctx)
+	info.Cluster = "elsewhere"
+	return info, err
+}
+
+func TestConsulInfo_RejectsHoldfastTokenThatReadsPartOfThePrefix(t *testing.T) {
+	for code, want := range map[string]error{command.ErrForbidden.Code: command.ErrForbidden, "unknown_path": nil} {
+		store := openStore(t, command.SystemConsul, "", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Holdfast-Node", "n1")
+			w.Header().Set("X-Consul-Index", "5")
+			w.WriteHeader(http.StatusNotFound)
+			if r.URL.Path == transfer.Path {
+				_, _ = io.WriteString(w, `{"Error":"`+code+`"}`)
+			}
+		}))
+		if _, err := store.Info(t.Context()); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", code, err, want)
+		}
+	}
+}
+
+func TestMirror_ListsQuietConsulRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := &fakeConsul{listings: []string{"a"}}
+		from := openStore(t, command.SystemConsul, "", source)
+		etcd := &fakeEtcd{}
+		etcd.write("app/a=1")
+		to := transfer.AsTarget(writable{openStore(t, command.SystemEtcd, "", etcd)}, "m")
+		m := &transfer.Mirror{ID: "m", From: from, To: to, Tally: &transfer.Tally{}, Retry: once}
+		done := make(chan error, 1)
+		go func() { done <- m.Run(t.Context()) }()
+		t.Cleanup(func() { <-done })
+		time.Sleep(5 * time.Minute)
+		source.mu.Lock()
+		defer source.mu.Unlock()
+		if lag, _ := m.Status(); source.listed > 40 || lag.Seconds > 15 {
+			t.Errorf("%d listings in five minutes, and a lag of %+v", source.listed, lag)
+		}
+	})
+}
+
+// writable is a store that accepts all writes and discards them.
+type writable struct{ transfer.Store }
+
+func (writable) Apply(context.Context, transfer.Batch) (transfer.Applied, error) {
+	return transfer.Applied{}, nil
+}
+
+func once(_ context.Context, do func() error) error { return do() }

@@ -1,0 +1,221 @@
+package foreign
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+const (
+	// etcd bounds a page by keys alone, so their number follows the size of the page before.
+	etcdPageBytes               = 4 << 20
+	etcdLeastKeys, etcdMostKeys = 16, 4096
+	// etcdListAttempts is how often a listing starts before it reports that compactions keep interrupting it.
+	etcdListAttempts = 3
+)
+
+// etcd is a prefix of etcd's keys.
+type etcd struct {
+	link  *transfer.Link
+	names Names
+	dir   string
+	// token is the result of the last login: nil before the first, and empty if authentication is disabled.
+	token atomic.Pointer[string]
+	// cluster is the ID of the one that answered first.
+	cluster atomic.Uint64
+	newest  highWater
+
+	mu    sync.Mutex
+	watch *etcdWatch // nil unless a mirror follows the store
+}
+
+// under completes a request for the keys of the prefix from one on.
+func (e *etcd) under(from string, request object) object {
+	end := []byte(e.names.Prefix)
+	if len(end) == 0 {
+		end = []byte{0} // which means that there is no end
+	} else {
+		end[len(end)-1]++ // text has no 0xff
+	}
+	request["key"], request["range_end"] = []byte(cmp.Or(from, "\x00")), end
+	return request
+}
+
+// header is that of the newest state. It fails when a revision other than 0 cannot be read, and when the address
+// has come to lead to another cluster.
+func (e *etcd) header(ctx context.Context, revision uint64) (etcdHeader, error) {
+	r, err := e.readRange(ctx, object{"key": []byte(e.names.Prefix + "-"), "count_only": true, "revision": revision})
+	return r.Header, err
+}
+
+// readRange sends a range request, and checks that the response comes from the same etcd cluster as earlier ones.
+func (e *etcd) readRange(ctx context.Context, request object) (r etcdRange, err error) {
+	err = e.callKV(ctx, "/v3/kv/range", request, &r, &r.Header)
+	return r, err
+}
+
+// callKV is call for a request about keys. It checks h, the header of the response, and notes its revision.
+func (e *etcd) callKV(ctx context.Context, path string, request, response any, h *etcdHeader) error {
+	observe := e.newest.expect(e.link)
+	if err := e.call(ctx, path, request, response); err != nil {
+		return err
+	}
+	if err := e.checkHeader(*h); err != nil {
+		return err
+	}
+	observe(h.Revision)
+	return nil
+}
+
+func (e *etcd) checkHeader(h etcdHeader) error {
+	if h.Revision == 0 {
+		return e.link.Failed(errors.New("the response has no revision, so it does not come from etcd"))
+	}
+	if !e.cluster.CompareAndSwap(0, h.Cluster) && e.cluster.Load() != h.Cluster {
+		return command.ErrInvalidJob.With("another cluster answers than at first: etcd %x, not %x", h.Cluster, e.cluster.Load())
+	}
+	return nil
+}
+
+// Info implements transfer.Store.
+func (e *etcd) Info(ctx context.Context) (transfer.Info, error) {
+	h, err := e.header(ctx, 0)
+	return transfer.Info{
+		Cluster: fmt.Sprintf("etcd %x", h.Cluster), Scope: e.names.Scope, Revision: h.Revision, NoFlags: true,
+		Index: h.Revision, Interruptions: e.link.Interruptions(),
+	}, err
+}
+
+// Snapshot implements transfer.Store. If etcd compacts the revision while it is read, the listing restarts at the newest one.
+func (e *etcd) Snapshot(ctx context.Context, look transfer.Look) (*transfer.Snapshot, error) {
+	for attempt := 1; ; attempt++ {
+		h, err := e.header(ctx, 0)
+		if err != nil {
+			return nil, err
+		}
+		revision := cmp.Or(look.Revision, h.Revision)
+		spool, err := e.list(ctx, object{"revision": revision}, revision)
+		switch {
+		case err == nil:
+			return spool.As(transfer.EndOf(revision), func(ctx context.Context, _ string) (*transfer.Spool, error) {
+				return e.list(ctx, object{"keys_only": true}, revision) // at the newest revision, which cannot be compacted
+			}), nil
+		case !errors.Is(err, command.ErrCompacted) || look.Revision != 0:
+			return nil, err
+		case attempt == etcdListAttempts:
+			return nil, e.link.Failed(errors.New("etcd keeps compacting its history before the prefix is read; keep more history, or use a longer prefix"))
+		}
+	}
+}
+
+// list reads the prefix page by page with the given range options. It leaves out keys that were created after a revision.
+func (e *etcd) list(ctx context.Context, options object, createdBy uint64) (*transfer.Spool, error) {
+	return transfer.NewSpool(e.dir, func(add func(transfer.Item) error) error {
+		add = e.names.Adding(add)
+		for from, limit := e.names.Prefix, etcdLeastKeys; ; {
+			options["limit"] = limit
+			page, err := e.readRange(ctx, e.under(from, options))
+			if err != nil {
+				return err
+			}
+			if n := uint64(len(page.KVs)); page.More && n == 0 || !page.More && n < page.Count {
+				return e.link.Failed(fmt.Errorf("the range response is incomplete: it has %d of %d keys", n, page.Count))
+			}
+			size := 1
+			for _, kv := range page.KVs {
+				if kv.Created <= createdBy {
+					if err := add(kv.item()); err != nil {
+						return err
+					}
+				}
+				from, size = string(kv.Key)+"\x00", size+len(kv.Key)+len(kv.Value)
+			}
+			if !page.More {
+				return nil
+			}
+			limit = min(max(etcdPageBytes/(size/limit+1), etcdLeastKeys), 2*limit, etcdMostKeys)
+		}
+	})
+}
+
+// Apply implements transfer.Store.
+func (e *etcd) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied, error) {
+	if _, err := e.header(ctx, 0); err != nil {
+		return transfer.Applied{}, err
+	}
+	return applyInTransactions(b.Items, func(items []transfer.Item) error {
+		var conditions, writes []object
+		for _, it := range items {
+			key := []byte(e.names.theirs(it.Key))
+			if b.Touch {
+				conditions = append(conditions, object{"key": key, "target": "MOD", "result": "GREATER", "mod_revision": 0})
+				writes = append(writes, object{"request_put": object{"key": key, "ignore_value": true, "ignore_lease": true}})
+				continue
+			}
+			if b.Mirror == "" {
+				conditions = append(conditions, object{"key": key, "target": "MOD", "mod_revision": it.Revision})
+			}
+			if it.Deleted {
+				writes = append(writes, object{"request_delete_range": object{"key": key}})
+			} else {
+				writes = append(writes, object{"request_put": object{"key": key, "value": it.Value}})
+			}
+		}
+		var r struct {
+			Header    etcdHeader
+			Succeeded bool
+			Responses []struct{}
+		}
+		switch err := e.callKV(ctx, "/v3/kv/txn", object{"compare": conditions, "success": writes}, &r, &r.Header); {
+		case err != nil || r.Succeeded && len(r.Responses) == len(writes):
+			return err
+		case r.Succeeded || len(conditions) == 0:
+			return e.link.Failed(errUnconfirmedWrite)
+		case len(items) > 1 || b.Touch:
+			return refusal("")
+		}
+		return e.unlessThere(ctx, &items[0])
+	})
+}
+
+// unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
+func (e *etcd) unlessThere(ctx context.Context, it *transfer.Item) error {
+	now, err := e.readRange(ctx, object{"key": []byte(e.names.theirs(it.Key))})
+	if err != nil {
+		return err
+	}
+	if it.Deleted && len(now.KVs) == 0 || !it.Deleted && len(now.KVs) == 1 && bytes.Equal(now.KVs[0].Value, it.Value) {
+		return nil
+	}
+	return refusal("")
+}
+
+// LeftBehind implements Store.
+func (e *etcd) LeftBehind(ctx context.Context) []string {
+	left := leftovers{}
+	var all struct {
+		Leases []struct {
+			ID int64 `json:",string"`
+		}
+		Users, Roles []string
+	}
+	for kind, path := range map[string]string{"leases": "/v3/lease/leases", "users": "/v3/auth/user/list", "roles": "/v3/auth/role/list"} {
+		left.unknown(kind, e.call(ctx, path, object{}, &all))
+	}
+	for _, lease := range all.Leases {
+		left.add("leases", fmt.Sprintf("%016x", lease.ID))
+	}
+	for kind, names := range map[string][]string{"users": all.Users, "roles": all.Roles} {
+		for _, name := range names {
+			left.add(kind, name)
+		}
+	}
+	return left.lines()
+}

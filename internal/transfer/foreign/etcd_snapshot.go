@@ -1,0 +1,117 @@
+package foreign
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// A snapshot of etcd is a bbolt file followed by its SHA-256. The bucket "key" has each kept change under its revision,
+// in 17 bytes; a delete has one more.
+const (
+	boltMagic, boltMagicAt = 0xED0CDAED, 16
+	etcdRevisionBytes      = 17
+)
+
+// IsEtcdSnapshot reports whether r begins as what etcdctl snapshot save writes.
+func IsEtcdSnapshot(r io.ReaderAt) bool {
+	var magic [4]byte
+	_, _ = r.ReadAt(magic[:], boltMagicAt)
+	return binary.LittleEndian.Uint32(magic[:]) == boltMagic
+}
+
+// ReadEtcdSnapshot calls add for each change in a snapshot, in order, and lists what else it has.
+func ReadEtcdSnapshot(f *os.File, add func(transfer.Item) error) (leftBehind []string, err error) {
+	if err := checkEtcdSum(f); err != nil { // first: bbolt trusts its file
+		return nil, err
+	}
+	db, err := bbolt.Open(f.Name(), 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: func(name string, _ int, _ os.FileMode) (*os.File, error) {
+		fd, err := syscall.Dup(int(f.Fd())) // the file may have no name, and bbolt closes what it gets
+		return os.NewFile(uintptr(fd), name), err
+	}})
+	if err != nil {
+		return nil, err
+	}
+	defer db.Close()
+	left := leftovers{}
+	err = db.View(func(tx *bbolt.Tx) error {
+		for _, other := range []struct{ bucket, kind, format string }{{"lease", "leases", "%x"}, {"authUsers", "users", "%s"}, {"authRoles", "roles", "%s"}} {
+			if b := tx.Bucket([]byte(other.bucket)); b != nil {
+				_ = b.ForEach(func(name, _ []byte) error { left.add(other.kind, fmt.Sprintf(other.format, name)); return nil })
+			}
+		}
+		changes := tx.Bucket([]byte("key"))
+		if changes == nil {
+			return errors.New("it has no keys of etcd")
+		}
+		return changes.ForEach(func(revision, record []byte) error {
+			kv, err := decodeEtcdKV(record)
+			if err != nil {
+				return err
+			}
+			it := kv.item()
+			it.Deleted = len(revision) > etcdRevisionBytes
+			return add(it)
+		})
+	})
+	return left.lines(), err
+}
+
+func checkEtcdSum(f *os.File) error {
+	stat, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	size := stat.Size() - sha256.Size
+	if size%512 != 0 {
+		return errors.New("it has no checksum: it is cut off, or was not made by etcdctl snapshot save")
+	}
+	sum, said := sha256.New(), make([]byte, sha256.Size)
+	if _, err := io.Copy(sum, io.NewSectionReader(f, 0, size)); err != nil {
+		return err
+	}
+	if _, err := f.ReadAt(said, size); err != nil {
+		return err
+	}
+	if !bytes.Equal(sum.Sum(nil), said) {
+		return errChecksum
+	}
+	return nil
+}
+
+// decodeEtcdKV reads mvccpb.KeyValue in the encoding of Protocol Buffers: each field is a number or a string, behind a
+// tag that says which field it is, and which of the two.
+func decodeEtcdKV(b []byte) (kv etcdKV, err error) {
+	const number, text = 0, 2
+	f := command.Fields{Left: b}
+	for len(f.Left) > 0 {
+		switch tag := f.Uvarint(); {
+		case tag == 1<<3|text:
+			kv.Key = f.Bytes()
+		case tag == 3<<3|number:
+			kv.Revision = f.Uvarint()
+		case tag == 5<<3|text:
+			kv.Value = f.Bytes()
+		case tag == 6<<3|number:
+			kv.Lease = int64(f.Uvarint())
+		case tag&7 == number:
+			f.Uvarint()
+		case tag&7 == text:
+			f.Bytes()
+		default:
+			f.Fail("a field")
+		}
+	}
+	return kv, f.Err()
+}

@@ -1,0 +1,204 @@
+package foreign
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// restore replaces the history, as a restore from a backup does. With restart, it also drops all connections.
+func (f *fakeEtcd) restore(changes string, restart bool) {
+	var older fakeEtcd
+	older.write(changes)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.history = older.history
+	if restart {
+		for conn := range f.conns {
+			_ = conn.Close()
+		}
+	}
+}
+
+// contents returns the current keys, such as "app/a=1 app/b=2".
+func (f *fakeEtcd) contents() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	live := map[string]string{}
+	for _, c := range f.history {
+		if live[c.key] = c.key + "=" + c.value; c.value == "" || !strings.HasPrefix(c.key, "app/") {
+			delete(live, c.key)
+		}
+	}
+	return strings.Join(slices.Sorted(maps.Values(live)), " ")
+}
+
+// advance lets a minute of virtual time pass.
+func advance() {
+	<-time.After(time.Minute)
+	synctest.Wait()
+}
+
+func untilFinal(ctx context.Context, do func() error) error {
+	for {
+		if err := do(); err == nil || transfer.Final(err) || transfer.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
+}
+
+// etcdMirror mirrors app/ between two fakes. The target's cursor survives from one run to the next.
+type etcdMirror struct {
+	t              *testing.T
+	source, target *fakeEtcd
+	to             transfer.Target
+	mirror         *transfer.Mirror
+	stop           func() error
+}
+
+func newEtcdMirror(t *testing.T, changes string) *etcdMirror {
+	m := &etcdMirror{t: t, source: &fakeEtcd{version: "3.6.16"}, target: &fakeEtcd{cluster: 8}}
+	m.source.write(changes)
+	m.target.write("other=1")
+	m.to = transfer.AsTarget(openStore(t, command.SystemEtcd, "", m.target), "m")
+	m.start()
+	return m
+}
+
+func (m *etcdMirror) start() {
+	ctx, cancel := context.WithCancel(m.t.Context())
+	from, done := openStore(m.t, command.SystemEtcd, "", m.source), make(chan error, 1)
+	mirror := &transfer.Mirror{ID: "m", From: from, To: m.to, Tally: &transfer.Tally{}, Retry: untilFinal}
+	go func() { done <- mirror.Run(ctx) }()
+	m.mirror, m.stop = mirror, func() error { cancel(); defer from.Close(); return <-done }
+	advance()
+}
+
+func (m *etcdMirror) want(contents string) {
+	m.t.Helper()
+	if got := m.target.contents(); got != contents {
+		m.t.Errorf("the target has %q, want %q", got, contents)
+	}
+}
+
+func TestMirror_ResyncsAfterTargetIsRestored(t *testing.T) {
+	for older, restart := range map[string]bool{"app/gone=1": false, "app/gone=1 x=1 x=2 x=3 x=4": true} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newEtcdMirror(t, "app/a=1")
+			defer m.stop()
+			m.target.restore(older, restart)
+			advance()
+			m.want("app/a=1")
+		})
+	}
+}
+
+func TestMirror_ResyncsAfterRestoredSourcePassesItsOldRevision(t *testing.T) {
+	for _, paused := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newEtcdMirror(t, "app/a=1 app/lost=1")
+			if paused {
+				_ = m.stop()
+			}
+			m.source.restore("app/a=1 app/b=1 app/c=1", true)
+			if paused {
+				m.start()
+			}
+			defer m.stop()
+			advance()
+			m.want("app/a=1 app/b=1 app/c=1")
+		})
+	}
+}
+
+func TestMirror_KeepsEachChangeAfterSourceRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newEtcdMirror(t, "app/a=1")
+		defer m.stop()
+		m.source.restore("app/a=1 app/a=2 app/a=3", true)
+		advance()
+		if lag, note := m.mirror.Status(); m.mirror.Tally.Counts().Sent != 3 || note != "" || lag.Changes != 0 {
+			t.Errorf("counts %+v, lag %+v, note %q", m.mirror.Tally.Counts(), lag, note)
+		}
+	})
+}
+
+func TestMirror_EmptiesTargetUnlessSourceWentBack(t *testing.T) {
+	for history, want := range map[string]string{"x=1 app/a=1 app/a x=2": "", "x=1": "app/a=1"} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newEtcdMirror(t, "x=1 app/a=1")
+			_ = m.stop()
+			m.source.restore(history, true)
+			m.source.mu.Lock()
+			m.source.compacted = len(m.source.history)
+			m.source.mu.Unlock()
+			for range 2 { // resuming the job does not change the outcome
+				m.start()
+				if err := m.stop(); errors.Is(err, command.ErrInvalidJob) != (want != "") {
+					t.Errorf("after %q the mirror ended with %v", history, err)
+				}
+				m.want(want)
+			}
+		})
+	}
+}
+
+func TestConsulTarget_DropsCursorWhenIndexGoesBack(t *testing.T) {
+	consul := &fakeConsul{index: 9}
+	to := transfer.AsTarget(openStore(t, command.SystemConsul, "", consul), "m")
+	_, err := to.Apply(t.Context(), transfer.Batch{Mirror: "m", Items: []transfer.Item{{Key: "a", Deleted: true}}, Cursor: &transfer.Cursor{}})
+	must(t, err)
+	consul.mu.Lock()
+	consul.index = 8
+	consul.mu.Unlock()
+	if info, err := to.Info(t.Context()); err != nil || info.Mirrors[0].Cursor != nil {
+		t.Errorf("got %+v, %v", info, err)
+	}
+}
+
+func TestApply_RequiresConfirmationOfEachOperation(t *testing.T) {
+	const header = `"header":{"cluster_id":"7","revision":"1"}`
+	put, del := transfer.Item{Key: "a"}, transfer.Item{Key: "b", Deleted: true}
+	large := transfer.Item{Key: "a", Value: make([]byte, txnBytes+1)}
+	for _, c := range []struct {
+		system command.System
+		items  []transfer.Item
+		body   string
+		want   error
+	}{
+		{command.SystemConsul, []transfer.Item{put, del}, `{"Results":[{"KV":{"Key":"app/a"}}],"Errors":null}`, nil},
+		{command.SystemConsul, []transfer.Item{del}, `{"Results":null,"Errors":null}`, nil},
+		{command.SystemConsul, []transfer.Item{large}, `true`, nil},
+		{command.SystemConsul, []transfer.Item{large}, ``, command.ErrRemote},
+		{command.SystemConsul, []transfer.Item{put}, ``, command.ErrRemote},
+		{command.SystemConsul, []transfer.Item{del}, `{}`, command.ErrRemote},
+		{command.SystemConsul, []transfer.Item{put}, `{"Results":[]}`, command.ErrRemote},
+		{command.SystemConsul, []transfer.Item{del}, `{"Results":null,"Errors":[{"What":"no"}]}`, command.ErrRemote},
+		{command.SystemEtcd, []transfer.Item{put, del}, `{` + header + `,"succeeded":true,"responses":[{},{}]}`, nil},
+		{command.SystemEtcd, []transfer.Item{put, del}, `{` + header + `,"succeeded":true,"responses":[{}]}`, command.ErrRemote},
+		{command.SystemEtcd, []transfer.Item{put}, `{}`, command.ErrRemote},
+	} {
+		store := openStore(t, c.system, "", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			if r.URL.Path == "/v3/kv/range" {
+				_, _ = fmt.Fprintf(w, "{%s}", header)
+				return
+			}
+			_, _ = io.WriteString(w, c.body)
+		}))
+		if _, err := store.Apply(t.Context(), transfer.Batch{Items: c.items}); !errors.Is(err, c.want) {
+			t.Errorf("%s responding %q: got %v, want %v", c.system, c.body, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+const (
+	claimEvery = time.Second
+	// leaseLasts is how long after a claim was sent the leader lends the duty to no other voter, nor a learner's to anybody.
+	leaseLasts = 5 * time.Second
+	// A learner that has had no use of the other store for giveUpAfter leaves the duty to others for standAside: its
+	// site may have no way there.
+	giveUpAfter = 30 * time.Second
+	standAside  = 2 * time.Minute
+)
+
+// Run takes this node's part in the jobs until ctx ends. Without jobs it only sleeps.
+func (m *Manager) Run(ctx context.Context) {
+	var attending sync.WaitGroup
+	defer m.forgetRuns(0)
+	defer attending.Wait()
+	stops := map[string]context.CancelFunc{} // by duty
+	for ctx.Err() == nil {
+		var again <-chan time.Time
+		changed, stop := m.Node.Watch(command.Target{Kind: command.TargetSettings})
+		if records, err := m.records(ctx, command.ReadStale); err != nil {
+			again = time.After(claimEvery)
+		} else {
+			m.failedMirrors.Store(countFailedMirrors(records))
+			stops = m.attendAll(ctx, &attending, records, stops)
+		}
+		select {
+		case <-changed:
+		case <-again:
+		case <-ctx.Done():
+		}
+		stop()
+	}
+}
+
+// attendAll attends to the jobs that are not over, and stops what attends to others.
+func (m *Manager) attendAll(ctx context.Context, attending *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
+	now := map[string]context.CancelFunc{}
+	for _, r := range records {
+		if duty := r.duty(); r.outcome.State.Over() {
+			continue
+		} else if now[duty] = before[duty]; now[duty] == nil {
+			ctx, stop := context.WithCancel(ctx)
+			now[duty] = stop
+			attending.Go(func() { m.attend(ctx, r) })
+		}
+	}
+	for duty, stop := range before {
+		if now[duty] == nil {
+			stop()
+		}
+	}
+	return now
+}
+
+// attend asks for the duty of a job, and runs it whenever this node has that.
+func (m *Manager) attend(ctx context.Context, rec *record) {
+	for hasKey := false; !hasKey || rec.due(); {
+		if !hasKey { // fetched early, since the node that has it may be the next to fail
+			_, err := m.keys.open(ctx, rec)
+			hasKey = err == nil
+		}
+		pause, asked := claimEvery, time.Now()
+		if rec.due() && m.mayRun(rec) {
+			if held, _ := m.Node.Claim(ctx, rec.duty(), nil); held && m.hold(ctx, rec, asked) {
+				pause = standAside
+			}
+		}
+		if transfer.Sleep(ctx, pause) != nil {
+			return
+		}
+	}
+}
+
+// mayRun reports whether the leader would accept this node's work on a job.
+func (m *Manager) mayRun(rec *record) bool {
+	s := &rec.Spec
+	writes := s.Kind != command.JobCompare && (s.Mode == command.ModeMove && s.From.Local() || slices.ContainsFunc(s.To, command.Endpoint.Local))
+	return m.MayRun == nil || m.MayRun(writes)
+}
+
+// hold runs a job for as long as this node keeps its duty, and reports whether it is to leave that alone for a while.
+func (m *Manager) hold(ctx context.Context, rec *record, claimed time.Time) (aside bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	before, _ := m.standing(ctx, rec) // at worst the lag is not known at first
+	r, ended := m.newRun(rec, before[0].Lag, cancel), make(chan struct{})
+	r.renew(claimed)
+	go func() {
+		defer close(ended)
+		if mode := rec.Spec.Mode; before[0].Run != "" && (mode == command.ModeOverwrite || mode == command.ModeRepair) {
+			_ = transfer.Sleep(ctx, leaseLasts) // a voter that was relieved may still overwrite keys with an older state
+		}
+		if r.work(ctx); ctx.Err() == nil {
+			m.conclude(ctx, r)
+		}
+	}()
+	defer func() { cancel(); <-ended; r.ended.Store(true) }()
+	for {
+		asked := time.Now()
+		if !m.mayRun(rec) {
+			return false
+		}
+		switch held, err := m.Node.Claim(ctx, rec.duty(), mustJSON(r.progress())); {
+		case held:
+			r.renew(asked)
+		case err == nil:
+			return false
+		}
+		if since, err := r.stuck(); m.Self.Role != command.RoleVoter && errors.Is(err, command.ErrRemote) && time.Since(since) > giveUpAfter {
+			return true
+		}
+		select {
+		case <-time.After(claimEvery):
+		case <-ended:
+			return ctx.Err() == nil // this node's copy will say that it is over
+		}
+	}
+}
+
+// conclude stores what came of a run, unless an operator has given another order since.
+func (m *Manager) conclude(ctx context.Context, r *run) {
+	p := r.progress()
+	if p.State == command.JobFailed {
+		m.Log.Error("job has failed", "job", r.record.Spec.ID, "error", p.Problem)
+	} else {
+		c := p.Counts
+		m.logJob("job done", r.record, "sent", c.Sent, "deleted", c.Deleted, "moved", c.Moved, "unsettled", c.Unsettled())
+	}
+	for {
+		now, err := m.record(ctx, r.record.Spec.ID)
+		if err == nil && now.Order == r.record.Order && now.due() {
+			err = m.change(ctx, now.ending(p))
+		}
+		if err == nil || transfer.Sleep(ctx, claimEvery) != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,266 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// A cluster has up to maxJobs. Each new one removes those that are done, but for the last keptDone.
+const (
+	maxJobs  = 256
+	keptDone = 32
+)
+
+// List returns all jobs, the oldest first.
+func (m *Manager) List(ctx context.Context) ([]command.Job, error) {
+	records, err := m.records(ctx, command.ReadConsistent)
+	if err != nil {
+		return nil, err
+	}
+	return m.standing(ctx, records...)
+}
+
+// Get returns one job.
+func (m *Manager) Get(ctx context.Context, id string) (command.Job, error) {
+	r, err := m.record(ctx, id)
+	if err != nil {
+		return command.Job{}, err
+	}
+	jobs, err := m.standing(ctx, r)
+	return jobs[0], err
+}
+
+// standing returns a job for each record, also with an error.
+func (m *Manager) standing(ctx context.Context, records ...*record) (jobs []command.Job, err error) {
+	var duties []command.Duty
+	if slices.ContainsFunc(records, (*record).due) {
+		duties, err = m.Node.Duties(ctx)
+	}
+	jobs = make([]command.Job, len(records))
+	for i, r := range records {
+		jobs[i] = r.job(duties)
+	}
+	return jobs, err
+}
+
+// Create makes a job with the rights of who asks. It tries all stores first, so that a wrong address or token is said at
+// once, and takes the target of a mirror over.
+func (m *Manager) Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error) {
+	spec.Reason = cmp.Or(spec.Reason, by.Reason)
+	if err := Complete(&spec); err != nil {
+		return command.Job{}, err
+	}
+	r := &record{Spec: spec, Created: time.Now().UTC(), Author: by}
+	var credentials []command.Credentials
+	for _, e := range endpoints(&r.Spec) {
+		credentials, e.Credentials = append(credentials, e.Credentials), command.Credentials{}
+	}
+	r.Spec.Owner.Credentials = command.Credentials{}
+	if err := m.admit(ctx, r); err != nil {
+		return command.Job{}, err
+	}
+	if err := m.mayChange(ctx, spec.ID); err != nil {
+		return command.Job{}, err
+	}
+	if err := m.keys.seal(r, credentials); err != nil {
+		return command.Job{}, err
+	}
+	t, err := m.open(ctx, r, &transfer.Tally{})
+	if err != nil {
+		return command.Job{}, err
+	}
+	defer t.close()
+	from, to, err := t.Check(ctx)
+	if err != nil {
+		return command.Job{}, err
+	}
+	if r.Stores = transfer.Identify(from, to...); spec.Kind == command.JobMirror {
+		err = m.createMirror(ctx, r, t)
+	} else {
+		err = m.change(ctx, r.ordering(command.JobProgress{})...)
+	}
+	if err == nil {
+		m.logJob("job created", r, transfer.AuthorFields(by)...)
+	}
+	return r.job(nil), err
+}
+
+// logJob logs an event in the life of a job that writes.
+func (m *Manager) logJob(message string, r *record, args ...any) {
+	s := &r.Spec
+	if s.Kind == command.JobCompare {
+		return
+	}
+	fields := []any{"job", s.ID, "kind", s.Kind, "from", s.From.String(), "to", fmt.Sprint(s.To)}
+	if s.Kind == command.JobSend {
+		fields = append(fields, "mode", s.Mode)
+	} else {
+		fields = append(fields, "replace", s.Replace)
+	}
+	m.Log.Info(message, append(fields, args...)...)
+}
+
+// admit makes room for a new job, and names its mirror.
+func (m *Manager) admit(ctx context.Context, r *record) error {
+	var all []*record
+	if err := m.read(ctx, command.ReadConsistent, func(v command.View) (err error) {
+		if id := v.Cluster().ID; r.Spec.Kind == command.JobMirror {
+			r.Mirror = r.Spec.ID + "@" + id[:min(len(id), 8)]
+		}
+		all, err = readRecords(v)
+		return cmp.Or(err, transfer.CheckLevel(v))
+	}); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(all, func(o *record) bool { return o.Spec.ID == r.Spec.ID }) {
+		return command.ErrInvalidJob.With("there is a job %s already", r.Spec.ID)
+	}
+	count := len(all)
+	done := slices.DeleteFunc(all, func(o *record) bool { return o.outcome.State != command.JobDone })
+	for ; len(done) > keptDone; done, count = done[1:], count-1 {
+		if err := m.change(ctx, done[0].removal()...); err != nil && err != errChanged {
+			return err
+		}
+	}
+	if count >= maxJobs {
+		return command.ErrInvalidJob.With("the cluster has %d jobs, which is the limit: end some", count)
+	}
+	return nil
+}
+
+func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
+	owner, err := m.owner(ctx, &r.Spec)
+	if err != nil {
+		return err
+	}
+	target := transfer.AsTarget(t.To[0], r.Mirror)
+	if err := transfer.Establish(ctx, command.Mirror{ID: r.Mirror, Owner: owner, Forward: r.Spec.Forward}, t.From, target, r.Spec.Replace); err != nil {
+		return err
+	}
+	err = m.change(ctx, r.ordering(command.JobProgress{})...)
+	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // there is no such job for certain
+		_ = target.Release(ctx, r.Mirror) // else holdfast mirrors shows it there, and releases it
+	}
+	return err
+}
+
+// owner is where the target of a mirror sends its clients.
+func (m *Manager) owner(ctx context.Context, s *command.JobSpec) (command.Endpoint, error) {
+	owner := s.From
+	owner.CA, owner.ServerName = ownerTLS(s)
+	if !s.Owner.Local() {
+		owner.Addresses = s.Owner.Addresses
+	} else if owner.Local() {
+		members, err := m.members(ctx)
+		if err != nil {
+			return owner, err
+		}
+		for _, member := range members {
+			if address := member.HTTPAddr; member.Role == command.RoleVoter {
+				if !strings.Contains(address, "://") {
+					address = "http://" + address
+				}
+				owner.Addresses = append(owner.Addresses, address)
+			}
+		}
+	}
+	if !s.Forward {
+		owner.CA = ""
+		return owner, nil
+	}
+	_, err := transfer.NewLink(owner, transfer.Network{})
+	return owner, err
+}
+
+// order changes a job, and has it run anew unless edit says what it stays at.
+func (m *Manager) order(ctx context.Context, id string, edit func(*record) (command.JobProgress, error)) (command.Job, error) {
+	r, err := m.record(ctx, id)
+	if err != nil {
+		return command.Job{}, err
+	}
+	if r.outcome.State == command.JobDone && r.Spec.Kind == command.JobMirror {
+		return command.Job{}, command.ErrInvalidJob.With("the mirror %s has been switched", id)
+	}
+	if err := m.mayChange(ctx, id); err != nil {
+		return command.Job{}, err
+	}
+	progress, err := edit(r)
+	if err == nil {
+		err = m.change(ctx, r.ordering(progress)...)
+	}
+	return r.job(nil), err
+}
+
+// Pause stops a job soon. The target of a mirror stays read-only.
+func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
+	return m.order(ctx, id, func(r *record) (command.JobProgress, error) {
+		jobs, err := m.standing(ctx, r)
+		p := jobs[0].JobProgress
+		if p.State.Over() {
+			return p, command.ErrInvalidJob.With("%s is %s", id, p.State)
+		}
+		r.Paused, p.State, p.Problem, p.Lag = true, command.JobPaused, "", nil
+		return p, err
+	})
+}
+
+// Resume restarts a job with the caller's rights. renewed has one element for all other stores, or one for each.
+func (m *Manager) Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error) {
+	var resumed *record
+	job, err := m.order(ctx, id, func(r *record) (p command.JobProgress, err error) {
+		resumed, r.Author, r.Paused, r.Switch = r, by, false, false
+		if slices.ContainsFunc(renewed, func(n command.JobRenewal) bool { return n != command.JobRenewal{} }) {
+			err = m.renew(ctx, r, renewed)
+		}
+		return p, err
+	})
+	if err == nil {
+		m.logJob("job resumed", resumed, transfer.AuthorFields(by)...)
+	}
+	return job, err
+}
+
+// Switch has a mirror end, and release its target, as soon as a comparison finds both sides equal.
+func (m *Manager) Switch(ctx context.Context, id string) (command.Job, error) {
+	return m.order(ctx, id, func(r *record) (p command.JobProgress, err error) {
+		if r.Paused, r.Switch = false, true; r.Spec.Kind != command.JobMirror {
+			err = command.ErrInvalidJob.With("%s is no mirror", id)
+		}
+		return p, err
+	})
+}
+
+// End stops a job and forgets it. The target of a mirror is released first, unless abandon says to leave it read-only.
+func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon bool) error {
+	r, err := m.record(ctx, id)
+	if err != nil {
+		return err
+	}
+	if r.Spec.Kind == command.JobMirror && r.outcome.State != command.JobDone && !abandon {
+		if err := m.mayChange(ctx, id); err != nil {
+			return err
+		}
+		r.Author = by
+		t, err := m.open(ctx, r, &transfer.Tally{})
+		if err == nil {
+			defer t.close()
+			err = transfer.AsTarget(t.To[0], r.Mirror).Release(ctx, r.Mirror)
+		}
+		if err != nil {
+			return command.ErrRemote.With("the target cannot be released, and --force would leave it read-only: %v", err)
+		}
+	}
+	if err := m.change(ctx, r.removal()...); err != nil {
+		return err
+	}
+	m.logJob("job removed", r, append(transfer.AuthorFields(by), "force", abandon)...)
+	return nil
+}

@@ -1,0 +1,168 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+)
+
+// record is a job as the cluster keeps it.
+type record struct {
+	Spec    command.JobSpec // without credentials
+	Created time.Time
+	// Author is whose rights the job has in this cluster.
+	Author      command.Author
+	Credentials sealed              `json:",omitzero"`
+	Stores      transfer.Identities `json:",omitempty"`
+	// Mirror is the ID by which the target knows a mirror.
+	Mirror         string `json:",omitempty"`
+	Paused, Switch bool
+	// Order is drawn anew with each order of an operator. Duty and outcome are those of one order.
+	Order string
+
+	revision, outcomeRevision uint64
+	outcome                   outcome
+}
+
+// outcome is what came of an order; it has no State while that is still to be carried out.
+type outcome struct {
+	Order string
+	command.JobProgress
+}
+
+func (r *record) duty() string { return "job/" + r.Spec.ID + "/" + r.Order }
+
+// due reports whether some node is to run the job.
+func (r *record) due() bool { return !r.Paused && !r.outcome.State.Over() }
+
+// job is the record with what its duty's holder has reported.
+func (r *record) job(duties []command.Duty) command.Job {
+	j := command.Job{JobSpec: r.Spec, Created: r.Created, JobProgress: r.outcome.JobProgress}
+	if !r.due() {
+		return j
+	}
+	if i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == r.duty() }); i >= 0 {
+		_ = json.Unmarshal(duties[i].Report, &j.JobProgress) // a new holder has none yet
+		if !duties[i].Held {
+			if j.State = command.JobPending; j.Lag != nil {
+				j.Lag.Changes, j.Lag.Seconds = -1, j.Lag.Seconds+duties[i].Silent.Seconds()
+			}
+		}
+	}
+	j.State = cmp.Or(j.State, command.JobPending)
+	return j
+}
+
+func readRecord(v command.View, id string) (*record, error) {
+	r := &record{}
+	value, revision, err := v.Setting(command.SettingsOfJobs + id)
+	if err != nil {
+		return nil, err
+	}
+	if r.revision = revision; revision == 0 {
+		return nil, command.ErrJobNotFound.With("%q", id)
+	}
+	if err := json.Unmarshal(value, r); err != nil {
+		return nil, fmt.Errorf("job %s: %w", id, err)
+	}
+	value, r.outcomeRevision, err = v.Setting(command.SettingsOfOutcomes + id)
+	_ = json.Unmarshal(value, &r.outcome) // without one the job runs again
+	return r, err
+}
+
+// readRecords lists all jobs, the oldest first.
+func readRecords(v command.View) (all []*record, err error) {
+	var ids []string
+	if err := v.Settings(command.SettingsOfJobs, "", func(s command.Setting) bool {
+		ids = append(ids, s.Name[len(command.SettingsOfJobs):])
+		return true
+	}); err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		r, err := readRecord(v, id)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, r)
+	}
+	slices.SortStableFunc(all, func(a, b *record) int { return a.Created.Compare(b.Created) })
+	return all, nil
+}
+
+func (m *Manager) records(ctx context.Context, mode command.ReadMode) (all []*record, err error) {
+	err = m.read(ctx, mode, func(v command.View) (err error) {
+		all, err = readRecords(v)
+		return err
+	})
+	return all, err
+}
+
+func (m *Manager) record(ctx context.Context, id string) (r *record, err error) {
+	err = m.read(ctx, command.ReadConsistent, func(v command.View) (err error) {
+		r, err = readRecord(v, id)
+		return err
+	})
+	return r, err
+}
+
+// ordering are the changes that store the record as a new order.
+func (r *record) ordering(progress command.JobProgress) []command.SettingChange {
+	r.Order = randomName()
+	r.outcome = outcome{r.Order, progress}
+	return []command.SettingChange{
+		{Name: command.SettingsOfJobs + r.Spec.ID, Value: mustJSON(r), CAS: true, Index: r.revision},
+		r.ending(progress),
+	}
+}
+
+// ending is the change that stores what came of the record's order, unless there is a later one.
+func (r *record) ending(progress command.JobProgress) command.SettingChange {
+	return command.SettingChange{Name: command.SettingsOfOutcomes + r.Spec.ID, Value: mustJSON(outcome{r.Order, progress}), CAS: true, Index: r.outcomeRevision}
+}
+
+func (r *record) removal() []command.SettingChange {
+	return []command.SettingChange{
+		{Name: command.SettingsOfJobs + r.Spec.ID, Delete: true, CAS: true, Index: r.revision},
+		{Name: command.SettingsOfOutcomes + r.Spec.ID, Delete: true},
+	}
+}
+
+var errChanged = command.ErrInvalidJob.With("it was changed or has ended at the same moment: look at it again")
+
+func (m *Manager) change(ctx context.Context, changes ...command.SettingChange) error {
+	res, err := m.Node.Propose(ctx, &command.SettingsChange{Changes: changes})
+	if err = cmp.Or(err, res.Err); err == nil && !res.OK {
+		return errChanged
+	}
+	return err
+}
+
+// mayChange returns the error with which the leader would reject a change of a job. An order asks before it touches another
+// store, so that a rejected one changes nothing. The change that it proposes has a condition that cannot hold.
+func (m *Manager) mayChange(ctx context.Context, id string) error {
+	err := m.change(ctx, command.SettingChange{Name: command.SettingsOfJobs + id, Delete: true, CAS: true, Index: math.MaxInt64})
+	if err == errChanged {
+		return nil
+	}
+	return err
+}
+
+func randomName() string { return strings.ToLower(rand.Text()[:10]) }
+
+func mustJSON(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // plain structs always marshal
+	}
+	return b
+}

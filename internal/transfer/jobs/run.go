@@ -1,0 +1,265 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+)
+
+const (
+	firstRetry, longestRetry = 100 * time.Millisecond, 2 * time.Second
+	// keptRuns is how many runs that have ended a node keeps the results of.
+	keptRuns = 8
+)
+
+// run is a job while one node holds its duty.
+type run struct {
+	m       *Manager
+	record  *record
+	name    string
+	began   time.Time
+	stop    context.CancelFunc
+	tally   transfer.Tally
+	results resultLog
+	mirror  *transfer.Mirror // nil for other jobs
+	ended   atomic.Bool
+
+	mu      sync.Mutex
+	leased  time.Time // until when
+	failing int       // calls that are being tried again
+	since   time.Time // when the first of them failed
+	problem error
+	outcome command.JobState // empty until it is over
+	notes   []string
+}
+
+func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.CancelFunc) *run {
+	r := &run{m: m, record: rec, name: randomName(), began: time.Now(), stop: stop}
+	r.tally.Each, r.results.dir = r.results.add, m.Dir
+	if rec.Spec.Kind == command.JobMirror {
+		r.results.quiet = true
+		r.mirror = &transfer.Mirror{ID: rec.Mirror, Retry: r.retry, Tally: &r.tally, Known: rec.Stores, Switch: rec.Switch, Last: *cmp.Or(last, &command.MirrorLag{})}
+	}
+	m.forgetRuns(keptRuns)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.runs = append(m.runs, r)
+	return r
+}
+
+// forgetRuns drops the runs that have ended, but for the last so many.
+func (m *Manager) forgetRuns(keep int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := len(m.runs) - 1; i >= 0; i-- {
+		if r := m.runs[i]; r.ended.Load() {
+			if keep--; keep < 0 {
+				r.results.close()
+				m.runs = slices.Delete(m.runs, i, i+1)
+			}
+		}
+	}
+}
+
+func (m *Manager) runNamed(name string) *run {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if i := slices.IndexFunc(m.runs, func(r *run) bool { return r.name == name }); i >= 0 {
+		return m.runs[i]
+	}
+	return nil
+}
+
+// Running returns the progress of the jobs that this node runs.
+func (m *Manager) Running() (all []command.JobProgress) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, r := range m.runs {
+		if !r.ended.Load() {
+			all = append(all, r.progress())
+		}
+	}
+	return all
+}
+
+// FailedMirrors counts the cluster's mirrors that have failed. No node runs them, and their targets fall behind.
+func (m *Manager) FailedMirrors() int64 { return m.failedMirrors.Load() }
+
+func countFailedMirrors(records []*record) (n int64) {
+	for _, r := range records {
+		if r.Spec.Kind == command.JobMirror && r.outcome.State == command.JobFailed {
+			n++
+		}
+	}
+	return n
+}
+
+// work does the job, and notes what came of it unless ctx has ended.
+func (r *run) work(ctx context.Context) {
+	var t *task
+	err := r.retry(ctx, func() (err error) { t, err = r.m.open(ctx, r.record, &r.tally); return err })
+	if err == nil {
+		defer t.close()
+		err = r.perform(ctx, &t.Task)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		r.outcome, r.problem = command.JobFailed, err
+	default:
+		r.outcome = command.JobDone
+	}
+}
+
+func (r *run) perform(ctx context.Context, t *transfer.Task) error {
+	if source, ok := t.From.(foreign.Store); ok && t.Spec.Kind != command.JobCompare {
+		notes := source.LeftBehind(ctx)
+		r.mu.Lock()
+		r.notes = notes
+		r.mu.Unlock()
+	}
+	if r.mirror != nil {
+		r.mirror.From, r.mirror.To = t.From, transfer.AsTarget(t.To[0], r.mirror.ID)
+		return r.mirror.Run(ctx)
+	}
+	if t.UseRetry(r.retry); t.Spec.Kind == command.JobCompare {
+		return t.Compare(ctx, transfer.Look{})
+	}
+	return t.Send(ctx)
+}
+
+// renew notes that the leader has granted a claim that was sent at some time. A lease that had lapsed by then stays so.
+func (r *run) renew(claimed time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.leased.IsZero() || time.Now().Before(r.leased) {
+		r.leased = claimed.Add(leaseLasts)
+	}
+}
+
+// retry implements transfer.Retry. It waits for a full disk, a lost leader or a new token for any time. It ends the run once
+// the lease has lapsed: another node may have sent a newer state since.
+func (r *run) retry(ctx context.Context, do func() error) error {
+	for pause, failed := firstRetry, false; ; pause = min(2*pause, longestRetry) {
+		if r.lapsed() {
+			r.stop()
+			return context.Canceled
+		}
+		err := r.checkAuthor(ctx)
+		if err == nil {
+			err = do()
+		}
+		if err == nil || transfer.Final(err) || ctx.Err() != nil {
+			return err
+		}
+		if r.fail(err, !failed); !failed {
+			failed = true
+			defer r.recover()
+		}
+		if err := transfer.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// checkAuthor fails if the token that started the job has expired or was deleted. Calls to this cluster check that
+// themselves, but a job between two other stores makes none.
+func (r *run) checkAuthor(ctx context.Context) error {
+	author := r.record.Author
+	if author.Accessor == (command.UUID{}) { // the job was started without ACLs
+		return nil
+	}
+	who := r.m.Server(author).Who
+	if who == nil {
+		return nil
+	}
+	_, err := who(ctx)
+	return err
+}
+
+func (r *run) lapsed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Now().After(r.leased)
+}
+
+// fail notes the error of a call, and whether that is its first.
+func (r *run) fail(err error, first bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.problem = err; !first {
+		return
+	}
+	if r.failing++; r.failing == 1 {
+		r.since = time.Now()
+		r.m.Log.Warn("job waits, and keeps trying", "job", r.record.Spec.ID, "error", err)
+	}
+}
+
+// recover notes that a call that had failed is tried no more.
+func (r *run) recover() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.failing--; r.failing == 0 {
+		r.problem = nil
+	}
+}
+
+// stuck says since when the run waits, and for what; nil when it does not.
+func (r *run) stuck() (time.Time, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.failing == 0 {
+		return time.Time{}, nil
+	}
+	return r.since, r.problem
+}
+
+var (
+	errIncomplete = errors.New("the target refuses some keys, which holdfast jobs show names; they are tried again every minute")
+	errStalled    = fmt.Errorf("the mirror is stalled: it has made no confirmed progress for %v or more; check that the source and the target respond", transfer.StallTimeout)
+)
+
+func (r *run) progress() command.JobProgress {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := command.JobProgress{
+		State: command.JobRunning, Node: r.m.Self.Name, Run: r.name, Counts: r.tally.Counts(), Seconds: time.Since(r.began).Seconds(), Notes: r.notes,
+	}
+	problem := r.problem
+	if r.mirror != nil && r.outcome == "" {
+		lag, note := r.mirror.Status()
+		if p.Lag = &lag; note != "" {
+			p.Notes = append(slices.Clip(p.Notes), note)
+		}
+		if r.record.Switch {
+			p.State = command.JobSwitching
+		} else if r.mirror.Following() {
+			p.State = command.JobFollowing
+		}
+		if r.mirror.Stalled() {
+			problem = cmp.Or(problem, errStalled)
+		}
+		if p.Counts.Refused > 0 || r.mirror.Incomplete() {
+			problem = cmp.Or(problem, errIncomplete)
+		}
+	}
+	if r.failing > 0 {
+		p.State = command.JobWaiting
+	}
+	if p.State = cmp.Or(r.outcome, p.State); problem != nil {
+		p.Problem = problem.Error()
+	}
+	return p
+}

@@ -1,0 +1,90 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"golang.org/x/time/rate"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+)
+
+// task is a job with its stores open.
+type task struct {
+	transfer.Task
+	closers []func()
+}
+
+func (t *task) close() {
+	for _, release := range slices.Backward(t.closers) {
+		release()
+	}
+}
+
+// open makes the stores of a job. It connects to none.
+func (m *Manager) open(ctx context.Context, r *record, tally *transfer.Tally) (*task, error) {
+	credentials, err := m.keys.open(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	t, author, ownLimit := &task{Task: transfer.Task{Spec: r.Spec, Tally: tally, Known: r.Stores}}, r.Author, transfer.NewLimit(r.Spec.Rate)
+	author.Reason = cmp.Or(r.Spec.Reason, string(r.Spec.Kind)+" "+r.Spec.ID)
+	var stores []transfer.Store
+	for i, e := range endpoints(&r.Spec) {
+		e, scope := *e, command.Scope{Prefix: e.Prefix, Except: r.Spec.Except}
+		if e.Local() {
+			call := m.Server(author).Serve
+			if i > 0 && r.Spec.From.Local() { // no connection lies between the source and this target
+				call = transfer.Throttle(call, ownLimit)
+			}
+			stores = append(stores, &transfer.Cluster{Scope: scope, Call: call})
+			continue
+		}
+		e.Credentials = credentials[i]
+		link, err := transfer.NewLink(e, transfer.Network{Dial: m.Dial, Limits: slices.Concat(ownLimit, m.wanLimit(&e)), Count: tally.Wire, Reason: author.Reason})
+		if err != nil {
+			return nil, err
+		}
+		t.closers = append(t.closers, link.Close)
+		if e.System == "" {
+			stores = append(stores, &transfer.Cluster{Scope: scope, Call: link.Call})
+			continue
+		}
+		store, err := foreign.Open(link, foreign.Names{Scope: scope, Under: local(&r.Spec).Prefix}, m.Dir)
+		if err != nil {
+			return nil, err
+		}
+		stores, t.closers = append(stores, store), append(t.closers, store.Close)
+	}
+	t.From, t.To = stores[0], stores[1:]
+	return t, nil
+}
+
+// local is the side of a job that this cluster is.
+func local(s *command.JobSpec) *command.Endpoint {
+	if s.From.Local() {
+		return &s.From
+	}
+	return &s.To[0]
+}
+
+// maxWANLimits limits the stores whose rate limiters are kept. A full table is emptied: running jobs keep
+// their limiters, but do not share them with later jobs.
+const maxWANLimits = 4096
+
+// wanLimit is what all jobs of this node share on the way to a store.
+func (m *Manager) wanLimit(e *command.Endpoint) []*rate.Limiter {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	store := slices.Min(e.Addresses)
+	if m.wan[store] == nil && m.WANRate > 0 {
+		if len(m.wan) == maxWANLimits {
+			clear(m.wan)
+		}
+		m.wan[store] = transfer.NewLimit(m.WANRate)
+	}
+	return m.wan[store]
+}

@@ -1,0 +1,182 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	measureEvery = time.Second
+	// measureLasts is how long a measurement counts while the source does not answer.
+	measureLasts = 5 * time.Second
+)
+
+// meter measures the lag of a mirror. It reads the source's history by itself, since the mirror stands still just when
+// its lag matters, and counts each change once.
+type meter struct {
+	mu      sync.Mutex
+	applied Position // zero: not known
+	// pending are the stretches of history from applied to counted.
+	pending []stretch
+	counted Position
+	// measured is when counted was last the end of history, and levelled when applied was.
+	measured, levelled time.Time
+	// complete is like measured, but is not reset when a measurement fails.
+	complete time.Time
+	// incompleteSince is when the target first refused a key that it still lacks, or zero.
+	incompleteSince time.Time
+	// progressed is when applied or keysDone last grew.
+	progressed time.Time
+	keysDone   uint64
+	note       string
+	// verified is the source's count of interruptions when the target was last found to match the source's history.
+	verified atomic.Uint64
+}
+
+type stretch struct {
+	end     command.Position
+	changes int
+	since   time.Time
+}
+
+// reach notes where the target is.
+func (m *meter) reach(at Position) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if at.Before(m.applied.Position) {
+		m.pending, m.counted, m.measured = nil, at, time.Time{}
+	}
+	if m.applied.Before(at.Position) {
+		m.progressed = time.Now()
+	}
+	if m.applied = at; m.counted.Before(at.Position) {
+		m.counted = at
+	}
+	for len(m.pending) > 0 && !at.Before(m.pending[0].end) {
+		m.levelled, m.pending = m.pending[0].since, m.pending[1:]
+	}
+}
+
+// level notes that the target has all that the source had at some time.
+func (m *meter) level(at time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.levelled, m.complete, m.progressed = at, at, time.Now()
+}
+
+// setIncomplete notes whether the target lacks keys because it has refused them.
+func (m *meter) setIncomplete(incomplete bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !incomplete {
+		m.incompleteSince = time.Time{}
+	} else if m.incompleteSince.IsZero() {
+		m.incompleteSince = time.Now()
+	}
+}
+
+func (m *meter) isIncomplete() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.incompleteSince.IsZero()
+}
+
+// stalled reports whether the lag has reached StallTimeout, and neither the position nor keysDone, the number of keys
+// that the mirror has written or compared, has changed for as long.
+func (m *meter) stalled(keysDone uint64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if keysDone != m.keysDone {
+		m.keysDone, m.progressed = keysDone, time.Now()
+	}
+	return m.lagLocked().Seconds >= StallTimeout.Seconds() && time.Since(m.progressed) >= StallTimeout
+}
+
+func (m *meter) explain(note string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.note = note
+}
+
+func (m *meter) run(ctx context.Context, source Store) {
+	for Sleep(ctx, measureEvery) == nil {
+		for m.count(ctx, source) {
+		}
+	}
+}
+
+// count counts the next stretch, and reports whether another follows.
+func (m *meter) count(ctx context.Context, source Store) (more bool) {
+	m.mu.Lock()
+	after, asked := m.counted, time.Now()
+	m.mu.Unlock()
+	if after.Revision == 0 {
+		return false
+	}
+	c, err := source.Changes(ctx, ChangeQuery{After: after, CountOnly: true})
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err != nil || m.counted.Before(after.Position) {
+		m.measured = time.Time{}
+		return false
+	}
+	if m.counted.Before(c.Reached.Position) {
+		if m.counted = c.Reached; c.Count > 0 {
+			m.pending = append(m.pending, stretch{c.Reached.Position, c.Count, cmp.Or(c.First, m.complete, asked)})
+		}
+	}
+	if c.More {
+		return true
+	}
+	if m.needsVerification(&c) {
+		c.Unconfirmed, c.AsOf = true, time.Time{}
+	}
+	asOf := asked
+	if m.measured = asked; c.Unconfirmed {
+		m.measured, asOf = time.Time{}, c.AsOf
+	}
+	if asOf.After(m.complete) {
+		m.complete = asOf
+	}
+	if len(m.pending) == 0 && asOf.After(m.levelled) {
+		m.levelled = asOf
+	}
+	return false
+}
+
+// needsVerification reports whether the changes may come from another history than the one that the target has.
+func (m *meter) needsVerification(c *Changes) bool {
+	return c.Interruptions != 0 && c.Interruptions != m.verified.Load()
+}
+
+func (m *meter) status() (lag command.MirrorLag, note string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	lag = m.lagLocked()
+	if !m.incompleteSince.IsZero() {
+		lag.Changes, lag.Seconds = -1, max(lag.Seconds, time.Since(m.incompleteSince).Seconds())
+	}
+	return lag, m.note
+}
+
+// lagLocked returns the lag behind the source's history, without regard to refused keys.
+func (m *meter) lagLocked() (lag command.MirrorLag) {
+	lag.Revision = m.applied.Revision
+	switch {
+	case time.Since(m.measured) > measureLasts:
+		lag.Changes, lag.Seconds = -1, time.Since(cmp.Or(m.levelled, time.Now())).Seconds()
+	case len(m.pending) > 0:
+		lag.Seconds = time.Since(m.pending[0].since).Seconds()
+		for _, s := range m.pending {
+			lag.Changes += int64(s.changes)
+		}
+	}
+	lag.Seconds = max(lag.Seconds, 0) // the source's clock may be ahead
+	return lag
+}

@@ -1,0 +1,385 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// followWait is how long a mirror waits for a change in one call.
+	followWait = time.Second
+	// inspectEvery is how often it looks whether either side has become another: restored, released, or part of a circle.
+	inspectEvery = 5 * time.Second
+	// idleCursorEvery is how often it stores a cursor that only changes of other keys have moved. Without that, history
+	// would leave a quiet mirror behind.
+	idleCursorEvery = 30 * time.Second
+	// incompleteEvery is how often it tries again what the target has refused.
+	incompleteEvery = time.Minute
+	// restartPause lies between two runs of follow, which may each compare all keys.
+	restartPause = 200 * time.Millisecond
+	// longestRestartPause limits the pause before a source without history is read again. The pause is as long as the
+	// last resync took, so that a busy source spends at most half of its time on the mirror's listings.
+	longestRestartPause = 10 * time.Second
+	// StallTimeout is how long a mirror may lag without making progress before it counts as stalled.
+	StallTimeout = 30 * time.Second
+)
+
+// Target is a store that a mirror can own keys of.
+type Target interface {
+	Store
+	// Own makes the store's keys those of a mirror, and Release gives them back to its clients.
+	Own(ctx context.Context, m command.Mirror) error
+	Release(ctx context.Context, id string) error
+}
+
+// Establish makes a target that of a mirror. Unless replace allows it, the target must have nothing to lose.
+func Establish(ctx context.Context, m command.Mirror, source Store, target Target, replace bool) error {
+	t := Task{From: source, To: []Store{target}}
+	from, to, err := t.Check(ctx)
+	if err != nil {
+		return err
+	}
+	if err := checkCircle(&from, &to[0]); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(to[0].Mirrors, func(o Owned) bool { return o.ID != m.ID }); i >= 0 {
+		return to[0].Mirrors[i].Refusal()
+	}
+	if !replace {
+		if err := checkEmpty(ctx, target); err != nil {
+			return err
+		}
+	}
+	m.OwnerCluster = from.Cluster
+	if m.Forward {
+		m.Owner.Prefix = from.Scope.Prefix // with the root of the job's token, which clients' tokens do not have
+	}
+	if err := target.Own(ctx, m); err != nil {
+		return err
+	}
+	// From here on a mirror in the other direction sees the circle.
+	_, err = target.Apply(ctx, Batch{Mirror: m.ID, Cursor: &Cursor{Origins: from.origins()}})
+	return err
+}
+
+func checkEmpty(ctx context.Context, target Store) error {
+	s, err := target.Snapshot(ctx, Look{Live: true})
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	p, err := s.read(ctx, Query{Limit: 1})
+	if len(p.Items) > 0 {
+		return command.ErrInvalidJob.With("the target has keys under its prefix, such as %q, which a mirror overwrites or deletes: allow that with --replace", p.Items[0].Key)
+	}
+	return err
+}
+
+// Mirror keeps an established target equal to its source.
+//
+// Every write is conditional on the target's cursor. So any number of nodes may run one mirror, and requests may arrive
+// twice or late: each change is applied once and in order.
+type Mirror struct {
+	ID    string
+	From  Store
+	To    Target
+	Retry Retry
+	Tally *Tally
+	Known Identities
+	// Switch has Run release the target and return, once a comparison finds both sides equal.
+	Switch bool
+	// Last is the lag that the run before has reported. It is counted on from there while the target does not answer.
+	Last command.MirrorLag
+
+	from, to   Store // with Retry
+	fromInfo   Info
+	toInfo     Info
+	cursor     Cursor
+	stored     []byte        // cursor, as the target has it
+	written    time.Time     // when this run last stored it
+	compared   time.Time     // when this run last compared all keys
+	resyncTook time.Duration // the duration of the last resync
+	distrusted bool          // the cursor is of no use
+	following  atomic.Bool
+	meter      meter
+}
+
+var (
+	errReleased = command.ErrInvalidJob.With("the mirror was released at its target")
+	// errSourceInconsistent restarts a resync in which two reads of the source disagreed.
+	errSourceInconsistent = errors.New("two reads of the source disagree")
+	// errSourceRebuilt keeps a mirror from emptying its target. A rebuilt Consul or etcd can have the identity of the old one.
+	errSourceRebuilt = command.ErrInvalidJob.With("the source has gone back to an earlier revision and has no keys under the prefix, so it may have been rebuilt, and nothing was deleted at the target: " +
+		"restore the source and resume the job, or end the job and delete the target's keys if the source is meant to be empty")
+)
+
+// Run mirrors until ctx ends, or it cannot go on.
+func (m *Mirror) Run(ctx context.Context) error {
+	m.from, m.to = retrying{m.From, m.Retry}, retrying{m.To, m.Retry}
+	var measuring sync.WaitGroup
+	defer measuring.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	m.meter.level(time.Now().Add(-time.Duration(m.Last.Seconds * float64(time.Second))))
+	m.meter.reach(EndOf(m.Last.Revision))
+	measuring.Go(func() { m.meter.run(ctx, m.From) })
+	for {
+		pause := restartPause
+		switch err := m.follow(ctx); {
+		case errors.Is(err, errFenced), errors.Is(err, errSourceInconsistent):
+		case errors.Is(err, ErrNoHistory):
+			m.distrusted, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
+		case errors.Is(err, command.ErrCompacted):
+			m.distrust("the source's history does not lead on from what the target has (%v)", err)
+		case err == errReleased && m.Switch: // by a run that ended before it could say so
+			return m.compare(ctx)
+		default:
+			return err
+		}
+		if err := Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// Status says how far the mirror is behind, and why it last had to compare all keys. It may be called at any time.
+func (m *Mirror) Status() (lag command.MirrorLag, note string) { return m.meter.status() }
+
+// Incomplete reports whether the target has refused keys. It may be called at any time.
+func (m *Mirror) Incomplete() bool { return m.meter.isIncomplete() }
+
+// Stalled reports whether the mirror has lagged for StallTimeout without applying or comparing any key. The first copy
+// is exempt, because listing a large source takes long. It may be called at any time.
+func (m *Mirror) Stalled() bool {
+	c := m.Tally.Counts()
+	return m.meter.stalled(c.Sent+c.Deleted+c.Equal) && m.Following()
+}
+
+// Following reports whether the first copy is complete. It may be called at any time.
+func (m *Mirror) Following() bool { return m.following.Load() }
+
+func (m *Mirror) distrust(format string, args ...any) {
+	m.distrusted = true
+	m.meter.explain(time.Now().UTC().Format(time.RFC3339) + " compared all keys: " + fmt.Sprintf(format, args...))
+}
+
+// follow passes changes on from where the target says it is. It returns nil only after a switch.
+func (m *Mirror) follow(ctx context.Context) error {
+	for inspected := (time.Time{}); ; {
+		if time.Since(inspected) >= inspectEvery {
+			if err := m.inspect(ctx); err != nil {
+				return err
+			}
+			inspected = time.Now()
+		}
+		if m.distrusted || m.cursor.At.Revision == 0 || m.cursor.Incomplete && time.Since(m.compared) >= incompleteEvery {
+			if err := m.resync(ctx); err != nil {
+				return err
+			}
+		}
+		m.following.Store(true)
+		quiet, err := m.step(ctx)
+		if err != nil {
+			return err
+		}
+		if quiet && m.Switch && !m.cursor.Incomplete {
+			if done, err := m.switchOver(ctx); done || err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// inspect reads what both sides are now, and the cursor.
+func (m *Mirror) inspect(ctx context.Context) (err error) {
+	if m.toInfo, err = m.to.Info(ctx); err != nil {
+		return err
+	}
+	i := slices.IndexFunc(m.toInfo.Mirrors, func(o Owned) bool { return o.ID == m.ID })
+	if i < 0 {
+		return errReleased
+	}
+	own := m.toInfo.Mirrors[i]
+	if !slices.Equal(own.Cursor, m.stored) {
+		if own.Cursor == nil && m.cursor.At.Revision != 0 {
+			m.distrust("the target was interrupted or has gone back, and may have lost writes")
+		}
+		m.adopt(own.Cursor)
+	}
+	if m.fromInfo, err = m.from.Info(ctx); err != nil {
+		return err
+	}
+	if own.OwnerCluster != "" && own.OwnerCluster != m.fromInfo.Cluster {
+		return command.ErrInvalidJob.With("the source is another cluster than when the mirror was made: %s, not %s", m.fromInfo.Cluster, own.OwnerCluster)
+	}
+	if err := cmp.Or(m.Known.check(m.fromInfo, m.toInfo), checkCircle(&m.fromInfo, &m.toInfo)); err != nil {
+		return err
+	}
+	if !reflect.DeepEqual(m.fromInfo.origins(), m.cursor.Origins) {
+		return m.advance(ctx, nil, m.cursor)
+	}
+	return nil
+}
+
+func (m *Mirror) adopt(stored []byte) {
+	m.stored, m.cursor = stored, decodeCursor(stored)
+	m.meter.reach(m.cursor.At)
+	if m.cursor.At.Revision != 0 { // during a resync, the result of the previous one stands
+		m.meter.setIncomplete(m.cursor.Incomplete)
+	}
+}
+
+func (m *Mirror) recipient() recipient {
+	return recipient{Store: m.to, noFlags: m.toInfo.NoFlags, tally: m.Tally}
+}
+
+// advance writes items, and the cursor that they lead to.
+func (m *Mirror) advance(ctx context.Context, items []Item, next Cursor) error {
+	next.Origins = m.fromInfo.origins()
+	applied, err := m.recipient().write(ctx, Batch{Items: items, Mirror: m.ID, Expect: m.stored, Cursor: &next})
+	if err == nil {
+		m.written = time.Now()
+		m.adopt(applied.Cursor)
+	}
+	return err
+}
+
+// step passes on the next changes; quiet says that there were none for a while.
+func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
+	wait := followWait
+	if !m.Switch {
+		wait = max(wait, m.fromInfo.MinWait)
+	}
+	changes, err := m.from.Changes(ctx, ChangeQuery{After: m.cursor.At, Wait: wait})
+	if err != nil {
+		return false, err
+	}
+	if m.meter.needsVerification(&changes) {
+		if err := m.verifySource(ctx); err != nil {
+			return false, err
+		}
+		m.meter.verified.Store(changes.Interruptions)
+	}
+	if m.toInfo.isRoot() {
+		changes.Items = slices.DeleteFunc(changes.Items, func(it Item) bool { return it.isFolderMarker() })
+	}
+	next := m.cursor
+	next.At = changes.Reached
+	if changes.Count > 0 || time.Since(m.written) >= idleCursorEvery && decodeCursor(m.stored).At.Before(next.At.Position) {
+		return false, m.advance(ctx, changes.Items, next)
+	}
+	m.cursor = next
+	m.meter.reach(next.At)
+	return !changes.More && !changes.Unconfirmed, nil
+}
+
+// verifySource returns command.ErrCompacted unless the source, read at the cursor's revision, equals the target. It
+// detects a source that was restored and then written past that revision.
+func (m *Mirror) verifySource(ctx context.Context) error {
+	from, err := m.from.Snapshot(ctx, Look{Revision: m.cursor.At.Revision})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	to, err := m.to.Snapshot(ctx, Look{Live: true})
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	d := differ{from: from, to: to, equality: m.equality(), tally: &Tally{}, found: func(pairs []pair) error {
+		if len(pairs) > 0 {
+			return command.ErrCompacted.With("at revision %d it differs from the target in %q, so it may have been restored", from.At.Revision, pairs[0].key())
+		}
+		return ctx.Err()
+	}}
+	return d.all(ctx)
+}
+
+func (m *Mirror) equality() equality {
+	return equality{noFlags: m.toInfo.NoFlags, noFolderMarker: m.toInfo.isRoot()}
+}
+
+// checkNotRebuilt returns errSourceRebuilt if a resync would empty the target although the source has not reached the
+// cursor's revision. Deleting the keys would have raised the source's revision.
+func (m *Mirror) checkNotRebuilt(ctx context.Context, source *Info) error {
+	if source.Index == 0 || source.Index >= m.cursor.At.Revision {
+		return nil
+	}
+	if empty, err := isEmpty(ctx, m.from); err != nil || !empty {
+		return err
+	}
+	if empty, err := isEmpty(ctx, m.to); err != nil || empty {
+		return err
+	}
+	return errSourceRebuilt
+}
+
+func isEmpty(ctx context.Context, store Store) (bool, error) {
+	s, err := store.Snapshot(ctx, Look{Live: true})
+	if err != nil {
+		return false, err
+	}
+	defer s.Close()
+	return s.isEmpty(ctx)
+}
+
+// resync makes the target equal to the source's present state. The cursor is cleared before that state is chosen: so it
+// is newer than whatever anybody else has written, and no key goes back.
+func (m *Mirror) resync(ctx context.Context) error {
+	source, err := m.from.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if err := m.checkNotRebuilt(ctx, &source); err != nil {
+		return err
+	}
+	if err := m.advance(ctx, nil, Cursor{}); err != nil {
+		return err
+	}
+	m.distrusted = false
+	began := time.Now()
+	from, err := m.from.Snapshot(ctx, Look{})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	m.Tally.anew()
+	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
+	if err := c.run(ctx, m.equality(), func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
+		return err
+	}
+	if n := m.Tally.Counts().Conflicts; n > 0 {
+		m.distrust("two reads of the source disagreed about %d keys", n)
+		return errSourceInconsistent
+	}
+	m.compared, m.resyncTook = time.Now(), time.Since(began)
+	m.meter.level(began)
+	m.meter.verified.Store(source.Interruptions)
+	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Tally.Counts().Refused > 0})
+}
+
+func (m *Mirror) compare(ctx context.Context) error {
+	t := Task{From: m.from, To: []Store{m.to}, Tally: m.Tally, Known: m.Known}
+	return t.Compare(ctx, Look{})
+}
+
+// switchOver releases the target if it equals the source.
+func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
+	if err := m.compare(ctx); err != nil {
+		return false, err
+	}
+	if n := m.Tally.Counts().Different; n > 0 {
+		m.distrust("%d differed at the switch; is the source still written to?", n)
+		return false, nil
+	}
+	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })
+}

@@ -1,0 +1,178 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+func forever(ctx context.Context, do func() error) error {
+	for {
+		if err := do(); err == nil || Final(err) || Sleep(ctx, 10*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+// runMirror runs one until the test ends, and tells how it has ended.
+func runMirror(t *testing.T, id string, from Store, to Target) <-chan error {
+	ended := make(chan error, 1)
+	var running sync.WaitGroup
+	running.Go(func() {
+		ended <- (&Mirror{ID: id, From: from, To: to, Retry: forever, Tally: &Tally{}}).Run(t.Context())
+	})
+	t.Cleanup(running.Wait)
+	return ended
+}
+
+func mirror(t *testing.T, id string, from, to *Cluster) <-chan error {
+	t.Helper()
+	must(t, Establish(t.Context(), command.Mirror{ID: id}, from, to, true))
+	return runMirror(t, id, from, to)
+}
+
+// steps lists the changes of keys behind a revision, with a bar between revisions.
+func (n *testNode) steps(after uint64) (all []string) {
+	_, err := n.Read(n.t.Context(), ownCopy, func(v command.View) error {
+		return v.ChangesAfter("", command.EndOf(after), v.Revision(), func(c command.Change) bool {
+			if c.At.Revision != after {
+				all, after = append(all, "|"), c.At.Revision
+			}
+			all = append(all, fmt.Sprintf("%s=%s %v", c.Record.Key, c.Record.Value, c.Deleted))
+			return true
+		})
+	})
+	must(n.t, err)
+	return all
+}
+
+// unreliable loses some answers, and delivers some requests again much later.
+func unreliable(t *testing.T, c *Cluster) *Cluster {
+	var late sync.WaitGroup
+	t.Cleanup(late.Wait)
+	return &Cluster{Scope: c.Scope, Call: func(ctx context.Context, r *Request) (*Reply, error) {
+		time.Sleep(rand.N(50 * time.Millisecond))
+		if rand.N(3) == 0 {
+			late.Go(func() { time.Sleep(rand.N(3 * time.Second)); _, _ = c.Call(ctx, r) })
+		}
+		if reply, err := c.Call(ctx, r); rand.N(5) > 0 {
+			return reply, err
+		}
+		return nil, command.ErrRemote
+	}}
+}
+
+func TestEachChangeArrivesOnceThoughTwoNodesRunTheMirror(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, "a"), newNode(t, "b")
+		must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), false))
+		for range 2 {
+			runMirror(t, "m", unreliable(t, a.under("")), unreliable(t, b.under("")))
+			time.Sleep(time.Minute)
+		}
+		for i := range 300 {
+			if a.put(fmt.Sprintf("k%d=%d both=%[2]d", i%3, i)); i%7 == 0 {
+				a.do(&command.DeleteTree{Prefix: "k"})
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+		if got, want := b.steps(1), a.steps(1); !slices.Equal(got, want) {
+			t.Errorf("the target went through %d steps, the source through %d, or others", len(got), len(want))
+		}
+	})
+}
+
+func TestOnlyAHugeRevisionArrivesInParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, "a"), newNode(t, "b")
+		mirror(t, "m", a.under(""), b.under(""))
+		time.Sleep(time.Second)
+		for count, parts := range map[int]int{changesItems + 1: 1, maxItems + 1: 2} {
+			before := b.Revision()
+			a.putAll(fmt.Sprint(count, "/"), numbered(count))
+			time.Sleep(time.Second)
+			if got := len(b.steps(before)); got != count+parts {
+				t.Errorf("%d keys made %d steps, want %d parts", count, got, parts)
+			}
+		}
+	})
+}
+
+func TestCirclesAreRefusedAndChainsAreNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, c := newNode(t, "a"), newNode(t, "b"), newNode(t, "c")
+		mirror(t, "bc", b.under("in/"), c.under("far/")) // before it has anything of a's
+		mirror(t, "ab", a.under("x/"), b.under("in/a/"))
+		a.put("x/k=1")
+		time.Sleep(2 * inspectEvery)
+		c.want("far/a/k=1")
+		for i, back := range []struct {
+			from, to *Cluster
+			want     error
+		}{
+			{b.under("in/a/"), a.under("x/"), command.ErrInvalidJob},
+			{c.under(""), a.under("x/deep/"), command.ErrInvalidJob},
+			{c.under("far/a/1/"), a.under("x/1/2/"), command.ErrInvalidJob},
+			{a.under("y/"), a.under("y/z/"), command.ErrInvalidJob},
+			{a.under("y/"), c.under("far/y/"), command.ErrMirrored},
+			{c.under("far/a/1/"), a.under("x/2/"), nil},
+			{c.under("", "far/a/"), a.under("x/3/", "far/a/"), nil},
+		} {
+			if err := Establish(t.Context(), command.Mirror{ID: fmt.Sprint(i)}, back.from, back.to, true); !errors.Is(err, back.want) {
+				t.Errorf("%v to %v: %v, want %v", back.from.Scope, back.to.Scope, err, back.want)
+			}
+		}
+	})
+}
+
+func TestACircleThatWasMadeAtOneMomentFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, "a").under(""), newNode(t, "b").under("")
+		must(t, errors.Join(a.Own(t.Context(), command.Mirror{ID: "m"}), b.Own(t.Context(), command.Mirror{ID: "m"})))
+		var err error
+		select {
+		case err = <-runMirror(t, "m", a, b):
+		case err = <-runMirror(t, "m", b, a):
+		case <-time.After(time.Minute):
+		}
+		if !errors.Is(err, command.ErrInvalidJob) {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAnEmptyClusterInTheSourcesPlaceDeletesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, "a"), newNode(t, "b")
+		b.put("k=1")
+		if err := Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), false); !errors.Is(err, command.ErrInvalidJob) {
+			t.Errorf("a mirror over keys, without replace: %v", err)
+		}
+		must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), true))
+		if err := <-runMirror(t, "m", newNode(t, "built anew").under(""), b.under("")); !errors.Is(err, command.ErrInvalidJob) {
+			t.Error(err)
+		}
+		b.want("k=1")
+	})
+}
+
+// The job names app/, and its token at the source has the root team/.
+func TestWritesAreForwardedToTheKeysThatAreMirrored(t *testing.T) {
+	a, b := newNode(t, "a"), newNode(t, "b")
+	m := command.Mirror{ID: "m", Forward: true, Owner: command.Endpoint{Addresses: []string{"http://a"}, Prefix: "app/"}}
+	must(t, Establish(t.Context(), m, a.under("team/app/"), b.under("app/"), false))
+	info, err := b.under("app/").Info(t.Context())
+	must(t, err)
+	if got := info.Mirrors[0].Owner.Prefix; got != "team/app/" {
+		t.Errorf("writes go to %q", got)
+	}
+}

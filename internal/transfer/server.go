@@ -1,0 +1,186 @@
+package transfer
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+// MaxExcept is how many prefixes a scope may leave out.
+const MaxExcept = 64
+
+// Node is what a Server needs of the member it runs in; the methods are those of http.Node.
+type Node interface {
+	Propose(ctx context.Context, c command.Command) (command.Result, error)
+	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+	Watch(t command.Target) (changed <-chan struct{}, stop func())
+}
+
+// Server answers the requests of one client from a node's state.
+type Server struct {
+	Node Node
+	// Who finds the client's rights as they are now; nil without access control.
+	Who    func(context.Context) (*acl.Identity, error)
+	Author command.Author
+	// MaxValue and CheckKey say what the node takes from clients.
+	MaxValue uint64
+	CheckKey func(key string) error
+	// Slots has room for as many as may read pages at once.
+	Slots chan struct{}
+	// Log, if set, records destructive writes and changes of ownership.
+	Log hclog.Logger
+}
+
+// call is one request under way.
+type call struct {
+	*Server
+	who     *acl.Identity // nil: may do everything
+	scope   command.Scope // with the token's root
+	cluster string
+}
+
+// Serve answers a request. The client must be allowed to read its whole scope: a key that was left out in silence would
+// pass for absent, and be deleted on the other side.
+func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error) {
+	c := &call{Server: s, scope: r.Scope, cluster: r.Cluster}
+	if err := c.admit(ctx); err != nil {
+		return nil, err
+	}
+	reply = &Reply{}
+	switch {
+	case r.Snapshot != nil:
+		reply.At, err = c.position(ctx, *r.Snapshot)
+	case r.Query != nil:
+		reply.Page, err = c.query(ctx, r.At, r.Query)
+		reply.Items = reply.Page.Items
+	case r.Changes != nil:
+		reply.Changes, err = c.changes(ctx, r.Changes)
+		reply.Items = reply.Changes.Items
+	case r.Apply != nil:
+		reply.Applied, reply.Fenced, err = c.apply(ctx, r.Apply, r.Items)
+	case r.Own != nil:
+		err = c.setMirror(ctx, command.MirrorSet{Mirror: *r.Own})
+	case r.Release != "":
+		err = c.setMirror(ctx, command.MirrorSet{Mirror: command.Mirror{ID: r.Release}, Release: true})
+	default:
+		reply.Info, err = c.info(ctx, r.Stale)
+	}
+	if err == nil && len(reply.Items) > 0 {
+		err = c.mayRead(ctx) // the token may have ended while the read waited
+	}
+	return reply, err
+}
+
+func (c *call) admit(ctx context.Context) (err error) {
+	if len(c.scope.Except) > MaxExcept || slices.Contains(c.scope.Except, "") {
+		return command.ErrInvalidJob.With("up to %d prefixes can be left out, and not the empty one", MaxExcept)
+	}
+	if c.Who != nil {
+		if c.who, err = c.Who(ctx); err != nil {
+			return err
+		}
+		c.scope.Prefix = c.who.Root + c.scope.Prefix
+	}
+	if err := c.CheckKey(c.scope.Prefix); err != nil {
+		return command.ErrInvalidJob.With("prefix: %v", err)
+	}
+	if strings.HasPrefix(c.scope.Prefix, "/") {
+		return command.ErrInvalidJob.With("the prefix %q begins with a slash, which keys do not", c.scope.Prefix)
+	}
+	return c.need(acl.Read, c.scope)
+}
+
+func (c *call) mayRead(ctx context.Context) (err error) {
+	if c.Who != nil {
+		if c.who, err = c.Who(ctx); err != nil {
+			return err
+		}
+	}
+	return c.need(acl.Read, c.scope)
+}
+
+// need refuses a client without some access to all of a scope, and names the rule that is in the way.
+func (c *call) need(access acl.Access, scope command.Scope) error {
+	if c.who == nil {
+		return nil
+	}
+	d := c.who.DecideScope(access, scope)
+	if d.Allowed {
+		return nil
+	}
+	why := "no rule is about them"
+	if d.Rule != nil {
+		why = "decided by " + d.Rule.String()
+	}
+	return Forbidden("token %s may not %v all keys under %q: %s", c.who.Accessor, access, scope.Prefix, why)
+}
+
+// Forbidden is command.ErrForbidden with the hint that fits a job.
+func Forbidden(format string, args ...any) error {
+	err := command.ErrForbidden.With(format, args...)
+	err.Hint = "use a token that may, or leave those keys out with --except"
+	return err
+}
+
+// view calls fn with a state of the cluster that the client means.
+func (c *call) view(ctx context.Context, o command.ReadOptions, fn func(command.View) error) error {
+	_, err := c.Node.Read(ctx, o, func(v command.View) error {
+		if id := v.Cluster().ID; c.cluster != "" && c.cluster != id {
+			return command.ErrInvalidJob.With("another cluster answers than at first: %s, not %s", id, c.cluster)
+		}
+		return fn(v)
+	})
+	return err
+}
+
+var (
+	newest  = command.ReadOptions{Mode: command.ReadConsistent}
+	ownCopy = command.ReadOptions{Mode: command.ReadStale}
+)
+
+func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
+	o := newest
+	if stale {
+		o = ownCopy
+	}
+	err = c.view(ctx, o, func(v command.View) error {
+		mirrors, err := Mirrors(v)
+		mirrors = slices.DeleteFunc(mirrors, func(m Owned) bool { return !m.Overlaps(c.scope) })
+		info = Info{Cluster: v.Cluster().ID, Scope: c.scope, Revision: v.Revision(), MaxValue: c.MaxValue, Mirrors: mirrors}
+		return err
+	})
+	return info, err
+}
+
+// Mirrors lists those that a cluster is the target of.
+func Mirrors(v command.View) (all []Owned, err error) {
+	setting, _, err := v.Setting(command.SettingMirrors)
+	if err != nil {
+		return nil, err
+	}
+	mirrors, err := command.DecodeMirrors(setting)
+	for _, m := range mirrors {
+		cursor, err := v.MirrorCursor(m.ID)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, Owned{m, cursor})
+	}
+	return all, err
+}
+
+// CheckLevel refuses what a member of the cluster could not apply.
+func CheckLevel(v command.View) error {
+	members, err := v.Members()
+	for _, m := range members {
+		if m.Level < command.LevelMirrors {
+			return command.ErrCommandLevel.With("%s knows no jobs and mirrors: its version is %s", m.Name, m.Version)
+		}
+	}
+	return err
+}

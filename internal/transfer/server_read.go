@@ -1,0 +1,208 @@
+package transfer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+const (
+	// longestWait bounds the wait for a change, and so how long a node that stops waits for the request.
+	longestWait = 2 * time.Second
+	// searchRevisions is how many revisions one call looks through for changes of its scope.
+	searchRevisions = 1 << 14
+)
+
+// viewAt calls fn with a state that has a position in its past: command.ErrCompacted when no state ever will. A position
+// without a lineage is taken on trust.
+func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, fn func(command.View) error) error {
+	err := c.view(ctx, o, func(v command.View) error {
+		if at.Revision > v.Revision() {
+			return command.ErrCompacted.With("revision %d was never given by this cluster, which is at %d", at.Revision, v.Revision())
+		}
+		if len(at.Lineage) > 0 {
+			if lineage, err := v.LineageAt(at.Revision); err != nil {
+				return err
+			} else if !bytes.Equal(blinded(lineage), at.Lineage) && !bytes.Equal(lineage[:], at.Lineage) {
+				return command.ErrCompacted.With("revision %d is of another past: the cluster was put back to a backup", at.Revision)
+			}
+		}
+		return fn(v)
+	})
+	if errors.Is(err, command.ErrCompacted) && o == ownCopy { // which may just be behind
+		return c.viewAt(ctx, newest, at, fn)
+	}
+	return err
+}
+
+// sealed is a position with its lineage.
+func sealed(v command.View, at command.Position) (Position, error) {
+	lineage, err := v.LineageAt(at.Revision)
+	if err != nil {
+		return Position{}, err
+	}
+	members, err := v.Members()
+	if slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
+		return Position{at, lineage[:]}, err // an older member would take a blinded lineage for another history
+	}
+	return Position{at, blinded(lineage)}, err
+}
+
+// blinded returns a hash that identifies a lineage to clients. The lineage itself covers keys outside of a client's scope,
+// and two consecutive ones would confirm a guessed value. The next lineage cannot be computed from a blinded one.
+func blinded(lineage command.Lineage) []byte {
+	sum := sha256.Sum256(append([]byte("holdfast transfer position\x00"), lineage[:]...))
+	return sum[:len(lineage)]
+}
+
+func (c *call) position(ctx context.Context, look Look) (at Position, err error) {
+	o := newest
+	if look.Stale {
+		o = ownCopy
+	}
+	err = c.viewAt(ctx, o, EndOf(look.Revision), func(v command.View) (err error) {
+		at, err = sealed(v, command.EndOf(cmp.Or(look.Revision, v.Revision())))
+		return err
+	})
+	return at, err
+}
+
+func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err error) {
+	// Whatever has to be waited for is waited for before a slot is taken.
+	o := ownCopy
+	if at.Revision == 0 {
+		o = newest
+	}
+	if err := c.viewAt(ctx, o, at, func(command.View) error { return nil }); err != nil {
+		return page, err
+	}
+	select {
+	case c.Slots <- struct{}{}:
+		defer func() { <-c.Slots }()
+	case <-ctx.Done():
+		return page, ctx.Err()
+	}
+	err = c.viewAt(ctx, ownCopy, at, func(v command.View) (err error) {
+		page, err = q.answer(&viewTable{view: v, scope: c.scope, revision: cmp.Or(at.Revision, v.Revision())})
+		return err
+	})
+	return page, err
+}
+
+func (c *call) changes(ctx context.Context, q *ChangeQuery) (found Changes, err error) {
+	changed, stop := c.Node.Watch(command.Target{Kind: command.TargetPrefix, Key: c.scope.Prefix})
+	defer stop()
+	gather := func(v command.View) (err error) {
+		found, err = (&viewTable{view: v, scope: c.scope}).changes(q)
+		return err
+	}
+	// Only the leader can say that there is nothing new.
+	if err := c.viewAt(ctx, newest, q.After, gather); err != nil || found.Count > 0 || found.More || q.Wait <= 0 {
+		return found, err
+	}
+	select {
+	case <-changed:
+		err = c.viewAt(ctx, ownCopy, q.After, gather)
+	case <-time.After(min(q.Wait, longestWait)):
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	return found, err
+}
+
+// viewTable is a scope of a node's state at a revision.
+type viewTable struct {
+	view     command.View
+	scope    command.Scope
+	revision uint64
+
+	// The author that was decoded last, and its time.
+	author  []byte
+	written time.Time
+}
+
+func (t *viewTable) item(ch *command.Change) Item {
+	rec := &ch.Record
+	it := Item{
+		Key: rec.Key[len(t.scope.Prefix):], Value: rec.Value, Size: uint64(len(rec.Value)), Flags: rec.Flags,
+		Revision: ch.At.Revision, Deleted: ch.Deleted, Held: rec.Session != "",
+	}
+	if !bytes.Equal(ch.Author, t.author) {
+		t.author, t.written = ch.Author, cmp.Or(command.DecodeAuthor(ch.Author), &command.Author{}).Written
+	}
+	if written := cmp.Or(t.written, ch.Wall); !written.IsZero() {
+		it.Written = written.UnixNano()
+	}
+	return it
+}
+
+// scan jumps over what the scope leaves out, which may be most of the store.
+func (t *viewTable) scan(from string, fn func(*Item) bool) error {
+	var (
+		after string
+		it    Item
+	)
+	if from != "" {
+		after = t.scope.Prefix + strings.TrimSuffix(from, "\x00")
+	}
+	for jumped := true; jumped; {
+		jumped = false
+		if err := t.view.ScanChangesAt(t.scope.Prefix, after, t.revision, func(ch command.Change) bool {
+			it = t.item(&ch)
+			for _, except := range t.scope.Except {
+				if strings.HasPrefix(it.Key, except) {
+					after, jumped = max(t.scope.Prefix+except+"\xff", ch.Record.Key), true
+					return false
+				}
+			}
+			return fn(&it)
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *viewTable) get(key string) (Item, error) {
+	it, full := Item{Key: key, Deleted: true}, t.scope.Prefix+key
+	if full == "" || full[0] == 0 || t.scope.Excepts(key) { // a zero byte begins the cluster's own records
+		return it, nil
+	}
+	err := t.view.ScanChangesAt(full, "", t.revision, func(ch command.Change) bool {
+		if ch.Record.Key == full {
+			it = t.item(&ch)
+		}
+		return false
+	})
+	return it, err
+}
+
+func (t *viewTable) changes(q *ChangeQuery) (c Changes, err error) {
+	v := t.view
+	last := min(v.Reach(q.After.Revision, searchRevisions), v.Revision())
+	if err := v.ChangesAfter(t.scope.Prefix, q.After.Position, last, func(ch command.Change) bool {
+		if !t.scope.Contains(ch.Record.Key) {
+			return true
+		}
+		it := t.item(&ch)
+		if !q.CountOnly {
+			it.Key, it.Value = strings.Clone(it.Key), command.AppendLarge(nil, it.Value)
+		}
+		c.First = cmp.Or(c.First, ch.Wall)
+		return c.Add(q, ch.At, it)
+	}); err != nil {
+		return c, err
+	}
+	if !c.More {
+		c.Reached, c.More = EndOf(last), last < v.Revision()
+	}
+	c.Reached, err = sealed(v, c.Reached.Position)
+	return c, err
+}

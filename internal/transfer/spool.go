@@ -1,0 +1,215 @@
+package transfer
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/store/disk"
+)
+
+// spoolBatch is about how many bytes of its index a spool gathers in memory.
+const spoolBatch = 16 << 20
+
+// A spool may share its disk with a node. It checks the free space every spoolCheckEvery bytes, and
+// fails when less is left than its own size or spoolKeepsFree, whichever is smaller.
+const (
+	spoolCheckEvery = 16 << 20
+	spoolKeepsFree  = 1 << 30
+)
+
+var spoolBucket = []byte("keys")
+
+// Spool puts items in order on disk, for sources that cannot be asked for a range: files, and other systems. Items lie in
+// one file as they came, and bbolt has the place of each key's last one. Neither file has a name, so they go with the
+// process. Once it is filled, a spool is a Store that cannot be written.
+type Spool struct {
+	// NoFlags is as in Info.
+	NoFlags bool
+
+	data    *os.File
+	out     *bufio.Writer
+	size    uint64
+	index   *bbolt.DB
+	pending []place
+	held    int // bytes in pending
+
+	free    func() (uint64, error) // returns the free bytes of the disk
+	checked uint64                 // the size at the last call of free
+}
+
+// place is where a key's item lies; of a deleted key size is 0.
+type place struct {
+	key          string
+	offset, size uint64
+}
+
+// TempFile creates a file without a name in dir, or if that is empty in the system's directory for such.
+func TempFile(dir string) (*os.File, error) {
+	f, err := os.CreateTemp(dir, ".move-*")
+	if err == nil {
+		_ = os.Remove(f.Name()) // at worst it stays
+	}
+	return f, err
+}
+
+// NewSpool makes a spool in a directory, and has fill add its items. Of several for one key the last counts.
+func NewSpool(dir string, fill func(add func(Item) error) error) (*Spool, error) {
+	data, err := TempFile(dir)
+	if err != nil {
+		return nil, err
+	}
+	s := &Spool{data: data, out: bufio.NewWriterSize(data, 64<<10)}
+	s.free = func() (uint64, error) { return disk.Free(filepath.Dir(data.Name())) }
+	if s.index, err = bbolt.Open("", 0o600, &bbolt.Options{
+		NoSync: true, NoGrowSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
+		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return TempFile(dir) },
+	}); err != nil {
+		_ = data.Close()
+		return nil, err
+	}
+	if err = fill(s.add); err == nil {
+		err = s.flush()
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	s.pending = nil
+	return s, nil
+}
+
+// Close gives the space back.
+func (s *Spool) Close() {
+	_ = s.index.Close()
+	_ = s.data.Close()
+}
+
+// indexKey is never empty, which bbolt would refuse.
+func indexKey(key string) []byte { return []byte("/" + key) }
+
+func (s *Spool) add(it Item) error {
+	if len(it.Key) >= bbolt.MaxKeySize {
+		return command.ErrInvalidJob.With("the key that begins %q has %d bytes: leave it out with --except", it.Key[:100], len(it.Key))
+	}
+	p := place{key: strings.Clone(it.Key), offset: s.size}
+	if !it.Deleted {
+		it.Size = uint64(len(it.Value))
+		n, err := s.out.Write(appendItem(s.out.AvailableBuffer(), &it, &Item{}))
+		if err != nil {
+			return err
+		}
+		p.size, s.size = uint64(n), s.size+uint64(n)
+		if err := s.checkSpace(); err != nil {
+			return err
+		}
+	}
+	if s.pending, s.held = append(s.pending, p), s.held+len(p.key)+128; s.held >= spoolBatch {
+		return s.flush()
+	}
+	return nil
+}
+
+func (s *Spool) checkSpace() error {
+	if s.size-s.checked < spoolCheckEvery {
+		return nil
+	}
+	s.checked = s.size
+	if free, err := s.free(); err == nil && free < min(s.size, spoolKeepsFree) {
+		return command.ErrInvalidJob.With("the temporary copy of the source has reached %d MiB, and only %d MiB are free in %s: free some space, or use a longer prefix",
+			s.size>>20, free>>20, filepath.Dir(s.data.Name()))
+	}
+	return nil
+}
+
+func (s *Spool) flush() error {
+	if err := s.out.Flush(); err != nil {
+		return err
+	}
+	pending := s.pending
+	s.pending, s.held = pending[:0], 0
+	slices.SortStableFunc(pending, func(a, b place) int { return strings.Compare(a.key, b.key) })
+	return s.index.Update(func(tx *bbolt.Tx) error {
+		keys, err := tx.CreateBucketIfNotExists(spoolBucket)
+		for i := 0; i < len(pending) && err == nil; i++ {
+			if p := &pending[i]; p.size == 0 {
+				err = keys.Delete(indexKey(p.key))
+			} else {
+				err = keys.Put(indexKey(p.key), binary.AppendUvarint(binary.AppendUvarint(nil, p.offset), p.size))
+			}
+		}
+		return err
+	})
+}
+
+func (s *Spool) scan(from string, fn func(*Item) bool) error {
+	return s.index.View(func(tx *bbolt.Tx) error {
+		var (
+			buffer []byte
+			it     Item
+		)
+		c := tx.Bucket(spoolBucket).Cursor()
+		for k, v := c.Seek(indexKey(from)); k != nil; k, v = c.Next() {
+			f := command.Fields{Left: v}
+			offset, size := int64(f.Uvarint()), int(f.Uvarint())
+			buffer = slices.Grow(buffer[:0], size)[:size]
+			if _, err := s.data.ReadAt(buffer, offset); err != nil {
+				return err
+			}
+			f.Left = buffer
+			if it = takeItem(&f, &Item{}); f.Failed() || !fn(&it) {
+				return f.Err()
+			}
+		}
+		return nil
+	})
+}
+
+func (s *Spool) get(key string) (Item, error) {
+	found := Item{Key: key, Deleted: true}
+	err := s.scan(key, func(it *Item) bool {
+		if it.Key == key {
+			found = *it
+		}
+		return false
+	})
+	return found, err
+}
+
+func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
+	if err := ctx.Err(); err != nil {
+		return Page{}, err
+	}
+	return q.answer(s)
+}
+
+// As returns the spool as another store's state at a position. Closing the snapshot closes the spool. relist reads the
+// store's keys a second time; it is called before a key is deleted elsewhere because the spool lacks it.
+func (s *Spool) As(at Position, relist Relist) *Snapshot {
+	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist}
+}
+
+// Info implements Store.
+func (s *Spool) Info(context.Context) (Info, error) { return Info{NoFlags: s.NoFlags}, nil }
+
+// Snapshot implements Store.
+func (s *Spool) Snapshot(context.Context, Look) (*Snapshot, error) {
+	return &Snapshot{read: s.read}, nil
+}
+
+// Changes implements Store.
+func (s *Spool) Changes(context.Context, ChangeQuery) (Changes, error) {
+	return Changes{}, ErrNoHistory
+}
+
+// Apply implements Store.
+func (s *Spool) Apply(context.Context, Batch) (Applied, error) {
+	return Applied{}, command.ErrInvalidJob.With("a file cannot be written to")
+}

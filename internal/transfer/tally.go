@@ -1,0 +1,113 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Tally counts what a task does. Its methods may be called concurrently.
+type Tally struct {
+	// Each, when set, gets every result, one at a time.
+	Each func(command.KeyResult)
+
+	mu     sync.Mutex
+	counts command.JobCounts
+}
+
+// Counts are those so far.
+func (t *Tally) Counts() command.JobCounts {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.counts
+}
+
+// Wire counts bytes that went over a connection.
+func (t *Tally) Wire(bytes int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.counts.WireBytes += uint64(bytes)
+}
+
+func (t *Tally) equal(keys uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.counts.Equal += keys
+}
+
+// anew forgets what another comparison of the same keys will find again.
+func (t *Tally) anew() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := &t.counts
+	c.Equal, c.Different, c.Conflicts, c.Refused, c.Missing = 0, 0, 0, 0, 0
+}
+
+func (t *Tally) add(r command.KeyResult, bytes uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch c := &t.counts; r.Outcome {
+	case command.OutcomeSent:
+		c.Sent, c.Bytes = c.Sent+1, c.Bytes+bytes
+	case command.OutcomeDeleted:
+		c.Deleted++
+	case command.OutcomeMoved:
+		c.Moved++
+	case command.OutcomeDifferent:
+		c.Different++
+	case command.OutcomeConflict:
+		c.Conflicts++
+	case command.OutcomeRefused:
+		c.Refused++
+	case command.OutcomeMissing:
+		c.Missing++
+	}
+	if t.Each != nil {
+		t.Each(r)
+	}
+}
+
+// recipient is a store that a task writes to, as its results name it.
+type recipient struct {
+	Store
+	index   int  // among the targets
+	source  bool // it is the source of a move
+	noFlags bool
+	tally   *Tally
+}
+
+// write applies a batch, and counts what came of each item.
+func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
+	applied, err := to.Apply(ctx, b)
+	if err != nil {
+		return applied, err
+	}
+	reasons := map[int]string{}
+	for _, r := range applied.Rejected {
+		reasons[r.Index] = r.Reason
+	}
+	for i := range b.Items {
+		it := &b.Items[i]
+		r := command.KeyResult{Key: it.Key, Target: to.index, Outcome: command.OutcomeSent}
+		switch reason, rejected := reasons[i]; {
+		case reason != "":
+			r.Outcome, r.Detail = command.OutcomeRefused, reason
+		case rejected && to.source:
+			r.Outcome, r.Detail = command.OutcomeConflict, "changed at the source meanwhile, and stays there"
+		case rejected:
+			r.Outcome, r.Detail = command.OutcomeConflict, "changed at the target meanwhile"
+		case to.source:
+			r.Outcome = command.OutcomeMoved
+		case it.Deleted:
+			r.Outcome = command.OutcomeDeleted
+		case it.Flags != 0 && to.noFlags:
+			r.Detail = fmt.Sprintf("without its flags, %d", it.Flags)
+		case it.Held:
+			r.Detail = "without its session or lease"
+		}
+		to.tally.add(r, it.bytes())
+	}
+	return applied, nil
+}

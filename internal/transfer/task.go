@@ -1,0 +1,225 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Task is a job with its stores.
+type Task struct {
+	Spec  command.JobSpec
+	From  Store
+	To    []Store
+	Tally *Tally
+	Known Identities
+}
+
+// UseRetry has all calls of the task's stores go through retry.
+func (t *Task) UseRetry(retry Retry) {
+	t.From = retrying{t.From, retry}
+	for i := range t.To {
+		t.To[i] = retrying{t.To[i], retry}
+	}
+}
+
+// Check asks all stores what they are, and refuses a send that would write to its own source, to a mirror, or twice
+// to the same keys.
+func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
+	if from, err = t.From.Info(ctx); err != nil {
+		return from, nil, err
+	}
+	if t.Spec.Mode == command.ModeMove && len(from.Mirrors) > 0 {
+		return from, nil, from.Mirrors[0].Refusal()
+	}
+	to = make([]Info, len(t.To))
+	for i, target := range t.To {
+		switch to[i], err = target.Info(ctx); {
+		case err != nil:
+			return from, nil, err
+		case t.Spec.Kind != command.JobSend && !t.Spec.IsPreview():
+		case to[i].overlaps(from):
+			return from, nil, command.ErrInvalidJob.With("source and target are the same cluster, and %q and %q overlap", from.Scope.Prefix, to[i].Scope.Prefix)
+		case slices.ContainsFunc(to[:i], to[i].overlaps):
+			return from, nil, command.ErrInvalidJob.With("two targets are the same cluster, and overlap at %q", to[i].Scope.Prefix)
+		case len(to[i].Mirrors) > 0:
+			return from, nil, to[i].Mirrors[0].Refusal()
+		}
+	}
+	return from, to, t.Known.check(from, to...)
+}
+
+// compareAttempts is how often a comparison starts before a compaction of the state that it reads is an error.
+const compareAttempts = 5
+
+// Compare names each key in which the source and the first target differ. Two nodes of one cluster are read at one
+// revision, unless look allows each its own. If a store compacts that revision, the comparison restarts at the newest.
+//
+// If the spec has a mode, Compare previews that send instead.
+func (t *Task) Compare(ctx context.Context, look Look) error {
+	compare := t.compareOnce
+	if t.Spec.IsPreview() {
+		compare, look = t.preview, Look{Revision: t.Spec.LastRevision}
+	}
+	for attempt := 1; ; attempt++ {
+		err := compare(ctx, look)
+		if !errors.Is(err, command.ErrCompacted) || look.Revision != 0 || attempt == compareAttempts {
+			return err
+		}
+	}
+}
+
+func (t *Task) compareOnce(ctx context.Context, look Look) error {
+	fromInfo, toInfo, err := t.Check(ctx)
+	if err != nil {
+		return err
+	}
+	from, err := t.From.Snapshot(ctx, look)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if fromInfo.Cluster == toInfo[0].Cluster && !look.Stale {
+		look.Revision = from.At.Revision
+	}
+	to, err := t.To[0].Snapshot(ctx, look)
+	if err != nil {
+		return err
+	}
+	defer to.Close()
+	t.Tally.anew()
+	d := differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[0]), tally: t.Tally, found: func(pairs []pair) error {
+		for _, p := range pairs {
+			t.Tally.add(p.result(0, command.OutcomeDifferent), 0)
+		}
+		return ctx.Err()
+	}}
+	return d.all(ctx)
+}
+
+// Send brings one state of the source to all targets. When history drops that state meanwhile it begins again with the
+// newest, unless revisions were asked for.
+func (t *Task) Send(ctx context.Context) error {
+	for {
+		err := t.sendOnce(ctx)
+		if !errors.Is(err, command.ErrCompacted) || t.Spec.FirstRevision != 0 || t.Spec.LastRevision != 0 {
+			return err
+		}
+		t.Tally.anew()
+	}
+}
+
+func (t *Task) sendOnce(ctx context.Context) error {
+	fromInfo, toInfo, err := t.Check(ctx)
+	if err != nil {
+		return err
+	}
+	from, err := t.From.Snapshot(ctx, Look{Revision: t.Spec.LastRevision})
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if first := t.Spec.FirstRevision; first > from.At.Revision+1 {
+		return command.ErrInvalidJob.With("revision %d was never given by the source, which is at %d", first, from.At.Revision)
+	}
+	mode := t.effectiveMode()
+	if mode == command.ModeMove { // secure needs the targets' revisions as they are now
+		if _, toInfo, err = t.Check(ctx); err != nil {
+			return err
+		}
+	}
+	targets, sending := errgroup.WithContext(ctx)
+	for i, target := range t.To {
+		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, noFlags: toInfo[i].NoFlags, tally: t.Tally}}
+		targets.Go(func() error {
+			return c.run(sending, equalityOf(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareChosen(ctx, d, i) })
+		})
+	}
+	if err := targets.Wait(); err != nil || mode != command.ModeMove {
+		return err
+	}
+	return t.deleteArrived(ctx, from, toInfo)
+}
+
+// effectiveMode returns the mode in which differences are settled. An overwrite of a range of revisions includes the
+// deletes in that range.
+func (t *Task) effectiveMode() command.SendMode {
+	if t.Spec.Mode == command.ModeOverwrite && t.Spec.FirstRevision != 0 {
+		return command.ModeRepair
+	}
+	return t.Spec.Mode
+}
+
+// compareChosen compares the keys that the job is about with one target.
+func (t *Task) compareChosen(ctx context.Context, d *differ, target int) error {
+	if len(t.Spec.Keys) == 0 && t.Spec.FirstRevision == 0 {
+		return d.all(ctx)
+	}
+	return t.chosen(ctx, d.from, func(items []Item) error {
+		pairs, err := pairUp(ctx, items, d.to)
+		if err != nil {
+			return err
+		}
+		var existing []pair
+		for i, p := range pairs {
+			switch listed := len(t.Spec.Keys) > 0; {
+			case listed && p.from == nil && (p.to == nil || t.Spec.Mode != command.ModeRepair):
+				t.Tally.add(command.KeyResult{Key: items[i].Key, Target: target, Outcome: command.OutcomeMissing}, 0)
+			case p.from != nil || p.to != nil:
+				existing = append(existing, p)
+			}
+		}
+		return d.judge(existing)
+	})
+}
+
+// chosen gives fn the source's items that the job is about, with hashes.
+func (t *Task) chosen(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
+	switch {
+	case len(t.Spec.Keys) > 0:
+		return from.lookUp(ctx, slices.Compact(slices.Sorted(slices.Values(t.Spec.Keys))), false, fn)
+	case t.Spec.FirstRevision != 0:
+		return t.changed(ctx, from, fn)
+	}
+	for l := (listing{s: from}); !l.ended; l.items = nil {
+		if err := l.fill(ctx); err != nil {
+			return err
+		}
+		if err := fn(l.items); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changed gives fn the items of a snapshot that changed from FirstRevision on. A key comes when history reaches its
+// last change, so none has to be remembered.
+func (t *Task) changed(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
+	for at := EndOf(t.Spec.FirstRevision - 1); at.Before(from.At.Position); {
+		changes, err := t.From.Changes(ctx, ChangeQuery{After: at})
+		if err != nil {
+			return err
+		}
+		last := map[string]*Item{}
+		for i := range changes.Items {
+			if it := &changes.Items[i]; it.Revision <= from.At.Revision {
+				last[it.Key] = it
+			}
+		}
+		if err := from.lookUp(ctx, slices.Sorted(maps.Keys(last)), false, func(items []Item) error {
+			return fn(slices.DeleteFunc(items, func(it Item) bool {
+				change := last[it.Key]
+				return change == nil || change.Deleted != it.Deleted || !it.Deleted && change.Revision != it.Revision
+			}))
+		}); err != nil || !changes.More {
+			return err
+		}
+		at = changes.Reached
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// deleteArrived ends a move. It reads each key back from all targets, and deletes it at the source if they have it and
+// the source's has not changed since. toInfo was read after from was chosen.
+func (t *Task) deleteArrived(ctx context.Context, from *Snapshot, toInfo []Info) error {
+	var targets []*Snapshot
+	for _, target := range t.To {
+		s, err := target.Snapshot(ctx, Look{Live: true})
+		if err != nil {
+			return err
+		}
+		defer s.Close()
+		targets = append(targets, s)
+	}
+	c := copier{to: recipient{Store: t.From, source: true, tally: t.Tally}}
+	return c.batching(ctx, func(ctx context.Context) error {
+		return t.chosen(ctx, from, func(items []Item) error {
+			items, err := t.arrived(ctx, items, targets, toInfo)
+			for i := range items {
+				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])
+			}
+			return err
+		})
+	})
+}
+
+// arrived returns those of the source's items that are safe at all targets, and that nobody holds.
+func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot, toInfo []Info) ([]Item, error) {
+	for i, target := range targets {
+		pairs, err := pairUp(ctx, items, target)
+		if err != nil {
+			return nil, err
+		}
+		var copies []pair
+		for _, p := range pairs {
+			switch {
+			case p.from == nil || !p.same(toInfo[i].NoFlags):
+			case !p.same(false):
+				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "its flags would be lost, so it stays at the source"}, 0)
+			case p.from.Held:
+				t.Tally.add(command.KeyResult{Key: p.key(), Target: i, Outcome: command.OutcomeConflict, Detail: "locked at the source, and stays there"}, 0)
+			default:
+				copies = append(copies, p)
+			}
+		}
+		if items, err = t.secure(ctx, i, toInfo[i].Revision, copies); err != nil {
+			return nil, err
+		}
+	}
+	return items, nil
+}
+
+// secure returns the source's items of those pairs whose copy at a target is younger than the state that is moved. It
+// touches the copies that are not: those up to the revision old.
+//
+// A move deletes a key only at the revision that it has read. So one that deletes such a copy has chosen its state
+// after this one, and moves in a circle cannot all rely on each other.
+func (t *Task) secure(ctx context.Context, target int, old uint64, pairs []pair) (safe []Item, err error) {
+	for len(pairs) > 0 {
+		some := firstBatch(pairs)
+		pairs = pairs[len(some):]
+		b, applied, unsafe := Batch{Touch: true}, Applied{}, map[string]bool{}
+		for _, p := range some {
+			if p.to.Revision <= old {
+				b.Items = append(b.Items, Item{Key: p.to.Key, Revision: p.to.Revision, Written: p.to.Written})
+			}
+		}
+		if len(b.Items) > 0 && old != 0 {
+			if applied, err = t.To[target].Apply(ctx, b); err != nil {
+				return nil, err
+			}
+		}
+		for _, r := range applied.Rejected {
+			if r.Index < 0 || r.Index >= len(b.Items) {
+				return nil, errBadPage
+			}
+			key, outcome := b.Items[r.Index].Key, command.OutcomeConflict
+			if unsafe[key] = true; r.Reason != "" {
+				outcome = command.OutcomeRefused
+			}
+			t.Tally.add(command.KeyResult{Key: key, Target: target, Outcome: outcome, Detail: cmp.Or(r.Reason, lostAtTarget)}, 0)
+		}
+		for _, p := range some {
+			if !unsafe[p.key()] {
+				safe = append(safe, *p.from)
+			}
+		}
+	}
+	return safe, nil
+}
+
+// firstBatch is as many pairs as one batch may touch. No value travels, but the target writes each anew.
+func firstBatch(pairs []pair) []pair {
+	n := 0
+	for bytes := uint64(0); n < min(len(pairs), batchItems) && bytes < batchBytes; n++ {
+		bytes += pairs[n].to.bytes()
+	}
+	return pairs[:n]
+}
+
+const lostAtTarget = "deleted at the target meanwhile, and stays at the source"

@@ -1,0 +1,49 @@
+package transfer
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A whole move back comes before each request of a move in turn.
+func TestMovesInBothDirectionsLeaveACopy(t *testing.T) {
+	spec := command.JobSpec{Mode: command.ModeMove}
+	a, b := newNode(t, "a"), newNode(t, "b")
+	for turn, requests := 1, 1; turn <= requests; turn++ {
+		b.do(&command.Delete{Key: "one"})
+		a.put("both=1 one=1")
+		b.put("both=1")
+		requests = 0
+		a.before = func(*Request) {
+			if requests++; requests == turn {
+				send(t, spec, b.under(""), a.under(""))
+			}
+		}
+		b.before = a.before
+		send(t, spec, a.under(""), b.under(""))
+		for _, key := range []string{"both", "one"} {
+			if a.all("")[key] != "1" && b.all("")[key] != "1" {
+				t.Errorf("a move back before request %d has lost %s", turn, key)
+			}
+		}
+	}
+}
+
+func TestASendWritesOnlyToTheStoresThatWereMeant(t *testing.T) {
+	a, b := newNode(t, "a"), newNode(t, "b")
+	b.put("x/y/k=1")
+	for name, task := range map[string]Task{
+		"nested targets": {To: []Store{b.under("x/"), b.under("x/y/")}},
+		"another source": {To: []Store{b.under("x/")}, Known: Identities{{"c", ""}, {"b", "x/"}}},
+		"another target": {To: []Store{b.under("x/")}, Known: Identities{{"a", ""}, {"c", "x/"}}},
+		"another root":   {To: []Store{b.under("x/")}, Known: Identities{{"a", ""}, {"b", "team/x/"}}},
+	} {
+		task.Spec, task.From, task.Tally = command.JobSpec{Kind: command.JobSend, Mode: command.ModeRepair}, a.under(""), &Tally{}
+		if err := task.Send(t.Context()); !errors.Is(err, command.ErrInvalidJob) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	b.want("x/y/k=1")
+}

@@ -1,0 +1,100 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// WouldMove is the detail of a previewed change that is made at the source, not at a target.
+const WouldMove = "would be deleted at the source"
+
+// preview reports each change that Send would make now, and writes nothing.
+func (t *Task) preview(ctx context.Context, look Look) error {
+	fromInfo, toInfo, err := t.Check(ctx)
+	if err != nil {
+		return err
+	}
+	from, err := t.From.Snapshot(ctx, look)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	t.Tally.anew()
+	targets := make([]*differ, len(t.To))
+	for i, target := range t.To {
+		to, err := target.Snapshot(ctx, Look{Live: true})
+		if err != nil {
+			return err
+		}
+		defer to.Close()
+		deletions := &deletionCheck{source: from}
+		defer deletions.close()
+		targets[i] = &differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[i]), tally: t.Tally, found: func(pairs []pair) error {
+			return t.previewPairs(ctx, i, pairs, deletions)
+		}}
+		if err := t.compareChosen(ctx, targets[i], i); err != nil {
+			return err
+		}
+	}
+	if t.Spec.Mode != command.ModeMove {
+		return nil
+	}
+	return t.chosen(ctx, from, func(items []Item) error { return t.previewMoved(ctx, items, targets) })
+}
+
+// previewPairs reports what copier.settle would do about some differences. Like settle, it confirms deletes first.
+func (t *Task) previewPairs(ctx context.Context, target int, pairs []pair, deletions *deletionCheck) error {
+	var absent []pair
+	for _, p := range pairs {
+		if p.from != nil {
+			t.previewPair(target, p)
+		} else if t.effectiveMode() == command.ModeRepair {
+			absent = append(absent, p)
+		}
+	}
+	deletable, err := deletions.filter(ctx, absent, target, t.Tally)
+	for _, p := range deletable {
+		t.previewPair(target, p)
+	}
+	return cmp.Or(err, ctx.Err())
+}
+
+// previewPair reports the change that settles a difference.
+func (t *Task) previewPair(target int, p pair) {
+	r := p.result(target, command.OutcomeDifferent)
+	switch mode := t.effectiveMode(); {
+	case p.from == nil:
+		r.Detail = "would be deleted at the target"
+	case p.to == nil:
+		r.Detail = "would be created"
+	case mode == command.ModeKeep || mode == command.ModeMove:
+		r.Outcome = command.OutcomeConflict
+	default:
+		r.Detail = "would be overwritten"
+	}
+	t.Tally.add(r, 0)
+}
+
+// previewMoved reports the source's items that a move would delete: those that are not locked, and that every target
+// has or would get.
+func (t *Task) previewMoved(ctx context.Context, items []Item, targets []*differ) error {
+	for _, d := range targets {
+		pairs, err := pairUp(ctx, items, d.to)
+		if err != nil {
+			return err
+		}
+		items = nil
+		for _, p := range slices.DeleteFunc(pairs, d.skips) {
+			if p.from != nil && !p.from.Held && (p.to == nil || p.same(false)) {
+				items = append(items, *p.from)
+			}
+		}
+	}
+	for i := range items {
+		t.Tally.add(command.KeyResult{Key: items[i].Key, Outcome: command.OutcomeDifferent, Detail: WouldMove}, 0)
+	}
+	return nil
+}

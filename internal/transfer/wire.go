@@ -1,0 +1,133 @@
+package transfer
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// A request or reply is one line of JSON, followed by its items. An item is
+//
+//	bits (1) | key | flags | revision | written | size | value, or its hash (16)
+//
+// with numbers as uvarints and the key behind its length. Revision and written are varints of the difference to the item
+// before: neighbours are often of one write.
+const (
+	bitDeleted = 1 << iota
+	bitHeld
+	bitHashed
+)
+
+const (
+	// Path is where a node takes requests, by POST, and ContentType what they and replies are.
+	Path        = "/v1/transfer"
+	ContentType = "application/vnd.holdfast.transfer"
+	// MaxRequest bounds a request in bytes, beside one value.
+	MaxRequest = 8 << 20
+
+	maxItems = oversize * changesItems
+)
+
+// Request is one call of a Store. With none of the calls set it asks for Info.
+type Request struct {
+	command.Scope
+	// Cluster, unless empty, is the one that the caller has spoken to so far.
+	Cluster string `json:",omitempty"`
+	// Stale lets the node answer for Info from its own copy.
+	Stale bool `json:",omitempty"`
+
+	Snapshot *Look `json:",omitempty"`
+	// Query reads the state at At, or without that the newest.
+	Query   *Query          `json:",omitempty"`
+	At      Position        `json:",omitzero"`
+	Changes *ChangeQuery    `json:",omitempty"`
+	Apply   *Batch          `json:",omitempty"`
+	Own     *command.Mirror `json:",omitempty"`
+	Release string          `json:",omitempty"`
+
+	Items []Item `json:"-"`
+}
+
+// Reply answers a Request.
+type Reply struct {
+	Info    Info     `json:",omitzero"`
+	At      Position `json:",omitzero"`
+	Page    Page     `json:",omitzero"`
+	Changes Changes  `json:",omitzero"`
+	Applied Applied  `json:",omitzero"`
+	// Fenced: the cursor of the batch's mirror is not the expected one.
+	Fenced bool `json:",omitempty"`
+
+	Items []Item `json:"-"`
+}
+
+// Encode makes a message of a request or reply and its items.
+func Encode(head any, items []Item) []byte {
+	line, err := json.Marshal(head)
+	if err != nil {
+		panic(err) // plain structs always marshal
+	}
+	size := len(line) + 1
+	for i := range items {
+		size += len(items[i].Key) + len(items[i].Value) + 32
+	}
+	b, prev := append(append(make([]byte, 0, size), line...), '\n'), &Item{}
+	for i := range items {
+		b, prev = appendItem(b, &items[i], prev), &items[i]
+	}
+	return b
+}
+
+// Decode is the inverse of Encode. Values share memory with b.
+func Decode(b []byte, head any) (items []Item, err error) {
+	line, rest, _ := bytes.Cut(b, []byte{'\n'})
+	if err := json.Unmarshal(line, head); err != nil {
+		return nil, err
+	}
+	f, it := command.Fields{Left: rest}, Item{}
+	for len(f.Left) > 0 {
+		if len(items) == maxItems {
+			return nil, fmt.Errorf("more than %d items", maxItems)
+		}
+		it = takeItem(&f, &it)
+		items = append(items, it)
+	}
+	return items, f.Err()
+}
+
+func appendItem(b []byte, it, prev *Item) []byte {
+	bits, value := byte(0), it.Value
+	if it.Deleted {
+		bits |= bitDeleted
+	}
+	if it.Held {
+		bits |= bitHeld
+	}
+	if !it.loaded() {
+		bits, value = bits|bitHashed, it.Sum[:]
+	}
+	b = append(binary.AppendUvarint(append(b, bits), uint64(len(it.Key))), it.Key...)
+	b = binary.AppendUvarint(b, it.Flags)
+	b = binary.AppendVarint(b, int64(it.Revision-prev.Revision))
+	b = binary.AppendVarint(b, it.Written-prev.Written)
+	return command.AppendLarge(binary.AppendUvarint(b, it.Size), value)
+}
+
+func takeItem(f *command.Fields, prev *Item) Item {
+	bits := f.Byte()
+	it := Item{
+		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),
+		Revision: prev.Revision + uint64(f.Varint()), Written: prev.Written + f.Varint(),
+	}
+	if bits&bitHashed == 0 {
+		it.Value = f.Bytes()
+		it.Size = uint64(len(it.Value))
+	} else {
+		it.Size = f.Uvarint()
+		copy(it.Sum[:], f.Take(len(it.Sum)))
+	}
+	return it
+}
