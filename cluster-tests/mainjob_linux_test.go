@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // The Debian package index goes through the learner w1, while one leader after the other gets a
@@ -21,7 +21,7 @@ func TestImport_ContinuesUnderGreyFaults(t *testing.T) {
 	}
 	c := startCluster(t, threeSites, inLab(l))
 	east := l.lines[0]
-	east.set(fault.Line{Delay: command.MaxRoundTrip / 2})
+	east.set(fault.Line{Delay: peerproto.MaxRoundTrip / 2})
 
 	job := startImport(t, c, records, file, "w1")
 	job.await(0.05)

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A log entry is
@@ -82,11 +84,11 @@ func Append(entry []byte, c Command) []byte {
 	entry = append(entry, byte(c.Kind()))
 	body := c.append(nil)
 	entry = binary.AppendUvarint(entry, uint64(len(body)))
-	return AppendLarge(entry, body)
+	return bytesutil.AppendLarge(entry, body)
 }
 
 // AppendEncoded adds a command that is encoded already.
-func AppendEncoded(entry, encoded []byte) []byte { return AppendLarge(entry, encoded) }
+func AppendEncoded(entry, encoded []byte) []byte { return bytesutil.AppendLarge(entry, encoded) }
 
 // DecodeEntry is the inverse of NewEntry and Append. Values and keys share
 // memory with b.
@@ -361,7 +363,7 @@ func appendBool(b []byte, v bool) []byte {
 
 func appendBytes[T string | []byte](b []byte, v T) []byte {
 	b = binary.AppendUvarint(b, uint64(len(v)))
-	return AppendLarge(b, v)
+	return bytesutil.AppendLarge(b, v)
 }
 
 func appendJSON(b []byte, v any) []byte {
@@ -373,9 +375,9 @@ func appendJSON(b []byte, v any) []byte {
 }
 
 // reader is Fields with what only commands have.
-type reader struct{ Fields }
+type reader struct{ bytesutil.Fields }
 
-func fieldsOf(b []byte) reader { return reader{Fields{Left: b}} }
+func fieldsOf(b []byte) reader { return reader{bytesutil.Fields{Left: b}} }
 
 func (r *reader) string() string { return string(r.Bytes()) }
 

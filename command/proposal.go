@@ -1,6 +1,10 @@
 package command
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+)
 
 // A Proposal is a command on its way to the log.
 type Proposal struct {
@@ -39,7 +43,7 @@ func AppendProposal(entry []byte, p *Proposal) []byte {
 		copy(b, head)
 		return b
 	}
-	return AppendLarge(append(entry, head...), body)
+	return bytesutil.AppendLarge(append(entry, head...), body)
 }
 
 // DecodeProposal reads the first proposal of b and returns what follows it. Author, keys and

@@ -3,6 +3,8 @@ package command
 import (
 	"encoding/binary"
 	"errors"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // The checksum of a log entry travels with it, as an extension that Raft keeps beside the
@@ -25,7 +27,7 @@ var ErrUnsealed = errors.New("a log entry was changed since it was proposed")
 // Seal gives the extension for the data of a log entry.
 func Seal(data []byte) []byte {
 	b := append(make([]byte, 0, sealSize), sealCRC32C)
-	return binary.BigEndian.AppendUint32(b, CRC32C(0, data))
+	return binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, data))
 }
 
 // CheckSeal returns ErrUnsealed when data do not fit their seal.
@@ -33,7 +35,7 @@ func CheckSeal(data, seal []byte) error {
 	if len(seal) != sealSize || seal[0] != sealCRC32C {
 		return nil // there is none, or of another kind
 	}
-	if binary.BigEndian.Uint32(seal[1:]) != CRC32C(0, data) {
+	if binary.BigEndian.Uint32(seal[1:]) != bytesutil.CRC32C(0, data) {
 		return ErrUnsealed
 	}
 	return nil

@@ -31,18 +31,6 @@ type Hello struct {
 	MayOnlyLearn bool `json:"-"`
 }
 
-// PeerSeen is what a node remembers of a peer, to notice a disk that was
-// rolled back: a peer whose Starts or LastIndex is below this went back, and so did one
-// whose start of that number is another one than was seen.
-type PeerSeen struct {
-	Starts      uint64 `json:"starts"`
-	Incarnation string `json:"incarnation,omitempty"` // of the process at that start
-	LastIndex   uint64 `json:"last_index"`            // highest committed index the peer was seen to hold
-	// WentBack says how it was noticed that the peer's disk went back; empty: it did not.
-	// Such a disk is never let in again, however often it is started.
-	WentBack string `json:"went_back,omitempty"`
-}
-
 // Outdated is why a data directory is no longer that of a member: its node takes part again
 // only as a new one.
 type Outdated struct {
@@ -199,17 +187,6 @@ type Link struct {
 	TransferError string
 }
 
-// Replication is how far a member has come with the log of the node that leads, by its
-// answers.
-type Replication struct {
-	Term     uint64    // of the leader; 0 when the member has answered none
-	Index    uint64    // last entry it is known to hold
-	Refusals int       // answers since then that refused what was sent
-	At       time.Time // when it last came further
-	Failure  string    // why the last request since then was lost; empty if none was
-	Busy     bool      // something is on its way to it, or it is about to answer
-}
-
 // Replica is how the leader sees one learner, as /v1/replicas shows it. Counts are
 // those of the present leader since its process started.
 type Replica struct {
@@ -358,4 +335,12 @@ const SettingAutopilot = "autopilot"
 var DefaultAutopilot = Autopilot{
 	LastContactThreshold: 200 * time.Millisecond, MaxTrailingLogs: 250,
 	DeadServerTime: 10 * time.Second, VoterCleanupTime: 15 * time.Minute, LearnerCleanupTime: 72 * time.Hour,
+}
+
+// FaultyLink is a link between two nodes that does not carry full-size messages.
+type FaultyLink struct {
+	// From and To are the names of the nodes, in the direction that fails.
+	From, To string
+	// Problem describes the fault in a sentence that names both nodes.
+	Problem string
 }

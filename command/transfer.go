@@ -3,6 +3,8 @@ package command
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Transfer writes keys that come from another store.
@@ -66,7 +68,7 @@ func (c *Transfer) append(b []byte) []byte {
 		size += len(c.Writes[i].Key) + len(c.Writes[i].Value) + 3*binary.MaxVarintLen64
 	}
 	b = appendBytes(appendBytes(appendBytes(b, c.Mirror), c.Expect), c.Cursor)
-	b = binary.AppendUvarint(GrowLarge(b, size), uint64(len(c.Writes)))
+	b = binary.AppendUvarint(bytesutil.GrowLarge(b, size), uint64(len(c.Writes)))
 	for i := range c.Writes {
 		w := &c.Writes[i]
 		b = append(b, w.action())

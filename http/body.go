@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 const (
@@ -79,7 +79,7 @@ func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byt
 					return nil, err
 				}
 			}
-			buf = command.AppendLarge(make([]byte, 0, size), buf)
+			buf = bytesutil.AppendLarge(make([]byte, 0, size), buf)
 		}
 		n, err := x.r.Body.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]

@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/readreplica"
@@ -270,11 +271,11 @@ func (p peerSide) HoldsEntry(index, term uint64) bool {
 	return n != nil && !p.m.noHoldsEntry && n.HoldsEntry(index, term)
 }
 
-func (p peerSide) Condition() command.Condition {
+func (p peerSide) Condition() peerproto.Condition {
 	if n := p.m.n.Load(); n != nil {
 		return n.Condition()
 	}
-	return command.Condition{}
+	return peerproto.Condition{}
 }
 
 func (peerSide) Votes(string) bool                       { return true }
@@ -1370,7 +1371,7 @@ func TestALearnerDoesNotRefuseVotersWhoseDisksWentBack(t *testing.T) {
 		n1 := c.members["n1"]
 		id := n1.disk.Identity()
 		old := command.Hello{ID: id.ID, Name: id.Name, Incarnation: "older", Starts: 1}
-		seen := command.PeerSeen{Starts: 9, Incarnation: "x", LastIndex: 1 << 20}
+		seen := peerproto.PeerSeen{Starts: 9, Incarnation: "x", LastIndex: 1 << 20}
 		for _, m := range []*member{e1, c.members["n2"]} {
 			if err := m.logs.SetPeer(id.ID, seen); err != nil {
 				t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // Config says what a node is and how it behaves.
@@ -327,8 +328,8 @@ type Logs interface {
 	EntryBytes() uint64
 	// Bytes is about how much the entries behind an index take, up to last.
 	Bytes(after, last uint64) uint64
-	SetPeer(id string, seen command.PeerSeen) error
-	Peers() map[string]command.PeerSeen
+	SetPeer(id string, seen peerproto.PeerSeen) error
+	Peers() map[string]peerproto.PeerSeen
 }
 
 // Identity is the node's durable membership of a cluster.
@@ -381,7 +382,7 @@ type Transport interface {
 	InjectTerm(ctx context.Context, voter string, term uint64) error
 	// Watch calls tell with what is known of the life of a member's process whenever
 	// that changes, until ctx ends. It pings every beat; tell must not block.
-	Watch(ctx context.Context, id string, beat time.Duration, tell func(command.Pulse))
+	Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Pulse))
 	Disconnect(id string)
 	// Prune forgets the nodes that are not members and have been silent since the previous call.
 	Prune(isMember func(id string) bool)
@@ -393,13 +394,13 @@ type Transport interface {
 	RoundTrip(id string) time.Duration
 	// MonitorLinks sets the members whose links are probed, and LinkProbes returns the results.
 	MonitorLinks(voters, others []string, period time.Duration)
-	LinkProbes() []command.LinkProbe
+	LinkProbes() []peerproto.LinkProbe
 	// Hurry sends a learner at once what gathers for it.
 	Hurry(id string)
 	Announce(ctx context.Context, id string) error
 	// Replication tells how far a member has come with the log of this node, as the leader;
 	// AwaitReplicated returns when it holds the log of a term up to index.
-	Replication(id string) command.Replication
+	Replication(id string) peerproto.Replication
 	AwaitReplicated(ctx context.Context, id string, term, index uint64) error
 	// CloseStreams fails Raft's requests under way, and CloseStreamsTo those between this
 	// node and one member.

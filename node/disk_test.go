@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -345,7 +346,7 @@ type hangingPeers struct {
 	waits chan<- struct{} // told that it does
 }
 
-func (l hangingPeers) SetPeer(id string, seen command.PeerSeen) error {
+func (l hangingPeers) SetPeer(id string, seen peerproto.PeerSeen) error {
 	l.disk.mu.Lock()
 	gate := l.disk.gate
 	l.disk.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A node that forwards a client's request wraps it in methodOnBehalf, together with what the client has shown:
@@ -46,7 +47,7 @@ func (n *Node) callMember(ctx context.Context, id string, method uint8, req []by
 	}
 	wrapped := append(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, flags)
 	wrapped = append(binary.AppendUvarint(wrapped, uint64(len(proof.Secret))), proof.Secret...)
-	return n.parts.Transport.Call(ctx, id, methodOnBehalf, command.AppendLarge(wrapped, req))
+	return n.parts.Transport.Call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
 }
 
 // unwrapCall decodes methodOnBehalf. The context that it returns has the proof.

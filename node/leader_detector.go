@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // The voters find a dead leader themselves, far sooner than Raft's timers would:
@@ -48,7 +48,7 @@ type failureDetector struct {
 	pace            electionPace
 	leader          string // who was seen to lead the term, "" for nobody
 	leaderSince     time.Time
-	liveness        command.Pulse
+	liveness        peerproto.Pulse
 	linkFault       string                // the fault of the leader's links that speaks against it
 	leaderlessBeats int                   // beats for which Raft has known no leader
 	metLeader       bool                  // a leader was known since the process started
@@ -113,13 +113,13 @@ func (n *Node) observeTerm() (term uint64, leader string) {
 	term, known := n.raftTerm() // with mu held, so that no older one is noted after it
 	if term != v.term {
 		v.pace.next(time.Now(), n.beat())
-		v.term, v.leader, v.liveness, v.leaderlessBeats = term, "", command.Pulse{}, 0
+		v.term, v.leader, v.liveness, v.leaderlessBeats = term, "", peerproto.Pulse{}, 0
 		v.findings, v.askedAt, v.asks = nil, time.Time{}, 0
 	}
 	if known != "" {
 		v.leaderlessBeats, v.metLeader = 0, true
 		if v.leader != known {
-			v.leader, v.leaderSince, v.liveness, v.linkFault = known, time.Now(), command.Pulse{}, ""
+			v.leader, v.leaderSince, v.liveness, v.linkFault = known, time.Now(), peerproto.Pulse{}, ""
 			v.changes++
 		}
 	}
@@ -162,7 +162,7 @@ func (n *Node) watchLeader(term uint64, leader string) (stop func()) {
 	v := &n.detector
 	ctx, cancel := context.WithCancel(n.ctx)
 	n.loop(func() {
-		n.parts.Transport.Watch(ctx, leader, n.beat(), func(p command.Pulse) {
+		n.parts.Transport.Watch(ctx, leader, n.beat(), func(p peerproto.Pulse) {
 			v.mu.Lock()
 			current := v.term == term && v.leader == leader
 			if current {
@@ -402,8 +402,8 @@ func (n *Node) checkVoter(id string) error {
 }
 
 // Condition is what this node tells those who watch it.
-func (n *Node) Condition() command.Condition {
-	c := command.Condition{Term: n.raft.CurrentTerm()}
+func (n *Node) Condition() peerproto.Condition {
+	c := peerproto.Condition{Term: n.raft.CurrentTerm()}
 	c.Leads = n.raft.State() == raft.Leader // after the term: who leads it says so
 	if err := n.Unfit(); err != nil {
 		c.Unfit = cmp.Or(err.Error(), "no reason given")

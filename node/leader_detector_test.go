@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -23,10 +24,10 @@ type watchPlan struct {
 	stood *atomic.Int32 // how often it was to be
 
 	mu   sync.Mutex
-	tell func(command.Pulse) // guarded by mu; of the watch that runs
+	tell func(peerproto.Pulse) // guarded by mu; of the watch that runs
 }
 
-func (p *watchPlan) Watch(ctx context.Context, _ string, _ time.Duration, tell func(command.Pulse)) {
+func (p *watchPlan) Watch(ctx context.Context, _ string, _ time.Duration, tell func(peerproto.Pulse)) {
 	p.mu.Lock()
 	p.tell = tell
 	p.mu.Unlock()
@@ -42,7 +43,7 @@ func (p *watchPlan) InjectTimeoutNow(ctx context.Context) error {
 }
 
 // say has the watch say something, once there is one.
-func (p *watchPlan) say(t *testing.T, pulse command.Pulse) {
+func (p *watchPlan) say(t *testing.T, pulse peerproto.Pulse) {
 	t.Helper()
 	eventually(t, "the leader is watched", func() bool {
 		p.mu.Lock()
@@ -100,11 +101,11 @@ func stays(t *testing.T, m *member, term uint64, length time.Duration) {
 }
 
 // What a watch says when the leader is gone for it.
-var gone = map[string]command.Pulse{
+var gone = map[string]peerproto.Pulse{
 	"refused":  {Refused: true},
 	"replaced": {Replaced: true},
 	"silent":   {Missed: 6},
-	"unfit":    {Said: command.Condition{Unfit: "its disk hangs"}},
+	"unfit":    {Said: peerproto.Condition{Unfit: "its disk hangs"}},
 }
 
 func TestALeaderIsReplacedOnlyWhenAMajorityOfTheVotersFindsItGone(t *testing.T) {
@@ -137,14 +138,14 @@ func TestALeaderThatIsOnlySlowIsNotReplaced(t *testing.T) {
 		c, watches := plannedCluster(t, nil, nil)
 		leader := c.leader()
 		term := leader.term()
-		for _, pulse := range []command.Pulse{{Missed: 5}, {Said: command.Condition{Term: term - 1}}, {Said: command.Condition{Term: term, Leads: true}}} {
+		for _, pulse := range []peerproto.Pulse{{Missed: 5}, {Said: peerproto.Condition{Term: term - 1}}, {Said: peerproto.Condition{Term: term, Leads: true}}} {
 			for _, m := range c.followers() {
 				watches[m].say(t, pulse)
 			}
 			stays(t, leader, term, 500*time.Millisecond)
 		}
 		for _, m := range c.followers() {
-			watches[m].say(t, command.Pulse{Said: command.Condition{Term: term}})
+			watches[m].say(t, peerproto.Pulse{Said: peerproto.Condition{Term: term}})
 		}
 		eventually(t, "a leader that says it leads no longer is replaced", func() bool { return leader.term() > term })
 	})
@@ -158,7 +159,7 @@ func TestEachVoterStandsAtMostOnceInATerm(t *testing.T) {
 		leader, followers := c.leader(), c.followers()
 		term := leader.term()
 		for _, m := range followers {
-			watches[m].say(t, command.Pulse{Refused: true})
+			watches[m].say(t, peerproto.Pulse{Refused: true})
 		}
 		stood := func() (total int32) {
 			for _, m := range followers {
@@ -204,7 +205,7 @@ func TestAVoterLeavesATermToOneOtherThatItWouldVoteFor(t *testing.T) {
 		if yields(other, good) {
 			t.Error("it gave up a leader that lives for it")
 		}
-		watches[voter].say(t, command.Pulse{Refused: true})
+		watches[voter].say(t, peerproto.Pulse{Refused: true})
 		for what, change := range map[string]func(*node.LeaderView){
 			"of an earlier term":           func(f *node.LeaderView) { f.Term-- },
 			"of a later term":              func(f *node.LeaderView) { f.Term++ },
@@ -241,7 +242,7 @@ func TestAVoterThatStandsLeavesTheTermToNobody(t *testing.T) {
 		term := told.term()
 		yields := func(voter, to *member) bool {
 			t.Helper()
-			watches[voter].say(t, command.Pulse{Refused: true})
+			watches[voter].say(t, peerproto.Pulse{Refused: true})
 			answer, err := voter.ask(t, node.MethodReserveTerm, to, node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40})
 			if err != nil {
 				t.Fatal(err)
@@ -271,7 +272,7 @@ func TestALearnerTakesNoPartInFindingALeaderGone(t *testing.T) {
 		learner.waitJoined()
 		c.level()
 		term := leader.term()
-		watches[followers[0]].say(t, command.Pulse{Refused: true})
+		watches[followers[0]].say(t, peerproto.Pulse{Refused: true})
 		found := node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40}
 		if _, err := followers[0].ask(t, node.MethodAssessLeader, learner, found); err == nil {
 			t.Error("a voter took in what a learner finds")
@@ -306,7 +307,7 @@ func TestOfEquallyCompleteVotersTheOneWithPriorityFollowsTheLeader(t *testing.T)
 				}
 				leader, followers := c.leader(), c.followers()
 				for _, m := range followers {
-					watches[m].say(t, command.Pulse{Refused: true})
+					watches[m].say(t, peerproto.Pulse{Refused: true})
 				}
 				eventually(t, wanted+" leads", func() bool { return c.leader().name == wanted })
 				if term := leader.term(); c.members[wanted].term() != term || watches[c.members[wanted]].stood.Load() != 1 {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // linkMap is what a node knows about the links between the voters at one point in time. Its methods
@@ -16,14 +16,14 @@ import (
 // probes, cause no change of leader.
 type linkMap struct {
 	voters []string
-	probes []command.LinkProbe
+	probes []peerproto.LinkProbe
 }
 
 // majority is how many voters a leader needs, including itself.
 func (m linkMap) majority() int { return len(m.voters)/2 + 1 }
 
 // between returns the results for both directions of a link, as far as they are known.
-func (m linkMap) between(a, b string) (found []command.LinkProbe) {
+func (m linkMap) between(a, b string) (found []peerproto.LinkProbe) {
 	for _, p := range m.probes {
 		if p.From == a && p.To == b || p.From == b && p.To == a {
 			found = append(found, p)
@@ -34,17 +34,17 @@ func (m linkMap) between(a, b string) (found []command.LinkProbe) {
 
 // fault returns a fault that would keep leader from serving member. A member makes no Raft
 // connections to its leader, so it does not matter whether it could.
-func (m linkMap) fault(leader, member string) (command.LinkProbe, bool) {
+func (m linkMap) fault(leader, member string) (peerproto.LinkProbe, bool) {
 	for _, p := range m.between(leader, member) {
-		if p.State.Faulty() && !(p.To == leader && p.RaftOnly && p.State == command.LinkUnreachable) {
+		if p.State.Faulty() && !(p.To == leader && p.RaftOnly && p.State == peerproto.LinkUnreachable) {
 			return p, true
 		}
 	}
-	return command.LinkProbe{}, false
+	return peerproto.LinkProbe{}, false
 }
 
 // faults returns one fault for each voter that leader could not serve.
-func (m linkMap) faults(leader string) (found []command.LinkProbe) {
+func (m linkMap) faults(leader string) (found []peerproto.LinkProbe) {
 	for _, id := range m.voters {
 		if p, faulty := m.fault(leader, id); faulty {
 			found = append(found, p)
@@ -63,8 +63,8 @@ func (m linkMap) isolated(id string) bool { return m.reach(id) < m.majority() }
 // from no later than from until no earlier than until. Zero times demand only the latest result.
 func (m linkMap) verified(a, b string, from, until time.Time) bool {
 	found := m.between(a, b)
-	return len(found) == 2 && !slices.ContainsFunc(found, func(p command.LinkProbe) bool {
-		return p.State != command.LinkOK || !from.IsZero() && p.Since.After(from) || p.Latest.Before(until)
+	return len(found) == 2 && !slices.ContainsFunc(found, func(p peerproto.LinkProbe) bool {
+		return p.State != peerproto.LinkOK || !from.IsZero() && p.Since.After(from) || p.Latest.Before(until)
 	})
 }
 
@@ -72,7 +72,7 @@ func (m linkMap) verified(a, b string, from, until time.Time) bool {
 // since the given time. That needs a fault on its own link to the leader, or a leader without a
 // majority, and a majority of its own. Faults that were last seen before the leader's election may
 // be over, and do not count.
-func (m linkMap) againstLeader(self, leader string, since time.Time) (command.LinkProbe, bool) {
+func (m linkMap) againstLeader(self, leader string, since time.Time) (peerproto.LinkProbe, bool) {
 	supporters := 1
 	for _, id := range m.voters {
 		if id != leader && m.verified(self, id, time.Time{}, time.Time{}) {
@@ -80,9 +80,9 @@ func (m linkMap) againstLeader(self, leader string, since time.Time) (command.Li
 		}
 	}
 	if supporters < m.majority() {
-		return command.LinkProbe{}, false
+		return peerproto.LinkProbe{}, false
 	}
-	m.probes = slices.DeleteFunc(slices.Clone(m.probes), func(p command.LinkProbe) bool { return p.Latest.Before(since) })
+	m.probes = slices.DeleteFunc(slices.Clone(m.probes), func(p peerproto.LinkProbe) bool { return p.Latest.Before(since) })
 	if faults := m.faults(leader); len(faults) > 0 && m.isolated(leader) {
 		return faults[0], true
 	}
@@ -98,7 +98,7 @@ func (m linkMap) againstLeader(self, leader string, since time.Time) (command.Li
 // have worked for at least as long as stable says, so that leadership does not chase
 // a voter whose links come and go. Random loss on all links makes some probes fail too, so the fault must
 // have outlasted the two probes that found it, and the candidate's link to the leader must be stable as well.
-func (m linkMap) betterLeader(leader string, candidates []string, margin time.Duration, stable func(candidate, voter string) time.Duration, now time.Time) (best, gained string, avoided command.LinkProbe) {
+func (m linkMap) betterLeader(leader string, candidates []string, margin time.Duration, stable func(candidate, voter string) time.Duration, now time.Time) (best, gained string, avoided peerproto.LinkProbe) {
 	most := m.reach(leader)
 	for _, c := range candidates {
 		if m.reach(c) <= most || !m.verified(leader, c, time.Time{}, time.Time{}) {
@@ -129,11 +129,11 @@ func (m linkMap) survivesWithout(gone string) bool {
 }
 
 // faulty returns the faults of the links of one node, those that lose large messages first.
-func (m linkMap) faulty(id string) []command.LinkProbe {
-	found := slices.DeleteFunc(slices.Clone(m.probes), func(p command.LinkProbe) bool {
+func (m linkMap) faulty(id string) []peerproto.LinkProbe {
+	found := slices.DeleteFunc(slices.Clone(m.probes), func(p peerproto.LinkProbe) bool {
 		return !p.State.Faulty() || p.From != id && p.To != id
 	})
-	slices.SortFunc(found, func(a, b command.LinkProbe) int {
+	slices.SortFunc(found, func(a, b peerproto.LinkProbe) int {
 		return cmp.Or(lastIf(!a.State.LosesLargeMessages(), !b.State.LosesLargeMessages()), cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To))
 	})
 	return found

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // second returns a point in time, in seconds from an arbitrary start.
@@ -13,19 +13,19 @@ func second(s float64) time.Time {
 }
 
 // sound is a link whose probes have passed in both directions during the given seconds.
-func sound(a, b string, since, latest float64) []command.LinkProbe {
-	p := command.LinkProbe{From: a, To: b, State: command.LinkOK, Since: second(since), Latest: second(latest)}
+func sound(a, b string, since, latest float64) []peerproto.LinkProbe {
+	p := peerproto.LinkProbe{From: a, To: b, State: peerproto.LinkOK, Since: second(since), Latest: second(latest)}
 	q := p
 	q.From, q.To = b, a
-	return []command.LinkProbe{p, q}
+	return []peerproto.LinkProbe{p, q}
 }
 
 // failing is one direction of a link whose probes have failed during the given seconds.
-func failing(from, to string, since, latest float64) []command.LinkProbe {
-	return []command.LinkProbe{{From: from, To: to, State: command.LinkSendFails, Since: second(since), Latest: second(latest)}}
+func failing(from, to string, since, latest float64) []peerproto.LinkProbe {
+	return []peerproto.LinkProbe{{From: from, To: to, State: peerproto.LinkSendFails, Since: second(since), Latest: second(latest)}}
 }
 
-func threeVoters(links ...[]command.LinkProbe) linkMap {
+func threeVoters(links ...[]peerproto.LinkProbe) linkMap {
 	m := linkMap{voters: []string{"a", "b", "c"}}
 	for _, l := range links {
 		m.probes = append(m.probes, l...)
@@ -56,7 +56,7 @@ func TestLinkMap_BetterLeader(t *testing.T) {
 }
 
 func TestLinkMap_AgainstLeader(t *testing.T) {
-	unneeded := []command.LinkProbe{{From: "b", To: "a", State: command.LinkUnreachable, RaftOnly: true, Since: second(10), Latest: second(11)}}
+	unneeded := []peerproto.LinkProbe{{From: "b", To: "a", State: peerproto.LinkUnreachable, RaftOnly: true, Since: second(10), Latest: second(11)}}
 	for name, tc := range map[string]struct {
 		links linkMap
 		want  bool

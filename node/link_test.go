@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 	"github.com/holdfast-db/holdfast/node"
 )
@@ -51,8 +52,8 @@ func (c *cluster) settled() *member {
 		}
 		voters := slices.DeleteFunc(c.others(nil), func(m *member) bool { return m.cfg.Self.Role != command.RoleVoter })
 		for _, m := range voters {
-			sound := slices.DeleteFunc(m.tr.LinkProbes(), func(p command.LinkProbe) bool {
-				return p.State != command.LinkOK || p.Latest.Sub(p.Since) < time.Second
+			sound := slices.DeleteFunc(m.tr.LinkProbes(), func(p peerproto.LinkProbe) bool {
+				return p.State != peerproto.LinkOK || p.Latest.Sub(p.Since) < time.Second
 			})
 			if len(sound) < len(voters)*(len(voters)-1) {
 				return false
@@ -409,7 +410,7 @@ func TestAvailability_VoterThatIsBehindIsNotReady(t *testing.T) {
 }
 
 func TestRoundTrip_LearnerWorksOverALongLink(t *testing.T) {
-	for _, roundTrip := range []time.Duration{600 * time.Millisecond, 1100 * time.Millisecond, command.MaxRoundTrip} {
+	for _, roundTrip := range []time.Duration{600 * time.Millisecond, 1100 * time.Millisecond, peerproto.MaxRoundTrip} {
 		for _, when := range []string{"from the start", "all of a sudden"} {
 			t.Run(fmt.Sprint(roundTrip, " ", when), func(t *testing.T) {
 				simulated(t, func(t *testing.T) {
@@ -453,8 +454,8 @@ func TestRoundTrip_DistantLearnerLeavesDutiesToOthers(t *testing.T) {
 			return func() bool { held, _ := m.n.Load().Claim(t.Context(), "work", nil); return held }
 		}
 		eventually(t, "the learner has the duty", holds(e))
-		c.network().SetLine(e.name, simnet.Line{Latency: command.MaxRoundTrip / 2})
-		eventually(t, "the learner gives it up", func() bool { return e.n.Load().RoundTrip() >= command.MaxRoundTrip && !holds(e)() })
+		c.network().SetLine(e.name, simnet.Line{Latency: peerproto.MaxRoundTrip / 2})
+		eventually(t, "the learner gives it up", func() bool { return e.n.Load().RoundTrip() >= peerproto.MaxRoundTrip && !holds(e)() })
 		eventually(t, "a voter has the duty", holds(c.leader()))
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // Heartbeats are small and travel on connections that the leader makes, so Raft sees nothing wrong
@@ -198,7 +199,7 @@ func (n *Node) logLinks(w *linkWatch, links linkMap, now time.Time) {
 }
 
 // describeLinks returns the faults in words, one for each direction of a link.
-func (n *Node) describeLinks(faults []command.LinkProbe) (links []command.FaultyLink) {
+func (n *Node) describeLinks(faults []peerproto.LinkProbe) (links []command.FaultyLink) {
 	for _, p := range faults {
 		l := p.Describe(n.nameOf)
 		if !slices.ContainsFunc(links, func(o command.FaultyLink) bool { return o.From == l.From && o.To == l.To }) {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // A node is available if it can get a write committed and answer a read with the current state. It
@@ -202,12 +203,12 @@ func (n *Node) problem(links linkMap, now time.Time) problem {
 }
 
 // largeMessageFaults returns the faults that keep large writes at self from being committed.
-func largeMessageFaults(links linkMap, self, leader string) []command.LinkProbe {
+func largeMessageFaults(links linkMap, self, leader string) []peerproto.LinkProbe {
 	faults := links.between(self, leader)
 	if self == leader && links.isolated(self) {
 		faults = links.faulty(self)
 	}
-	return slices.DeleteFunc(faults, func(p command.LinkProbe) bool { return !p.State.LosesLargeMessages() })
+	return slices.DeleteFunc(faults, func(p peerproto.LinkProbe) bool { return !p.State.LosesLargeMessages() })
 }
 
 // commitStall returns why this node, as the leader, commits nothing. It is empty while it does.
@@ -248,7 +249,7 @@ func (n *Node) commitStall(links linkMap, r results) string {
 func (n *Node) silentLeader(links linkMap, leader string, r results) string {
 	took, faults := r.failing.Truncate(time.Second), links.faulty(n.id)
 	if leader == "" {
-		recent := func(p command.LinkProbe) bool { return time.Since(p.Latest) < r.failing }
+		recent := func(p peerproto.LinkProbe) bool { return time.Since(p.Latest) < r.failing }
 		if len(faults) == 0 && slices.ContainsFunc(links.probes, recent) && !n.isVoter() {
 			return fmt.Sprintf("no known leader for %v: the voters can be reached from here, so they have no leader, or it cannot connect to %s at %s",
 				took, n.cfg.Self.Name, n.cfg.Self.RaftAddr)
@@ -265,7 +266,7 @@ func (n *Node) silentLeader(links linkMap, leader string, r results) string {
 	if errors.Is(r.failure, context.DeadlineExceeded) {
 		cause = ": it does not respond in time"
 	}
-	faults = slices.DeleteFunc(faults, func(p command.LinkProbe) bool { return p.From != leader && p.To != leader })
+	faults = slices.DeleteFunc(faults, func(p peerproto.LinkProbe) bool { return p.From != leader && p.To != leader })
 	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", n.cfg.Self.Name, n.nameOf(leader), took, cmp.Or(n.because(faults), cause))
 }
 
@@ -283,7 +284,7 @@ func (n *Node) whyBehind(links linkMap, leader string) string {
 		return ": its disk is full"
 	}
 	if fault, faulty := links.fault(leader, n.id); faulty {
-		return n.because([]command.LinkProbe{fault})
+		return n.because([]peerproto.LinkProbe{fault})
 	}
 	if failed := n.parts.Transport.Link(leader).TransferError; failed != "" {
 		return fmt.Sprintf(": %s cannot connect to %s for a state transfer (%s)", n.cfg.Self.Name, n.nameOf(leader), failed)
@@ -295,7 +296,7 @@ func (n *Node) whyBehind(links linkMap, leader string) string {
 }
 
 // because names faulty links, as the end of a sentence. It is empty if there are none.
-func (n *Node) because(faults []command.LinkProbe) string {
+func (n *Node) because(faults []peerproto.LinkProbe) string {
 	var text string
 	for i, l := range n.describeLinks(faults) {
 		if i == 0 {

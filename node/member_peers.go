@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // rememberPeers notes what each member has been seen to hold, so that a disk
@@ -129,7 +130,7 @@ func (n *Node) judgePeer(peer command.Hello, sure bool) (doubt bool, err error) 
 		return false, nil
 	}
 	seen := n.parts.Logs.Peers()[peer.ID]
-	now := command.PeerSeen{Starts: peer.Starts, Incarnation: peer.Incarnation, LastIndex: max(peer.Applied, seen.LastIndex)}
+	now := peerproto.PeerSeen{Starts: peer.Starts, Incarnation: peer.Incarnation, LastIndex: max(peer.Applied, seen.LastIndex)}
 	if why := wentBack(peer, seen); why != "" {
 		// Only a process that started earlier can have ended since. Two starts with one number
 		// are never those of one disk.
@@ -168,7 +169,7 @@ func (n *Node) judgedBefore(peer command.Hello) bool {
 
 // wentBack says how a peer shows that its disk went back, "" when it does not. A disk that was
 // found out once stays so: with each start it counts further, and looks better.
-func wentBack(peer command.Hello, seen command.PeerSeen) string {
+func wentBack(peer command.Hello, seen peerproto.PeerSeen) string {
 	switch {
 	case seen.WentBack != "":
 		return seen.WentBack

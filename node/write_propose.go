@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
@@ -106,7 +107,7 @@ func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupc
 		return command.Result{}, command.ErrNotLeader
 	}
 	req := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(w.Encoded)), w.Term)
-	answer, err := n.forward(short, leader, command.AppendLarge(req, w.Encoded))
+	answer, err := n.forward(short, leader, bytesutil.AppendLarge(req, w.Encoded))
 	var res command.Result
 	if err == nil {
 		if res, err = command.DecodeResult(answer); err != nil {

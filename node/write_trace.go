@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -63,7 +64,7 @@ func (n *Node) forward(ctx context.Context, leader string, req []byte) ([]byte, 
 		return n.callMember(ctx, leader, methodPropose, req)
 	}
 	_, span := n.cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
-	answer, err := n.callMember(ctx, leader, methodProposeTraced, command.AppendLarge(appendSpan(nil, span.SpanContext()), req))
+	answer, err := n.callMember(ctx, leader, methodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
 	endSpan(span, err)
 	return answer, err
 }

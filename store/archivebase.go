@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Base is Archive for a journal: of a revision that is kept, whose moment it tells begin.
@@ -66,7 +67,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 			return err
 		}
 		return a.live(func(at position, rec *command.Record) error {
-			command.WriteLarge(want, a.record(at, rec))
+			bytesutil.WriteLarge(want, a.record(at, rec))
 			return nil
 		})
 	}); err != nil {
@@ -90,7 +91,7 @@ func (s *State) TrialRestore(ctx context.Context, at command.Moment, open func()
 				return r.begin(info)
 			},
 			record: func(at position, rec *command.Record) error {
-				command.WriteLarge(got, items.record(at, rec))
+				bytesutil.WriteLarge(got, items.record(at, rec))
 				return r.record(at, rec)
 			},
 		})

@@ -21,6 +21,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 const (
@@ -387,7 +388,7 @@ func (a *archiveReader) item(r *bufio.Reader) (kind byte, body []byte, err error
 // decodeArchived reads a record and refuses what no state could hold. The value
 // shares memory with the body.
 func decodeArchived(body []byte) (at position, rec command.Record, err error) {
-	f := command.Fields{Left: body}
+	f := bytesutil.Fields{Left: body}
 	at.rev = f.Uvarint()
 	k := f.Uvarint()
 	at.k = uint32(k)

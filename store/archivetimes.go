@@ -3,7 +3,7 @@ package store
 import (
 	"encoding/binary"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // maxWriteTimes limits the write times in a snapshot file's header, in bytes. It is enough for about three million
@@ -49,7 +49,7 @@ func (e *writeTimesEncoder) flush() []byte {
 
 // writeTimesDecoder reads archiveHeader.WriteTimes.
 type writeTimesDecoder struct {
-	runs    command.Fields
+	runs    bytesutil.Fields
 	current int64
 	records uint64 // left in the current run
 }

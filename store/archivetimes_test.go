@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 func TestArchive_KeepsOriginalWriteTimes(t *testing.T) {
@@ -53,7 +54,7 @@ func TestWriteTimesDecoder_ReportsMissingTimesAsUnknown(t *testing.T) {
 		len(encoded) - 1: {0, 7, 7, 0, 0, 0},
 		0:                {0, 0, 0, 0, 0, 0},
 	} {
-		d := writeTimesDecoder{runs: command.Fields{Left: encoded[:length]}}
+		d := writeTimesDecoder{runs: bytesutil.Fields{Left: encoded[:length]}}
 		got := make([]int64, len(want))
 		for i := range got {
 			got[i] = d.next()

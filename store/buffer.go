@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // keyTree is an ordered map from a key to its last change. Its copies are made
@@ -140,7 +140,7 @@ func (a *arena) keep(used []byte) {
 
 // copy returns a copy of b made in the arena.
 func (a *arena) copy(b []byte) []byte {
-	c := command.AppendLarge(a.reserve(len(b)), b)
+	c := bytesutil.AppendLarge(a.reserve(len(b)), b)
 	a.keep(c)
 	return c[:len(c):len(c)]
 }

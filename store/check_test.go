@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
@@ -37,7 +38,7 @@ func stoppedNode(t testing.TB, kind string, seed uint64) string {
 	if err := errors.Join(
 		l.Stable.SetUint64([]byte(raftlog.CurrentTermKey), 3),
 		l.Stable.SetUint64([]byte(raftlog.LastVoteTermKey), 2), l.Stable.Set([]byte(raftlog.LastVoteCandKey), []byte("n1")),
-		l.SetPeer("n2", command.PeerSeen{Starts: 3, LastIndex: 7}), d.SetCluster("c1", 1),
+		l.SetPeer("n2", peerproto.PeerSeen{Starts: 3, LastIndex: 7}), d.SetCluster("c1", 1),
 	); err != nil {
 		t.Fatal(err)
 	}

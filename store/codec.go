@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // stateFormat is the version of everything in the state file. A build refuses a
@@ -121,12 +122,12 @@ func (c *change) lineage() (l command.Lineage) {
 
 // header is the header of the change's revision; valid when k is 0.
 func (c *change) header() (h header) {
-	f := command.Fields{Left: c.enc[4:]}
+	f := bytesutil.Fields{Left: c.enc[4:]}
 	h.decode(&f)
 	return h
 }
 
-func (h *header) decode(f *command.Fields) {
+func (h *header) decode(f *bytesutil.Fields) {
 	copy(h.lineage[:], f.Take(len(h.lineage)))
 	h.stamp, h.wall = command.Stamp(f.Uvarint()), int64(f.Uvarint())
 	h.changes, h.bytes = f.Uvarint(), f.Uvarint()
@@ -145,7 +146,7 @@ func (c *change) author() []byte {
 	if c.enc[c.bodyAt]&opAuthored == 0 {
 		return nil
 	}
-	f := command.Fields{Left: c.enc[c.bodyAt+1:]}
+	f := bytesutil.Fields{Left: c.enc[c.bodyAt+1:]}
 	return f.Bytes()
 }
 
@@ -209,7 +210,7 @@ func (c *change) decode(at position, enc []byte, key string) error {
 	if err := checkChange(at, enc); err != nil {
 		return err
 	}
-	f := command.Fields{Left: enc[4:]}
+	f := bytesutil.Fields{Left: enc[4:]}
 	if at.k == 0 {
 		var h header
 		h.decode(&f)
@@ -262,9 +263,9 @@ func changeSum(at position, b []byte) uint32 {
 	// By hand: what is handed to package crc32 is allocated.
 	sum := ^uint32(0)
 	for _, v := range at.bytes() {
-		sum = command.Castagnoli[byte(sum)^v] ^ sum>>8
+		sum = bytesutil.Castagnoli[byte(sum)^v] ^ sum>>8
 	}
-	return command.CRC32C(^sum, b)
+	return bytesutil.CRC32C(^sum, b)
 }
 
 // A pointer is what the keys and tombs buckets hold for a key: the position of
@@ -295,7 +296,7 @@ func (c *change) pointer() pointer {
 	}
 	return pointer{
 		at: c.at, created: c.rec.CreateRevision, flags: c.rec.Flags,
-		size: uint64(len(c.rec.Value)), sum: command.CRC32C(0, c.rec.Value),
+		size: uint64(len(c.rec.Value)), sum: bytesutil.CRC32C(0, c.rec.Value),
 		held: c.rec.LockIndex != 0 || c.rec.Session != "",
 	}
 }
@@ -308,7 +309,7 @@ type keyPointer struct {
 
 // differs reports that a value or its flags are certainly not those of the key.
 func (p *pointer) differs(value []byte, flags uint64) bool {
-	return p.flags != flags || p.size != uint64(len(value)) || p.sum != command.CRC32C(0, value)
+	return p.flags != flags || p.size != uint64(len(value)) || p.sum != bytesutil.CRC32C(0, value)
 }
 
 // longestPointer is at least the size of an encoded pointer.
@@ -343,7 +344,7 @@ func decodePointer(key, b []byte) (p pointer, err error) {
 	if n < 0 || binary.BigEndian.Uint32(b[n:]) != pointerSum(key, b[:n]) {
 		return pointer{}, command.ErrDamaged.With("pointer of key %q", key)
 	}
-	f := command.Fields{Left: b[:n]}
+	f := bytesutil.Fields{Left: b[:n]}
 	p.at = position{rev: f.Uvarint(), k: uint32(f.Uvarint())}
 	if p.deleted = len(f.Left) == 0; !p.deleted {
 		p.created = p.at.rev - f.Uvarint()
@@ -370,7 +371,7 @@ func decodePointerIn(deleted bool, key, b []byte) (pointer, error) {
 }
 
 func pointerSum(key, b []byte) uint32 {
-	return command.CRC32C(command.CRC32C(0, b), key)
+	return bytesutil.CRC32C(bytesutil.CRC32C(0, b), key)
 }
 
 // meta is all of the state that is neither a key nor history. It is written in
@@ -475,13 +476,13 @@ func sealJSON(v any) []byte {
 	if err != nil {
 		panic(err) // plain structs always marshal
 	}
-	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(j)), command.CRC32C(0, j))
+	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(j)), bytesutil.CRC32C(0, j))
 	return append(b, j...)
 }
 
 // openJSON is the inverse of sealJSON; what names the record in errors.
 func openJSON(what string, b []byte, v any) error {
-	if len(b) < 4 || binary.BigEndian.Uint32(b) != command.CRC32C(0, b[4:]) {
+	if len(b) < 4 || binary.BigEndian.Uint32(b) != bytesutil.CRC32C(0, b[4:]) {
 		return command.ErrDamaged.With("checksum of the %s record", what)
 	}
 	if err := json.Unmarshal(b[4:], v); err != nil {
@@ -492,7 +493,7 @@ func openJSON(what string, b []byte, v any) error {
 
 func appendText[T string | []byte](b []byte, v T) []byte {
 	b = binary.AppendUvarint(b, uint64(len(v)))
-	return command.AppendLarge(b, v)
+	return bytesutil.AppendLarge(b, v)
 }
 
 // bytesOf is key as bytes, to look something up with; never to be modified.

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A copy is a stream of
@@ -225,7 +226,7 @@ func (c *copyWriter) frame(kind byte, payload []byte) error {
 }
 
 func frameSum(head, payload []byte) uint32 {
-	return command.CRC32C(command.CRC32C(0, head), payload)
+	return bytesutil.CRC32C(bytesutil.CRC32C(0, head), payload)
 }
 
 func (c *copyWriter) json(kind byte, v any) { _ = c.frame(kind, mustJSON(v)) }

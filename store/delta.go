@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A delta is taken in in two steps. What arrives is spooled to a file beside the
@@ -161,7 +162,7 @@ func (sp *spool) history(page []byte) error {
 		case p != sp.next:
 			return command.ErrDamaged.With("copy: revision %d.%d where %d.%d belongs", p.rev, p.k, sp.next.rev, sp.next.k)
 		}
-		command.WriteLarge(sp.sum, c.body())
+		bytesutil.WriteLarge(sp.sum, c.body())
 		sp.next = position{p.rev, p.k + 1}
 		at += int64(changeHead + len(enc))
 		sp.memoryBytes += int64(len(enc)+len(c.rec.Key)) + changeOverhead

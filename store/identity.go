@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -83,7 +84,7 @@ type identityEnvelope struct {
 }
 
 func identityChecksum(compact []byte) string {
-	return fmt.Sprintf("%08x", command.CRC32C(0, compact))
+	return fmt.Sprintf("%08x", bytesutil.CRC32C(0, compact))
 }
 
 func encodeIdentity(id Identity) ([]byte, error) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Journals keep pages of history as copies carry them, each with whole revisions. They have the cluster's own records too,
@@ -102,7 +103,7 @@ func (r *pageReader) take(at position, enc []byte) error {
 		return command.ErrDamaged.With("change %d.%d follows revision %d", at.rev, at.k, r.rev)
 	}
 	r.changes++
-	command.WriteLarge(r.sum, c.body())
+	bytesutil.WriteLarge(r.sum, c.body())
 	if r.change == nil || c.table != tableKV || !archived(c.rec.Key) {
 		return nil
 	}

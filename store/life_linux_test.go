@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
@@ -75,7 +76,7 @@ type world struct {
 	term        uint64
 	voteTerm    uint64
 	candidate   string
-	peer        command.PeerSeen
+	peer        peerproto.PeerSeen
 }
 
 func (w world) clone() world {
@@ -249,7 +250,7 @@ func voteFor(term uint64, candidate string) step {
 }
 
 func seePeer(starts uint64) step {
-	seen := command.PeerSeen{Starts: starts}
+	seen := peerproto.PeerSeen{Starts: starts}
 	return step{"see a peer", func(n *living) error { return n.logs.SetPeer("peer", seen) }, func(w *world) { w.peer = seen }}
 }
 

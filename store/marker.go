@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -63,7 +64,7 @@ func (m markerSlot) encode() []byte {
 	b = append(b, clean, byte(len(boot)))
 	b = append(b, boot...)
 	b = append(b, make([]byte, markerBoot-len(boot))...)
-	return binary.BigEndian.AppendUint32(b, command.CRC32C(0, b))
+	return binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
 }
 
 func (m *markerSlot) decode(b []byte) bool {
@@ -71,7 +72,7 @@ func (m *markerSlot) decode(b []byte) bool {
 		return false
 	}
 	sum := markerSize - 4
-	if command.CRC32C(0, b[:sum]) != binary.BigEndian.Uint32(b[sum:]) {
+	if bytesutil.CRC32C(0, b[:sum]) != binary.BigEndian.Uint32(b[sum:]) {
 		return false
 	}
 	b = b[len(markerMagic):]

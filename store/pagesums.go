@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
@@ -167,7 +167,7 @@ func (s *pageSums) close() {
 
 // pageSum is the checksum of a page, never 0. A page begins with its own number, so one
 // that stands elsewhere has another.
-func pageSum(page []byte) uint32 { return max(command.CRC32C(0, page), 1) }
+func pageSum(page []byte) uint32 { return max(bytesutil.CRC32C(0, page), 1) }
 
 // matches reports whether a page, as a transaction sees it, is what was written there.
 func (s *pageSums) matches(tx, id uint64, page []byte) bool {

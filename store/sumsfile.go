@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // The checksums of a state file's pages are kept in a file beside it, which grows with
@@ -206,7 +206,7 @@ func (f *sumsFile) run(t *sumTable, first uint64, n int) {
 
 func (f *sumsFile) seal() {
 	binary.BigEndian.PutUint32(f.buf, uint32(len(f.buf)-sumsHead))
-	binary.BigEndian.PutUint32(f.buf[4:], command.CRC32C(0, f.buf[sumsHead:]))
+	binary.BigEndian.PutUint32(f.buf[4:], bytesutil.CRC32C(0, f.buf[sumsHead:]))
 }
 
 // keptSums is what a file of checksums holds.
@@ -231,7 +231,7 @@ func readSums(path string) (k keptSums, err error) {
 		}
 		record := rest[sumsHead : sumsHead+n]
 		tx := binary.BigEndian.Uint64(record)
-		if command.CRC32C(0, record) != binary.BigEndian.Uint32(rest[4:]) || k.size > 0 && tx != k.tx+1 {
+		if bytesutil.CRC32C(0, record) != binary.BigEndian.Uint32(rest[4:]) || k.size > 0 && tx != k.tx+1 {
 			break
 		}
 		former, runs := uint64(binary.BigEndian.Uint32(record[16:])), record[sumsFixed:]

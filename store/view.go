@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // View is one consistent state: a read transaction of the file and the memtables
@@ -324,7 +325,7 @@ func (o *overlay) record(key string, l located, values *arena) (command.Record, 
 		return command.Record{}, err
 	}
 	if values == nil {
-		rec.Value = command.AppendLarge(make([]byte, 0, len(rec.Value)), rec.Value)
+		rec.Value = bytesutil.AppendLarge(make([]byte, 0, len(rec.Value)), rec.Value)
 	} else {
 		rec.Value = values.copy(rec.Value)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A copy connection carries one request (length (4), bytes) and then the stream
@@ -62,7 +63,7 @@ func seal(chunk []byte, kind chunkKind) {
 }
 
 func chunkSum(head, body []byte) uint32 {
-	return command.CRC32C(command.CRC32C(0, head), body)
+	return bytesutil.CRC32C(bytesutil.CRC32C(0, head), body)
 }
 
 // FetchCopy asks a node for a copy stream. It returns when the first bytes are

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A connection begins with
@@ -184,7 +186,7 @@ func wroteSince(h command.Hello, f command.Fork) string {
 // welcome is the accepting side of the introduction. On success the connection
 // has its purpose and belongs to its peer.
 func (t *Transport) welcome(c *conn) error {
-	if err := c.SetDeadline(time.Now().Add(t.cfg.DialTimeout + command.MaxRoundTrip)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(t.cfg.DialTimeout + peerproto.MaxRoundTrip)); err != nil {
 		return err
 	}
 	p, theirs, err := readGreeting(c)
@@ -382,7 +384,7 @@ func writeGreeting(w io.Writer, p purpose, g greeting) (sum uint32, err error) {
 func greetingSum(b []byte) (digits []byte, sum uint32) {
 	end := len(b) - len(`"}`)
 	digits = b[end-len(noSum) : end]
-	sum = command.CRC32C(0, b[:end-len(noSum)])
+	sum = bytesutil.CRC32C(0, b[:end-len(noSum)])
 	return digits, sum
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // patience bounds what should happen soon.
@@ -100,7 +101,7 @@ type testNode struct {
 	mayStand      func() bool
 	votes         func(id string) bool
 	paused        func() bool
-	condition     func() command.Condition
+	condition     func() peerproto.Condition
 	muted         func() bool
 	inTerm        func(term uint64, fn func()) bool
 	entryTerm     func(index uint64) (term uint64, ok bool)
@@ -123,7 +124,7 @@ func (n *testNode) Newer(forks []command.Fork)       { or(&n.newer, n.Stranger.N
 func (n *testNode) MayStand() bool                   { return or(&n.mayStand, n.Stranger.MayStand)() }
 func (n *testNode) Votes(id string) bool             { return or(&n.votes, n.Stranger.Votes)(id) }
 func (n *testNode) Paused() bool                     { return or(&n.paused, n.Stranger.Paused)() }
-func (n *testNode) Condition() command.Condition     { return or(&n.condition, n.Stranger.Condition)() }
+func (n *testNode) Condition() peerproto.Condition   { return or(&n.condition, n.Stranger.Condition)() }
 func (n *testNode) Muted() bool                      { return or(&n.muted, n.Stranger.Muted)() }
 func (n *testNode) InTerm(term uint64, fn func()) bool {
 	return or(&n.inTerm, n.Stranger.InTerm)(term, fn)

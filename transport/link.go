@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -122,7 +122,7 @@ func (l *link) put(ctx context.Context, kind frameKind, method uint8, id uint64,
 	if kind == frameRequest {
 		b = binary.BigEndian.AppendUint32(b, wait)
 	}
-	l.buf = command.AppendLarge(b, body)
+	l.buf = bytesutil.AppendLarge(b, body)
 	l.buffered++
 	return start, l.base + uint64(len(l.buf)), nil
 }

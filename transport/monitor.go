@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -32,8 +32,8 @@ type monitor struct {
 type monitoredLink struct {
 	voter      bool // both ends vote
 	stop       context.CancelFunc
-	raft, call command.LinkProbe   // this node's results, by kind of connection
-	reported   []command.LinkProbe // the peer's last report
+	raft, call peerproto.LinkProbe   // this node's results, by kind of connection
+	reported   []peerproto.LinkProbe // the peer's last report
 }
 
 // MonitorLinks sets the peers whose links are probed with full-size messages, in place of those
@@ -60,8 +60,8 @@ func (t *Transport) MonitorLinks(voters, others []string, period time.Duration) 
 		ctx, stop := context.WithCancel(t.ctx)
 		l := &monitoredLink{voter: i < len(voters), stop: stop}
 		m.links[id] = l
-		start := func(kind purpose, result *command.LinkProbe) {
-			*result = command.LinkProbe{From: t.self, To: id}
+		start := func(kind purpose, result *peerproto.LinkProbe) {
+			*result = peerproto.LinkProbe{From: t.self, To: id}
 			p := &prober{t: t, to: id, kind: kind, voter: l.voter, period: period, result: result}
 			t.spawn(func() { p.run(ctx) })
 		}
@@ -74,12 +74,12 @@ func (t *Transport) MonitorLinks(voters, others []string, period time.Duration) 
 
 // LinkProbes returns the latest result for each direction of each link that this node knows of: its
 // own links, and those of the voters that it can reach.
-func (t *Transport) LinkProbes() (all []command.LinkProbe) {
+func (t *Transport) LinkProbes() (all []peerproto.LinkProbe) {
 	m := &t.monitor
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, l := range m.links {
-		if own := l.own(); own.State != command.LinkUnknown {
+		if own := l.own(); own.State != peerproto.LinkUnknown {
 			all = append(all, own)
 		}
 	}
@@ -88,7 +88,7 @@ func (t *Transport) LinkProbes() (all []command.LinkProbe) {
 			if p.From == t.self || !m.valid(p) {
 				continue
 			}
-			i := slices.IndexFunc(all, func(o command.LinkProbe) bool { return o.From == p.From && o.To == p.To })
+			i := slices.IndexFunc(all, func(o peerproto.LinkProbe) bool { return o.From == p.From && o.To == p.To })
 			if i < 0 {
 				all = append(all, p)
 			} else if p.Latest.After(all[i].Latest) {
@@ -100,11 +100,11 @@ func (t *Transport) LinkProbes() (all []command.LinkProbe) {
 }
 
 // own combines this node's results for both kinds of connection.
-func (l *monitoredLink) own() command.LinkProbe {
+func (l *monitoredLink) own() peerproto.LinkProbe {
 	p := l.call
 	switch {
 	case !l.voter || p.State.Faulty():
-	case l.raft.State != command.LinkOK:
+	case l.raft.State != peerproto.LinkOK:
 		p = l.raft
 		p.RaftOnly = p.State.Faulty()
 	default:
@@ -119,20 +119,20 @@ func (l *monitoredLink) own() command.LinkProbe {
 }
 
 // valid reports whether a peer's result is recent enough to be used. The caller holds mu.
-func (m *monitor) valid(p command.LinkProbe) bool {
+func (m *monitor) valid(p peerproto.LinkProbe) bool {
 	return time.Since(p.Latest) < reportPeriods*m.period
 }
 
 // reportFor returns what a voter is told: the results for both directions of this node's links.
 // Other nodes are told nothing.
-func (m *monitor) reportFor(id string) (report []command.LinkProbe) {
+func (m *monitor) reportFor(id string) (report []peerproto.LinkProbe) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l := m.links[id]; l == nil || !l.voter {
 		return nil
 	}
 	for peer, l := range m.links {
-		if own := l.own(); own.State != command.LinkUnknown {
+		if own := l.own(); own.State != peerproto.LinkUnknown {
 			report = append(report, own)
 		}
 		for _, p := range l.reported {
@@ -145,7 +145,7 @@ func (m *monitor) reportFor(id string) (report []command.LinkProbe) {
 }
 
 // receive stores a voter's report.
-func (m *monitor) receive(from string, report []command.LinkProbe) {
+func (m *monitor) receive(from string, report []peerproto.LinkProbe) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.links[from]
@@ -161,7 +161,7 @@ func (m *monitor) receive(from string, report []command.LinkProbe) {
 
 // recentFault reports whether any known fault began within hurryPeriods. The caller holds mu.
 func (m *monitor) recentFault() bool {
-	recent := func(p command.LinkProbe) bool {
+	recent := func(p peerproto.LinkProbe) bool {
 		return p.State.Faulty() && time.Since(p.Since) < hurryPeriods*m.period
 	}
 	for _, l := range m.links {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // Node is what a transport speaks for. It is asked from many goroutines at once and must not
@@ -39,7 +40,7 @@ type Node interface {
 	// Raft.
 	Paused() bool
 	// Condition is what those who watch this node are told of it with each ping.
-	Condition() command.Condition
+	Condition() peerproto.Condition
 	// Muted says whether this node must not be heard as a leader, though its Raft believes
 	// that it leads. While it does, no AppendEntries leaves: heartbeats fail, and
 	// replication waits.
@@ -73,7 +74,7 @@ func (Stranger) Refused(command.Hello, error)                {}
 func (Stranger) MayStand() bool                              { return false }
 func (Stranger) Votes(string) bool                           { return true }
 func (Stranger) Paused() bool                                { return false }
-func (Stranger) Condition() command.Condition                { return command.Condition{} }
+func (Stranger) Condition() peerproto.Condition              { return peerproto.Condition{} }
 func (Stranger) Muted() bool                                 { return false }
 func (Stranger) InTerm(_ uint64, fn func()) bool             { fn(); return true }
 func (Stranger) EntryTerm(uint64) (term uint64, ok bool)     { return 0, false }

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // A probe connection is opened as a Raft or call connection, so that the network treats it like
@@ -43,13 +43,13 @@ var padding = sync.OnceValue(func() []byte {
 
 // probeMessage is a request or a response on a probe connection.
 type probeMessage struct {
-	report     []command.LinkProbe
+	report     []peerproto.LinkProbe
 	size, want int // bytes of padding in this message, and in the response to it
 }
 
 // exchangeProbe sends one request and returns the report in the response. It closes the connection
 // if ctx ends first.
-func (c *conn) exchangeProbe(ctx context.Context, m probeMessage) ([]command.LinkProbe, error) {
+func (c *conn) exchangeProbe(ctx context.Context, m probeMessage) ([]peerproto.LinkProbe, error) {
 	defer context.AfterFunc(ctx, c.abort)()
 	err := writeProbe(c, m)
 	if err == nil {
@@ -122,10 +122,10 @@ func readProbe(r io.Reader) (m probeMessage, err error) {
 	return m, err
 }
 
-func decodeReport(b []byte, now time.Time) (report []command.LinkProbe, err error) {
+func decodeReport(b []byte, now time.Time) (report []peerproto.LinkProbe, err error) {
 	cutOff := fmt.Errorf("%w: probe report is cut off", errMessage)
 	for len(b) > 0 {
-		var p command.LinkProbe
+		var p peerproto.LinkProbe
 		for _, id := range []*string{&p.From, &p.To} {
 			if len(b) == 0 || len(b) <= int(b[0]) {
 				return nil, cutOff
@@ -139,7 +139,7 @@ func decodeReport(b []byte, now time.Time) (report []command.LinkProbe, err erro
 		ago := func(b []byte) time.Time {
 			return now.Add(-time.Duration(binary.BigEndian.Uint32(b)) * time.Millisecond)
 		}
-		p.State, p.RaftOnly, p.Since, p.Latest = command.LinkState(b[0]), b[1] != 0, ago(b[2:]), ago(b[6:])
+		p.State, p.RaftOnly, p.Since, p.Latest = peerproto.LinkState(b[0]), b[1] != 0, ago(b[2:]), ago(b[6:])
 		report, b = append(report, p), b[10:]
 	}
 	return report, nil

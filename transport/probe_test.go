@@ -12,15 +12,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 func TestProbeMessage_SurvivesEncoding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now := time.Now()
-		sent := probeMessage{size: minProbe, want: maxProbe, report: []command.LinkProbe{
-			{From: "n1", To: "n2", State: command.LinkOK, Since: now.Add(-time.Hour), Latest: now},
-			{From: "n3", To: "n1", State: command.LinkUnreachable, RaftOnly: true, Since: now.Add(-time.Second), Latest: now.Add(-time.Millisecond)},
+		sent := probeMessage{size: minProbe, want: maxProbe, report: []peerproto.LinkProbe{
+			{From: "n1", To: "n2", State: peerproto.LinkOK, Since: now.Add(-time.Hour), Latest: now},
+			{From: "n3", To: "n1", State: peerproto.LinkUnreachable, RaftOnly: true, Since: now.Add(-time.Second), Latest: now.Add(-time.Millisecond)},
 		}}
 		var wire bytes.Buffer
 		if err := writeProbe(&wire, sent); err != nil {
@@ -69,7 +69,7 @@ func TestProber_DoesNotBlameAPeerThatKnowsNoProbes(t *testing.T) {
 	bk.set("old", l.Addr().String())
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	p := &prober{t: a, to: "old", kind: purposeCall, voter: true, period: patience}
-	if state, err := p.probe(t.Context(), a.peer("old")); state != command.LinkUnknown || err != nil {
+	if state, err := p.probe(t.Context(), a.peer("old")); state != peerproto.LinkUnknown || err != nil {
 		t.Errorf("the probe gave state %d, %v", state, err)
 	}
 }

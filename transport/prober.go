@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // slowPeriods is how many periods pass between two probes of a sound link that is not between
@@ -25,7 +25,7 @@ type prober struct {
 	kind   purpose
 	voter  bool
 	period time.Duration
-	result *command.LinkProbe
+	result *peerproto.LinkProbe
 
 	conn     *conn
 	size     int       // of the probe; it does not shrink until one has passed
@@ -43,14 +43,14 @@ func (p *prober) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if state == command.LinkOK && p.failures > 0 {
+		if state == peerproto.LinkOK && p.failures > 0 {
 			p.t.dropSilent(peer, p.began)
 		}
 		pause := p.record(state, err, began)
 		if p.failures == 1 {
 			continue
 		}
-		if state == command.LinkOK {
+		if state == peerproto.LinkOK {
 			returned = nil
 		}
 		if left := pause - time.Since(began); left > 0 {
@@ -74,7 +74,7 @@ func (p *prober) run(ctx context.Context) {
 }
 
 // record stores the result of a probe and returns how long after its start the next one is due.
-func (p *prober) record(state command.LinkState, err error, began time.Time) time.Duration {
+func (p *prober) record(state peerproto.LinkState, err error, began time.Time) time.Duration {
 	m, now := &p.t.monitor, time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -95,7 +95,7 @@ func (p *prober) record(state command.LinkState, err error, began time.Time) tim
 		m.news.Notify()
 	}
 	switch {
-	case state == command.LinkUnknown, !p.voter && state == command.LinkOK:
+	case state == peerproto.LinkUnknown, !p.voter && state == peerproto.LinkOK:
 		return slowPeriods * p.period
 	case !p.voter && state.LosesLargeMessages(): // the link may be slow, and has better things to carry
 		return min(4*now.Sub(began), slowPeriods*p.period)
@@ -106,7 +106,7 @@ func (p *prober) record(state command.LinkState, err error, began time.Time) tim
 }
 
 // probe tests the link once.
-func (p *prober) probe(ctx context.Context, peer *peer) (command.LinkState, error) {
+func (p *prober) probe(ctx context.Context, peer *peer) (peerproto.LinkState, error) {
 	p.size = max(p.size, minProbe)
 	if p.voter {
 		p.size = max(p.size, min(int(peer.traffic[p.kind].largest.Swap(0)), maxProbe))
@@ -116,19 +116,19 @@ func (p *prober) probe(ctx context.Context, peer *peer) (command.LinkState, erro
 		p.hangUp()
 	}
 	if p.conn != nil {
-		return p.step(ctx, peer, probeMessage{size: p.size}, command.LinkSendFails)
+		return p.step(ctx, peer, probeMessage{size: p.size}, peerproto.LinkSendFails)
 	}
 	if err := p.dial(ctx, peer); errors.Is(err, errNoProbes) {
-		return command.LinkUnknown, nil
+		return peerproto.LinkUnknown, nil
 	} else if err != nil {
-		return command.LinkUnreachable, err
+		return peerproto.LinkUnreachable, err
 	}
-	state, err := p.step(ctx, peer, probeMessage{}, command.LinkUnreachable)
+	state, err := p.step(ctx, peer, probeMessage{}, peerproto.LinkUnreachable)
 	if err == nil {
-		state, err = p.step(ctx, peer, probeMessage{size: p.size}, command.LinkSendFails)
+		state, err = p.step(ctx, peer, probeMessage{size: p.size}, peerproto.LinkSendFails)
 	}
 	if err == nil {
-		state, err = p.step(ctx, peer, probeMessage{want: p.size}, command.LinkReceiveFails)
+		state, err = p.step(ctx, peer, probeMessage{want: p.size}, peerproto.LinkReceiveFails)
 	}
 	return state, err
 }
@@ -153,7 +153,7 @@ func (p *prober) dial(ctx context.Context, peer *peer) (err error) {
 }
 
 // step exchanges one message. It returns ifFailed if no response comes in time.
-func (p *prober) step(ctx context.Context, peer *peer, m probeMessage, ifFailed command.LinkState) (command.LinkState, error) {
+func (p *prober) step(ctx context.Context, peer *peer, m probeMessage, ifFailed peerproto.LinkState) (peerproto.LinkState, error) {
 	ctx, cancel := withRunningTimeout(ctx, p.timeout(peer))
 	defer cancel()
 	m.report = p.t.monitor.reportFor(p.to)
@@ -161,9 +161,9 @@ func (p *prober) step(ctx context.Context, peer *peer, m probeMessage, ifFailed 
 	switch {
 	case err == nil:
 		p.t.monitor.receive(p.to, report)
-		return command.LinkOK, nil
+		return peerproto.LinkOK, nil
 	case ctx.Err() == nil: // the connection broke, which says nothing about sizes
-		ifFailed = command.LinkUnreachable
+		ifFailed = peerproto.LinkUnreachable
 	}
 	p.hangUp()
 	return ifFailed, err

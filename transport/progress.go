@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -101,9 +101,9 @@ func (t *Transport) AwaitReplicated(ctx context.Context, id string, term, index 
 }
 
 // Replication tells how far a peer has come with this node's log.
-func (t *Transport) Replication(id string) command.Replication {
+func (t *Transport) Replication(id string) peerproto.Replication {
 	p := &t.peer(id).progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return command.Replication{Term: p.term, Index: p.index, Refusals: p.refusals, Failure: p.failure, At: p.at, Busy: p.busy.Load() > 0}
+	return peerproto.Replication{Term: p.term, Index: p.index, Refusals: p.refusals, Failure: p.failure, At: p.at, Busy: p.busy.Load() > 0}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Raft's messages travel as
@@ -58,7 +58,7 @@ func finishFrame(b []byte, k raftKind, more int) error {
 
 func appendBytes(b, v []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(v)))
-	return command.AppendLarge(b, v)
+	return bytesutil.AppendLarge(b, v)
 }
 
 func appendBool(b []byte, v bool) []byte {
@@ -96,7 +96,7 @@ func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []
 			size += len(e.Data)
 		}
 	}
-	b = command.GrowLarge(b, size) // a message of megabytes is not gathered by doubling
+	b = bytesutil.GrowLarge(b, size) // a message of megabytes is not gathered by doubling
 	b = appendRPCHeader(b, m.RPCHeader)
 	b = binary.AppendUvarint(b, m.Term)
 	b = appendBytes(b, m.Leader)
@@ -180,8 +180,8 @@ func appendMessage(b []byte, m any) []byte {
 	return b
 }
 
-// reader is command.Fields with what only Raft's messages have.
-type reader struct{ command.Fields }
+// reader is bytesutil.Fields with what only Raft's messages have.
+type reader struct{ bytesutil.Fields }
 
 // bytes shares memory with the body; nil when empty.
 func (r *reader) bytes() []byte {
@@ -233,7 +233,7 @@ func (r *reader) entries() []*raft.Log {
 // decodeMessage is the inverse of appendMessage: it fills m, whose byte slices
 // then share memory with b.
 func decodeMessage(b []byte, m any) error {
-	r := &reader{command.Fields{Left: b}}
+	r := &reader{bytesutil.Fields{Left: b}}
 	switch m := m.(type) {
 	case *raft.AppendEntriesRequest:
 		m.RPCHeader = r.header()

@@ -7,7 +7,7 @@ import (
 	"net"
 	"sync/atomic"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Behind the introduction all bytes of a connection travel in records,
@@ -32,7 +32,7 @@ var errChanged = errors.New("bytes were changed on their way")
 
 // recordSum gives the checksum of a record behind one whose checksum was last.
 func recordSum(last uint32, length, b []byte) uint32 {
-	return command.CRC32C(command.CRC32C(last, length), b)
+	return bytesutil.CRC32C(bytesutil.CRC32C(last, length), b)
 }
 
 // useRecords has the connection go on in records. Their checksums go on from those of both
@@ -41,7 +41,7 @@ func (c *conn) useRecords(dialled, accepted uint32, dialler bool) {
 	var b [8]byte
 	binary.BigEndian.PutUint32(b[:], dialled)
 	binary.BigEndian.PutUint32(b[4:], accepted)
-	sum := command.CRC32C(0, b[:])
+	sum := bytesutil.CRC32C(0, b[:])
 	if c.purpose != purposeCopy || dialler {
 		c.out = &recordWriter{sum: sum}
 	}

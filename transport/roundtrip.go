@@ -3,14 +3,14 @@ package transport
 import (
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // Timeouts toward a peer at another site grow with the measured round trip. Within a site they
 // are fixed, so that a node that stalls does not delay the detection of its own failure.
 
 // roundTripLimit caps the round trip that timeouts are derived from.
-const roundTripLimit = 2 * command.MaxRoundTrip
+const roundTripLimit = 2 * peerproto.MaxRoundTrip
 
 // measured records the round trip of a ping.
 func (p *peer) measured(rtt time.Duration) {
@@ -38,7 +38,7 @@ func (p *peer) measuredRoundTrip() time.Duration {
 // roundTrip is like measuredRoundTrip, but assumes the worst before the first sample.
 func (p *peer) roundTrip() time.Duration {
 	if p.far.Load() && p.latestRTT.Load() == 0 {
-		return command.MaxRoundTrip
+		return peerproto.MaxRoundTrip
 	}
 	return p.measuredRoundTrip()
 }
@@ -72,10 +72,10 @@ func (t *Transport) dialTimeout(id string) time.Duration {
 	p := t.peers[id]
 	t.mu.Unlock()
 	if p == nil {
-		return t.cfg.DialTimeout + 3*command.MaxRoundTrip
+		return t.cfg.DialTimeout + 3*peerproto.MaxRoundTrip
 	}
 	if p.contact.Load() != 0 && !p.far.Load() {
 		return t.cfg.DialTimeout
 	}
-	return t.cfg.DialTimeout + 3*max(p.roundTrip(), command.MaxRoundTrip)
+	return t.cfg.DialTimeout + 3*max(p.roundTrip(), peerproto.MaxRoundTrip)
 }

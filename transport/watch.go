@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // After the introduction a watch connection carries nothing but pings of the side
@@ -41,7 +41,7 @@ const longPause = 4
 // arrives from the peer on any connection, so that packets lost on one are no
 // silence. The process that is watched is the one that had introduced itself last
 // when the watch began, or else the first that answers.
-func (t *Transport) Watch(ctx context.Context, id string, beat time.Duration, tell func(command.Pulse)) {
+func (t *Transport) Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Pulse)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
@@ -62,15 +62,15 @@ type watch struct {
 	t    *Transport
 	peer *peer
 	beat time.Duration
-	tell func(command.Pulse)
+	tell func(peerproto.Pulse)
 
 	mu       sync.Mutex
-	process  string        // guarded by mu; the incarnation that is watched
-	liveness command.Pulse // guarded by mu
+	process  string          // guarded by mu; the incarnation that is watched
+	liveness peerproto.Pulse // guarded by mu
 }
 
 // update changes what is known, and tells it if that made a difference.
-func (w *watch) update(change func(p *command.Pulse)) {
+func (w *watch) update(change func(p *peerproto.Pulse)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.liveness
@@ -97,7 +97,7 @@ func (w *watch) count(ctx context.Context) {
 		// nothing does that was before.
 		took := now.Sub(last)
 		last = now
-		w.update(func(p *command.Pulse) {
+		w.update(func(p *peerproto.Pulse) {
 			switch {
 			case heard != before, took > longPause*w.beat:
 				p.Missed = 0
@@ -122,7 +122,7 @@ func (w *watch) attend(ctx context.Context) {
 			continue
 		}
 		if refused {
-			w.update(func(p *command.Pulse) { p.Refused = true })
+			w.update(func(p *peerproto.Pulse) { p.Refused = true })
 		}
 		select {
 		case <-time.After(pause):
@@ -148,7 +148,7 @@ func (w *watch) dial(ctx context.Context) (c *conn, refused bool, err error) {
 
 // met notes which process has answered.
 func (w *watch) met(incarnation string) {
-	w.update(func(p *command.Pulse) {
+	w.update(func(p *peerproto.Pulse) {
 		if w.process == "" {
 			w.process = incarnation
 		}
@@ -181,7 +181,7 @@ func (w *watch) listen(ctx context.Context, c *conn) {
 		if rtt := time.Since(epoch) - time.Duration(stamp); rtt > 0 {
 			c.peer.measured(rtt)
 		}
-		w.update(func(p *command.Pulse) {
+		w.update(func(p *peerproto.Pulse) {
 			if !p.Replaced {
 				p.Said = said
 			}
@@ -232,7 +232,7 @@ func (t *Transport) serveWatch(c *conn) error {
 	}
 }
 
-func appendPong(b []byte, stamp uint64, said command.Condition) []byte {
+func appendPong(b []byte, stamp uint64, said peerproto.Condition) []byte {
 	unfit := said.Unfit[:min(len(said.Unfit), maxUnfit)]
 	b = binary.BigEndian.AppendUint64(b, stamp)
 	b = binary.BigEndian.AppendUint64(b, said.Term)
@@ -241,7 +241,7 @@ func appendPong(b []byte, stamp uint64, said command.Condition) []byte {
 	return append(b, unfit...)
 }
 
-func readPong(r io.Reader) (stamp uint64, said command.Condition, err error) {
+func readPong(r io.Reader) (stamp uint64, said peerproto.Condition, err error) {
 	var b [pongSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
 		return 0, said, err

@@ -11,26 +11,26 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // follow watches a peer until the test ends and gives what is known of it.
-func follow(tb testing.TB, t *Transport, id string, beat time.Duration) (pulse func() command.Pulse) {
+func follow(tb testing.TB, t *Transport, id string, beat time.Duration) (pulse func() peerproto.Pulse) {
 	var mu sync.Mutex
-	var last command.Pulse
+	var last peerproto.Pulse
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		t.Watch(ctx, id, beat, func(p command.Pulse) { mu.Lock(); defer mu.Unlock(); last = p })
+		t.Watch(ctx, id, beat, func(p peerproto.Pulse) { mu.Lock(); defer mu.Unlock(); last = p })
 	}()
 	tb.Cleanup(func() { cancel(); <-ended })
-	return func() command.Pulse { mu.Lock(); defer mu.Unlock(); return last }
+	return func() peerproto.Pulse { mu.Lock(); defer mu.Unlock(); return last }
 }
 
 // run is a run of the process of b at an address, which says of itself what it
 // leads.
-func run(tb testing.TB, bk *book, listen, incarnation string, said func() command.Condition) *Transport {
+func run(tb testing.TB, bk *book, listen, incarnation string, said func() peerproto.Condition) *Transport {
 	h := hello("b")
 	h.Incarnation = incarnation
 	cfg := testConfig(tb, bk, h)
@@ -38,8 +38,8 @@ func run(tb testing.TB, bk *book, listen, incarnation string, said func() comman
 	return start(tb, bk, cfg, nil)
 }
 
-func leads(term uint64) func() command.Condition {
-	return func() command.Condition { return command.Condition{Term: term, Leads: true} }
+func leads(term uint64) func() peerproto.Condition {
+	return func() peerproto.Condition { return peerproto.Condition{Term: term, Leads: true} }
 }
 
 func TestAWatchSeesAProcessEndAndAnotherInItsPlace(t *testing.T) {
@@ -47,7 +47,7 @@ func TestAWatchSeesAProcessEndAndAnotherInItsPlace(t *testing.T) {
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := run(t, bk, "127.0.0.1:0", "first", leads(7))
 	pulse := follow(t, a, "b", time.Second)
-	eventually(t, "it says what it is", func() bool { return pulse().Said == command.Condition{Term: 7, Leads: true} })
+	eventually(t, "it says what it is", func() bool { return pulse().Said == peerproto.Condition{Term: 7, Leads: true} })
 	addr := b.Addr()
 	b.Close()
 	eventually(t, "its port refuses", func() bool { return pulse().Refused })
@@ -84,7 +84,7 @@ func TestAWatchTellsThatItsPeerMustNotLead(t *testing.T) {
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	unfit := ""
 	var mu sync.Mutex
-	run(t, bk, "127.0.0.1:0", "first", func() command.Condition { mu.Lock(); defer mu.Unlock(); return command.Condition{Unfit: unfit} })
+	run(t, bk, "127.0.0.1:0", "first", func() peerproto.Condition { mu.Lock(); defer mu.Unlock(); return peerproto.Condition{Unfit: unfit} })
 	pulse := follow(t, a, "b", 5*time.Millisecond)
 	for _, reason := range []string{"", "its disk hangs", strings.Repeat("x", maxUnfit)} {
 		mu.Lock()
@@ -107,7 +107,7 @@ func TestAWatchCountsSilenceOnAllConnectionsOnly(t *testing.T) {
 	stuck := make(chan struct{})
 	var once sync.Once
 	release := func() { once.Do(func() { close(stuck) }) }
-	cfg.Node.(*testNode).condition = func() command.Condition { <-stuck; return command.Condition{} } // no ping is answered
+	cfg.Node.(*testNode).condition = func() peerproto.Condition { <-stuck; return peerproto.Condition{} } // no ping is answered
 	b := startCuttable(t, bk, cfg, nil)
 	t.Cleanup(release) // before b closes
 	pulse := follow(t, a, "b", beat)
@@ -139,7 +139,7 @@ func TestAWatchDoesNotCountItsOwnPause(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*beat)
 		defer cancel()
 		var told []int
-		w := &watch{peer: newPeer(t.Context(), "b"), beat: beat, tell: func(p command.Pulse) {
+		w := &watch{peer: newPeer(t.Context(), "b"), beat: beat, tell: func(p peerproto.Pulse) {
 			told = append(told, p.Missed)
 			if len(told) == 4 {
 				time.Sleep(10 * beat) // as if the process was stopped
@@ -161,7 +161,7 @@ func TestAWatchEndsWithTheTransport(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		a.Watch(context.Background(), "b", time.Millisecond, func(command.Pulse) {})
+		a.Watch(context.Background(), "b", time.Millisecond, func(peerproto.Pulse) {})
 	}()
 	a.Close()
 	soon(t, "the watch ends", ended)

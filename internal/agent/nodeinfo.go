@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/raftlog"
@@ -121,11 +122,11 @@ func (a *nodeInfo) Paused() bool {
 	return n != nil && n.Paused()
 }
 
-func (a *nodeInfo) Condition() command.Condition {
+func (a *nodeInfo) Condition() peerproto.Condition {
 	if n := a.node.Load(); n != nil {
 		return n.Condition()
 	}
-	return command.Condition{}
+	return peerproto.Condition{}
 }
 
 func (a *nodeInfo) Muted() bool {

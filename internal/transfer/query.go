@@ -7,6 +7,7 @@ import (
 	"hash"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // What one query may cost. A view of a node's state is open for that long.
@@ -93,7 +94,7 @@ func (q *Query) list(t table) (p Page, err error) {
 		}
 		own := *it
 		if q.Values {
-			own.Value = command.AppendLarge(nil, it.Value)
+			own.Value = bytesutil.AppendLarge(nil, it.Value)
 		} else if it.Size > 0 {
 			sum := sha256.Sum256(it.Value)
 			own.Value, own.Sum = nil, [16]byte(sum[:])
@@ -172,7 +173,7 @@ func (h *partHash) add(it *Item) {
 	h.head = append(binary.AppendUvarint(h.head[:0], uint64(len(it.Key))), it.Key...)
 	h.head = binary.AppendUvarint(binary.AppendUvarint(h.head, flags), it.Size)
 	h.hash.Write(h.head)
-	command.WriteLarge(h.hash, it.Value)
+	bytesutil.WriteLarge(h.hash, it.Value)
 	h.keys, h.bytes = h.keys+1, h.bytes+it.bytes()
 }
 

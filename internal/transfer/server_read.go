@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 const (
@@ -193,7 +194,7 @@ func (t *viewTable) changes(q *ChangeQuery) (c Changes, err error) {
 		}
 		it := t.item(&ch)
 		if !q.CountOnly {
-			it.Key, it.Value = strings.Clone(it.Key), command.AppendLarge(nil, it.Value)
+			it.Key, it.Value = strings.Clone(it.Key), bytesutil.AppendLarge(nil, it.Value)
 		}
 		c.First = cmp.Or(c.First, ch.Wall)
 		return c.Add(q, ch.At, it)

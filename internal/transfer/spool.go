@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -157,7 +158,7 @@ func (s *Spool) scan(from string, fn func(*Item) bool) error {
 		)
 		c := tx.Bucket(spoolBucket).Cursor()
 		for k, v := c.Seek(indexKey(from)); k != nil; k, v = c.Next() {
-			f := command.Fields{Left: v}
+			f := bytesutil.Fields{Left: v}
 			offset, size := int64(f.Uvarint()), int(f.Uvarint())
 			buffer = slices.Grow(buffer[:0], size)[:size]
 			if _, err := s.data.ReadAt(buffer, offset); err != nil {

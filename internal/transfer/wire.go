@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A request or reply is one line of JSON, followed by its items. An item is
@@ -87,7 +88,7 @@ func Decode(b []byte, head any) (items []Item, err error) {
 	if err := json.Unmarshal(line, head); err != nil {
 		return nil, err
 	}
-	f, it := command.Fields{Left: rest}, Item{}
+	f, it := bytesutil.Fields{Left: rest}, Item{}
 	for len(f.Left) > 0 {
 		if len(items) == maxItems {
 			return nil, fmt.Errorf("more than %d items", maxItems)
@@ -113,10 +114,10 @@ func appendItem(b []byte, it, prev *Item) []byte {
 	b = binary.AppendUvarint(b, it.Flags)
 	b = binary.AppendVarint(b, int64(it.Revision-prev.Revision))
 	b = binary.AppendVarint(b, it.Written-prev.Written)
-	return command.AppendLarge(binary.AppendUvarint(b, it.Size), value)
+	return bytesutil.AppendLarge(binary.AppendUvarint(b, it.Size), value)
 }
 
-func takeItem(f *command.Fields, prev *Item) Item {
+func takeItem(f *bytesutil.Fields, prev *Item) Item {
 	bits := f.Byte()
 	it := Item{
 		Deleted: bits&bitDeleted != 0, Held: bits&bitHeld != 0, Key: string(f.Bytes()), Flags: f.Uvarint(),

@@ -8,6 +8,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
@@ -41,7 +42,7 @@ func entrySum(l *raft.Log) (uint32, error) {
 	e := *l
 	e.AppendedAt = l.AppendedAt.UTC() // the same moment reads back in another zone
 	b, err := appendEntry(make([]byte, 0, len(l.Data)+len(l.Extensions)+entryOverhead), &e)
-	return command.CRC32C(0, b), err
+	return bytesutil.CRC32C(0, b), err
 }
 
 // StoreLogs implements raft.LogStore.

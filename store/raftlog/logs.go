@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -140,10 +141,10 @@ func (l *Logs) Err() error { return l.failure.Err() }
 
 // SetPeer records what was last seen of a peer, durably. The zero value
 // forgets the peer. Nothing is written when it is recorded already.
-func (l *Logs) SetPeer(id string, v command.PeerSeen) error { return l.stable.setPeer(id, v) }
+func (l *Logs) SetPeer(id string, v peerproto.PeerSeen) error { return l.stable.setPeer(id, v) }
 
 // Peers returns what was last seen of each peer.
-func (l *Logs) Peers() map[string]command.PeerSeen { return l.stable.peersSeen() }
+func (l *Logs) Peers() map[string]peerproto.PeerSeen { return l.stable.peersSeen() }
 
 // Close closes both stores. Raft must have stopped.
 func (l *Logs) Close() error {

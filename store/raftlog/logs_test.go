@@ -24,6 +24,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/testutil/allocs"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -366,7 +367,7 @@ func TestFirstFailureIsFinal(t *testing.T) {
 		}},
 		{"peer", func(l *Logs, _ *failingLog, fs *failingStable) error {
 			fs.set = syscall.EIO
-			return l.SetPeer("n2", command.PeerSeen{Starts: 1})
+			return l.SetPeer("n2", peerproto.PeerSeen{Starts: 1})
 		}},
 		{"term", func(l *Logs, _ *failingLog, fs *failingStable) error {
 			fs.set = syscall.EIO
@@ -403,7 +404,7 @@ func TestFirstFailureIsFinal(t *testing.T) {
 				"delete": l.Log.DeleteRange(1, 1),
 				"reset":  l.Reset(),
 				"vote":   l.Stable.Set([]byte(LastVoteCandKey), []byte("n3")),
-				"peer":   l.SetPeer("n3", command.PeerSeen{Starts: 1}),
+				"peer":   l.SetPeer("n3", peerproto.PeerSeen{Starts: 1}),
 			} {
 				if err != first {
 					t.Errorf("%s after the failure: %v", name, err)
@@ -829,7 +830,7 @@ func TestNoFlippedBitOfTheStableStoreIsRead(t *testing.T) {
 		l.Stable.SetUint64([]byte(CurrentTermKey), 1<<40+5),
 		l.Stable.SetUint64([]byte(LastVoteTermKey), 1<<40+5),
 		l.Stable.Set([]byte(LastVoteCandKey), []byte("n1-0123456789abcdef")),
-		l.SetPeer("n2-0123456789abcdef", command.PeerSeen{Starts: 3, LastIndex: 70}),
+		l.SetPeer("n2-0123456789abcdef", peerproto.PeerSeen{Starts: 3, LastIndex: 70}),
 		l.Close(),
 	); err != nil {
 		t.Fatal(err)
@@ -892,21 +893,21 @@ func TestStableValuesSurviveARestart(t *testing.T) {
 
 func TestPeersSeenSurviveARestart(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
-		want := map[string]command.PeerSeen{"n2-a": {Starts: 3, LastIndex: 70}, "n3-b": {Starts: 1, LastIndex: 9}}
+		want := map[string]peerproto.PeerSeen{"n2-a": {Starts: 3, LastIndex: 70}, "n3-b": {Starts: 1, LastIndex: 9}}
 		for id, v := range want {
-			if err := l.SetPeer(id, command.PeerSeen{Starts: 1}); err != nil {
+			if err := l.SetPeer(id, peerproto.PeerSeen{Starts: 1}); err != nil {
 				t.Fatal(err)
 			}
 			if err := l.SetPeer(id, v); err != nil {
 				t.Fatal(err)
 			}
 		}
-		l.Peers()["n4"] = command.PeerSeen{} // a copy
+		l.Peers()["n4"] = peerproto.PeerSeen{} // a copy
 		l = reopen()
 		if got := l.Peers(); !reflect.DeepEqual(got, want) {
 			t.Errorf("peers %v", got)
 		}
-		if err := l.SetPeer("n2-a", command.PeerSeen{}); err != nil {
+		if err := l.SetPeer("n2-a", peerproto.PeerSeen{}); err != nil {
 			t.Fatal(err)
 		}
 		l = reopen()

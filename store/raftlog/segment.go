@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // segmentWriter appends to a segment in raft-wal's format:
@@ -223,7 +223,7 @@ func (w *segmentWrite) flush() {
 }
 
 func (w *segmentWrite) pass(b []byte) {
-	w.sum = command.CRC32C(w.sum, b)
+	w.sum = bytesutil.CRC32C(w.sum, b)
 	if w.err == nil && len(b) > 0 {
 		_, w.err = w.file.WriteAt(b, w.done)
 	}
@@ -252,7 +252,7 @@ func (w *segmentWrite) head(kind byte, v uint32) {
 
 // commit adds the commit, and hands all to the system.
 func (w *segmentWrite) commit() {
-	sum := command.CRC32C(w.sum, w.buf)
+	sum := bytesutil.CRC32C(w.sum, w.buf)
 	w.head(segment.FrameCommit, sum)
 	w.flush()
 }

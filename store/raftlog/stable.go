@@ -18,6 +18,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -126,7 +128,7 @@ type stableRecord struct {
 	VoteTerm  uint64 `json:"vote_term,omitempty"`
 	Candidate []byte `json:"candidate,omitempty"`
 	// Peers is what was last seen of each peer. It is replaced, never changed.
-	Peers map[string]command.PeerSeen `json:"peers,omitempty"`
+	Peers map[string]peerproto.PeerSeen `json:"peers,omitempty"`
 }
 
 func (r *stableRecord) write(db stableBackend) error {
@@ -135,7 +137,7 @@ func (r *stableRecord) write(db stableBackend) error {
 		return err
 	}
 	return boltfile.Guard(StableFile, func() error {
-		return db.Set([]byte(stableKey), binary.BigEndian.AppendUint32(b, command.CRC32C(0, b)))
+		return db.Set([]byte(stableKey), binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b)))
 	})
 }
 
@@ -153,7 +155,7 @@ func (r *stableRecord) read(db stableBackend) error {
 
 func (r *stableRecord) decode(b []byte) error {
 	n := len(b) - 4
-	if n < 0 || binary.BigEndian.Uint32(b[n:]) != command.CRC32C(0, b[:n]) {
+	if n < 0 || binary.BigEndian.Uint32(b[n:]) != bytesutil.CRC32C(0, b[:n]) {
 		return command.ErrDamaged.With("term and vote do not match their checksum")
 	}
 	return json.Unmarshal(b[:n], r)
@@ -321,25 +323,25 @@ func (s *stableStore) GetUint64(key []byte) (uint64, error) {
 }
 
 // setPeer records a peer; the zero value forgets it.
-func (s *stableStore) setPeer(id string, v command.PeerSeen) error {
+func (s *stableStore) setPeer(id string, v peerproto.PeerSeen) error {
 	if s.stored.Load().Peers[id] == v {
 		return nil // without waiting for a disk that hangs
 	}
 	return s.write("what was seen of a peer", func(r *stableRecord) {
 		peers := maps.Clone(r.Peers)
 		if peers == nil {
-			peers = map[string]command.PeerSeen{}
+			peers = map[string]peerproto.PeerSeen{}
 		}
-		if peers[id] = v; v == (command.PeerSeen{}) {
+		if peers[id] = v; v == (peerproto.PeerSeen{}) {
 			delete(peers, id)
 		}
 		r.Peers = peers
 	})
 }
 
-func (s *stableStore) peersSeen() map[string]command.PeerSeen {
+func (s *stableStore) peersSeen() map[string]peerproto.PeerSeen {
 	if peers := maps.Clone(s.stored.Load().Peers); peers != nil {
 		return peers
 	}
-	return map[string]command.PeerSeen{}
+	return map[string]peerproto.PeerSeen{}
 }

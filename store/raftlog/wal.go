@@ -24,6 +24,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
@@ -162,7 +163,7 @@ func (c walCodec) Encode(l *raft.Log, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	b = binary.BigEndian.AppendUint32(b, command.CRC32C(0, b))
+	b = binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
 	if buf, ok := w.(*bytes.Buffer); ok && buf.Cap() == 0 {
 		*buf = *bytes.NewBuffer(b) // without another copy
 		return nil
@@ -177,7 +178,7 @@ func appendEntry(b []byte, l *raft.Log) ([]byte, error) {
 	b = binary.AppendUvarint(b, l.Term)
 	b = binary.AppendUvarint(b, uint64(l.Type))
 	b = binary.AppendUvarint(b, uint64(len(l.Data)))
-	b = command.AppendLarge(b, l.Data)
+	b = bytesutil.AppendLarge(b, l.Data)
 	b = binary.AppendUvarint(b, uint64(len(l.Extensions)))
 	b = append(b, l.Extensions...)
 	return l.AppendedAt.AppendBinary(b)
@@ -186,7 +187,7 @@ func appendEntry(b []byte, l *raft.Log) ([]byte, error) {
 // Decode implements wal.Codec.
 func (c walCodec) Decode(b []byte, l *raft.Log) error {
 	n := len(b) - 4
-	if n < 0 || binary.BigEndian.Uint32(b[n:]) != command.CRC32C(0, b[:n]) {
+	if n < 0 || binary.BigEndian.Uint32(b[n:]) != bytesutil.CRC32C(0, b[:n]) {
 		return command.ErrDamaged.With("an entry of the Raft log does not match its checksum")
 	}
 	return c.binary.Decode(b[:n], l)
@@ -491,7 +492,7 @@ func wholeWrite(b []byte) bool {
 		case segment.FrameEntry, segment.FrameIndex:
 			at += walFrameSize(head)
 		case segment.FrameCommit:
-			return at > 0 && binary.LittleEndian.Uint32(head[4:]) == command.CRC32C(0, b[:at])
+			return at > 0 && binary.LittleEndian.Uint32(head[4:]) == bytesutil.CRC32C(0, b[:at])
 		default:
 			return false
 		}

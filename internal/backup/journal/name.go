@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Timeline names a history without a break. A writer begins the next one when the cluster does not go on from where the
@@ -79,7 +80,7 @@ func (f *File) as(kind string) string { return f.stem() + "-" + f.sum + "." + ki
 
 func hashOf(b []byte) hash.Hash {
 	h := sha256.New()
-	command.WriteLarge(h, b)
+	bytesutil.WriteLarge(h, b)
 	return h
 }
 

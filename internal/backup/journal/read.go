@@ -9,7 +9,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A store can fail in ways that look like damage: a response that ends early, or a gateway that garbles it. So a file counts
@@ -114,7 +114,7 @@ func (d *download) Read(b []byte) (n int, err error) {
 		if n, err = 0, io.ErrUnexpectedEOF; d.body != nil {
 			n, err = d.body.Read(b)
 		}
-		command.WriteLarge(d.sum, b[:n])
+		bytesutil.WriteLarge(d.sum, b[:n])
 		d.offset += int64(n)
 		if err != nil {
 			d.close()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Batcher lets requests that arrive together share a step for which each would wait by itself, on a
@@ -19,7 +19,7 @@ type Batcher interface {
 
 // batches reports whether a request is for the Batcher.
 func (s *Server) batches(payload []byte) bool {
-	f := command.Fields{Left: payload}
+	f := bytesutil.Fields{Left: payload}
 	return s.Batcher != nil && string(f.Bytes()) == http.MethodGet && s.Batcher.Batches(f.Bytes())
 }
 

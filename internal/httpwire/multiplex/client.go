@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 var (
@@ -301,7 +301,7 @@ func (c *call) decode() (a Answer, err error) {
 	case c.kind != kindAnswer:
 		return a, io.ErrUnexpectedEOF
 	}
-	f := command.Fields{Left: c.answer}
+	f := bytesutil.Fields{Left: c.answer}
 	a.Status, a.Fields = int(f.Uvarint()), Fields(f.Bytes())
 	if err := f.Err(); err != nil {
 		return Answer{}, fmt.Errorf("the answer is %w", err)

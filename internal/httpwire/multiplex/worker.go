@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // Requests wait in a queue. A worker that takes one calls another for those behind it, unless one is
@@ -181,7 +181,7 @@ func (w *worker) begin() {
 
 // take makes r the request of a payload.
 func (w *worker) take(payload []byte) error {
-	f := command.Fields{Left: payload}
+	f := bytesutil.Fields{Left: payload}
 	method, target := methodOf(f.Bytes()), string(f.Bytes())
 	fields := Fields(f.Bytes())
 	if f.Failed() || len(f.Left) > MaxBody || len(target) == 0 || target[0] != '/' {

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // enrolProtocol is what a connection speaks that asks for a certificate, and not for the node port.
@@ -29,7 +30,7 @@ const enrolProtocol = "holdfast-enrol"
 const (
 	// enrolLimit bounds one request for a certificate. It takes a round trip each for TCP, TLS
 	// and the request itself.
-	enrolLimit = 2*time.Second + 3*command.MaxRoundTrip
+	enrolLimit = 2*time.Second + 3*peerproto.MaxRoundTrip
 	maxEnrol   = 64 << 10
 )
 

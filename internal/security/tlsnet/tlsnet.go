@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
@@ -60,7 +61,7 @@ func New(cfg Config) *Network {
 const (
 	// handshakeLimit bounds what a connection may take to say who it is. A request for a
 	// certificate takes up to two round trips.
-	handshakeLimit = 2*time.Second + 2*command.MaxRoundTrip
+	handshakeLimit = 2*time.Second + 2*peerproto.MaxRoundTrip
 	// handshakes is how many connections may be about to.
 	handshakes = 256
 )

@@ -13,8 +13,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
 // A snapshot of etcd is a bbolt file followed by its SHA-256. The bucket "key" has each kept change under its revision,
@@ -94,7 +94,7 @@ func checkEtcdSum(f *os.File) error {
 // tag that says which field it is, and which of the two.
 func decodeEtcdKV(b []byte) (kv etcdKV, err error) {
 	const number, text = 0, 2
-	f := command.Fields{Left: b}
+	f := bytesutil.Fields{Left: b}
 	for len(f.Left) > 0 {
 		switch tag := f.Uvarint(); {
 		case tag == 1<<3|text:

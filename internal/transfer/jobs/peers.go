@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
 // askTimeout is how long a member may take to say whether it has a key. It may be at any site.
-const askTimeout = 2*time.Second + command.MaxRoundTrip
+const askTimeout = 2*time.Second + peerproto.MaxRoundTrip
 
 // question is what one member asks another: for a key, or for the results of a run from an offset on.
 type question struct {

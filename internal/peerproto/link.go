@@ -1,8 +1,10 @@
-package command
+package peerproto
 
 import (
 	"fmt"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
 // MaxRoundTrip is the longest round trip that a link between sites may have. Timeouts toward
@@ -46,17 +48,9 @@ type LinkProbe struct {
 	Detail string
 }
 
-// FaultyLink is a link between two nodes that does not carry full-size messages.
-type FaultyLink struct {
-	// From and To are the names of the nodes, in the direction that fails.
-	From, To string
-	// Problem describes the fault in a sentence that names both nodes.
-	Problem string
-}
-
 // Describe turns a failed probe into words. name gives the name of a node by its id.
-func (p LinkProbe) Describe(name func(id string) string) FaultyLink {
-	l := FaultyLink{From: name(p.From), To: name(p.To)}
+func (p LinkProbe) Describe(name func(id string) string) command.FaultyLink {
+	l := command.FaultyLink{From: name(p.From), To: name(p.To)}
 	if p.State == LinkReceiveFails {
 		l.From, l.To = l.To, l.From
 	}

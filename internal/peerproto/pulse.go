@@ -1,4 +1,4 @@
-package command
+package peerproto
 
 // Condition is what a node says of itself to those who watch it.
 type Condition struct {

@@ -1,4 +1,4 @@
-package command
+package bytesutil
 
 import (
 	"encoding/binary"

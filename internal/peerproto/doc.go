@@ -1,0 +1,3 @@
+// Package peerproto defines what nodes report about each other: liveness, link health and
+// replication progress. The transport produces these reports and package node acts on them.
+package peerproto
