@@ -27,6 +27,10 @@ type rule struct {
 var importMap = []rule{
 	{"internal/util/bytesutil", nil,
 		"byte helpers, which every package may use"},
+	{"internal/util/retry", nil,
+		"backoff and sleeps, which every package may use"},
+	{"internal/util/atomicfile", nil,
+		"file replacement, which every package may use"},
 	{"command", []string{"internal/util/bytesutil"},
 		"the shared vocabulary: every package depends on its imports"},
 	{"internal/peerproto", []string{"command"},
