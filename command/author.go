@@ -51,36 +51,16 @@ const (
 	maxTokenName = 64
 )
 
-// authorKey is the key under which a context has an *Author.
-type authorKey struct{}
-
 // WithAuthor has the writes that are proposed with the context carry who asked for them.
 func WithAuthor(ctx context.Context, a *Author) context.Context {
 	if a == nil {
-		return context.WithValue(ctx, authorKey{}, nil)
+		return context.WithValue(ctx, contextKey[Author]{}, nil)
 	}
-	return &authored{ctx, *a}
-}
-
-// authored is a context and its author in one allocation.
-type authored struct {
-	context.Context
-	author Author
-}
-
-// Value implements context.Context.
-func (c *authored) Value(key any) any {
-	if key == (authorKey{}) {
-		return &c.author
-	}
-	return c.Context.Value(key)
+	return &valueContext[Author]{ctx, *a}
 }
 
 // AuthorIn returns the author that the context carries, or nil.
-func AuthorIn(ctx context.Context) *Author {
-	a, _ := ctx.Value(authorKey{}).(*Author)
-	return a
-}
+func AuthorIn(ctx context.Context) *Author { return valueIn[Author](ctx) }
 
 // AuthorOf is the author that the context carries, encoded; nil when it has none.
 func AuthorOf(ctx context.Context) []byte { return AuthorIn(ctx).Encode() }

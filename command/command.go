@@ -1,10 +1,5 @@
 package command
 
-import (
-	"encoding/json"
-	"strings"
-)
-
 // Level is the highest command level this build knows. It goes up by one
 // whenever a kind of command, or a field that changes what a command does, is
 // added. A cluster's level is the lowest of its members', and a node below it is
@@ -65,12 +60,27 @@ const (
 	KindMirrorSet Kind = 19
 )
 
-// Command is one write: what a client asked for, complete, so that every node
-// that applies it comes to the same state. Values may share memory with the
-// buffer a command was decoded from.
+// Command is one write in the Raft log. It holds everything that is needed to apply it, so that all
+// nodes reach the same state. Its byte slices may share memory with the buffer that it was decoded
+// from.
+//
+// Validation, ACLs, root prefixes, mirrors, site policies and the data quota all work from the
+// methods below, so a new command cannot bypass them by accident. Other packages call the methods
+// through [Validate], [Ops], [WithRoot] and [TraitsOf].
 type Command interface {
+	// Kind returns the number that identifies the type of the command in the log.
 	Kind() Kind
+	// append appends the encoded body of the command to b.
 	append(b []byte) []byte
+	// validate checks all fields except the keys that op returns.
+	validate() error
+	// op returns the i-th operation on user keys, or false if there are only i operations. It takes
+	// an index because a callback passed through an interface would be allocated on the heap.
+	op(i int) (TxnOp, bool)
+	// withRoot returns the command with root prepended to its keys. It does not modify the receiver.
+	withRoot(root string) Command
+	// traits returns the rights that the command needs and its effects.
+	traits() Traits
 }
 
 // Term is the first command a new leader proposes. Until the state machine has
@@ -205,85 +215,3 @@ type Result struct {
 // at random, and a number which that run gives out once. The zero ID names none.
 // Whoever applies an entry learns by it which of its own writes have happened.
 type ID struct{ Run, Seq uint64 }
-
-// Validate refuses a command that no state can hold. It is asked before a
-// command is proposed: the state machine must be able to carry out whatever is
-// committed, on every node.
-func Validate(c Command) error {
-	switch c := c.(type) {
-	case *Put:
-		return validKey(c.Key)
-	case *Delete:
-		return validKey(c.Key)
-	case *DeleteTree:
-		return validPrefix(c.Prefix)
-	case *PutMany:
-		for _, kv := range c.KVs {
-			if err := validKey(kv.Key); err != nil {
-				return err
-			}
-		}
-	case *Txn:
-		for i := range c.Ops {
-			check := validKey
-			switch v := c.Ops[i].Verb; {
-			case v == 0 || v >= verbEnd:
-				return ErrInvalidCommand.With("%v", v)
-			case v == VerbGetTree || v == VerbDeleteTree:
-				check = validPrefix
-			}
-			if err := check(c.Ops[i].Key); err != nil {
-				return err
-			}
-		}
-	case *SessionCreate:
-		if s := &c.Session; strings.Contains(s.ID, "/") || len(s.ServiceChecks) > 0 && !json.Valid(s.ServiceChecks) {
-			return ErrInvalidCommand.With("session %q", s.ID)
-		}
-		return validName("session id", c.Session.ID)
-	case *Once:
-		if c.Command == nil || c.Command.Kind() == KindOnce {
-			return ErrInvalidCommand.With("nothing to be done once")
-		}
-		if err := validName("idempotency key", c.Key); err != nil {
-			return err
-		}
-		return Validate(c.Command)
-	case *SettingPut:
-		return validName("setting", c.Name)
-	case *SettingsChange:
-		return c.validate()
-	case *Transfer:
-		return c.validate()
-	case *MirrorSet:
-		return c.validate()
-	case *Stage:
-		return validName("archive id", c.ID)
-	case *Restore:
-		return validName("archive id", c.ID)
-	}
-	return nil
-}
-
-// validKey refuses also what begins with a zero byte: the store keeps the system's
-// own records there.
-func validKey(key string) error {
-	if key == "" || len(key) > MaxKey || key[0] == 0 {
-		return ErrInvalidCommand.With("key of %d bytes", len(key))
-	}
-	return nil
-}
-
-func validPrefix(prefix string) error {
-	if prefix == "" {
-		return nil
-	}
-	return validKey(prefix)
-}
-
-func validName(what, name string) error {
-	if name == "" || len(name) > MaxOnceKey {
-		return ErrInvalidCommand.With("%s of %d bytes", what, len(name))
-	}
-	return nil
-}

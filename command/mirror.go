@@ -2,7 +2,6 @@ package command
 
 import (
 	"encoding/json"
-	"slices"
 	"time"
 )
 
@@ -69,13 +68,3 @@ type MirrorSet struct {
 func (*MirrorSet) Kind() Kind { return KindMirrorSet }
 
 func (c *MirrorSet) append(b []byte) []byte { return appendJSON(b, c) }
-
-func (c *MirrorSet) validate() error {
-	if slices.Contains(c.Mirror.Except, "") {
-		return ErrInvalidCommand.With("mirror of no keys")
-	}
-	if err := validPrefix(c.Mirror.Prefix); err != nil {
-		return err
-	}
-	return validName("mirror", c.Mirror.ID)
-}

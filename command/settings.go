@@ -2,7 +2,6 @@ package command
 
 import (
 	"encoding/binary"
-	"strings"
 )
 
 // SettingsChange changes several of the cluster's settings in one step: all of them, or, when a condition does not
@@ -67,23 +66,6 @@ func decodeSettings(body *reader) *SettingsChange {
 		})
 	}
 	return c
-}
-
-// validate refuses names that no record can have, and two changes of one setting, whose order would have to mean
-// something.
-func (c *SettingsChange) validate() error {
-	seen := make(map[string]bool, len(c.Changes))
-	for i := range c.Changes {
-		name := c.Changes[i].Name
-		if err := validName("setting", name); err != nil {
-			return err
-		}
-		if seen[name] || strings.HasPrefix(name, "\x00") {
-			return ErrInvalidCommand.With("setting %q", name)
-		}
-		seen[name] = true
-	}
-	return nil
 }
 
 // SettingsOfTokens begins the names of the settings about access control, and SettingsOfUses those among them that say

@@ -97,15 +97,3 @@ func decodeTransfer(body *reader) *Transfer {
 	}
 	return c
 }
-
-func (c *Transfer) validate() error {
-	if len(c.Cursor) > MaxCursor {
-		return ErrInvalidCommand.With("cursor of %d bytes", len(c.Cursor))
-	}
-	for i := range c.Writes {
-		if err := validKey(c.Writes[i].Key); err != nil {
-			return err
-		}
-	}
-	return nil
-}

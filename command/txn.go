@@ -60,14 +60,18 @@ func VerbNames() []string { return slices.Clone(verbNames[1:]) }
 
 // Writes reports whether the verb may change something, so that it has to go
 // through the log.
-func (v Verb) Writes() bool {
-	return v.Puts() || v == VerbDelete || v == VerbDeleteCAS || v == VerbDeleteTree
-}
+func (v Verb) Writes() bool { return v.Puts() || v.Deletes() }
 
 // Puts reports whether the verb may put a record.
 func (v Verb) Puts() bool {
 	return v == VerbSet || v == VerbCAS || v == VerbLock || v == VerbUnlock
 }
+
+// Deletes reports whether the verb may delete keys.
+func (v Verb) Deletes() bool { return v == VerbDelete || v == VerbDeleteCAS || v == VerbDeleteTree }
+
+// IsTree reports whether the verb applies to all keys under a prefix instead of a single key.
+func (v Verb) IsTree() bool { return v == VerbGetTree || v == VerbDeleteTree }
 
 // Gets reports whether what the verb gives has a value.
 func (v Verb) Gets() bool { return v == VerbGet || v == VerbGetOrEmpty || v == VerbGetTree }

@@ -19,25 +19,15 @@ func mirrorInTheWay(b *store.Batch, c command.Command) (*command.Mirror, error) 
 	return nil, err
 }
 
+// writesTo reports whether c would change keys of the mirror m without being a transfer of m.
 func writesTo(c command.Command, m *command.Mirror) bool {
-	switch c := c.(type) {
-	case *command.Put:
-		return m.Contains(c.Key)
-	case *command.Delete:
-		return m.Contains(c.Key)
-	case *command.DeleteTree:
-		return m.Overlaps(command.Scope{Prefix: c.Prefix})
-	case *command.PutMany:
-		return slices.ContainsFunc(c.KVs, func(kv command.KV) bool { return m.Contains(kv.Key) })
-	case *command.Txn:
-		return slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool {
-			if op.Verb == command.VerbDeleteTree {
-				return m.Overlaps(command.Scope{Prefix: op.Key})
-			}
-			return op.Verb.Writes() && m.Contains(op.Key)
-		})
-	case *command.Transfer:
-		return c.Mirror != m.ID && slices.ContainsFunc(c.Writes, func(w command.TransferWrite) bool { return m.Contains(w.Key) })
+	if c.Kind() == command.KindOnce {
+		return false // A repeat gets its stored result. Otherwise the wrapped command is checked.
+	}
+	for op := range command.Ops(c) {
+		if op.Verb.Writes() && (m.Contains(op.Key) || op.Verb.IsTree() && m.Overlaps(command.Scope{Prefix: op.Key})) {
+			return command.TraitsOf(c).Mirror != m.ID
+		}
 	}
 	return false
 }

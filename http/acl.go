@@ -135,10 +135,10 @@ func notFound(what string, err error) error {
 const changeTries = 5
 
 // changeACL carries out the change that make finds on the newest state, and returns the revision at which it happened.
-func (x *exchange) changeACL(node Node, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
+func (x *exchange) changeACL(store Store, change func(v command.View) (*command.SettingsChange, error)) (uint64, error) {
 	for range changeTries {
 		var c *command.SettingsChange
-		_, err := node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
+		_, err := store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) (err error) {
 			if err = everyoneKnows(v); err == nil {
 				c, err = change(v)
 			}
@@ -150,7 +150,7 @@ func (x *exchange) changeACL(node Node, change func(v command.View) (*command.Se
 		if c == nil {
 			return 0, nil
 		}
-		x.node = node
+		x.store = store
 		if res, err := x.propose(c); err != nil || res.OK {
 			return res.Revision, err
 		}
@@ -160,7 +160,7 @@ func (x *exchange) changeACL(node Node, change func(v command.View) (*command.Se
 
 // deleteACL is changeACL for a request that deletes something, and answers it.
 func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChange, error)) {
-	if _, err := x.changeACL(x.node, change); err != nil {
+	if _, err := x.changeACL(x.store, change); err != nil {
 		x.fail(err)
 		return
 	}
@@ -199,7 +199,7 @@ func (x *exchange) replyACL(find func(v command.View) (any, error)) {
 	}
 	var reply any
 	var index uint64
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) (err error) {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) (err error) {
 		index = v.Revision()
 		reply, err = find(v)
 		return err
@@ -243,7 +243,7 @@ func (s *Server) bootstrapACL(x *exchange) {
 			return
 		}
 	}
-	at, err := x.changeACL(s.node, func(v command.View) (*command.SettingsChange, error) {
+	at, err := x.changeACL(s.unguarded, func(v command.View) (*command.SettingsChange, error) {
 		before, err := acl.Bootstrapped(v)
 		if err == nil && before > 0 && !again {
 			err = &problem{
@@ -297,7 +297,7 @@ func (s *Server) authorizeAll(x *exchange) {
 	if accessor := strings.ToLower(x.q.get(paramAccessor)); accessor != "" && accessor != who.Accessor {
 		err := x.guard.need(acl.Read, acl.ACL, "")
 		if err == nil {
-			_, err = x.node.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
+			_, err = x.store.Read(x.r.Context(), command.ReadOptions{}, func(v command.View) (err error) {
 				who, err = s.tokens.ByAccessor(v, accessor)
 				return notFound("token", err)
 			})

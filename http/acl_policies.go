@@ -136,7 +136,7 @@ func (s *Server) putPolicy(x *exchange) {
 		p.ID = newUUID()
 	}
 	x.object = &auditObject{p.ID, p.Name}
-	at, err := x.changeACL(x.node, func(v command.View) (*command.SettingsChange, error) {
+	at, err := x.changeACL(x.store, func(v command.View) (*command.SettingsChange, error) {
 		var old *acl.Policy
 		if id != "" {
 			var err error
@@ -261,7 +261,7 @@ func (s *Server) putRole(x *exchange) {
 	}
 	x.object = &auditObject{role.ID, role.Name}
 	var policies map[string]string
-	at, err := x.changeACL(x.node, func(v command.View) (_ *command.SettingsChange, err error) {
+	at, err := x.changeACL(x.store, func(v command.View) (_ *command.SettingsChange, err error) {
 		var old *acl.Role
 		if id != "" {
 			if old, err = acl.RoleByID(v, id); err != nil {

@@ -222,7 +222,7 @@ func (s *Server) followUses() {
 func (s *Server) tellUses(ctx context.Context) error {
 	var c *command.SettingsChange
 	var done func()
-	_, err := s.node.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+	_, err := s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 		if err = everyoneKnows(v); err == nil {
 			c, done, err = s.tokens.TellUses(v)
 		}
@@ -231,7 +231,7 @@ func (s *Server) tellUses(ctx context.Context) error {
 	if err != nil || c == nil {
 		return err
 	}
-	if _, err := s.node.Propose(ctx, c); err != nil {
+	if _, err := s.unguarded.Propose(ctx, c); err != nil {
 		return err // the next time, then
 	}
 	done()
@@ -384,7 +384,7 @@ func (s *Server) putToken(x *exchange) {
 		c := acl.PutToken(nil, t)
 		return c, acl.Sweep(v, now, c)
 	}
-	at, err := x.changeACL(x.node, func(v command.View) (c *command.SettingsChange, err error) {
+	at, err := x.changeACL(x.store, func(v command.View) (c *command.SettingsChange, err error) {
 		var old *acl.Token
 		if accessor != "" {
 			if old, err = unexpiredToken(v, acl.TokenByAccessor, accessor); err != nil {

@@ -58,7 +58,7 @@ func (x *exchange) audit(rt *route) {
 		return
 	}
 	client, _ := x.s.cfg.Access().clientAddress(x.r)
-	e := auditEntry{Time: x.start.UTC(), Node: x.s.node.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, RequestID: x.id, Login: x.login}
+	e := auditEntry{Time: x.start.UTC(), Node: x.s.status.Status().Name, Method: x.r.Method, Path: x.r.URL.Path, Status: status, RequestID: x.id, Login: x.login}
 	if status != nethttp.StatusOK {
 		e.Path = x.failedPath()
 	} else {

@@ -25,19 +25,12 @@ func (x *exchange) noteChange(what string, from, to any) {
 
 // settingChanges returns the old and new values of the settings that c changes. Call it before proposing c.
 func (x *exchange) settingChanges(c command.Command) (changes []auditChange) {
-	var settings []command.SettingChange
-	switch c := c.(type) {
-	case *command.Once:
-		return x.settingChanges(c.Command)
-	case *command.SettingPut:
-		settings = []command.SettingChange{{Name: c.Name, Value: c.Value}}
-	case *command.SettingsChange:
-		settings = c.Changes
-	default:
+	settings := command.TraitsOf(c).Settings
+	if len(settings) == 0 {
 		return nil
 	}
 	old := make([][]byte, len(settings))
-	_, err := x.s.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		for i, s := range settings {
 			value, _, err := v.Setting(s.Name)
 			if err != nil {
@@ -89,7 +82,7 @@ func (x *exchange) memberForAudit(id, address string) auditedMember {
 	if !x.auditing() {
 		return found
 	}
-	health, _ := x.s.node.LocalHealth()
+	health, _ := x.s.status.LocalHealth()
 	for _, m := range health.Members {
 		if id != "" && (m.ID == id || m.Name == id) || address != "" && m.Address == address {
 			found = auditedMember{m.ID, m.Name, m.Site, m.Role, m.Address}

@@ -26,15 +26,15 @@ func (x *exchange) author(who *acl.Identity) (command.Author, error) {
 
 // reasoned is the node as a client uses it who gives a reason for what he writes.
 type reasoned struct {
-	Node
+	Store
 	x *exchange
 }
 
-// Propose implements Node.
+// Propose implements Store.
 func (n *reasoned) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	a, err := n.x.author(nil)
 	if err != nil {
 		return command.Result{}, err
 	}
-	return n.Node.Propose(command.WithAuthor(ctx, &a), c)
+	return n.Store.Propose(command.WithAuthor(ctx, &a), c)
 }

@@ -104,7 +104,7 @@ func (s *Server) getAutopilot(x *exchange) {
 func (s *Server) readAutopilot(x *exchange, opts command.ReadOptions) (autopilot, command.ReadInfo, error) {
 	pilot := command.DefaultAutopilot
 	var revision uint64
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		value, at, err := v.Setting(command.SettingAutopilot)
 		if err != nil || at == 0 {
 			return err
@@ -206,7 +206,7 @@ func aliveStatus(m *command.MemberHealth) string {
 }
 
 func (s *Server) getAutopilotHealth(x *exchange) {
-	h, err := x.node.Health(x.r.Context())
+	h, err := s.status.Health(x.r.Context())
 	if err != nil {
 		x.fail(err)
 		return
@@ -237,7 +237,7 @@ type serverState struct {
 }
 
 func (s *Server) getAutopilotState(x *exchange) {
-	h, err := x.node.Health(x.r.Context())
+	h, err := s.status.Health(x.r.Context())
 	if err != nil {
 		x.fail(err)
 		return

@@ -88,7 +88,7 @@ func (s *Server) getApplied(x *exchange) {
 		a, err = s.awaitSite(ctx, site, index, wait)
 		return err
 	})
-	st := x.node.Status()
+	st := s.status.Status()
 	x.statusHeaders(&st)
 	if err != nil {
 		x.fail(err)
@@ -130,7 +130,7 @@ func (a *siteApplied) name() string {
 
 // appliedAt looks at how far the servers of a site, or of all when it is empty, are.
 func (s *Server) appliedAt(ctx context.Context, site string) (siteApplied, error) {
-	sites, _, err := s.node.Sites(ctx)
+	sites, _, err := s.status.Sites(ctx)
 	if err != nil {
 		return siteApplied{}, err
 	}

@@ -37,7 +37,7 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 		return info, err
 	}
 	if x.known == 0 {
-		return x.node.Read(x.r.Context(), o, evaluate)
+		return x.store.Read(x.r.Context(), o, evaluate)
 	}
 	return x.blockRead(t, o, evaluate, index)
 }
@@ -46,7 +46,7 @@ func (x *exchange) block(t command.Target, o command.ReadOptions, evaluate func(
 func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate func(command.View) error, index *uint64) (info command.ReadInfo, err error) {
 	err = x.untilNews(t, o.Mode != command.ReadStale, func() (uint64, error) {
 		lost := false
-		info, err = x.node.Read(x.r.Context(), o, func(v command.View) error {
+		info, err = x.store.Read(x.r.Context(), o, func(v command.View) error {
 			lost = v.Given(x.known) != nil
 			return evaluate(v)
 		})
@@ -56,7 +56,7 @@ func (x *exchange) blockRead(t command.Target, o command.ReadOptions, evaluate f
 			// there is now. Or history begins behind what it has seen: an archive was
 			// restored, and what was changed by that need not show in the index.
 			x.known = 0
-			info, err = x.node.Read(x.r.Context(), o, evaluate)
+			info, err = x.store.Read(x.r.Context(), o, evaluate)
 		}
 		return *index, err
 	})
@@ -73,7 +73,7 @@ func (x *exchange) neverGiven(index uint64) (never bool) {
 	}
 	defer cancel()
 	defer context.AfterFunc(x.s.stopping, cancel)()
-	_, err := x.node.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err := x.store.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		never = index > v.Revision()
 		return nil
 	})
@@ -110,7 +110,7 @@ func (x *exchange) lookAndSleep(t command.Target, led bool, look func() (uint64,
 	if stopping && led && !x.s.knowsLeader() {
 		return false, command.ErrStopping // nobody to be asked for an answer
 	}
-	changed, stop := x.node.Watch(t)
+	changed, stop := x.store.Watch(t)
 	defer stop()
 	var leaderless <-chan struct{}
 	if led {

@@ -323,7 +323,7 @@ func (up *upload) propose() {
 	up.flight, up.next = append(up.flight, c), newChunk()
 	go func() {
 		defer close(c.decided)
-		c.result, c.err = up.x.node.Propose(up.ctx, &c.put)
+		c.result, c.err = up.x.store.Propose(up.ctx, &c.put)
 		if c.err == nil {
 			c.err = c.result.Err
 		}
@@ -383,7 +383,7 @@ func (up *upload) finish(failure error) {
 		return
 	}
 	if !up.waits.sites.none {
-		_ = up.x.node.AwaitWrite(up.ctx, up.newest) // so that who reads here next sees it
+		_ = up.x.store.AwaitWrite(up.ctx, up.newest) // so that who reads here next sees it
 	}
 	b := up.line()
 	if failure == nil && up.waits.wanted() {
@@ -422,7 +422,7 @@ func (s *Server) getBulk(x *exchange) {
 		return
 	}
 	var revision uint64
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		revision = v.Revision()
 		return nil
 	})
@@ -440,7 +440,7 @@ func (s *Server) getBulk(x *exchange) {
 	x.readHeaders(&info, max(revision, 1))
 	out := export{x: x, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
 	if revision > 0 { // else there is nothing yet
-		err = x.node.Export(x.r.Context(), prefix, revision, out.record)
+		err = x.store.Export(x.r.Context(), prefix, revision, out.record)
 	}
 	if err == nil {
 		err = out.end()

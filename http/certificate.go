@@ -68,7 +68,7 @@ func (g *guard) seekCertificate(rt *route) error {
 	if len(names) == 0 || g.surelyAllowed(rt) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(g.x.r.Context(), seekPatience+2*g.x.s.node.Status().RoundTrip)
+	ctx, cancel := context.WithTimeout(g.x.r.Context(), seekPatience+2*g.x.s.status.Status().RoundTrip)
 	defer cancel()
 	if g.x.s.tokens.SeekCertificate(ctx, names) {
 		g.admitted.Store(nil)

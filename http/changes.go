@@ -204,7 +204,7 @@ func (s *Server) getChanges(x *exchange) {
 	var index uint64 // up to which the reply is whole
 	deadline := x.start.Add(opts.Wait)
 	for waiting := opts.Wait > 0; ; {
-		info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 			x.clusterHeader(v)
 			c.begin()
 			err := c.gather(v, prefix)
@@ -328,6 +328,6 @@ func (s *Server) awaitRevision(ctx context.Context, revision uint64, deadline ti
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision, Wait: left, MayCome: true}
-	_, err := s.node.Read(ctx, o, func(command.View) error { return nil })
+	_, err := s.unguarded.Read(ctx, o, func(command.View) error { return nil })
 	return err == nil
 }

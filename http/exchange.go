@@ -31,8 +31,8 @@ const (
 // buffers: nothing may hold on to one after its handler returned.
 type exchange struct {
 	s     *Server
-	node  Node   // as this client may use it
-	guard *guard // is node, with access control; nil without
+	store Store  // checks the token of this client
+	guard *guard // nil without ACLs
 	w     replier
 	r     *nethttp.Request
 	start time.Time
@@ -145,7 +145,7 @@ func handler(answer answerer) gin.HandlerFunc {
 }
 
 func (x *exchange) serve(rt route) {
-	x.node = x.s.node
+	x.store = x.s.unguarded
 	if x.s.stopping.Err() != nil { // for the streams and metrics, whose replies do not pass begin
 		x.closeConnAfter()
 	}
@@ -173,7 +173,7 @@ func (x *exchange) serve(rt route) {
 			return
 		}
 	} else if headerValue(x.r.Header, headerReason) != "" {
-		x.node = &reasoned{x.s.node, x}
+		x.store = &reasoned{x.s.unguarded, x}
 	}
 	x.carryProof(&rt)
 	if rt.scoped() {
@@ -218,7 +218,7 @@ func (x *exchange) release() {
 	if cap(x.out) > keptBuffer {
 		x.out = make([]byte, 0, usualBuffer)
 	}
-	x.s, x.node, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
+	x.s, x.store, x.guard, x.w, x.setter, x.r = nil, nil, nil, nil, nil, nil
 	x.login, x.object, x.id, x.span = false, nil, "", nil
 	x.ownGuard, x.changes = guard{}, nil
 	x.read.clear()

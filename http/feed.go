@@ -87,7 +87,7 @@ func (s *Server) getFeed(x *exchange, prefix string) {
 		return
 	}
 	var applied uint64
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		applied = v.Revision()
 		x.clusterHeader(v)
 		if !placed {
@@ -344,7 +344,7 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 	o.Mode = command.ReadStale
 	var out []byte
 	lost := false
-	info, err := f.x.node.Read(ctx, o, func(v command.View) (err error) {
+	info, err := f.x.store.Read(ctx, o, func(v command.View) (err error) {
 		lost = f.pos.Revision < v.Restored() || v.Given(f.pos.Revision) != nil
 		out, err = fn(b[:0], v)
 		return err

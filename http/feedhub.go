@@ -197,7 +197,7 @@ func (h *feedHub) takeChanges(ctx context.Context) (woken int, err error) {
 		joins   uint64
 		lost    bool // what follows end is no longer kept, or not here yet
 	)
-	_, err = h.s.node.Read(ctx, o, func(v command.View) (err error) {
+	_, err = h.s.unguarded.Read(ctx, o, func(v command.View) (err error) {
 		wanted, joins = h.wantedPrefixes()
 		events, lost = nil, false
 		var wire []byte // of all events

@@ -120,14 +120,15 @@ func (s *Server) mayForward(ctx context.Context, who *acl.Identity, f *command.F
 			return command.ErrForbidden.With("token with AccessorID '%s' has a root prefix, which %s has not applied", who.Accessor, f.Node)
 		}
 	}
-	g := &guard{Node: s.node}
+	g := &guard{store: s.unguarded}
 	g.found.Store(who)
 	if f.Proof != nil && f.Proof.Operator {
 		if err := g.need(acl.Write, acl.Operator, ""); err != nil {
 			return err
 		}
 	}
-	if put, ok := f.Command.(*command.SettingPut); ok && put.Name == command.SettingBackup { // a backup has all tokens
+	isBackup := func(c command.SettingChange) bool { return c.Name == command.SettingBackup }
+	if slices.ContainsFunc(command.TraitsOf(f.Command).Settings, isBackup) { // a backup contains all tokens
 		if err := g.need(acl.Write, acl.ACL, ""); err != nil {
 			return err
 		}
@@ -158,7 +159,7 @@ func (s *Server) auditForwarded(f *command.Forwarded, who *acl.Identity) {
 		auditEntry
 		Via  string `json:"via"`
 		Site string `json:"site"`
-	}{auditEntry{Time: time.Now().UTC(), Node: s.node.Status().Name, Method: "FORWARDED", Status: nethttp.StatusForbidden}, f.Node, f.Site}
+	}{auditEntry{Time: time.Now().UTC(), Node: s.status.Status().Name, Method: "FORWARDED", Status: nethttp.StatusForbidden}, f.Node, f.Site}
 	for key := range command.NamedKeys(f.Command) {
 		e.Path = keyPath + key
 		break

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	nethttp "net/http"
 	"net/netip"
 	"slices"
@@ -17,12 +18,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// guard is the node as one client may use it: what the client's token does not allow is refused, and left out of
-// lists. Handlers use it in the place of the node, so that none of them can forget to ask.
+// guard is the Store as one client may use it. It rejects operations that the client's token does not
+// allow, and omits unreadable keys and sessions from lists. Handlers get it in place of the node, so
+// no handler can forget a check. It must not embed Store, or a new method would be unchecked.
 //
-// Parts of an upload use it at the same time.
+// The goroutines of a bulk upload use one guard concurrently.
 type guard struct {
-	Node
+	store Store
 	x     *exchange
 	found atomic.Pointer[acl.Identity]
 	// admitted is found once that is known to hold at this site and from the client's address.
@@ -79,8 +81,8 @@ func (x *exchange) authorize(rt *route) error {
 		return nil
 	}
 	g := &x.ownGuard
-	g.Node, g.x = x.s.node, x
-	x.node, x.guard = g, g // the audit log names a token that is refused, too
+	g.store, g.x = x.s.unguarded, x
+	x.store, x.guard = g, g // the audit log names a token that is refused, too
 	if err := g.identify(); err != nil {
 		return err
 	}
@@ -90,7 +92,7 @@ func (x *exchange) authorize(rt *route) error {
 	first := g.who().Used(x.start, func() netip.Addr { a, _ := x.s.cfg.Access().clientAddress(x.r); return a })
 	x.login = (first || x.r.URL.Path == selfPath) && g.who().Accessor != acl.Anonymous
 	if root := g.who().Root; root != "" {
-		x.node = rooted{g, root}
+		x.store = rooted{g, root}
 	}
 	g.route = rt.rule
 	return g.mayEnter(rt)
@@ -107,7 +109,7 @@ func (g *guard) satisfies(r rule) error {
 		if g.who().Accessor != acl.Anonymous {
 			return nil
 		}
-		return g.need(acl.Read, acl.Agent, g.Node.Status().Name)
+		return g.need(acl.Read, acl.Agent, g.x.s.status.Status().Name)
 	}
 	need, ok := needs[r]
 	if !ok {
@@ -115,7 +117,7 @@ func (g *guard) satisfies(r rule) error {
 	}
 	name := ""
 	if need.resource == acl.Agent {
-		name = g.Node.Status().Name
+		name = g.x.s.status.Status().Name
 	}
 	return g.need(need.access, need.resource, name)
 }
@@ -134,7 +136,7 @@ func (x *exchange) secret() string {
 // current reports whether the client was admitted, and its token has neither ended nor can have changed since.
 func (g *guard) current() bool {
 	who := g.admitted.Load()
-	return who != nil && who == g.who() && who.Changed == g.Node.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
+	return who != nil && who == g.who() && who.Changed == g.x.s.status.SettingsChanged() && (who.Expires.IsZero() || !who.Ended(time.Now()))
 }
 
 // identify finds who asks, anew when tokens may have changed since.
@@ -151,7 +153,7 @@ func (g *guard) identify() error {
 	if errors.Is(err, acl.ErrNotFound) {
 		p := &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: err.Error(), hint: "no token has this secret, or it has ended"}
 		var first uint64
-		if _, err := g.Node.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+		if _, err := g.store.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			first, err = acl.Bootstrapped(v)
 			return err
 		}); err == nil && first == 0 {
@@ -204,7 +206,7 @@ func (g *guard) holdsHere(t *acl.Token) error {
 		}
 	}
 	if len(t.Sites) > 0 {
-		if site := g.Node.Status().Site; !slices.Contains(t.Sites, site) {
+		if site := g.x.s.status.Status().Site; !slices.Contains(t.Sites, site) {
 			return refuse("at site "+site, t.Sites)
 		}
 	}
@@ -228,7 +230,7 @@ func (x *exchange) watchToken() (tokenWatch, error) {
 	if g == nil {
 		return tokenWatch{stop: func() {}}, nil
 	}
-	changed, stop := g.Node.Watch(command.Target{Kind: command.TargetSettings})
+	changed, stop := g.store.Watch(command.Target{Kind: command.TargetSettings})
 	if err := g.identify(); err != nil {
 		stop()
 		return tokenWatch{}, err
@@ -305,11 +307,11 @@ func (s *Server) readTokens(ctx context.Context, newest bool, fn func(command.Vi
 	if newest {
 		o.Mode = command.ReadConsistent
 	}
-	_, err := s.node.Read(ctx, o, fn)
+	_, err := s.unguarded.Read(ctx, o, fn)
 	return err
 }
 
-// Propose implements Node.
+// Propose implements Store.
 func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := g.identify(); err != nil {
 		return command.Result{}, err
@@ -321,61 +323,40 @@ func (g *guard) Propose(ctx context.Context, c command.Command) (command.Result,
 	if err != nil {
 		return command.Result{}, err
 	}
-	return g.Node.Propose(command.WithAuthor(ctx, &a), c)
+	return g.store.Propose(command.WithAuthor(ctx, &a), c)
 }
 
+// mayPropose checks the token's access to each key of c, and then the right that c declares.
 func (g *guard) mayPropose(ctx context.Context, c command.Command) error {
-	switch c := c.(type) {
-	case *command.Put:
-		if err := g.need(acl.Write, acl.Key, c.Key); err != nil || c.Mode != command.PutAcquire {
+	for op := range command.Ops(c) {
+		if err := g.mayOperate(&op); err != nil {
 			return err
 		}
-		return g.mayLockWith(ctx, c.Session)
-	case *command.Delete:
-		return g.need(acl.Write, acl.Key, c.Key)
-	case *command.DeleteTree:
-		return g.needTree(acl.Write, acl.Key, c.Prefix)
-	case *command.PutMany:
-		for i := range c.KVs {
-			if err := g.need(acl.Write, acl.Key, c.KVs[i].Key); err != nil {
+		if op.Verb == command.VerbLock {
+			if err := g.mayLockWith(ctx, op.Session); err != nil {
 				return err
 			}
 		}
+	}
+	switch t := command.TraitsOf(c); t.Right {
+	case command.RightKeys:
 		return nil
-	case *command.Txn:
-		for i := range c.Ops {
-			op := &c.Ops[i]
-			err := g.mayOperate(op)
-			if err == nil && op.Verb == command.VerbLock {
-				err = g.mayLockWith(ctx, op.Session)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	case *command.Transfer:
-		for i := range c.Writes {
-			if err := g.need(acl.Write, acl.Key, c.Writes[i].Key); err != nil {
-				return err
-			}
-		}
-		return nil
-	case *command.MirrorSet:
-		if m := &c.Mirror; !m.Forward {
+	case command.RightCreateSession:
+		return g.need(acl.Write, acl.Session, t.CreatesSession.Node)
+	case command.RightEndSession:
+		return g.mayUseSession(ctx, t.EndsSession)
+	case command.RightMirror:
+		if m := &t.SetsMirror.Mirror; !m.Forward {
 			return g.judge(g.who().DecideScope(acl.Write, m.Scope), acl.Write, acl.Key, m.Prefix, "_prefix")
 		}
-	case *command.Once:
-		return g.mayPropose(ctx, c.Command)
-	case *command.SessionCreate:
-		return g.need(acl.Write, acl.Session, c.Session.Node)
-	case *command.SessionDestroy:
-		return g.mayUseSession(ctx, c.ID)
-	}
-	if _, ok := c.(*command.SettingsChange); ok {
+		return g.need(acl.Write, acl.Operator, "")
+	case command.RightACL:
 		return g.need(acl.Write, acl.ACL, "")
+	case command.RightOperator:
+		return g.need(acl.Write, acl.Operator, "")
+	default:
+		return command.ErrInvalidCommand.With("unknown right %d", t.Right)
 	}
-	return g.need(acl.Write, acl.Operator, "")
 }
 
 // mayOperate judges an operation of a transaction. What one gives is not filtered: a transaction that was told half of
@@ -385,7 +366,7 @@ func (g *guard) mayOperate(op *command.TxnOp) error {
 	if op.Verb.Writes() {
 		access = acl.Write
 	}
-	if op.Verb == command.VerbGetTree || op.Verb == command.VerbDeleteTree {
+	if op.Verb.IsTree() {
 		return g.needTree(access, acl.Key, op.Key)
 	}
 	return g.need(access, acl.Key, op.Key)
@@ -421,7 +402,7 @@ func (g *guard) mayLockWith(ctx context.Context, id string) error {
 // belongs to another root than the token's.
 func (g *guard) findSession(ctx context.Context, id string) (node string, foreign bool, err error) {
 	look := func(mode command.ReadMode) error {
-		_, err := g.Node.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) error {
+		_, err := g.store.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) error {
 			s, err := v.Session(id)
 			if node, foreign = s.Node, err == nil && !g.knowsSession(&s); foreign {
 				err = command.ErrSessionNotFound
@@ -446,21 +427,21 @@ func (g *guard) knowsSession(s *command.Session) bool {
 	return root == "" || s.Root == root
 }
 
-// RenewSession implements Node.
+// RenewSession implements Store.
 func (g *guard) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	if err := g.mayUseSession(ctx, id); err != nil {
 		return command.Session{}, err
 	}
-	return g.Node.RenewSession(ctx, id)
+	return g.store.RenewSession(ctx, id)
 }
 
-// Read implements Node. A read may wait for minutes, so it is made again if the token may have changed meanwhile.
+// Read implements Store. A read may wait for minutes, so it is made again if the token may have changed meanwhile.
 func (g *guard) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	if err := g.identify(); err != nil {
 		return command.ReadInfo{}, err
 	}
 	before, read := g.who(), (*guard).read
-	if o.Wait > 0 && o.MinRevision > 0 && o.MinRevision > g.Node.Status().Revision {
+	if o.Wait > 0 && o.MinRevision > 0 && o.MinRevision > g.x.s.status.Status().Revision {
 		read = (*guard).readFuture
 	}
 	info, err := read(g, ctx, o, fn)
@@ -488,7 +469,7 @@ func (g *guard) read(ctx context.Context, o command.ReadOptions, fn func(command
 	}
 	r := guardedReads.Get().(*guardedRead)
 	r.view.g, r.fn = g, fn
-	info, err := g.Node.Read(ctx, o, r.run)
+	info, err := g.store.Read(ctx, o, r.run)
 	r.view, r.fn = guardedView{}, nil
 	guardedReads.Put(r)
 	return info, err
@@ -503,13 +484,13 @@ type guardedRead struct {
 var guardedReads = sync.Pool{New: func() any {
 	r := &guardedRead{}
 	r.run = func(v command.View) error {
-		r.view.View = v
+		r.view.viewMetadata, r.view.view = v, v
 		return r.fn(&r.view)
 	}
 	return r
 }}
 
-// Export implements Node. It fails when the token ends or loses a key that it could read at first: an export that left
+// Export implements Store. It fails when the token ends or loses a key that it could read at first: an export that left
 // out the rest would pass for a whole one.
 func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
 	first := g.who()
@@ -517,7 +498,7 @@ func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn f
 	if uniform && !allowed {
 		return nil
 	}
-	return g.Node.Export(ctx, prefix, revision, func(rec command.Record) error {
+	return g.store.Export(ctx, prefix, revision, func(rec command.Record) error {
 		if !uniform && !first.May(acl.Read, acl.Key, rec.Key) {
 			return nil
 		}
@@ -532,12 +513,12 @@ func (g *guard) Export(ctx context.Context, prefix string, revision uint64, fn f
 	})
 }
 
-// Archive implements Node: an archive has all there is, tokens included.
+// Archive implements Store: an archive has all there is, tokens included.
 func (g *guard) Archive(ctx context.Context, begin func(uint64) io.Writer) error {
 	if err := g.need(acl.Write, acl.ACL, ""); err != nil {
 		return err
 	}
-	return g.Node.Archive(ctx, func(revision uint64) io.Writer { return guardedArchive{begin(revision), g} })
+	return g.store.Archive(ctx, func(revision uint64) io.Writer { return guardedArchive{begin(revision), g} })
 }
 
 // guardedArchive passes an archive on for as long as the token may have it.
@@ -556,12 +537,35 @@ func (w guardedArchive) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// Restore implements Node.
+// Restore implements Store.
 func (g *guard) Restore(ctx context.Context, archive io.Reader) (uint64, error) {
 	if err := g.need(acl.Write, acl.ACL, ""); err != nil {
 		return 0, err
 	}
-	return g.Node.Restore(ctx, archive)
+	return g.store.Restore(ctx, archive)
+}
+
+// AwaitWrite implements Store. It needs no check, because it only waits for an authorized write.
+func (g *guard) AwaitWrite(ctx context.Context, res command.Result) bool {
+	return g.store.AwaitWrite(ctx, res)
+}
+
+// Watch implements Store. It needs no check, because the caller learns what has changed only from Read.
+func (g *guard) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
+	return g.store.Watch(t)
+}
+
+// NoteWaiter implements Store. It needs no check, because it reveals nothing and changes no data.
+func (g *guard) NoteWaiter(key string, w command.Waiter) func(time.Duration) {
+	return g.store.NoteWaiter(key, w)
+}
+
+// Waiters implements Store. It omits the keys that the token may not read.
+func (g *guard) Waiters(ctx context.Context) command.Waiters {
+	all := g.store.Waiters(ctx)
+	all.ByKey = maps.Clone(all.ByKey)
+	maps.DeleteFunc(all.ByKey, func(key string, _ []command.Waiter) bool { return !g.mayRead(key) })
+	return all
 }
 
 func (g *guard) mayRead(key string) bool { return g.who().May(acl.Read, acl.Key, key) }
@@ -577,31 +581,72 @@ func (x *exchange) root() string {
 // mayRead reports whether the client may see a key.
 func (x *exchange) mayRead(key string) bool { return x.guard == nil || x.guard.mayRead(key) }
 
+// viewMetadata lists the methods of command.View that guardedView and rootedView pass through
+// unchanged. They reveal no user keys or sessions. Some return cluster settings, which only routes
+// with a stricter rule than ruleData may show to a client.
+//
+// The wrappers embed this list instead of command.View, so a new method of View does not compile until
+// it is either wrapped or added here.
+type viewMetadata interface {
+	Revision() uint64
+	Applied() uint64
+	Lineage() command.Lineage
+	LineageAt(revision uint64) (command.Lineage, error)
+	KVRevision() uint64
+	KVRevisionAt(revision uint64) (uint64, error)
+	OldestRevision() uint64
+	Given(revision uint64) error
+	Restored() uint64
+	Reach(after, n uint64) uint64
+	Cluster() command.Cluster
+	Members() ([]command.Member, error)
+	MembersRevision() uint64
+	SessionsRevision() uint64
+	Setting(name string) (value []byte, revision uint64, err error)
+	Settings(prefix, after string, fn func(command.Setting) bool) error
+	MirrorCursor(id string) ([]byte, error)
+	Remembers(onceKey string) (bool, error)
+	Barred(id string) (bool, error)
+	Close()
+}
+
 // guardedView is a view of what a token may read. Lists leave out the rest; who asks for one thing is refused.
 type guardedView struct {
-	command.View
-	g *guard
+	viewMetadata
+	view command.View
+	g    *guard
 }
 
 func (v guardedView) Get(key string) (command.Record, error) {
 	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
 		return command.Record{}, err
 	}
-	return v.View.Get(key)
+	return v.view.Get(key)
 }
 
 func (v guardedView) GetAt(key string, revision uint64) (command.Record, error) {
 	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
 		return command.Record{}, err
 	}
-	return v.View.GetAt(key, revision)
+	return v.view.GetAt(key, revision)
 }
 
 func (v guardedView) KeyHistory(key string, fn func(command.Change) bool) error {
 	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
 		return err
 	}
-	return v.View.KeyHistory(key, fn)
+	return v.view.KeyHistory(key, fn)
+}
+
+func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
+	ch, err := v.view.ChangeAt(at)
+	if err == nil {
+		err = v.g.need(acl.Read, acl.Key, ch.Record.Key)
+	}
+	if err != nil {
+		return command.Change{}, err
+	}
+	return ch, nil
 }
 
 // each lists what may be read under a prefix: scan lists all behind a key. Where a key may not be read, it goes on
@@ -630,17 +675,17 @@ func each[T any](g *guard, prefix, after string, key func(T) string, scan func(a
 func keyOfRecord(rec command.Record) string { return rec.Key }
 
 func (v guardedView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error { return v.View.Scan(prefix, after, fn) }, fn)
+	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error { return v.view.Scan(prefix, after, fn) }, fn)
 }
 
 func (v guardedView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
 	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error {
-		return v.View.ScanAt(prefix, after, revision, fn)
+		return v.view.ScanAt(prefix, after, revision, fn)
 	}, fn)
 }
 
 func (v guardedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
-	return v.View.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
+	return v.view.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
 }
 
 // modifiedKey is what a scan of keys gives.
@@ -651,19 +696,19 @@ type modifiedKey struct {
 
 func (v guardedView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
 	return each(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
-		return v.View.ScanKeys(prefix, after, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
+		return v.view.ScanKeys(prefix, after, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
 	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
 }
 
 func (v guardedView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
 	return each(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
-		return v.View.ScanKeysAt(prefix, after, revision, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
+		return v.view.ScanKeysAt(prefix, after, revision, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
 	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
 }
 
 func (v guardedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
 	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && allowed {
-		return v.View.TreeSize(prefix)
+		return v.view.TreeSize(prefix)
 	}
 	err = v.Scan(prefix, "", func(rec command.Record) bool {
 		keys++
@@ -674,7 +719,7 @@ func (v guardedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
 }
 
 func (v guardedView) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
-	return v.View.ChangesAfter(prefix, after, to, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
+	return v.view.ChangesAfter(prefix, after, to, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
 }
 
 // PrefixRevision tells nothing of a folder of which the token may see nothing: not even whether there is one.
@@ -682,18 +727,18 @@ func (v guardedView) PrefixRevision(prefix string) (uint64, error) {
 	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
 		return 0, nil
 	}
-	return v.View.PrefixRevision(prefix)
+	return v.view.PrefixRevision(prefix)
 }
 
 func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, error) {
 	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
 		return 0, nil
 	}
-	return v.View.PrefixRevisionAt(prefix, revision)
+	return v.view.PrefixRevisionAt(prefix, revision)
 }
 
 func (v guardedView) Session(id string) (command.Session, error) {
-	s, err := v.View.Session(id)
+	s, err := v.view.Session(id)
 	if err == nil && !(v.g.knowsSession(&s) && v.g.who().May(acl.Read, acl.Session, s.Node)) {
 		return command.Session{}, command.ErrSessionNotFound
 	}
@@ -701,11 +746,11 @@ func (v guardedView) Session(id string) (command.Session, error) {
 }
 
 func (v guardedView) Locks(prefix string, fn func(key, session string) bool) error {
-	return v.View.Locks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
+	return v.view.Locks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
 }
 
 func (v guardedView) Sessions(fn func(command.Session) bool) error {
-	return v.View.Sessions(func(s command.Session) bool {
+	return v.view.Sessions(func(s command.Session) bool {
 		return !v.g.knowsSession(&s) || !v.g.who().May(acl.Read, acl.Session, s.Node) || fn(s)
 	})
 }

@@ -166,9 +166,9 @@ func (s *Server) removeJournal(x *exchange, name, setting string) {
 
 func (x *exchange) knowsJournals(names []string) error {
 	knows := func(v command.View) error { return command.KnowsJournals(v, names) }
-	_, err := x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
+	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, knows)
 	if err != nil { // one may be too new for this copy
-		_, err = x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, knows)
+		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, knows)
 	}
 	return err
 }
@@ -224,7 +224,7 @@ func (x *exchange) replyOrFail(v any, err error) {
 		x.fail(err)
 		return
 	}
-	st := x.node.Status()
+	st := x.s.status.Status()
 	x.statusHeaders(&st)
 	x.replyValue(v)
 }

@@ -34,7 +34,7 @@ func (x *exchange) keyOf(name string) string {
 		return key
 	}
 	var there bool
-	_, err := x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		_, err := v.Get(name)
 		there = err == nil
 		return nil

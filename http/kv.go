@@ -107,7 +107,7 @@ func (s *Server) getKey(x *exchange) {
 	}
 	var info command.ReadInfo
 	if x.read.past > 0 { // which does not change: there is nothing to wait for
-		info, err = x.node.Read(x.r.Context(), opts, evaluate)
+		info, err = x.store.Read(x.r.Context(), opts, evaluate)
 	} else {
 		info, err = x.block(target, opts, evaluate, &x.read.index)
 	}

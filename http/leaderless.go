@@ -12,7 +12,7 @@ const (
 	leaderlessEvery = time.Second
 )
 
-func (s *Server) knowsLeader() bool { return s.node.Status().Leader != "" }
+func (s *Server) knowsLeader() bool { return s.status.Status().Leader != "" }
 
 // watchLeader runs until the server stops. A learner answers without a leader.
 func (s *Server) watchLeader() {
@@ -25,7 +25,7 @@ func (s *Server) watchLeader() {
 		case <-s.stopping.Done():
 			return
 		}
-		if s.knowsLeader() || s.node.Status().State == "Learner" {
+		if s.knowsLeader() || s.status.Status().State == "Learner" {
 			seen = time.Now()
 		} else if time.Since(seen) >= leaderlessAfter {
 			s.leaderless.Notify()

@@ -33,7 +33,7 @@ func settingsHandler[T any](list func(command.View) (T, error)) func(*Server, *e
 			return
 		}
 		var all T
-		info, err := x.node.Read(x.r.Context(), opts, func(v command.View) (err error) { all, err = list(v); return err })
+		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) (err error) { all, err = list(v); return err })
 		if err != nil {
 			x.failRead(&info, err)
 			return

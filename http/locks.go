@@ -36,7 +36,7 @@ func (s *Server) getLocks(x *exchange) {
 		// More: there are locks beyond the limit. Partial: some node has not said who waits there.
 		More, Partial bool
 	}
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		answer.Locks, answer.More = []heldLock{}, false
 		return v.Locks(prefix, func(key, session string) bool {
 			if answer.More = len(answer.Locks) == locksLimit; !answer.More {
@@ -46,11 +46,11 @@ func (s *Server) getLocks(x *exchange) {
 		})
 	})
 	if err == nil && len(answer.Locks) > 0 {
-		waiting := x.node.Waiters(x.r.Context())
+		waiting := x.store.Waiters(x.r.Context())
 		answer.Partial = waiting.Partial
-		_, err = x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 			for i, lock := range answer.Locks {
-				answer.Locks[i].Waiters = contenders(v, lock.Session, waiting.ByKey[x.root()+lock.Key])
+				answer.Locks[i].Waiters = contenders(v, lock.Session, waiting.ByKey[lock.Key])
 			}
 			return nil
 		})
@@ -83,5 +83,5 @@ func contenders(v command.View, holder string, all []command.Waiter) []command.W
 // noteWaiter tells the node that the client waits for the lock of a key, until it calls done.
 func (x *exchange) noteWaiter(key, session string) (done func(linger time.Duration)) {
 	address, _ := x.s.cfg.Access().clientAddress(x.r)
-	return x.node.NoteWaiter(x.root()+key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: addressText(address)})
+	return x.store.NoteWaiter(key, command.Waiter{Session: session[:min(len(session), maxSessionID)], Address: addressText(address)})
 }

@@ -24,7 +24,7 @@ type metrics struct {
 	handler  nethttp.Handler
 }
 
-func newMetrics(others []Metric, n Node, b Backups) *metrics {
+func newMetrics(others []Metric, n StatusSource, b Backups) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		requests: prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -210,11 +210,11 @@ var nodeMetrics = []nodeMetric{
 type nodeCollector struct {
 	metrics []nodeMetric
 	backups Backups // may be nil
-	node    Node
+	node    StatusSource
 	descs   []*prometheus.Desc // of nodeMetrics, in their order
 }
 
-func newNodeCollector(n Node, b Backups) *nodeCollector {
+func newNodeCollector(n StatusSource, b Backups) *nodeCollector {
 	c := &nodeCollector{node: n, backups: b, metrics: slices.Concat(nodeMetrics, journalMetrics)}
 	for _, m := range c.metrics {
 		c.descs = append(c.descs, prometheus.NewDesc("holdfast_"+m.name, m.help, m.labels, nil))

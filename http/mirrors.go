@@ -8,7 +8,7 @@ import (
 )
 
 func (x *exchange) mirrors(o command.ReadOptions) (all []transfer.Owned, err error) {
-	_, err = x.s.node.Read(x.r.Context(), o, func(v command.View) (err error) {
+	_, err = x.s.unguarded.Read(x.r.Context(), o, func(v command.View) (err error) {
 		all, err = transfer.Mirrors(v)
 		return err
 	})

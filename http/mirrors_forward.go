@@ -131,8 +131,8 @@ func (x *exchange) awaitEcho(w *forwardedWrite) (shown bool) {
 	ctx, cancel := context.WithTimeout(x.r.Context(), forwardEcho)
 	defer cancel()
 	for !shown && ctx.Err() == nil {
-		changed, stop := x.s.node.Watch(command.Target{Kind: command.TargetKey, Key: w.Key})
-		info, _ := x.s.node.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+		changed, stop := x.s.unguarded.Watch(command.Target{Kind: command.TargetKey, Key: w.Key})
+		info, _ := x.s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 			rec, err := v.Get(w.Key)
 			if shown = errors.Is(err, command.ErrKeyNotFound); w.method == nethttp.MethodPut {
 				shown = err == nil && rec.Flags == w.Flags && bytes.Equal(rec.Value, w.Value)

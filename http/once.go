@@ -52,7 +52,7 @@ func (x *exchange) storedIdempotencyKey(key string) string {
 		return stored
 	}
 	// If the state cannot be read, the write fails too.
-	_, _ = x.s.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+	_, _ = x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		if !x.s.scopesByToken.Load() {
 			members, err := v.Members()
 			if len(members) == 0 || slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {

@@ -14,9 +14,9 @@ const protocolVersion = "3"
 // asked, what this node has of them.
 func (x *exchange) health() (command.Health, error) {
 	if x.q.has(paramStale) {
-		return x.node.LocalHealth()
+		return x.s.status.LocalHealth()
 	}
-	return x.node.Health(x.r.Context())
+	return x.s.status.Health(x.r.Context())
 }
 
 // raftServer is one server of GET /v1/operator/raft/configuration.
@@ -58,7 +58,7 @@ func (s *Server) deleteRaftPeer(x *exchange) {
 		return
 	}
 	x.noteChange("member", x.memberForAudit(id, address), nil)
-	if err := x.node.RemovePeer(x.r.Context(), id, address); err != nil {
+	if err := s.operator.RemovePeer(x.r.Context(), id, address); err != nil {
 		x.fail(err)
 		return
 	}
@@ -66,12 +66,12 @@ func (s *Server) deleteRaftPeer(x *exchange) {
 }
 
 func (s *Server) transferLeader(x *exchange) {
-	before := x.node.Status().Leader
-	if err := x.node.TransferLeader(x.r.Context(), x.q.get(paramID)); err != nil {
+	before := s.status.Status().Leader
+	if err := s.operator.TransferLeader(x.r.Context(), x.q.get(paramID)); err != nil {
 		x.fail(err)
 		return
 	}
-	x.noteChange("leader", before, cmp.Or(x.q.get(paramID), x.node.Status().Leader))
+	x.noteChange("leader", before, cmp.Or(x.q.get(paramID), s.status.Status().Leader))
 	x.replyValue(struct{ Success bool }{true})
 }
 
@@ -83,7 +83,7 @@ func (s *Server) promoteSite(x *exchange) {
 	}
 	force, err := x.q.boolean(paramForce)
 	force = force || err != nil // any value that does not mean false counts
-	plan, err := x.node.PromoteSite(x.r.Context(), site, x.q.get(paramConfirm), force)
+	plan, err := s.operator.PromoteSite(x.r.Context(), site, x.q.get(paramConfirm), force)
 	if err != nil {
 		x.fail(err)
 		return

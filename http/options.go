@@ -195,7 +195,7 @@ func unsupportedOption(rt *route, kind, name string) *problem {
 func (x *exchange) readBarrier() error {
 	o, err := x.readOptions()
 	if err == nil && (o.Mode == command.ReadConsistent || o.MaxStale > 0 || o.MinRevision > 0) {
-		_, err = x.node.Read(x.r.Context(), o, func(command.View) error { return nil })
+		_, err = x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
 	}
 	return err
 }

@@ -62,7 +62,7 @@ func (s *Server) pass(ctx context.Context, b *readBarrier) {
 			s.barriers.slow.Store(true)
 		}
 	}()
-	_, err := s.node.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	_, err := s.unguarded.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	b.passed = err == nil
 }
 

@@ -3,9 +3,11 @@ package http
 import (
 	"bytes"
 	"context"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -14,17 +16,17 @@ import (
 // without the root on the way out, and get it back on the way in. A key with the very name of the root, as some tools make
 // for a folder, would have no name there, and is left out.
 type rooted struct {
-	Node
-	root string
+	store Store
+	root  string
 }
 
-// Propose implements Node.
+// Propose implements Store.
 func (n rooted) Propose(ctx context.Context, c command.Command) (command.Result, error) {
-	c = n.under(c)
+	c = command.WithRoot(c, n.root)
 	if err := command.Validate(c); err != nil {
 		return command.Result{}, badRequest("Invalid key: with " + n.root + ", which this token's keys begin with, it is too long")
 	}
-	res, err := n.Node.Propose(ctx, c)
+	res, err := n.store.Propose(ctx, c)
 	if res.Txn != nil {
 		stripped := *res.Txn
 		stripped.Records, stripped.Errors = slices.Clone(stripped.Records), slices.Clone(stripped.Errors)
@@ -41,61 +43,24 @@ func (n rooted) Propose(ctx context.Context, c command.Command) (command.Result,
 	return res, err
 }
 
-// under is a command with the names that its keys have.
-func (n rooted) under(c command.Command) command.Command {
-	switch c := c.(type) {
-	case *command.Put:
-		full := *c
-		full.Key = n.root + c.Key
-		return &full
-	case *command.Delete:
-		full := *c
-		full.Key = n.root + c.Key
-		return &full
-	case *command.DeleteTree:
-		return &command.DeleteTree{Prefix: n.root + c.Prefix}
-	case *command.PutMany:
-		full := &command.PutMany{KVs: slices.Clone(c.KVs)}
-		for i := range full.KVs {
-			full.KVs[i].Key = n.root + full.KVs[i].Key
-		}
-		return full
-	case *command.Txn:
-		full := &command.Txn{Ops: slices.Clone(c.Ops)}
-		for i := range full.Ops {
-			full.Ops[i].Key = n.root + full.Ops[i].Key
-		}
-		return full
-	case *command.SessionCreate:
-		full := *c
-		full.Session.Root = n.root
-		return &full
-	case *command.Once:
-		full := *c
-		full.Command = n.under(c.Command)
-		return &full
-	}
-	return c // of no key
-}
-
 func (n rooted) strip(rec *command.Record) { rec.Key = strings.TrimPrefix(rec.Key, n.root) }
 
-// Read implements Node.
+// Read implements Store.
 func (n rooted) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
-	return n.Node.Read(ctx, o, func(v command.View) error { return fn(rootedView{v, n}) })
+	return n.store.Read(ctx, o, func(v command.View) error { return fn(rootedView{v, v, n}) })
 }
 
-// Watch implements Node.
+// Watch implements Store.
 func (n rooted) Watch(t command.Target) (changed <-chan struct{}, stop func()) {
 	if t.Kind == command.TargetKey || t.Kind == command.TargetPrefix {
 		t.Key = n.root + t.Key
 	}
-	return n.Node.Watch(t)
+	return n.store.Watch(t)
 }
 
-// Export implements Node.
+// Export implements Store.
 func (n rooted) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	return n.Node.Export(ctx, n.root+prefix, revision, func(rec command.Record) error {
+	return n.store.Export(ctx, n.root+prefix, revision, func(rec command.Record) error {
 		if rec.Key == n.root {
 			return nil
 		}
@@ -104,10 +69,48 @@ func (n rooted) Export(ctx context.Context, prefix string, revision uint64, fn f
 	})
 }
 
+// NoteWaiter implements Store.
+func (n rooted) NoteWaiter(key string, w command.Waiter) func(time.Duration) {
+	return n.store.NoteWaiter(n.root+key, w)
+}
+
+// Waiters implements Store.
+func (n rooted) Waiters(ctx context.Context) command.Waiters {
+	all := n.store.Waiters(ctx)
+	byKey := map[string][]command.Waiter{}
+	for key, waiters := range all.ByKey {
+		if key, ok := strings.CutPrefix(key, n.root); ok {
+			byKey[key] = waiters
+		}
+	}
+	all.ByKey = byKey
+	return all
+}
+
+// The following methods involve no key names. The guard hides the sessions of other roots, and rejects
+// Archive and Restore for a token with a root.
+
+func (n rooted) AwaitWrite(ctx context.Context, res command.Result) bool {
+	return n.store.AwaitWrite(ctx, res)
+}
+
+func (n rooted) RenewSession(ctx context.Context, id string) (command.Session, error) {
+	return n.store.RenewSession(ctx, id)
+}
+
+func (n rooted) Archive(ctx context.Context, begin func(uint64) io.Writer) error {
+	return n.store.Archive(ctx, begin)
+}
+
+func (n rooted) Restore(ctx context.Context, r io.Reader) (uint64, error) {
+	return n.store.Restore(ctx, r)
+}
+
 // rootedView is a view of the keys under the root.
 type rootedView struct {
-	command.View
-	n rooted
+	viewMetadata
+	view command.View
+	n    rooted
 }
 
 // after is where a list goes on behind a key; it begins at the root's first.
@@ -148,37 +151,37 @@ func (v rootedView) eachChange(fn func(command.Change) bool) func(command.Change
 }
 
 func (v rootedView) Get(key string) (command.Record, error) {
-	return v.record(v.View.Get(v.n.root + key))
+	return v.record(v.view.Get(v.n.root + key))
 }
 
 func (v rootedView) GetAt(key string, revision uint64) (command.Record, error) {
-	return v.record(v.View.GetAt(v.n.root+key, revision))
+	return v.record(v.view.GetAt(v.n.root+key, revision))
 }
 
 func (v rootedView) Scan(prefix, after string, fn func(command.Record) bool) error {
-	return v.View.Scan(v.n.root+prefix, v.after(after), v.each(fn))
+	return v.view.Scan(v.n.root+prefix, v.after(after), v.each(fn))
 }
 
 func (v rootedView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
-	return v.View.ScanAt(v.n.root+prefix, v.after(after), revision, v.each(fn))
+	return v.view.ScanAt(v.n.root+prefix, v.after(after), revision, v.each(fn))
 }
 
 func (v rootedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
-	return v.View.ScanChangesAt(v.n.root+prefix, v.after(after), revision, v.eachChange(fn))
+	return v.view.ScanChangesAt(v.n.root+prefix, v.after(after), revision, v.eachChange(fn))
 }
 
 func (v rootedView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
-	return v.View.ScanKeys(v.n.root+prefix, v.after(after), v.eachKey(fn))
+	return v.view.ScanKeys(v.n.root+prefix, v.after(after), v.eachKey(fn))
 }
 
 func (v rootedView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
-	return v.View.ScanKeysAt(v.n.root+prefix, v.after(after), revision, v.eachKey(fn))
+	return v.view.ScanKeysAt(v.n.root+prefix, v.after(after), revision, v.eachKey(fn))
 }
 
 func (v rootedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
-	keys, bytes, err = v.View.TreeSize(v.n.root + prefix)
+	keys, bytes, err = v.view.TreeSize(v.n.root + prefix)
 	if prefix == "" && err == nil && keys > 0 {
-		if folder, err := v.View.Get(v.n.root); err == nil {
+		if folder, err := v.view.Get(v.n.root); err == nil {
 			return keys - 1, bytes - uint64(len(folder.Key)+len(folder.Value)), nil
 		}
 	}
@@ -186,30 +189,35 @@ func (v rootedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
 }
 
 func (v rootedView) PrefixRevision(prefix string) (uint64, error) {
-	return v.View.PrefixRevision(v.n.root + prefix)
+	return v.view.PrefixRevision(v.n.root + prefix)
 }
 
 func (v rootedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, error) {
-	return v.View.PrefixRevisionAt(v.n.root+prefix, revision)
+	return v.view.PrefixRevisionAt(v.n.root+prefix, revision)
 }
 
 func (v rootedView) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
-	return v.View.ChangesAfter(v.n.root+prefix, after, to, v.eachChange(fn))
+	return v.view.ChangesAfter(v.n.root+prefix, after, to, v.eachChange(fn))
 }
 
 func (v rootedView) KeyHistory(key string, fn func(command.Change) bool) error {
-	return v.View.KeyHistory(v.n.root+key, v.eachChange(fn))
+	return v.view.KeyHistory(v.n.root+key, v.eachChange(fn))
 }
 
 func (v rootedView) Locks(prefix string, fn func(key, session string) bool) error {
-	return v.View.Locks(v.n.root+prefix, func(key, session string) bool { return key == v.n.root || fn(key[len(v.n.root):], session) })
+	return v.view.Locks(v.n.root+prefix, func(key, session string) bool { return key == v.n.root || fn(key[len(v.n.root):], session) })
 }
 
 func (v rootedView) ChangeAt(at command.Position) (command.Change, error) {
-	ch, err := v.View.ChangeAt(at)
+	ch, err := v.view.ChangeAt(at)
 	v.n.strip(&ch.Record)
 	return ch, err
 }
+
+// Session and Sessions need no change, because guardedView hides the sessions of other roots.
+
+func (v rootedView) Session(id string) (command.Session, error)   { return v.view.Session(id) }
+func (v rootedView) Sessions(fn func(command.Session) bool) error { return v.view.Sessions(fn) }
 
 // appendUnderRoot appends an event with its keys as a token with a root sees them. What stands before a key stands
 // nowhere else in an event: within text, JSON escapes its quotes.

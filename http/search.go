@@ -76,7 +76,7 @@ func (s *Server) getSearch(x *exchange) {
 		x.fail(err)
 		return
 	}
-	info, err := x.node.Read(x.r.Context(), opts, func(command.View) error { return nil })
+	info, err := x.store.Read(x.r.Context(), opts, func(command.View) error { return nil })
 	fill(&revision, info.Revision)
 	reached := searchProgress{after: wanted.behind(x.q.get(paramAfter))}
 	nextPage := func() error {

@@ -23,68 +23,6 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// Node is what the API needs of the member it runs in.
-type Node interface {
-	// Propose decides a write, wherever the leader is, and waits some seconds
-	// for one. The command's value is the node's from then on.
-	Propose(ctx context.Context, c command.Command) (command.Result, error)
-	// AwaitWrite returns once reads here show what a write of Propose came to, and reports
-	// false if they do not soon.
-	AwaitWrite(ctx context.Context, res command.Result) bool
-	// Read calls fn with a view that satisfies o. fn may run more than once
-	// and starts afresh each time; its errors come back unchanged. Along with
-	// an error, ReadInfo holds what is known.
-	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
-	// Watch returns a channel that is closed at the first change of t after the
-	// call, and when the whole state is replaced: who reads next and then waits for
-	// it misses nothing. stop must be called once.
-	Watch(t command.Target) (changed <-chan struct{}, stop func())
-	// SettingsChanged goes up whenever one of the cluster's settings may have changed, before a write that changed one
-	// is answered.
-	SettingsChanged() uint64
-	// Export calls fn for all records under prefix exactly as they stood at
-	// revision, in ascending order.
-	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
-	// Archive writes an archive of the state at one revision, which it tells begin,
-	// to what that returns.
-	Archive(ctx context.Context, begin func(revision uint64) io.Writer) error
-	// Restore puts an archive in the place of the whole state, of all nodes, once all
-	// of it has come and is verified, and returns the revision at which it did.
-	Restore(ctx context.Context, archive io.Reader) (revision uint64, err error)
-	// Status, Sites and ReplicaStatus answer from what the node knows, also
-	// when it is cut off. The number Sites returns is the revision at which
-	// the membership last changed.
-	Status() command.NodeStatus
-	Sites(ctx context.Context) ([]command.Site, uint64, error)
-	ReplicaStatus() command.ReplicaStatus
-	// RenewSession starts a session's time to live anew and returns the session, or
-	// command.ErrSessionNotFound.
-	RenewSession(ctx context.Context, id string) (command.Session, error)
-	// NoteWaiter counts a client as waiting for the lock of a key until done is called, and for
-	// linger after that. Waiters lists those of all nodes that answer.
-	NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration))
-	Waiters(ctx context.Context) command.Waiters
-	// LagHistory is how old the copies were during the last hour, as far as the node can learn it.
-	LagHistory(ctx context.Context) command.LagHistory
-	// Health is how the leader sees all members, and LocalHealth what this node has
-	// of them by itself.
-	Health(ctx context.Context) (command.Health, error)
-	LocalHealth() (command.Health, error)
-	// Replicas is how the leader sees each learner.
-	Replicas(ctx context.Context) ([]command.Replica, error)
-	// Pause stops the syncing of this node's copy, durably, and Resume starts it again:
-	// command.ErrNotLearner on a node that votes.
-	Pause(ctx context.Context) error
-	Resume(ctx context.Context) error
-	// TransferLeader hands leadership to a voter by id or name, to any when empty.
-	TransferLeader(ctx context.Context, to string) error
-	// RemovePeer takes a member, by id or by node address, out for good.
-	RemovePeer(ctx context.Context, id, address string) error
-	// PromoteSite says what making a site the home would do, and with the text that
-	// confirms just that has it done.
-	PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error)
-}
-
 // What Config has by default.
 const (
 	DefaultSessionTTLMin = 10 * time.Second
@@ -221,13 +159,16 @@ func fill[T comparable](field *T, value T) {
 
 // Server is the HTTP API of one node.
 type Server struct {
-	cfg     Config
-	node    Node
-	log     hclog.Logger
-	metrics *metrics
-	engine  *gin.Engine
-	server  *nethttp.Server
-	fast    *fastconn.Server // serves each connection until it needs net/http
+	cfg Config
+	// unguarded is the store without ACL checks. Handlers use exchange.store instead.
+	unguarded Store
+	status    StatusSource
+	operator  Operator
+	log       hclog.Logger
+	metrics   *metrics
+	engine    *gin.Engine
+	server    *nethttp.Server
+	fast      *fastconn.Server // serves each connection until it needs net/http
 	// ofKeys answers requests for keys, by method, and multiplexed has the connections that many
 	// requests share.
 	ofKeys      map[string]answerer
@@ -272,7 +213,7 @@ type Server struct {
 // an error of the program.
 func New(cfg Config, n Node) *Server {
 	cfg.fill()
-	s := &Server{cfg: cfg, node: n, log: cfg.Log, limiter: newConnLimiter(), clients: clients{of: map[netip.Addr]*client{}}}
+	s := &Server{cfg: cfg, unguarded: n, status: n, operator: n, log: cfg.Log, limiter: newConnLimiter(), clients: clients{of: map[netip.Addr]*client{}}}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.requests, s.abandon = context.WithCancel(context.Background())
 	s.connections, s.disconnect = context.WithCancel(context.Background())

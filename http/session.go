@@ -79,7 +79,7 @@ func (s *Server) createSession(x *exchange) {
 		x.fail(err)
 		return
 	}
-	st := x.node.Status()
+	st := s.status.Status()
 	create.Session.ID = sessionID(c, st.Cluster.ID)
 	fill(&create.Session.Node, st.Name)
 	if _, err := x.propose(c); err != nil {
@@ -215,7 +215,7 @@ func (s *Server) renewSession(x *exchange) {
 		x.fail(err)
 		return
 	}
-	session, err := x.node.RenewSession(x.r.Context(), id)
+	session, err := x.store.RenewSession(x.r.Context(), id)
 	if errors.Is(err, command.ErrSessionNotFound) {
 		err = reworded(command.ErrSessionNotFound, "Session id '"+id+"' not found")
 	}

@@ -19,7 +19,7 @@ func sitePolicyRoutes(everywhere params) []route {
 }
 
 func (x *exchange) readSitePolicies(o command.ReadOptions) (all command.SitePolicies, err error) {
-	_, err = x.node.Read(x.r.Context(), o, func(v command.View) (err error) {
+	_, err = x.store.Read(x.r.Context(), o, func(v command.View) (err error) {
 		all, err = command.ReadSitePolicies(v)
 		return err
 	})
@@ -68,7 +68,7 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 	if err := p.Validate(); err != nil {
 		return badRequest("Invalid site policy: " + err.Error()).advise("holdfast sites set --help has examples")
 	}
-	_, err := x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
+	_, err := x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(v command.View) error {
 		if p.Site == v.Cluster().HomeSite {
 			return badRequest("Invalid site policy: " + p.Site + " is the home site, which is never restricted").advise("use ACLs to restrict its clients")
 		}

@@ -21,12 +21,12 @@ func (s *Server) getSnapshot(x *exchange) {
 	if o.Mode == command.ReadDefault {
 		o.Mode = command.ReadConsistent
 	}
-	info, err := x.node.Read(x.r.Context(), o, func(command.View) error { return nil })
+	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
 	if err != nil {
 		x.failRead(&info, err)
 		return
 	}
-	err = x.node.Archive(x.r.Context(), func(revision uint64) io.Writer {
+	err = x.store.Archive(x.r.Context(), func(revision uint64) io.Writer {
 		info.Revision = revision
 		x.readHeaders(&info, max(revision, 1))
 		x.w.Header()["Content-Type"] = kindGzip
@@ -57,8 +57,8 @@ func (w streamed) Write(b []byte) (int, error) {
 // whole state, on all nodes.
 func (s *Server) putSnapshot(x *exchange) {
 	body := &archiveBody{x: x}
-	before := x.node.Status().Revision
-	revision, err := x.node.Restore(x.r.Context(), body)
+	before := s.status.Status().Revision
+	revision, err := x.store.Restore(x.r.Context(), body)
 	if err == nil {
 		x.noteChange("revision of the whole store", before, revision)
 		x.logOrder("restore completed", "revision", revision)

@@ -16,10 +16,10 @@ import (
 // parse it.
 const dialect = "1.22.0"
 
-func (s *Server) getLeader(x *exchange) { x.replyValue(x.node.Status().LeaderRaftAddr) }
+func (s *Server) getLeader(x *exchange) { x.replyValue(s.status.Status().LeaderRaftAddr) }
 
 func (s *Server) getPeers(x *exchange) {
-	x.replyValue(orNone(x.node.Status().VoterRaftAddrs))
+	x.replyValue(orNone(s.status.Status().VoterRaftAddrs))
 }
 
 // agentSelf is what clients look into to know where they are: `consul lock`
@@ -59,7 +59,7 @@ const (
 )
 
 func (s *Server) getSelf(x *exchange) {
-	st := x.node.Status()
+	st := s.status.Status()
 	var v agentSelf
 	v.Config.Datacenter = s.cfg.Datacenter
 	v.Config.PrimaryDatacenter = s.cfg.Datacenter
@@ -98,7 +98,7 @@ func (s *Server) getSelf(x *exchange) {
 
 // getMembers is GET /v1/agent/members.
 func (s *Server) getMembers(x *exchange) {
-	sites, _, err := x.node.Sites(x.r.Context())
+	sites, _, err := s.status.Sites(x.r.Context())
 	if err != nil {
 		x.fail(err)
 		return
@@ -155,8 +155,8 @@ func (s *Server) getSites(x *exchange) {
 	var sites []command.Site
 	var revision uint64
 	look := func() (_ uint64, err error) {
-		sites, revision, err = x.node.Sites(x.r.Context())
-		if err == nil && x.knows(revision) && x.known > x.node.Status().Revision && x.neverGiven(x.known) {
+		sites, revision, err = s.status.Sites(x.r.Context())
+		if err == nil && x.knows(revision) && x.known > s.status.Status().Revision && x.neverGiven(x.known) {
 			x.known = 0
 		}
 		return revision, err
@@ -173,39 +173,39 @@ func (s *Server) getSites(x *exchange) {
 	for i := range sites {
 		sites[i].Servers = orNone(sites[i].Servers)
 	}
-	st := x.node.Status()
+	st := s.status.Status()
 	x.statusHeaders(&st)
 	x.indexHeader(revision)
 	x.replyValue(orNone(x.visibleSites(sites)))
 }
 
-func (s *Server) getLag(x *exchange) { x.replyValue(x.node.LagHistory(x.r.Context())) }
+func (s *Server) getLag(x *exchange) { x.replyValue(s.status.LagHistory(x.r.Context())) }
 
 func (s *Server) getReplicaStatus(x *exchange) {
-	st := x.node.Status()
+	st := s.status.Status()
 	x.statusHeaders(&st)
-	rs := x.node.ReplicaStatus()
+	rs := s.status.ReplicaStatus()
 	rs.Damaged = orNone(rs.Damaged)
 	x.replyValue(x.visibleReplicaStatus(rs))
 }
 
-func (s *Server) pauseReplica(x *exchange)  { s.orderReplica(x, x.node.Pause) }
-func (s *Server) resumeReplica(x *exchange) { s.orderReplica(x, x.node.Resume) }
+func (s *Server) pauseReplica(x *exchange)  { s.orderReplica(x, s.operator.Pause) }
+func (s *Server) resumeReplica(x *exchange) { s.orderReplica(x, s.operator.Resume) }
 
 // orderReplica carries an order out and answers with how the copy is then.
 func (s *Server) orderReplica(x *exchange, order func(context.Context) error) {
-	wasRunning := x.node.ReplicaStatus().Running
+	wasRunning := s.status.ReplicaStatus().Running
 	if err := order(x.r.Context()); err != nil {
 		x.fail(err)
 		return
 	}
-	x.noteChange("replication running", wasRunning, x.node.ReplicaStatus().Running)
+	x.noteChange("replication running", wasRunning, s.status.ReplicaStatus().Running)
 	s.getReplicaStatus(x)
 }
 
 // getReplicas is GET /v1/replicas.
 func (s *Server) getReplicas(x *exchange) {
-	all, err := x.node.Replicas(x.r.Context())
+	all, err := s.status.Replicas(x.r.Context())
 	if err != nil {
 		x.fail(err)
 		return
@@ -238,7 +238,7 @@ func (s *Server) getReady(x *exchange) {
 		})
 		return
 	}
-	st := x.node.Status()
+	st := s.status.Status()
 	if st.Degraded != "" {
 		x.setHeader("X-Holdfast-Degraded", strings.Join(strings.Fields(st.Degraded), " "))
 	}

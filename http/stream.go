@@ -49,7 +49,7 @@ func (x *exchange) pageAt(revision uint64, page func(command.View) error) error 
 		return x.r.Context().Err()
 	}
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
-	_, err := x.node.Read(x.r.Context(), o, func(v command.View) error {
+	_, err := x.store.Read(x.r.Context(), o, func(v command.View) error {
 		x.resetReply()
 		return page(past{View: v, revision: revision})
 	})

@@ -17,7 +17,7 @@ func (s *Server) getTLS(x *exchange) {
 		return
 	}
 	setting := tlsSetting{tlsUndecided}
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		value, at, err := v.Setting(command.SettingTLS)
 		if err == nil && at > 0 && len(value) > 0 && string(value) != command.TLSMoving {
 			setting.Nodes = string(value)

@@ -14,7 +14,7 @@ var kindTransfer = []string{transfer.ContentType}
 
 // Transfers returns what serves a job of this node, with the rights that its author's token has at each moment.
 func (s *Server) Transfers(a command.Author) *transfer.Server {
-	t := &transfer.Server{Node: s.node, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
+	t := &transfer.Server{Node: s.unguarded, Author: a, MaxValue: uint64(s.cfg.MaxValue), CheckKey: checkKey, Slots: s.pageSlots, Log: s.log}
 	if s.tokens != nil {
 		t.Who = func(ctx context.Context) (*acl.Identity, error) {
 			who, err := s.tokens.ResolveAccessor(ctx, a.Accessor)

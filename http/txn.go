@@ -199,7 +199,7 @@ func (t *txn) reserve() (release func(), err error) {
 	x, size := t.x, int64(0)
 	if slices.ContainsFunc(t.ops, func(op command.TxnOp) bool { return op.Verb.Gets() }) {
 		// The leader will judge. What is known here is enough to take turns by.
-		_, err = x.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
+		_, err = x.store.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
 			size, err = (&command.Txn{Ops: t.ops}).Cost(v)
 			return err
 		})
@@ -230,7 +230,7 @@ func (t *txn) read() {
 	}
 	x.releaseBody() // a read may wait for minutes, and must not hold up writes
 	var revision uint64
-	info, err := x.node.Read(x.r.Context(), opts, func(v command.View) error {
+	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
 		revision = v.Revision()
 		if err := t.precheck(v); err != nil || len(t.errors) > 0 {
 			return err

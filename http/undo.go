@@ -44,7 +44,7 @@ func (s *Server) getRevision(x *exchange) {
 		return
 	}
 	var found command.Found
-	info, err := x.node.Read(x.r.Context(), o, func(command.View) error { return nil })
+	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
 	if err == nil {
 		found, err = s.cfg.Backups.FindInHistory(0, at)
 	}
@@ -115,7 +115,7 @@ func (u *undoing) begin() (err error) {
 	if index > 0 { // which is the same at every node, also one that is cut off
 		o.Mode = command.ReadStale
 	}
-	info, err := x.node.Read(x.r.Context(), o, func(command.View) error { return nil })
+	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
 	u.req.Index, u.oldest = cmp.Or(index, info.Revision), info.Oldest
 	return err
 }
@@ -163,14 +163,14 @@ func (u *undoing) fromHistory(ctx context.Context, found command.Found) (err err
 	}
 	u.plan, r.To, r.Index = command.UndoPlan{To: found, Source: "history"}, found.Revision, max(r.Index, found.Revision)
 	if r.Last == 0 && !r.Force {
-		if r.Mistake, err = undo.OnlyChange(ctx, x.node, r.Prefix, r.To, r.Index); err != nil {
+		if r.Mistake, err = undo.OnlyChange(ctx, x.store, r.Prefix, r.To, r.Index); err != nil {
 			return err
 		}
 	}
 	// History can be trimmed at any time, not least because of the undo's own writes, so the past is copied first.
-	log := undo.HistoryLog(ctx, x.node, r.Prefix, r.To, r.Index, undo.BaseOnly)
+	log := undo.HistoryLog(ctx, x.store, r.Prefix, r.To, r.Index, undo.BaseOnly)
 	if r.Last > 0 {
-		log = undo.HistoryLog(ctx, x.node, r.Prefix, r.To, r.Last, undo.ChangesAndBase)
+		log = undo.HistoryLog(ctx, x.store, r.Prefix, r.To, r.Last, undo.ChangesAndBase)
 	}
 	past, copied := x.s.cfg.Changes.SortChanges(ctx, log), false
 	r.Sparse, r.Past = true, func(fn func(command.Change) error) error {
@@ -181,7 +181,7 @@ func (u *undoing) fromHistory(ctx context.Context, found command.Found) (err err
 		return err
 	}
 	// There is no room for the copy, but without a selection history can also be read in the order of keys.
-	r.Sparse, r.Past = false, undo.History(ctx, x.node, r.Prefix, r.To, r.Last > 0)
+	r.Sparse, r.Past = false, undo.History(ctx, x.store, r.Prefix, r.To, r.Last > 0)
 	return u.run(ctx)
 }
 
@@ -350,7 +350,7 @@ func (u *undoing) run(ctx context.Context) (err error) {
 	if u.selects() {
 		u.plan.Selection = &command.UndoSelection{First: u.req.To + 1, Last: u.req.Last, Author: u.req.Author}
 	}
-	u.sum, err = undo.Run(ctx, u.x.node, u.req, func(steps []command.UndoStep) error {
+	u.sum, err = undo.Run(ctx, u.x.store, u.req, func(steps []command.UndoStep) error {
 		u.open()
 		for i := range steps {
 			u.line(&steps[i])
@@ -372,7 +372,7 @@ func (u *undoing) run(ctx context.Context) (err error) {
 // awaitCopies waits for the sites and journals that the request names. It waits for the current revision rather than for
 // this run's last write, because an earlier run may have made all the writes.
 func (u *undoing) awaitCopies() error {
-	info, err := u.x.node.Read(u.x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
+	info, err := u.x.store.Read(u.x.r.Context(), command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 	if err == nil {
 		u.sum.Awaited = u.x.await(u.waits, max(info.Revision, u.sum.Index))
 	}

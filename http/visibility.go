@@ -37,7 +37,7 @@ func (x *exchange) hidesKeys(prefix string, revision uint64) (hidden bool, err e
 	}
 	prefix = who.Root + prefix
 	o := command.ReadOptions{Mode: command.ReadStale, MinRevision: revision}
-	_, err = x.s.node.Read(x.r.Context(), o, func(v command.View) error {
+	_, err = x.s.unguarded.Read(x.r.Context(), o, func(v command.View) error {
 		if v.Revision() != revision {
 			v = past{View: v, revision: revision}
 		}
@@ -74,7 +74,7 @@ func (x *exchange) markHiddenSessions(find func(command.View, func(command.Sessi
 		return
 	}
 	hidden := false
-	_, err := x.s.node.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
+	_, err := x.s.unguarded.Read(x.r.Context(), command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		return find(v, func(s command.Session) bool {
 			hidden = g.knowsSession(&s) && !g.who().May(acl.Read, acl.Session, s.Node)
 			return !hidden

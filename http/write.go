@@ -72,7 +72,7 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 	if x.auditing() {
 		changes = x.settingChanges(c)
 	}
-	res, err := x.node.Propose(x.r.Context(), c)
+	res, err := x.store.Propose(x.r.Context(), c)
 	if err == nil && res.OK {
 		x.changes = append(x.changes, changes...)
 	}
@@ -82,7 +82,7 @@ func (x *exchange) propose(c command.Command) (command.Result, error) {
 	if err != nil {
 		return res, err
 	}
-	if !w.sites.none && !x.node.AwaitWrite(x.r.Context(), res) {
+	if !w.sites.none && !x.store.AwaitWrite(x.r.Context(), res) {
 		x.setHeader("X-Holdfast-Await", "behind")
 	}
 	if res.Err != nil {

@@ -1,0 +1,157 @@
+package command
+
+import (
+	"slices"
+	"strings"
+)
+
+// Traits describes the rights that a command needs and its effects beyond the keys in [Ops]. Every
+// command must set Right and Growth; [Validate] rejects a command that does not.
+type Traits struct {
+	// Right is the permission that the command needs in addition to access to its keys.
+	Right Right
+	// Growth says whether the data quota or a full disk blocks the command.
+	Growth Growth
+	// FromLearner allows the leader to accept the command from a node that has only a learner's
+	// certificate.
+	FromLearner bool
+
+	// Mirror is the ID of the one mirror whose keys the command may write. The keys of all other
+	// mirrors are read-only.
+	Mirror string
+	// SetsMirror is the mirror that the command sets up or releases, or nil.
+	SetsMirror *MirrorSet
+	// CreatesSession is the session that the command creates, or nil.
+	CreatesSession *Session
+	// EndsSession is the ID of the session that the command destroys, or empty.
+	EndsSession string
+	// Settings lists the cluster settings that the command changes by name, for the audit log.
+	Settings []SettingChange
+	// OnceKey is the command's idempotency key, or empty.
+	OnceKey string
+}
+
+// Right is a kind of permission. It decides both what an ACL token must allow and how a site policy
+// treats a command. Both checks reject a Right that they do not know.
+type Right uint8
+
+// The rights.
+const (
+	// RightKeys needs only access to the keys in [Ops]. A site policy must allow the written keys
+	// and Traits.Mirror.
+	RightKeys Right = 1 + iota
+	// RightCreateSession needs session:write for the node of Traits.CreatesSession. A site policy
+	// allows it for the site's own nodes.
+	RightCreateSession
+	// RightEndSession needs session:write for the node of Traits.EndsSession. A site policy allows it
+	// for the site's own nodes, if the session holds no lock outside the policy's prefixes.
+	RightEndSession
+	// RightMirror needs key:write for the scope of Traits.SetsMirror, and a site policy must allow
+	// its prefix. A mirror that forwards writes needs operator:write instead, and a restricted site
+	// cannot set one up.
+	RightMirror
+	// RightACL needs acl:write. A restricted site cannot use it.
+	RightACL
+	// RightOperator needs operator:write. A restricted site cannot use it.
+	RightOperator
+)
+
+// Growth says how a command can increase the space that the cluster uses.
+type Growth uint8
+
+// The kinds of growth.
+const (
+	// GrowsNothing marks a command that takes little or no lasting space.
+	GrowsNothing Growth = 1 + iota
+	// GrowsDisk marks a command that takes disk space but does not count toward the data quota. The
+	// leader rejects it while the disks are full.
+	GrowsDisk
+	// GrowsData marks a command that may add keys or values. The leader rejects it while the disks
+	// are full or the data quota is exceeded.
+	GrowsData
+)
+
+// TraitsOf returns the traits of c, or the zero value if c is nil.
+func TraitsOf(c Command) Traits {
+	if c == nil {
+		return Traits{}
+	}
+	return c.traits()
+}
+
+// IsData reports whether c is a client's change of keys or sessions.
+func IsData(c Command) bool {
+	right := TraitsOf(c).Right
+	return right == RightKeys || right == RightCreateSession || right == RightEndSession
+}
+
+// keyTraits returns the traits of a command that only reads and writes the keys in Ops.
+func keyTraits(puts bool) Traits {
+	if puts {
+		return Traits{Right: RightKeys, Growth: GrowsData, FromLearner: true}
+	}
+	return Traits{Right: RightKeys, Growth: GrowsNothing, FromLearner: true}
+}
+
+func (*Put) traits() Traits        { return keyTraits(true) }
+func (*PutMany) traits() Traits    { return keyTraits(true) }
+func (*Delete) traits() Traits     { return keyTraits(false) }
+func (*DeleteTree) traits() Traits { return keyTraits(false) }
+
+func (c *Txn) traits() Traits {
+	return keyTraits(slices.ContainsFunc(c.Ops, func(op TxnOp) bool { return op.Verb.Puts() }))
+}
+
+func (c *Transfer) traits() Traits {
+	t := keyTraits(c.Puts())
+	t.Mirror = c.Mirror
+	return t
+}
+
+func (c *Once) traits() Traits {
+	t := TraitsOf(c.Command)
+	t.OnceKey = c.Key
+	return t
+}
+
+func (c *SessionCreate) traits() Traits {
+	return Traits{Right: RightCreateSession, Growth: GrowsDisk, FromLearner: true, CreatesSession: &c.Session}
+}
+
+func (c *SessionDestroy) traits() Traits {
+	return Traits{Right: RightEndSession, Growth: GrowsNothing, FromLearner: true, EndsSession: c.ID}
+}
+
+// traits does not let a learner set up a forwarding mirror, because such a mirror decides where the
+// tokens of clients are sent.
+func (c *MirrorSet) traits() Traits {
+	return Traits{Right: RightMirror, Growth: GrowsNothing, FromLearner: !c.Mirror.Forward, SetsMirror: c}
+}
+
+// traits lets a learner record only when tokens were last used and the outcomes of jobs.
+func (c *SettingsChange) traits() Traits {
+	others := slices.ContainsFunc(c.Changes, func(s SettingChange) bool {
+		return !strings.HasPrefix(s.Name, SettingsOfUses) && !strings.HasPrefix(s.Name, SettingsOfOutcomes)
+	})
+	return Traits{Right: RightACL, Growth: GrowsNothing, FromLearner: !others, Settings: c.Changes}
+}
+
+func (c *SettingPut) traits() Traits {
+	return Traits{Right: RightOperator, Growth: GrowsNothing, Settings: []SettingChange{{Name: c.Name, Value: c.Value}}}
+}
+
+// traits exempts staged data from the quota, because a restore replaces the data and may be the way
+// to get back under the quota.
+func (c *Stage) traits() Traits {
+	if len(c.Data) > 0 {
+		return Traits{Right: RightOperator, Growth: GrowsDisk}
+	}
+	return Traits{Right: RightOperator, Growth: GrowsNothing}
+}
+
+func (*Term) traits() Traits         { return Traits{Right: RightOperator, Growth: GrowsNothing} }
+func (*Init) traits() Traits         { return Traits{Right: RightOperator, Growth: GrowsNothing} }
+func (*MemberSet) traits() Traits    { return Traits{Right: RightOperator, Growth: GrowsNothing} }
+func (*MemberRemove) traits() Traits { return Traits{Right: RightOperator, Growth: GrowsNothing} }
+func (*Compact) traits() Traits      { return Traits{Right: RightOperator, Growth: GrowsNothing} }
+func (*Restore) traits() Traits      { return Traits{Right: RightOperator, Growth: GrowsNothing} }

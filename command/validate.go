@@ -1,0 +1,122 @@
+package command
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+)
+
+// Validate returns ErrInvalidCommand if the state machine could not apply c. Nodes call it before
+// they propose a command, because every node must be able to apply every committed command.
+func Validate(c Command) error {
+	if c == nil {
+		return ErrInvalidCommand
+	}
+	if err := c.validate(); err != nil {
+		return err
+	}
+	if t := c.traits(); t.Right == 0 || t.Growth == 0 {
+		return ErrInvalidCommand.With("kind %d declares no right or no growth", c.Kind())
+	}
+	for op := range Ops(c) {
+		switch {
+		case op.Verb == 0 || op.Verb >= verbEnd:
+			return ErrInvalidCommand.With("%v", op.Verb)
+		case op.Verb.IsTree() && op.Key == "": // all keys
+		default:
+			if err := validKey(op.Key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (*Term) validate() error           { return nil }
+func (*Init) validate() error           { return nil }
+func (*MemberSet) validate() error      { return nil }
+func (*MemberRemove) validate() error   { return nil }
+func (*Put) validate() error            { return nil }
+func (*Delete) validate() error         { return nil }
+func (*DeleteTree) validate() error     { return nil }
+func (*PutMany) validate() error        { return nil }
+func (*Txn) validate() error            { return nil }
+func (*Compact) validate() error        { return nil }
+func (*SessionDestroy) validate() error { return nil }
+func (c *SettingPut) validate() error   { return validName("setting", c.Name) }
+func (c *Stage) validate() error        { return validName("archive id", c.ID) }
+func (c *Restore) validate() error      { return validName("archive id", c.ID) }
+
+func (c *SessionCreate) validate() error {
+	if s := &c.Session; strings.Contains(s.ID, "/") || len(s.ServiceChecks) > 0 && !json.Valid(s.ServiceChecks) {
+		return ErrInvalidCommand.With("session %q", s.ID)
+	}
+	return validName("session id", c.Session.ID)
+}
+
+func (c *Once) validate() error {
+	if c.Command == nil || c.Command.Kind() == KindOnce {
+		return ErrInvalidCommand.With("nothing to be done once")
+	}
+	if err := validName("idempotency key", c.Key); err != nil {
+		return err
+	}
+	return c.Command.validate()
+}
+
+func (c *Transfer) validate() error {
+	if len(c.Cursor) > MaxCursor {
+		return ErrInvalidCommand.With("cursor of %d bytes", len(c.Cursor))
+	}
+	return nil
+}
+
+// validate refuses names that no record can have, and two changes of one setting, whose order would have to mean
+// something.
+func (c *SettingsChange) validate() error {
+	seen := make(map[string]bool, len(c.Changes))
+	for i := range c.Changes {
+		name := c.Changes[i].Name
+		if err := validName("setting", name); err != nil {
+			return err
+		}
+		if seen[name] || strings.HasPrefix(name, "\x00") {
+			return ErrInvalidCommand.With("setting %q", name)
+		}
+		seen[name] = true
+	}
+	return nil
+}
+
+func (c *MirrorSet) validate() error {
+	if slices.Contains(c.Mirror.Except, "") {
+		return ErrInvalidCommand.With("mirror of no keys")
+	}
+	if err := validPrefix(c.Mirror.Prefix); err != nil {
+		return err
+	}
+	return validName("mirror", c.Mirror.ID)
+}
+
+// validKey refuses also what begins with a zero byte: the store keeps the system's
+// own records there.
+func validKey(key string) error {
+	if key == "" || len(key) > MaxKey || key[0] == 0 {
+		return ErrInvalidCommand.With("key of %d bytes", len(key))
+	}
+	return nil
+}
+
+func validPrefix(prefix string) error {
+	if prefix == "" {
+		return nil
+	}
+	return validKey(prefix)
+}
+
+func validName(what, name string) error {
+	if name == "" || len(name) > MaxOnceKey {
+		return ErrInvalidCommand.With("%s of %d bytes", what, len(name))
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package http
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// Node is the cluster member that the API runs in. The server never uses it as a whole: each part of
+// the API gets one of the smaller interfaces.
+type Node interface {
+	Store
+	StatusSource
+	Operator
+}
+
+// Store gives access to keys, sessions and settings. Handlers get it through exchange.store, which
+// checks the client's token (guard) and applies its root prefix (rooted). Neither wrapper embeds
+// Store, so a new method does not compile until both handle it.
+type Store interface {
+	// Propose commits a write through the leader, and waits a few seconds for a leader if there is
+	// none. The caller must not modify the command afterwards.
+	Propose(ctx context.Context, c command.Command) (command.Result, error)
+	// AwaitWrite waits until reads on this node reflect a result of Propose. It returns false if that
+	// does not happen soon.
+	AwaitWrite(ctx context.Context, res command.Result) bool
+	// Read calls fn with a view that satisfies o, and returns fn's error unchanged. fn may run more
+	// than once and must start over each time. On an error, ReadInfo holds the fields that are known.
+	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
+	// Watch returns a channel that is closed at the first change of t after the call, or when the
+	// whole state is replaced. A caller that reads after Watch and then waits misses no change. The
+	// caller must call stop once.
+	Watch(t command.Target) (changed <-chan struct{}, stop func())
+	// Export calls fn for each record under prefix as it was at revision, in ascending order.
+	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
+	// Archive calls begin with a revision, and writes a snapshot file of the state at that revision
+	// to the writer that begin returns.
+	Archive(ctx context.Context, begin func(revision uint64) io.Writer) error
+	// Restore receives and verifies a whole snapshot file, and then replaces the state of all nodes
+	// with it. It returns the revision of the restore.
+	Restore(ctx context.Context, archive io.Reader) (revision uint64, err error)
+	// RenewSession restarts the TTL of a session and returns the session, or
+	// command.ErrSessionNotFound.
+	RenewSession(ctx context.Context, id string) (command.Session, error)
+	// NoteWaiter records that a client waits for the lock on key. The record is kept until linger has
+	// passed after the call of done.
+	NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration))
+	// Waiters lists the clients that wait for locks, on all nodes that respond.
+	Waiters(ctx context.Context) command.Waiters
+}
+
+// StatusSource reports the state of the node and the cluster. It returns no keys or values. The rule
+// of each route decides which tokens may see its results.
+type StatusSource interface {
+	// Status returns the status of this node. Like Sites and ReplicaStatus, it uses only local
+	// information, so it works while the node is cut off.
+	Status() command.NodeStatus
+	// Sites returns the sites and the revision at which the membership last changed.
+	Sites(ctx context.Context) ([]command.Site, uint64, error)
+	// ReplicaStatus returns the status of this node's replica.
+	ReplicaStatus() command.ReplicaStatus
+	// SettingsChanged returns a counter that increases whenever a cluster setting may have changed.
+	// It increases before the write that changed the setting returns.
+	SettingsChanged() uint64
+	// LagHistory returns the lag of the replicas during the last hour, as far as this node can learn it.
+	LagHistory(ctx context.Context) command.LagHistory
+	// Health returns the leader's view of all members.
+	Health(ctx context.Context) (command.Health, error)
+	// LocalHealth returns this node's own view of all members.
+	LocalHealth() (command.Health, error)
+	// Replicas returns the leader's view of each learner.
+	Replicas(ctx context.Context) ([]command.Replica, error)
+}
+
+// Operator carries out the requests of operators. The rule of each route decides which tokens may
+// make them.
+type Operator interface {
+	// Pause stops replication to this node, even across restarts. It returns command.ErrNotLearner on
+	// a voter.
+	Pause(ctx context.Context) error
+	// Resume undoes Pause. It returns command.ErrNotLearner on a voter.
+	Resume(ctx context.Context) error
+	// TransferLeader transfers leadership to the voter with the given ID or name, or to any voter if
+	// to is empty.
+	TransferLeader(ctx context.Context, to string) error
+	// RemovePeer permanently removes the member with the given ID or node address.
+	RemovePeer(ctx context.Context, id, address string) error
+	// PromoteSite returns the plan for making site the home site. It carries out the plan if confirm
+	// is the confirmation text of exactly that plan.
+	PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error)
+}
