@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -93,25 +92,18 @@ type Decision struct {
 
 // BootstrapACL makes the first token, which may do everything. It can be done once. The token's secret is the one given,
 // a UUID, or is drawn if that is empty.
-func (c *Client) BootstrapACL(ctx context.Context, secret string) (t Token, meta Meta, err error) {
-	body, err := json.Marshal(struct{ BootstrapSecret string }{secret})
-	if err != nil {
-		return t, Meta{}, err
-	}
-	meta, err = c.ask(ctx, request{method: http.MethodPut, path: "/v1/acl/bootstrap", body: body, kind: "application/json", write: true}, &t)
-	return t, meta, err
+func (c *Client) BootstrapACL(ctx context.Context, secret string) (Token, Meta, error) {
+	return callJSON[Token](ctx, c, putRequest("/v1/acl/bootstrap", ""), struct{ BootstrapSecret string }{secret})
 }
 
 // Tokens lists all tokens.
-func (c *Client) Tokens(ctx context.Context, opts ...ReadOption) (all []Token, meta Meta, err error) {
-	meta, err = c.ask(ctx, read(opts).request("/v1/acl/tokens"), &all)
-	return all, meta, err
+func (c *Client) Tokens(ctx context.Context, opts ...ReadOption) ([]Token, Meta, error) {
+	return call[[]Token](ctx, c, read(opts).request("/v1/acl/tokens"))
 }
 
 // Token returns the token with an accessor, or with "self" that of the client.
-func (c *Client) Token(ctx context.Context, accessor string, opts ...ReadOption) (t Token, meta Meta, err error) {
-	meta, err = c.ask(ctx, read(opts).request("/v1/acl/token/"+accessor), &t)
-	return t, meta, err
+func (c *Client) Token(ctx context.Context, accessor string, opts ...ReadOption) (Token, Meta, error) {
+	return call[Token](ctx, c, read(opts).request("/v1/acl/token/"+accessor))
 }
 
 // TokenBySecret returns the token that has the given secret. It needs acl = "read". Only a hash of the secret is sent, so
@@ -131,19 +123,17 @@ func (c *Client) PutToken(ctx context.Context, t Token) (Token, Meta, error) {
 
 // DeleteToken ends a token.
 func (c *Client) DeleteToken(ctx context.Context, accessor string) (Meta, error) {
-	return c.deleteACL(ctx, "/v1/acl/token/"+accessor)
+	return c.delete(ctx, "/v1/acl/token/"+accessor)
 }
 
 // Policies lists all policies, without their rules.
-func (c *Client) Policies(ctx context.Context, opts ...ReadOption) (all []Policy, meta Meta, err error) {
-	meta, err = c.ask(ctx, read(opts).request("/v1/acl/policies"), &all)
-	return all, meta, err
+func (c *Client) Policies(ctx context.Context, opts ...ReadOption) ([]Policy, Meta, error) {
+	return call[[]Policy](ctx, c, read(opts).request("/v1/acl/policies"))
 }
 
 // Policy returns the policy of a name.
-func (c *Client) Policy(ctx context.Context, name string, opts ...ReadOption) (p Policy, meta Meta, err error) {
-	meta, err = c.ask(ctx, read(opts).request("/v1/acl/policy/name/"+name), &p)
-	return p, meta, err
+func (c *Client) Policy(ctx context.Context, name string, opts ...ReadOption) (Policy, Meta, error) {
+	return call[Policy](ctx, c, read(opts).request("/v1/acl/policy/name/"+name))
 }
 
 // PutPolicy makes a policy, or, when it has an ID, changes that one, on the condition that PutToken has.
@@ -153,19 +143,17 @@ func (c *Client) PutPolicy(ctx context.Context, p Policy) (Policy, Meta, error) 
 
 // DeletePolicy removes the policy of an ID. Tokens that had it go on without.
 func (c *Client) DeletePolicy(ctx context.Context, id string) (Meta, error) {
-	return c.deleteACL(ctx, "/v1/acl/policy/"+id)
+	return c.delete(ctx, "/v1/acl/policy/"+id)
 }
 
 // Roles lists all roles.
-func (c *Client) Roles(ctx context.Context, opts ...ReadOption) (all []Role, meta Meta, err error) {
-	meta, err = c.ask(ctx, read(opts).request("/v1/acl/roles"), &all)
-	return all, meta, err
+func (c *Client) Roles(ctx context.Context, opts ...ReadOption) ([]Role, Meta, error) {
+	return call[[]Role](ctx, c, read(opts).request("/v1/acl/roles"))
 }
 
 // Role returns the role of a name.
-func (c *Client) Role(ctx context.Context, name string, opts ...ReadOption) (r Role, meta Meta, err error) {
-	meta, err = c.ask(ctx, read(opts).request("/v1/acl/role/name/"+name), &r)
-	return r, meta, err
+func (c *Client) Role(ctx context.Context, name string, opts ...ReadOption) (Role, Meta, error) {
+	return call[Role](ctx, c, read(opts).request("/v1/acl/role/name/"+name))
 }
 
 // PutRole makes a role, or, when it has an ID, changes that one, on the condition that PutToken has.
@@ -175,43 +163,25 @@ func (c *Client) PutRole(ctx context.Context, r Role) (Role, Meta, error) {
 
 // DeleteRole removes the role of an ID. Tokens that had it go on without.
 func (c *Client) DeleteRole(ctx context.Context, id string) (Meta, error) {
-	return c.deleteACL(ctx, "/v1/acl/role/"+id)
+	return c.delete(ctx, "/v1/acl/role/"+id)
 }
 
 // Authorize says what a token may do: the one with an accessor, or the client's own when that is empty.
-func (c *Client) Authorize(ctx context.Context, accessor string, asked ...Permission) (answers []Decision, meta Meta, err error) {
-	body, err := json.Marshal(asked)
-	if err != nil {
-		return nil, Meta{}, err
-	}
-	var q query
-	if accessor != "" {
-		q.Set("accessor", accessor)
-	}
-	meta, err = c.ask(ctx, request{method: http.MethodPost, path: "/v1/internal/acl/authorize", query: q, body: body, kind: "application/json"}, &answers)
-	return answers, meta, err
+func (c *Client) Authorize(ctx context.Context, accessor string, permissions ...Permission) ([]Decision, Meta, error) {
+	r := request{method: http.MethodPost, path: "/v1/internal/acl/authorize", kind: "application/json"}
+	r.query.SetNonEmpty("accessor", accessor)
+	return callJSON[[]Decision](ctx, c, r, permissions)
 }
 
-func writeACL[T any](ctx context.Context, c *Client, path string, v T, known uint64) (made T, meta Meta, err error) {
-	body, err := json.Marshal(v)
-	if err != nil {
-		return made, Meta{}, err
-	}
-	var q query
-	if known > 0 {
-		q.Set("cas", strconv.FormatUint(known, 10))
-	}
-	meta, err = c.ask(ctx, request{method: http.MethodPut, path: path, query: q, body: body, kind: "application/json", write: true}, &made)
-	var named *Error
-	if errors.As(err, &named) && named.Code == "changed" {
+// writeACL stores a token, policy or role. A nonzero modifyIndex makes the write conditional.
+func writeACL[T any](ctx context.Context, c *Client, path string, v T, modifyIndex uint64) (T, Meta, error) {
+	r := putRequest(path, "")
+	r.query.SetNonZero("cas", modifyIndex)
+	stored, meta, err := callJSON[T](ctx, c, r, v)
+	if hasCode(err, "changed") {
 		err = fmt.Errorf("%w: %w", ErrChanged, err)
 	}
-	return made, meta, err
-}
-
-func (c *Client) deleteACL(ctx context.Context, path string) (Meta, error) {
-	var done bool
-	return c.ask(ctx, request{method: http.MethodDelete, path: path, write: true}, &done)
+	return stored, meta, err
 }
 
 // EnvironmentToken is the secret in the file that CONSUL_HTTP_TOKEN_FILE names, else that in CONSUL_HTTP_TOKEN, as

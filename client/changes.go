@@ -120,11 +120,9 @@ func (c *Client) changes(ctx context.Context, path string, span Span, o readOpti
 	if span.Limit > 0 {
 		limit = min(limit, span.Limit)
 	}
-	for name, n := range map[string]uint64{"from": span.From, "to": span.To, "limit": uint64(limit)} {
-		if n > 0 {
-			o.query.Set(name, strconv.FormatUint(n, 10))
-		}
-	}
+	o.query.SetNonZero("from", span.From)
+	o.query.SetNonZero("to", span.To)
+	o.query.Set("limit", strconv.Itoa(limit))
 	var wire []wireChange
 	a, err := c.doRead(ctx, o.request(path), &wire)
 	if err != nil {
@@ -151,8 +149,7 @@ type wireChange struct {
 func (w *wireChange) change() Change {
 	c := Change{Index: w.Index, Op: w.Op, Record: w.KV.record(), Time: w.Time, Author: w.Author}
 	if w.Prev != nil {
-		before := w.Prev.record()
-		c.Prev = &before
+		c.Prev = new(w.Prev.record())
 	}
 	return c
 }

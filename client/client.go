@@ -18,8 +18,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"encoding/json"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // DefaultAddress is where a server listens unless told otherwise.
@@ -253,6 +256,19 @@ type request struct {
 	scope scope
 }
 
+// getRequest returns a GET request without options.
+func getRequest(path string) request { return request{method: http.MethodGet, path: path} }
+
+// localRequest returns a GET request for information about the responding server itself.
+func localRequest(path string) request {
+	return request{method: http.MethodGet, path: path, scope: firstReached}
+}
+
+// putRequest returns a write request for a JSON body, which the caller must add.
+func putRequest(path string, q query) request {
+	return request{method: http.MethodPut, path: path, query: q, kind: "application/json", write: true}
+}
+
 // onceField is the idempotency key as it is sent. HTTP drops the space around a value and frames do not, while a
 // repeat may go either way.
 func (r *request) onceField() string { return strings.TrimSpace(r.once) }
@@ -278,7 +294,7 @@ func (c *Client) do(ctx context.Context, r request, v any) (answer, error) {
 			if !errors.Is(err, command.ErrOutcomeUnknown) {
 				failed++ // such an error may be permanent, so each server gets one try
 			}
-			if unknown = err; failed >= len(*c.servers.Load()) || pause(ctx, leastRetry) != nil {
+			if unknown = err; failed >= len(*c.servers.Load()) || !retry.Sleep(ctx, leastRetry) {
 				return a, err
 			}
 		case unknown == nil || decided(err):
@@ -301,14 +317,30 @@ func (c *Client) ask(ctx context.Context, r request, v any) (Meta, error) {
 	return a.meta, err
 }
 
-// pause waits for d, or until ctx ends, whose cause it returns.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
+// call sends r and returns the response body decoded as a T.
+func call[T any](ctx context.Context, c *Client, r request) (T, Meta, error) {
+	var v T
+	meta, err := c.ask(ctx, r, &v)
+	return v, meta, err
+}
+
+// callJSON is like call, but first sets the request body to the JSON encoding of body.
+func callJSON[T any](ctx context.Context, c *Client, r request, body any) (v T, meta Meta, err error) {
+	if r.body, err = json.Marshal(body); err != nil {
+		return v, meta, err
 	}
+	return call[T](ctx, c, r)
+}
+
+// withoutMeta drops the Meta from the results of call.
+func withoutMeta[T any](v T, _ Meta, err error) (T, error) { return v, err }
+
+// withoutValue drops the decoded body from the results of call.
+func withoutValue[T any](_ T, meta Meta, err error) (Meta, error) { return meta, err }
+
+// delete sends a DELETE request to an endpoint that responds with a boolean.
+func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
+	return c.ask(ctx, request{method: http.MethodDelete, path: path, write: true}, new(bool))
 }
 
 // round sends r to the servers once around.
@@ -376,11 +408,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 			return nil, false, err
 		}
 	}
-	accept := r.accept
-	if accept == "" {
-		accept = "application/json"
-	}
-	req.Header.Set("Accept", accept)
+	req.Header.Set("Accept", cmp.Or(r.accept, "application/json"))
 	if r.kind != "" {
 		req.Header.Set("Content-Type", r.kind)
 	}
@@ -398,8 +426,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	}
 	res, err = c.http.Do(req)
 	if err != nil {
-		var ue *url.Error
-		if errors.As(err, &ue) {
+		if ue, ok := errors.AsType[*url.Error](err); ok {
 			err = ue.Err // the method and URL say nothing the caller does not know
 		}
 		return nil, wrote.Load(), err

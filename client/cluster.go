@@ -31,39 +31,29 @@ type Self struct {
 
 // Self asks the server that answers about itself.
 func (c *Client) Self(ctx context.Context) (Self, Meta, error) {
-	var v Self
-	meta, err := c.getLocal(ctx, "/v1/agent/self", &v)
-	return v, meta, err
+	return call[Self](ctx, c, localRequest("/v1/agent/self"))
 }
 
 // Sites lists the sites and their servers. Every node knows them, also one
 // that is cut off.
 func (c *Client) Sites(ctx context.Context) ([]command.Site, Meta, error) {
-	var v []command.Site
-	meta, err := c.get(ctx, "/v1/sites", &v)
-	return v, meta, err
+	return call[[]command.Site](ctx, c, getRequest("/v1/sites"))
 }
 
 // Leader is the node-port address of the leader, empty when the server that
 // answers knows none.
 func (c *Client) Leader(ctx context.Context) (string, Meta, error) {
-	var v string
-	meta, err := c.get(ctx, "/v1/status/leader", &v)
-	return v, meta, err
+	return call[string](ctx, c, getRequest("/v1/status/leader"))
 }
 
 // Peers lists the node-port addresses of the voters.
 func (c *Client) Peers(ctx context.Context) ([]string, Meta, error) {
-	var v []string
-	meta, err := c.get(ctx, "/v1/status/peers", &v)
-	return v, meta, err
+	return call[[]string](ctx, c, getRequest("/v1/status/peers"))
 }
 
 // ReplicaStatus asks the server that answers for the state of its copy.
 func (c *Client) ReplicaStatus(ctx context.Context) (command.ReplicaStatus, Meta, error) {
-	var v command.ReplicaStatus
-	meta, err := c.getLocal(ctx, "/v1/replica/status", &v)
-	return v, meta, err
+	return call[command.ReplicaStatus](ctx, c, localRequest("/v1/replica/status"))
 }
 
 // PauseReplica stops replication to the first server of Config.Addresses, which must be a learner
@@ -78,31 +68,18 @@ func (c *Client) ResumeReplica(ctx context.Context) (command.ReplicaStatus, Meta
 	return c.orderReplica(ctx, "resume")
 }
 
-func (c *Client) orderReplica(ctx context.Context, order string) (command.ReplicaStatus, Meta, error) {
-	var v command.ReplicaStatus
-	meta, err := c.ask(ctx, request{method: http.MethodPut, path: "/v1/replica/" + order, write: true, scope: firstGiven}, &v)
-	return v, meta, err
+func (c *Client) orderReplica(ctx context.Context, action string) (command.ReplicaStatus, Meta, error) {
+	return call[command.ReplicaStatus](ctx, c, request{method: http.MethodPut, path: "/v1/replica/" + action, write: true, scope: firstGiven})
 }
 
 // Replicas is how the leader sees each learner; any server may be asked.
 func (c *Client) Replicas(ctx context.Context) ([]command.Replica, Meta, error) {
-	var v []command.Replica
-	meta, err := c.get(ctx, "/v1/replicas", &v)
-	return v, meta, err
+	return call[[]command.Replica](ctx, c, getRequest("/v1/replicas"))
 }
 
 // Ready reports whether the server that answers may serve. A nil error means
 // yes; an *Error with status 503 says why not.
 func (c *Client) Ready(ctx context.Context) error {
-	_, err := c.getLocal(ctx, "/readyz", word("ready"))
+	_, err := c.ask(ctx, localRequest("/readyz"), word("ready"))
 	return err
-}
-
-// getLocal is get for information about the server itself.
-func (c *Client) getLocal(ctx context.Context, path string, v any) (Meta, error) {
-	return c.ask(ctx, request{method: http.MethodGet, path: path, scope: firstReached}, v)
-}
-
-func (c *Client) get(ctx context.Context, path string, v any) (Meta, error) {
-	return c.ask(ctx, request{method: http.MethodGet, path: path}, v)
 }

@@ -3,13 +3,13 @@ package client
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // How often servers are looked at again while nothing changes, and how long one may
@@ -38,7 +38,7 @@ func (c *Client) Discover(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		if err != nil {
-			_ = pause(ctx, leastRetry)
+			retry.Sleep(ctx, leastRetry)
 		}
 	}
 }
@@ -49,14 +49,12 @@ func (c *Client) Servers() []string { return addresses(*c.servers.Load()) }
 
 // sitesSince is Sites once they are newer than index, or after a while.
 func (c *Client) sitesSince(ctx context.Context, index uint64) ([]command.Site, Meta, error) {
-	r := request{method: http.MethodGet, path: "/v1/sites"}
+	r := getRequest("/v1/sites")
 	if index > 0 {
 		r.query = param("index", strconv.FormatUint(index, 10)).and(param("wait", discoverEvery.String()))
 		r.wait = discoverEvery + discoverEvery/16
 	}
-	var sites []command.Site
-	meta, err := c.ask(ctx, r, &sites)
-	return sites, meta, err
+	return call[[]command.Site](ctx, c, r)
 }
 
 // byDistance orders the servers of the sites: ready ones by the time they take to
@@ -104,7 +102,7 @@ func (c *Client) readyIn(ctx context.Context, s server) time.Duration {
 	took := never
 	for range 2 {
 		began := time.Now()
-		res, _, err := c.send(ctx, s, request{method: http.MethodGet, path: "/readyz"}, nil)
+		res, _, err := c.send(ctx, s, getRequest("/readyz"), nil)
 		if err != nil {
 			return never
 		}

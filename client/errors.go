@@ -74,8 +74,7 @@ func (e *UnreachableError) Error() string {
 	var each []string
 	for _, t := range e.Tries {
 		reason := t.Err
-		var op *net.OpError
-		if errors.As(reason, &op) && op.Op == "dial" {
+		if op, ok := errors.AsType[*net.OpError](reason); ok && op.Op == "dial" {
 			reason = op.Err // without the address once more
 		}
 		each = append(each, fmt.Sprintf("%s (%v)", t.Address, reason))
@@ -98,6 +97,20 @@ func absent(err error) *Meta {
 		return named.absent
 	}
 	return nil
+}
+
+// hasCode reports whether err is or wraps an *Error with the given code.
+func hasCode(err error, code string) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code == code
+}
+
+// unexpectedEOF turns io.EOF into io.ErrUnexpectedEOF and returns any other error unchanged.
+func unexpectedEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
 }
 
 // maxErrorBody is far above any error a server sends.
@@ -153,8 +166,7 @@ func sentinelOf(code string) error {
 	if err != nil {
 		panic(err) // a map of strings always marshals
 	}
-	var known *command.Error
-	if errors.As(command.DecodeError(b), &known) {
+	if known, ok := errors.AsType[*command.Error](command.DecodeError(b)); ok {
 		return known
 	}
 	return nil
@@ -180,13 +192,11 @@ func cutOff(s server, what string, cause error) error {
 // lostAnswer is the error of a write that was sent and not answered.
 func lostAnswer(s server, cause error) error {
 	return &Error{
-		Address: s.address,
-		Code:    command.ErrOutcomeUnknown.Code,
-		Message: fmt.Sprintf("%s did not answer (%v): the write may or may not have happened", s.address, cause),
-		Hint:    command.ErrOutcomeUnknown.Hint,
-		sentinel: lost{
-			sentinel: command.ErrOutcomeUnknown, cause: cause,
-		},
+		Address:  s.address,
+		Code:     command.ErrOutcomeUnknown.Code,
+		Message:  fmt.Sprintf("%s did not answer (%v): the write may or may not have happened", s.address, cause),
+		Hint:     command.ErrOutcomeUnknown.Hint,
+		sentinel: lost{sentinel: command.ErrOutcomeUnknown, cause: cause},
 	}
 }
 

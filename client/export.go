@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -58,39 +59,28 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 		}
 		return true, err
 	})
-	if err == nil {
-		err = ended
-	}
-	return meta, err
+	return meta, cmp.Or(err, ended)
 }
 
 // readPairs reads one JSON array to its end.
 func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) error {
-	broken := func(err error) error {
-		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF
-		}
-		return err
-	}
 	d := json.NewDecoder(r)
 	if t, err := d.Token(); notOurJSON(err) || err == nil && t != json.Delim('[') {
 		return stranger(s, res, "no array")
 	} else if err != nil {
-		return broken(err)
+		return unexpectedEOF(err)
 	}
 	for d.More() {
 		var p Pair
 		if err := d.Decode(&p); err != nil {
-			return broken(err)
+			return unexpectedEOF(err)
 		}
 		if err := fn(p); err != nil {
 			return err
 		}
 	}
-	if _, err := d.Token(); err != nil {
-		return broken(err)
-	}
-	return nil
+	_, err := d.Token()
+	return unexpectedEOF(err)
 }
 
 func bulkPath(prefix string) (string, error) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // codesByMeaning classifies every error code that a node can return.
@@ -301,7 +302,7 @@ func TestWatch_LeavesASilentNodeThatIsNotReady(t *testing.T) {
 				body, feed := io.Pipe()
 				go func() { // sends heartbeats, and no events
 					defer feed.Close()
-					for err := error(nil); err == nil; err = pause(r.Context(), sign) {
+					for active := true; active; active = retry.Sleep(r.Context(), sign) {
 						_, _ = io.WriteString(feed, ":\n\n")
 					}
 				}()

@@ -13,7 +13,10 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"cmp"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Defaults for ImportOptions.
@@ -184,7 +187,7 @@ type importer struct {
 func (m *importer) send(ctx context.Context, b *batch) error {
 	acked := 0
 	unsure := 0 // what is before it may be there
-	delay, progress := firstPause, time.Now()
+	backoff, progress := retry.Backoff{Min: firstPause, Max: longestPause}, time.Now()
 	for acked < len(b.ends) {
 		before := acked
 		acknowledge := func(n int, index uint64) {
@@ -209,7 +212,8 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 			break
 		}
 		if acked > before {
-			delay, progress = firstPause, time.Now()
+			backoff.Reset()
+			progress = time.Now()
 		}
 		if mayHaveHappened(err) {
 			unsure = len(b.ends)
@@ -224,15 +228,15 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 			return stop
 		}
 		m.done.Retries++
+		delay := backoff.Next()
 		wait := min(delay/2+rand.N(delay), left)
 		if m.o.Retrying != nil {
 			m.o.Retrying(err, wait)
 		}
-		if err := pause(ctx, wait); err != nil {
-			stop.Err = err
+		if !retry.Sleep(ctx, wait) {
+			stop.Err = context.Cause(ctx)
 			return stop
 		}
-		delay = min(2*delay, longestPause)
 	}
 	b.reset()
 	return nil
@@ -281,10 +285,7 @@ func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Aw
 			return stranger(s, res, "no progress of an import")
 		}
 		if err != nil {
-			if errors.Is(err, io.EOF) {
-				err = io.ErrUnexpectedEOF
-			}
-			return fmt.Errorf("the answer was cut off: %w", err)
+			return fmt.Errorf("the answer was cut off: %w", unexpectedEOF(err))
 		}
 		if line.Done != nil {
 			acknowledge(int(*line.Done), line.Index)
@@ -311,20 +312,13 @@ func bulkError(s server, raw json.RawMessage) error {
 		Error, Code, Message, Hint string
 		Status                     int
 	}
-	if json.Unmarshal(each[0], &wire) != nil {
-		if json.Unmarshal(each[0], &wire.Message) != nil {
-			wire.Message = string(each[0])
-		}
+	if json.Unmarshal(each[0], &wire) != nil && json.Unmarshal(each[0], &wire.Message) != nil {
+		wire.Message = string(each[0])
 	}
-	if wire.Error == "" {
-		wire.Error = wire.Code
-	}
-	if wire.Message == "" {
-		wire.Message = wire.Error
-	}
+	code := cmp.Or(wire.Error, wire.Code)
 	return &Error{
 		Address: s.address, Status: wire.Status,
-		Code: wire.Error, Message: wire.Message, Hint: wire.Hint, sentinel: sentinelOf(wire.Error),
+		Code: code, Message: cmp.Or(wire.Message, code), Hint: wire.Hint, sentinel: sentinelOf(code),
 	}
 }
 
@@ -353,8 +347,7 @@ var recordPrefix = regexp.MustCompile(`^Record \d+( \("(\\.|[^"\\])*"\))?: `)
 
 // withoutPlace drops recordPrefix.
 func withoutPlace(err error) error {
-	var named *Error
-	if errors.As(err, &named) {
+	if named, ok := errors.AsType[*Error](err); ok {
 		named.Message = recordPrefix.ReplaceAllString(named.Message, "")
 	}
 	return err

@@ -2,13 +2,13 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -30,15 +30,13 @@ func (c *Client) StartJob(ctx context.Context, spec command.JobSpec) (command.Jo
 }
 
 // Jobs lists the jobs, the oldest first.
-func (c *Client) Jobs(ctx context.Context) (jobs []command.Job, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodGet, path: jobsPath}, &jobs)
-	return jobs, err
+func (c *Client) Jobs(ctx context.Context) ([]command.Job, error) {
+	return withoutMeta(call[[]command.Job](ctx, c, getRequest(jobsPath)))
 }
 
 // Job returns one job, or command.ErrJobNotFound.
-func (c *Client) Job(ctx context.Context, id string) (job command.Job, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodGet, path: jobsPath + "/" + id}, &job)
-	return job, err
+func (c *Client) Job(ctx context.Context, id string) (command.Job, error) {
+	return withoutMeta(call[command.Job](ctx, c, getRequest(jobsPath+"/"+id)))
 }
 
 // PauseJob stops a job until it is resumed. The target of a mirror stays read-only.
@@ -62,12 +60,8 @@ func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) 
 	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/switch", nil)
 }
 
-func (c *Client) orderJob(ctx context.Context, method, path string, body any) (job command.Job, err error) {
-	r := request{method: method, path: path, write: true, wait: jobCheck}
-	if r.body, err = json.Marshal(body); err == nil {
-		_, err = c.ask(ctx, r, &job)
-	}
-	return job, err
+func (c *Client) orderJob(ctx context.Context, method, path string, body any) (command.Job, error) {
+	return withoutMeta(callJSON[command.Job](ctx, c, request{method: method, path: path, write: true, wait: jobCheck}, body))
 }
 
 // EndJob stops a job and forgets it. The target of a mirror becomes writable as it is; with force it is not asked, and
@@ -83,9 +77,8 @@ func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 
 // JobResults returns the page of a job's results that follows the one whose Next is after, the first for "".
 // command.ErrCompacted says that the node which ran it has them no more.
-func (c *Client) JobResults(ctx context.Context, id, after string) (page command.JobResults, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodGet, path: jobsPath + "/" + id + "/results", query: param("after", after)}, &page)
-	return page, err
+func (c *Client) JobResults(ctx context.Context, id, after string) (command.JobResults, error) {
+	return withoutMeta(call[command.JobResults](ctx, c, request{method: http.MethodGet, path: jobsPath + "/" + id + "/results", query: param("after", after)}))
 }
 
 // Follow says what FollowJob tells, and until when. Each may be nil.
@@ -118,8 +111,8 @@ func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Jo
 			}
 			answered = time.Now()
 		}
-		if err := pause(ctx, followEvery); err != nil {
-			return job, err
+		if !retry.Sleep(ctx, followEvery) {
+			return job, context.Cause(ctx)
 		}
 	}
 }
@@ -145,13 +138,12 @@ func (c *Client) drainResults(ctx context.Context, id string, page *command.JobR
 }
 
 // Mirrors lists the prefixes of this cluster that other stores own.
-func (c *Client) Mirrors(ctx context.Context) (mirrors []command.MirrorStatus, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodGet, path: "/v1/mirrors"}, &mirrors)
-	return mirrors, err
+func (c *Client) Mirrors(ctx context.Context) ([]command.MirrorStatus, error) {
+	return withoutMeta(call[[]command.MirrorStatus](ctx, c, getRequest("/v1/mirrors")))
 }
 
 // ReleaseMirror makes the keys of a mirror this cluster's own, as they are, without asking the owner. Its job fails.
 func (c *Client) ReleaseMirror(ctx context.Context, id string) error {
-	_, err := c.ask(ctx, request{method: http.MethodDelete, path: "/v1/mirrors/" + id, write: true}, new(bool))
+	_, err := c.delete(ctx, "/v1/mirrors/"+id)
 	return err
 }

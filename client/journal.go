@@ -31,23 +31,21 @@ func Journaled(need int, d time.Duration, names ...string) WriteOption {
 }
 
 // Journals lists the journals as the leader sees them.
-func (c *Client) Journals(ctx context.Context) (all []command.Journal, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodGet, path: "/v1/journals"}, &all)
-	return all, err
+func (c *Client) Journals(ctx context.Context) ([]command.Journal, error) {
+	return withoutMeta(call[[]command.Journal](ctx, c, getRequest("/v1/journals")))
 }
 
 const journalStatePath = "/v1/journal/state/"
 
 // ForgetJournal takes a journal that runs no longer off the list. Its files stay.
 func (c *Client) ForgetJournal(ctx context.Context, name string) error {
-	_, err := c.ask(ctx, request{method: http.MethodDelete, path: journalStatePath + name, write: true}, new(bool))
+	_, err := c.delete(ctx, journalStatePath+name)
 	return err
 }
 
 // Backup says how the cluster's own journal stands.
-func (c *Client) Backup(ctx context.Context) (b command.Backup, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodGet, path: "/v1/backup"}, &b)
-	return b, err
+func (c *Client) Backup(ctx context.Context) (command.Backup, error) {
+	return withoutMeta(call[command.Backup](ctx, c, getRequest("/v1/backup")))
 }
 
 // SetBackup has the cluster keep a journal of itself; nil ends that, and leaves the files.
@@ -65,19 +63,16 @@ func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error
 
 // AcknowledgeLosses ends the alert for the intervals that can no longer be restored, and returns them. name is that of a
 // journal, "backup" or "history"; an empty name means all of them.
-func (c *Client) AcknowledgeLosses(ctx context.Context, name string) (losses []command.Loss, err error) {
-	_, err = c.ask(ctx, request{method: http.MethodDelete, path: "/v1/backup/losses/" + name, write: true}, &losses)
-	return losses, err
+func (c *Client) AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error) {
+	return withoutMeta(call[[]command.Loss](ctx, c, request{method: http.MethodDelete, path: "/v1/backup/losses/" + name, write: true}))
 }
 
 // AckJournal tells the cluster what a journal has on disk. It returns the revision that writers wait for: as soon as the
 // journal lacks it, else after a second.
 func (c *Client) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
 	r := request{method: http.MethodPut, path: journalStatePath + name} // it may be repeated
-	r.body, _ = json.Marshal(ack)
-	var answer struct{ Wanted uint64 }
-	_, err = c.ask(ctx, r, &answer)
-	return answer.Wanted, err
+	res, _, err := callJSON[struct{ Wanted uint64 }](ctx, c, r, ack)
+	return res.Wanted, err
 }
 
 // JournalChanges returns the next revisions after a moment in the form that journals keep; none after a second without any.
@@ -103,11 +98,11 @@ func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page
 
 // JournalBase writes an archive to what begin returns, which it tells of which moment that is.
 func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
-	r := request{method: http.MethodGet, path: "/v1/journal/base"}
+	r := getRequest("/v1/journal/base")
 	if want.Earliest {
 		r.query.Set("rev", "earliest")
-	} else if want.Revision > 0 {
-		r.query.Set("rev", strconv.FormatUint(want.Revision, 10))
+	} else {
+		r.query.SetNonZero("rev", want.Revision)
 	}
 	return c.long(ctx, r, func(s server, res *http.Response) error {
 		var base command.Base

@@ -70,9 +70,7 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([
 func (c *Client) Keys(ctx context.Context, prefix, separator string, opts ...ReadOption) ([]string, Meta, error) {
 	o := read(opts)
 	o.query.Set("keys", "")
-	if separator != "" {
-		o.query.Set("separator", separator)
-	}
+	o.query.SetNonEmpty("separator", separator)
 	var keys []string
 	meta, err := c.readKV(ctx, prefix, o, &keys)
 	if err != nil && !errors.Is(err, command.ErrKeyNotFound) {

@@ -8,7 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"cmp"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // LockOptions says how a lock is taken.
@@ -69,14 +72,8 @@ func mayPass(err error) bool {
 // Lock takes the lock of a key, and waits for it until ctx ends. The lock belongs to
 // a session of its own, which is renewed until Unlock.
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
-	if o.TTL == 0 {
-		o.TTL = 15 * time.Second
-	}
-	s := Session{Name: o.Name, TTL: o.TTL.String(), Behavior: command.BehaviorRelease}
-	if o.LockDelay != nil {
-		delay := Duration(*o.LockDelay)
-		s.LockDelay = &delay
-	}
+	o.TTL = cmp.Or(o.TTL, 15*time.Second)
+	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
 	id, _, err := c.CreateSession(ctx, s)
 	if err != nil {
 		return nil, fmt.Errorf("create a session: %w", err)
@@ -128,7 +125,7 @@ func (l *Lock) take(ctx context.Context, value []byte) (bool, error) {
 		return ok, err
 	}
 	ok, err := l.withValue(ctx, command.VerbLock, "")
-	if isTooLarge(err) {
+	if hasCode(err, codeTooLarge) {
 		return false, &Error{
 			Code:    codeTooLarge,
 			Message: fmt.Sprintf("what key %s holds is too large to be kept while the key is locked", l.Key),
@@ -166,12 +163,6 @@ func (l *Lock) withValue(ctx context.Context, verb command.Verb, holder string) 
 	}
 }
 
-// isTooLarge reports whether a value does not fit into a transaction.
-func isTooLarge(err error) bool {
-	var named *Error
-	return errors.As(err, &named) && named.Code == codeTooLarge
-}
-
 // await waits until the key may be free: until it changes, or for a moment when
 // nobody holds it, since a lock-delay ends without a change.
 func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr error) error {
@@ -183,7 +174,8 @@ func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr er
 			return nil
 		}
 	}
-	return pause(ctx, 500*time.Millisecond)
+	retry.Sleep(ctx, 500*time.Millisecond)
+	return context.Cause(ctx)
 }
 
 // forSession is the ReadOption that tells the node who waits, for those who list the locks.
@@ -204,7 +196,7 @@ func (l *Lock) watch() {
 			return
 		default:
 			// The keeper of the session decides when not to know is to have lost it.
-			_ = pause(l.ctx, leastRetry)
+			retry.Sleep(l.ctx, leastRetry)
 		}
 	}
 }
@@ -228,19 +220,14 @@ func (l *Lock) unlock(ctx context.Context) error {
 	// Released first: a session that ends with its keys held leaves a lock-delay.
 	var err error
 	if lost == nil {
-		if _, err = l.withValue(ctx, command.VerbUnlock, l.Session); errors.Is(err, command.ErrKeyNotFound) || isTooLarge(err) {
+		if _, err = l.withValue(ctx, command.VerbUnlock, l.Session); errors.Is(err, command.ErrKeyNotFound) || hasCode(err, codeTooLarge) {
 			err = nil // the end of the session gives it back
 		}
 	}
 	l.end(nil)
 	l.keeper.Wait()
-	if _, derr := l.c.DestroySession(ctx, l.Session); err == nil {
-		err = derr
-	}
-	if lost != nil {
-		return lost
-	}
-	return err
+	_, destroyErr := l.c.DestroySession(ctx, l.Session)
+	return cmp.Or(lost, err, destroyErr)
 }
 
 // drop ends the session of a lock that was not taken.
@@ -267,8 +254,8 @@ func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, 
 		case err != nil && !mayPass(err) && !errors.Is(err, ErrLockLost):
 			return err
 		case err != nil:
-			if err := pause(ctx, leastRetry); err != nil {
-				return err
+			if !retry.Sleep(ctx, leastRetry) {
+				return context.Cause(ctx)
 			}
 			continue
 		}

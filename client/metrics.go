@@ -7,7 +7,6 @@ type plainText string
 
 // Metrics returns those of the server that answers, in Prometheus' text format.
 func (c *Client) Metrics(ctx context.Context) (string, Meta, error) {
-	var v plainText
-	meta, err := c.getLocal(ctx, "/metrics", &v)
-	return string(v), meta, err
+	text, meta, err := call[plainText](ctx, c, localRequest("/metrics"))
+	return string(text), meta, err
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -26,8 +25,7 @@ type RaftServer struct {
 // RaftConfiguration lists the servers, as the leader has them, or with Stale as
 // the server that is asked has, which needs no leader.
 func (c *Client) RaftConfiguration(ctx context.Context, opts ...ReadOption) ([]RaftServer, Meta, error) {
-	var v struct{ Servers []RaftServer }
-	meta, err := c.ask(ctx, read(opts).request("/v1/operator/raft/configuration"), &v)
+	v, meta, err := call[struct{ Servers []RaftServer }](ctx, c, read(opts).request("/v1/operator/raft/configuration"))
 	return v.Servers, meta, err
 }
 
@@ -35,12 +33,9 @@ func (c *Client) RaftConfiguration(ctx context.Context, opts ...ReadOption) ([]R
 // complete one when to is empty. Requests wait meanwhile and do not fail. When it
 // returns nil there is a new leader; command.ErrNoTarget says that nothing changed.
 func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
-	var q query
-	if to != "" {
-		q.Set("id", to)
-	}
-	var done struct{ Success bool }
-	return c.ask(ctx, request{method: http.MethodPost, path: "/v1/operator/raft/transfer-leader", query: q, write: true}, &done)
+	r := request{method: http.MethodPost, path: "/v1/operator/raft/transfer-leader", write: true}
+	r.query.SetNonEmpty("id", to)
+	return c.ask(ctx, r, new(struct{ Success bool }))
 }
 
 // PromoteSite asks what making a site the home would do, since the site that is home is
@@ -50,16 +45,12 @@ func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
 // are reached. Errors, after which nothing has changed: command.ErrHomeReachable,
 // command.ErrPlanChanged, command.ErrNoTarget.
 func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, Meta, error) {
-	q := param("site", site)
-	if confirm != "" {
-		q.Set("confirm", confirm)
-	}
+	r := request{method: http.MethodPost, path: "/v1/operator/promote-site", query: param("site", site), write: true}
+	r.query.SetNonEmpty("confirm", confirm)
 	if force {
-		q.Set("force", "")
+		r.query.Set("force", "")
 	}
-	var plan command.PromotionPlan
-	meta, err := c.ask(ctx, request{method: http.MethodPost, path: "/v1/operator/promote-site", query: q, write: true}, &plan)
-	return plan, meta, err
+	return call[command.PromotionPlan](ctx, c, r)
 }
 
 // RemovePeer takes the server with that ID out of the cluster for good: it cannot
@@ -115,41 +106,30 @@ func (d *Duration) UnmarshalText(b []byte) error {
 
 // Autopilot returns the setting.
 func (c *Client) Autopilot(ctx context.Context) (Autopilot, Meta, error) {
-	var v Autopilot
-	meta, err := c.get(ctx, "/v1/operator/autopilot/configuration", &v)
-	return v, meta, err
+	return call[Autopilot](ctx, c, getRequest("/v1/operator/autopilot/configuration"))
 }
 
 // SetAutopilot changes the setting if its revision is still v.ModifyIndex, and
 // reports whether it did.
 func (c *Client) SetAutopilot(ctx context.Context, v Autopilot) (bool, Meta, error) {
-	body, err := json.Marshal(v)
-	if err != nil {
-		return false, Meta{}, err
-	}
-	var ok bool
-	meta, err := c.ask(ctx, request{
-		method: http.MethodPut, path: "/v1/operator/autopilot/configuration",
-		query: param("cas", strconv.FormatUint(v.ModifyIndex, 10)), body: body, kind: "application/json", write: true,
-	}, &ok)
-	return ok, meta, err
+	cas := param("cas", strconv.FormatUint(v.ModifyIndex, 10))
+	return callJSON[bool](ctx, c, putRequest("/v1/operator/autopilot/configuration", cas), v)
 }
 
 // NodesNeedTLS says whether the nodes of the cluster need TLS: "required", "optional" or "undecided".
 func (c *Client) NodesNeedTLS(ctx context.Context) (string, Meta, error) {
-	var v struct{ Nodes string }
-	meta, err := c.ask(ctx, request{method: http.MethodGet, path: "/v1/operator/tls"}, &v)
+	v, meta, err := call[struct{ Nodes string }](ctx, c, getRequest("/v1/operator/tls"))
 	return v.Nodes, meta, err
 }
 
 // RequireTLS has nodes without TLS refused, or allowed for a while.
 func (c *Client) RequireTLS(ctx context.Context, required bool) (Meta, error) {
-	body := `{"Nodes": "optional"}`
+	r := putRequest("/v1/operator/tls", "")
+	r.body = []byte(`{"Nodes": "optional"}`)
 	if required {
-		body = `{"Nodes": "required"}`
+		r.body = []byte(`{"Nodes": "required"}`)
 	}
-	var ok bool
-	return c.ask(ctx, request{method: http.MethodPut, path: "/v1/operator/tls", body: []byte(body), kind: "application/json", write: true}, &ok)
+	return c.ask(ctx, r, new(bool))
 }
 
 // Health is how the leader sees the servers.
@@ -175,8 +155,7 @@ type ServerHealth struct {
 // Health returns how the leader sees the servers; that they are not healthy is no
 // error.
 func (c *Client) Health(ctx context.Context) (Health, Meta, error) {
-	var v Health
-	meta, err := c.ask(ctx, request{method: http.MethodGet, path: "/v1/operator/autopilot/health", also: http.StatusTooManyRequests}, &v)
+	v, meta, err := call[Health](ctx, c, request{method: http.MethodGet, path: "/v1/operator/autopilot/health", also: http.StatusTooManyRequests})
 	if err != nil {
 		err = fmt.Errorf("health of the servers: %w", err)
 	}
@@ -207,7 +186,5 @@ type ServerState struct {
 
 // AutopilotState returns what autopilot has come to about the servers.
 func (c *Client) AutopilotState(ctx context.Context) (AutopilotState, Meta, error) {
-	var v AutopilotState
-	meta, err := c.get(ctx, "/v1/operator/autopilot/state", &v)
-	return v, meta, err
+	return call[AutopilotState](ctx, c, getRequest("/v1/operator/autopilot/state"))
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"net/url"
+	"strconv"
 	"strings"
 )
 
@@ -43,6 +44,20 @@ func (q query) Has(name string) bool {
 func (q *query) Set(name, value string) {
 	before, behind, _ := q.around(name)
 	*q = before.and(param(name, value)).and(behind)
+}
+
+// SetNonEmpty is like Set, but does nothing if value is empty.
+func (q *query) SetNonEmpty(name, value string) {
+	if value != "" {
+		q.Set(name, value)
+	}
+}
+
+// SetNonZero sets a numeric parameter. It does nothing if n is zero.
+func (q *query) SetNonZero(name string, n uint64) {
+	if n > 0 {
+		q.Set(name, strconv.FormatUint(n, 10))
+	}
 }
 
 func (q *query) Del(name string) {

@@ -2,11 +2,11 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Behavior says what becomes of the keys a session holds when it ends.
@@ -36,8 +36,7 @@ type wireSession struct {
 
 func (w *wireSession) session() Session {
 	s := w.Session
-	delay := Duration(w.LockDelay)
-	s.LockDelay = &delay
+	s.LockDelay = new(Duration(w.LockDelay))
 	return s
 }
 
@@ -46,19 +45,14 @@ func (w *wireSession) session() Session {
 // voters.
 func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOption) (id string, meta Meta, err error) {
 	s.ID, s.CreateIndex = "", 0
-	body, err := json.Marshal(s)
-	if err != nil {
-		return "", Meta{}, err
-	}
 	o := write(opts)
 	if o.once == "" {
 		o.once = newOnceKey()
 	}
-	r := o.request(http.MethodPut, body)
+	r := o.request(http.MethodPut, nil)
 	r.path, r.kind = "/v1/session/create", "application/json"
-	var made struct{ ID string }
-	meta, err = c.ask(ctx, r, &made)
-	return made.ID, meta, err
+	created, meta, err := callJSON[struct{ ID string }](ctx, c, r, s)
+	return created.ID, meta, err
 }
 
 // DestroySession ends a session: its keys are released or deleted, and cannot be
@@ -69,10 +63,9 @@ func (c *Client) DestroySession(ctx context.Context, id string) (Meta, error) {
 
 // DestroySessionWith is DestroySession with options, such as Journaled or Await.
 func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
-	var done bool
 	o := write(opts)
 	// A second try changes nothing, so it is sent like a read.
-	return c.ask(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id, query: o.query, wait: o.wait}, &done)
+	return c.ask(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id, query: o.query, wait: o.wait}, new(bool))
 }
 
 // RenewSession starts a session's TTL anew and returns it;
@@ -104,8 +97,7 @@ func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) ([]Session, M
 }
 
 func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, error) {
-	var wire []wireSession
-	meta, err := c.ask(ctx, r, &wire)
+	wire, meta, err := call[[]wireSession](ctx, c, r)
 	if err != nil {
 		return nil, meta, err
 	}
@@ -122,10 +114,7 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 // after the last renewal, and after that keepSession returns the last error.
 func (c *Client) keepSession(ctx context.Context, id string, ttl time.Duration) error {
 	renewed := time.Now()
-	for next := ttl / 3; ; {
-		if pause(ctx, next) != nil {
-			return nil
-		}
+	for next := ttl / 3; retry.Sleep(ctx, next); {
 		sent := time.Now()
 		// A server that hangs must leave time for the next.
 		bounded, cancel := context.WithTimeout(ctx, min(ttl/3, ttl-time.Since(renewed)))
@@ -142,4 +131,5 @@ func (c *Client) keepSession(ctx context.Context, id string, ttl time.Duration) 
 			next = min(ttl/10, time.Second) - time.Since(sent)
 		}
 	}
+	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // snapshotPatience is how long an archive may stand still. A server looks through
@@ -100,7 +102,7 @@ func (c *Client) long(ctx context.Context, r request, use func(server, *http.Res
 		ctx, dog := watch(ctx, 2*c.timeout)
 		defer dog.stop()
 		go func() {
-			for pause(ctx, c.timeout/4) == nil {
+			for retry.Sleep(ctx, c.timeout/4) {
 				if c.ping(ctx, s) == nil {
 					dog.moved()
 				}
@@ -128,9 +130,8 @@ func (c *Client) long(ctx context.Context, r request, use func(server, *http.Res
 func (c *Client) ping(ctx context.Context, s server) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	res, _, err := c.send(ctx, s, request{method: http.MethodGet, path: "/healthz"}, nil)
-	var named *Error
-	if errors.As(err, &named) && !named.stranger && !named.ofProxy() {
+	res, _, err := c.send(ctx, s, getRequest("/healthz"), nil)
+	if named, ok := errors.AsType[*Error](err); ok && !named.stranger && !named.ofProxy() {
 		return nil // any answer of a node will do
 	}
 	if err != nil {

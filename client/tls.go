@@ -55,10 +55,6 @@ func Environment() (t TLS, ssl bool, err error) {
 // Config reads the files and makes a configuration for Config.TLS of them.
 func (t TLS) Config() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.Insecure}
-	files := []string{}
-	if t.CAFile != "" {
-		files = append(files, t.CAFile)
-	}
 	if t.CAPath != "" {
 		pool, err := loadCAPath(t.CAPath)
 		if err != nil {
@@ -66,8 +62,8 @@ func (t TLS) Config() (*tls.Config, error) {
 		}
 		c.RootCAs = pool
 	}
-	for _, file := range files {
-		b, err := readText(file)
+	if t.CAFile != "" {
+		b, err := readText(t.CAFile)
 		if err != nil {
 			return nil, err
 		}
@@ -75,7 +71,7 @@ func (t TLS) Config() (*tls.Config, error) {
 			c.RootCAs = x509.NewCertPool()
 		}
 		if !c.RootCAs.AppendCertsFromPEM(b) {
-			return nil, fmt.Errorf("%s holds no certificate", file)
+			return nil, fmt.Errorf("%s holds no certificate", t.CAFile)
 		}
 	}
 	if (t.CertFile == "") != (t.KeyFile == "") {
@@ -95,7 +91,6 @@ func (t TLS) Config() (*tls.Config, error) {
 	return c, nil
 }
 
-// readText reads a file as UTF-8, however an editor has saved it: with a byte-order mark, or in UTF-16.
 // loadCAPath returns the certificates in the files of a directory. It skips subdirectories, dangling links and files
 // without certificates, which mounted Kubernetes secrets and /etc/ssl/certs contain.
 func loadCAPath(dir string) (*x509.CertPool, error) {
@@ -121,6 +116,7 @@ func loadCAPath(dir string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
+// readText reads a file as UTF-8, however an editor has saved it: with a byte-order mark, or in UTF-16.
 func readText(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

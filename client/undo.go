@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,11 +13,10 @@ import (
 )
 
 // RevisionAt finds the revision at which the cluster stood at a time; command.ErrCompacted when history begins later.
-func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption) (found command.Found, err error) {
+func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption) (command.Found, error) {
 	r := read(opts).request("/v1/revision")
 	r.query.Set("at", t.UTC().Format(time.RFC3339Nano))
-	_, err = c.ask(ctx, r, &found)
-	return found, err
+	return withoutMeta(call[command.Found](ctx, c, r))
 }
 
 // UndoOptions say what an undo reverts. Set one of Time, Revision, Change and Archive, or select changes by range or author.
@@ -156,18 +154,14 @@ func (o UndoOptions) request(prefix string) (r request, err error) {
 		r.method, r.write = http.MethodPut, true
 	}
 	for name, n := range map[string]uint64{"rev": o.Revision, "change": o.Change, "index": o.Index, "first_rev": o.FirstRevision, "last_rev": o.LastRevision} {
-		if n > 0 {
-			r.query.Set(name, strconv.FormatUint(n, 10))
-		}
+		r.query.SetNonZero(name, n)
 	}
 	for name, t := range map[string]time.Time{"at": o.Time, "since": o.Since, "until": o.Until} {
 		if !t.IsZero() {
 			r.query.Set(name, t.UTC().Format(time.RFC3339Nano))
 		}
 	}
-	if o.Author != "" {
-		r.query.Set("author", o.Author)
-	}
+	r.query.SetNonEmpty("author", o.Author)
 	if o.Force {
 		r.query.Set("force", "")
 	}

@@ -7,14 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // OpSync is the Op of an event that is no change: all keys there were have been
@@ -61,15 +59,14 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		return leadingSlash("prefix", prefix)
 	}
 	o := read(opts)
-	if start.From > 0 {
-		o.query.Set("from", strconv.FormatUint(start.From, 10))
-	}
+	o.query.SetNonZero("from", start.From)
 	if start.Init {
 		o.query.Set("init", "")
 	}
 	w := watcher{c: c, fn: fn, request: o.request("/v1/changes/" + prefix)}
 	w.request.accept, w.request.after = "text/event-stream, application/json", start.After
-	for retry := leastRetry; ; {
+	backoff := retry.Backoff{Min: leastRetry, Max: mostRetry}
+	for {
 		before := w.events
 		err := c.each(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
 		named, refused := err.(*Error) // not one inside an UnreachableError
@@ -81,12 +78,11 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		case !w.connected, inVain(err), refused && !named.temporary():
 			return err
 		case w.events > before:
-			retry = leastRetry
+			backoff.Reset()
 		}
-		if err := pause(ctx, retry); err != nil {
-			return err
+		if !backoff.Wait(ctx) {
+			return context.Cause(ctx)
 		}
-		retry = min(2*retry, mostRetry)
 	}
 }
 
@@ -127,10 +123,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			if err == errNoEvents {
 				return stranger(s, res, "no stream of events")
 			}
-			if errors.Is(err, io.EOF) {
-				err = io.ErrUnexpectedEOF
-			}
-			return dog.cause(err)
+			return dog.cause(unexpectedEOF(err))
 		}
 		if len(r.data) > 0 {
 			// fn may take its time.
@@ -158,7 +151,7 @@ func (w *watcher) checkReady(ctx context.Context, s server) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, w.c.timeout)
 	defer cancel()
-	_, _, err := w.c.fetchOnce(ctx, s, request{method: http.MethodGet, path: "/readyz"}, nil)
+	_, _, err := w.c.fetchOnce(ctx, s, getRequest("/readyz"), nil)
 	if errors.Is(err, command.ErrNotReady) {
 		return err
 	}
