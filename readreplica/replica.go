@@ -10,8 +10,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"cmp"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 )
 
@@ -94,7 +97,6 @@ type Replica struct {
 	resumed   chan struct{}
 	resumedAt atomic.Int64
 
-	stop  chan struct{}
 	ctx   context.Context
 	end   context.CancelFunc
 	loops sync.WaitGroup
@@ -102,40 +104,24 @@ type Replica struct {
 
 // New returns the reading side of n. Start begins to probe.
 func New(cfg Config, n Node) *Replica {
-	for _, d := range []struct {
-		v       *time.Duration
-		initial time.Duration
-	}{
-		{&cfg.ProbeInterval, DefaultProbeInterval},
-		{&cfg.ContactLimit, DefaultContactLimit},
-		{&cfg.Wait, node.DefaultWait},
-		{&cfg.BoundedWait, DefaultBoundedWait},
-	} {
-		if *d.v <= 0 {
-			*d.v = d.initial
-		}
-	}
+	cfg.ProbeInterval = cmp.Or(max(cfg.ProbeInterval, 0), DefaultProbeInterval)
+	cfg.ContactLimit = cmp.Or(max(cfg.ContactLimit, 0), DefaultContactLimit)
+	cfg.Wait = cmp.Or(max(cfg.Wait, 0), node.DefaultWait)
+	cfg.BoundedWait = cmp.Or(max(cfg.BoundedWait, 0), DefaultBoundedWait)
 	if cfg.Log == nil {
 		cfg.Log = hclog.NewNullLogger()
 	}
-	r := &Replica{node: n, cfg: cfg, clock: n.Clock(), state: n.State(), began: n.Clock().Steady(), resumed: make(chan struct{}, 1), stop: make(chan struct{})}
+	r := &Replica{node: n, cfg: cfg, clock: n.Clock(), state: n.State(), began: n.Clock().Steady(), resumed: make(chan struct{}, 1)}
 	r.ctx, r.end = context.WithCancel(context.Background())
 	return r
 }
 
 // Start begins to probe.
-func (r *Replica) Start() {
-	r.loops.Add(1)
-	go func() {
-		defer r.loops.Done()
-		r.probe()
-	}()
-}
+func (r *Replica) Start() { r.loops.Go(r.probe) }
 
 // Stop ends the probe and waits for its goroutines. The node goes on.
 func (r *Replica) Stop() {
 	r.end()
-	close(r.stop)
 	r.loops.Wait()
 }
 
@@ -185,7 +171,7 @@ func (r *Replica) awaitNextProbe(tick <-chan time.Time) bool {
 			}
 		case <-tick:
 		case <-r.resumed:
-		case <-r.stop:
+		case <-r.ctx.Done():
 			return false
 		}
 		return true
@@ -217,9 +203,7 @@ func (r *Replica) probeOnce() {
 	first := away && r.returning.CompareAndSwap(false, true)
 	had := r.appliedIndex()
 	r.waiting.Add(1)
-	r.loops.Add(1)
-	go func() {
-		defer r.loops.Done()
+	r.loops.Go(func() {
 		defer r.waiting.Add(-1)
 		if r.node.Await(r.ctx, p) == nil && r.node.Diverged() == 0 {
 			r.prove(p.AsOf)
@@ -230,7 +214,7 @@ func (r *Replica) probeOnce() {
 		if first {
 			r.returning.Store(false)
 		}
-	}()
+	})
 }
 
 // level notes that the copy is level, and, when it has returned from an absence
@@ -412,14 +396,10 @@ func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) erro
 // damaged: that takes them a moment.
 func (r *Replica) evaluateSound(ctx context.Context, fn func(command.View) error) (revision, oldest uint64, err error) {
 	began := r.clock.Steady()
-	for pause := mendPause; ; pause = min(2*pause, mendMaxPause) {
+	backoff := retry.Backoff{Min: mendPause, Max: mendMaxPause}
+	for {
 		revision, oldest, err = r.evaluate(fn)
-		if !errors.Is(err, command.ErrDamaged) || r.clock.Steady()-began >= r.cfg.BoundedWait {
-			return revision, oldest, err
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !errors.Is(err, command.ErrDamaged) || r.clock.Steady()-began >= r.cfg.BoundedWait || !backoff.Wait(ctx) {
 			return revision, oldest, err
 		}
 	}

@@ -181,14 +181,11 @@ func TokenByAccessor(r Records, accessor string) (*Token, error) {
 	if accessor == Anonymous {
 		return TokenBySecret(r, Hash(anonymousSecret))
 	}
-	hash, at, err := r.Setting(spaceAccessors + accessor)
-	if err == nil && at == 0 {
-		err = ErrNotFound
-	}
+	hash, err := lookup(r, spaceAccessors+accessor)
 	if err != nil {
 		return nil, err
 	}
-	return TokenBySecret(r, string(hash))
+	return TokenBySecret(r, hash)
 }
 
 // TokenByCertificate finds the token that a client certificate with one of the names stands for.
@@ -241,7 +238,7 @@ func PolicyByName(r Records, name string) (*Policy, error) {
 			return p, nil
 		}
 	}
-	id, err := idOf(r, spacePolicies, name)
+	id, err := lookup(r, nameOf(spacePolicies, name))
 	if err != nil {
 		return nil, err
 	}
@@ -266,7 +263,7 @@ func RoleByID(r Records, id string) (*Role, error) {
 
 // RoleByName finds a role.
 func RoleByName(r Records, name string) (*Role, error) {
-	id, err := idOf(r, spaceRoles, name)
+	id, err := lookup(r, nameOf(spaceRoles, name))
 	if err != nil {
 		return nil, err
 	}
@@ -281,8 +278,9 @@ func Roles(r Records) (all []*Role, err error) {
 
 func nameOf(space, name string) string { return strings.TrimSuffix(space, "/") + named + name }
 
-func idOf(r Records, space, name string) (string, error) {
-	id, at, err := r.Setting(nameOf(space, name))
+// lookup returns the ID or hash stored in an index setting, or ErrNotFound.
+func lookup(r Records, setting string) (string, error) {
+	id, at, err := r.Setting(setting)
 	if err == nil && at == 0 {
 		err = ErrNotFound
 	}

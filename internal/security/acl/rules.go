@@ -139,8 +139,7 @@ func parse(text string) (p *policyParser, err error) {
 	}()
 	file, err := hcl.ParseString(text)
 	if err != nil {
-		var at *parser.PosError
-		if errors.As(err, &at) {
+		if at, ok := errors.AsType[*parser.PosError](err); ok {
 			return nil, fmt.Errorf("line %d: %w", at.Pos.Line, at.Err)
 		}
 		return nil, err
@@ -282,7 +281,7 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 		return nil, nil
 	}
 	access, err := accessOf(value, r)
-	if word, _ := stringOf(value); err == nil && !r.named() && word != access.String() {
+	if err == nil && !r.named() && word != access.String() {
 		// Consul accepts it, but compares these rules by their exact text when it merges policies, so it has no effect.
 		p.reject(wrong(value.Pos(), "%q has no effect in Consul; write %q", word, access))
 	}

@@ -86,6 +86,18 @@ func hostsOf(names []string, addresses []net.IP) []string {
 	return hosts
 }
 
+// splitHosts separates hosts into DNS names and IP addresses, and drops empty strings.
+func splitHosts(hosts []string) (names []string, addresses []net.IP) {
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			addresses = append(addresses, ip)
+		} else if host != "" {
+			names = append(names, host)
+		}
+	}
+	return names, addresses
+}
+
 func canonicalHost(host string) string {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip.String()

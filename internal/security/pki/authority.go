@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"net"
 	"net/url"
 	"strings"
 	"sync"
@@ -129,13 +128,7 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:         []*url.URL{name.URI(), enrollmentURI(e)},
 	}
-	for _, host := range hosts {
-		if ip := net.ParseIP(host); ip != nil {
-			template.IPAddresses = append(template.IPAddresses, ip)
-		} else if host != "" {
-			template.DNSNames = append(template.DNSNames, host)
-		}
-	}
+	template.DNSNames, template.IPAddresses = splitHosts(hosts)
 	return x509.CreateCertificate(rand.Reader, template, a.Cert, key, a.key)
 }
 

@@ -31,10 +31,11 @@ func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now tim
 	if len(chain) == 0 {
 		return nil, errors.New("there is no certificate")
 	}
-	leaf, err := x509.ParseCertificate(chain[0])
+	parsed, err := parseDER(chain)
 	if err != nil {
 		return nil, err
 	}
+	leaf := parsed[0]
 	c.Certificate.Leaf = leaf
 	if public, ok := leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); ok {
 		if signer, ok := key.(crypto.Signer); !ok || !public.Equal(signer.Public()) {
@@ -43,14 +44,6 @@ func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now tim
 	}
 	if c.Name, err = NameOf(leaf); err != nil {
 		return nil, err
-	}
-	parsed := []*x509.Certificate{leaf}
-	for _, der := range chain[1:] {
-		other, err := x509.ParseCertificate(der)
-		if err != nil {
-			return nil, err
-		}
-		parsed = append(parsed, other)
 	}
 	if c.expires, err = trust.Verify(parsed, x509.ExtKeyUsageAny, now); err != nil {
 		return nil, err
@@ -78,8 +71,8 @@ func (c *Credentials) names(hosts []string) bool {
 }
 
 // verify checks that a certificate is of a trusted authority and valid now.
-func (t *Trust) verify(leaf *x509.Certificate, others []*x509.Certificate, now time.Time) error {
-	_, err := t.Verify(append([]*x509.Certificate{leaf}, others...), x509.ExtKeyUsageAny, now)
+func (t *Trust) verify(chain []*x509.Certificate, now time.Time) error {
+	_, err := t.Verify(chain, x509.ExtKeyUsageAny, now)
 	return err
 }
 
@@ -88,8 +81,6 @@ func explain(leaf *x509.Certificate, err error) error {
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
 	switch {
-	case err == nil:
-		return nil
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return fmt.Errorf("the certificate of %s is valid from %s to %s only", who(leaf), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 	case errors.As(err, &unknown):
@@ -106,23 +97,27 @@ func who(leaf *x509.Certificate) string {
 }
 
 // parseCertificates reads certificates in PEM.
-func parseCertificates(b []byte) (list []*x509.Certificate, err error) {
-	for {
-		var block *pem.Block
-		if block, b = pem.Decode(b); block == nil {
-			break
+func parseCertificates(b []byte) ([]*x509.Certificate, error) {
+	var ders [][]byte
+	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			ders = append(ders, block.Bytes)
 		}
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		cert, err := x509.ParseCertificate(block.Bytes)
+	}
+	if len(ders) == 0 {
+		return nil, errors.New("there is no certificate in it")
+	}
+	return parseDER(ders)
+}
+
+// parseDER parses a list of DER-encoded certificates.
+func parseDER(ders [][]byte) (list []*x509.Certificate, err error) {
+	for _, der := range ders {
+		cert, err := x509.ParseCertificate(der)
 		if err != nil {
 			return nil, err
 		}
 		list = append(list, cert)
-	}
-	if len(list) == 0 {
-		return nil, errors.New("there is no certificate in it")
 	}
 	return list, nil
 }

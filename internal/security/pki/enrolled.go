@@ -22,6 +22,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // enrolProtocol is what a connection speaks that asks for a certificate, and not for the node port.
@@ -172,7 +173,7 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 	if byCertificate {
 		conf.Certificates = []tls.Certificate{s.have.Certificate}
 		conf.VerifyConnection = func(cs tls.ConnectionState) error {
-			return s.have.verify(cs.PeerCertificates[0], cs.PeerCertificates[1:], now)
+			return s.have.verify(cs.PeerCertificates, now)
 		}
 	} else {
 		var err error
@@ -202,13 +203,7 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 	key := s.key
 	name := Name{Site: s.cfg.Site, Role: s.cfg.role(), Node: s.cfg.ID}
 	request := &x509.CertificateRequest{URIs: []*url.URL{name.URI()}}
-	for _, host := range s.cfg.Hosts {
-		if ip := net.ParseIP(host); ip != nil {
-			request.IPAddresses = append(request.IPAddresses, ip)
-		} else {
-			request.DNSNames = append(request.DNSNames, host)
-		}
-	}
+	request.DNSNames, request.IPAddresses = splitHosts(s.cfg.Hosts)
 	csr, err := x509.CreateCertificateRequest(rand.Reader, request, key)
 	if err != nil {
 		return nil, err
@@ -227,13 +222,9 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 	if answer.Refusal != "" {
 		return nil, fmt.Errorf("%w: %s", errRefused, answer.Refusal)
 	}
-	var authorities []*x509.Certificate
-	for _, der := range answer.Authorities {
-		a, err := x509.ParseCertificate(der)
-		if err != nil {
-			return nil, err
-		}
-		authorities = append(authorities, a)
+	authorities, err := parseDER(answer.Authorities)
+	if err != nil {
+		return nil, err
 	}
 	return newCredentials(answer.Chain, key, newTrust(authorities), now)
 }
@@ -241,10 +232,9 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 // isOf checks that a chain ends at the authority with a fingerprint.
 func isOf(fingerprint string, chain []*x509.Certificate, now time.Time) error {
 	for _, a := range chain {
-		if Fingerprint(a) != fingerprint {
-			continue
+		if Fingerprint(a) == fingerprint {
+			return newTrust([]*x509.Certificate{a}).verify(chain, now)
 		}
-		return newTrust([]*x509.Certificate{a}).verify(chain[0], chain[1:], now)
 	}
 	return errors.New("the node does not use the CA of the join token: either the cluster secret was replaced and a new token is needed, or the token is for another cluster")
 }
@@ -300,15 +290,7 @@ func writeCredentials(path string, c *Credentials, starting bool) error {
 	if err := mkdir(filepath.Dir(path), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b.Bytes())
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return atomicfile.Write(path, path+".new", b.Bytes(), 0o600)
 }
 
 func readCredentials(path string, now time.Time) (*Credentials, error) {
@@ -319,11 +301,7 @@ func readCredentials(path string, now time.Time) (*Credentials, error) {
 	var chain [][]byte
 	var key any
 	var authorities []*x509.Certificate
-	for {
-		var block *pem.Block
-		if block, b = pem.Decode(b); block == nil {
-			break
-		}
+	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
 		switch block.Type {
 		case keyBlock:
 			key, err = x509.ParsePKCS8PrivateKey(block.Bytes)

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Config says who a node is and where its credentials come from: the cluster's secret, files, or another
@@ -109,23 +110,22 @@ func Refused(err error) bool { return errors.Is(err, errRefused) || errors.Is(er
 
 // Run keeps them up to date until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
-	period, retry := lookPeriod, shortestPause
+	period, minPause := lookPeriod, shortestPause
 	if k.cfg.CertFile != "" || k.cfg.SecretFile != "" {
-		period, retry = filePeriod, filePeriod
+		period, minPause = filePeriod, filePeriod
 	}
-	pause, backoff, stale := time.Duration(0), retry, false // at once: Begin leaves what can wait
-	var asked time.Time                                     // last, because of such a word
+	pause, backoff, stale := time.Duration(0), minPause, false // at once: Begin leaves what can wait
+	var asked time.Time                                        // last, because of such a word
 	if k.Current() == nil {
-		pause = retry
+		pause = minPause
 	}
 	for {
 		select {
 		case <-time.After(pause):
 		case <-k.stale:
 			stale = true
-			select { // others may bring the word as often as they like
-			case <-time.After(retry - time.Since(asked)):
-			case <-ctx.Done():
+			// others may bring the word as often as they like
+			if !retry.Sleep(ctx, minPause-time.Since(asked)) {
 				return
 			}
 			asked = time.Now()
@@ -137,7 +137,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		stale = stale && err != nil && k.Current() == old
 		switch {
 		case err == nil:
-			pause, backoff = period, retry
+			pause, backoff = period, minPause
 		case Refused(err):
 			pause, backoff = backoff, min(2*backoff, longestPause)
 		default:
@@ -205,7 +205,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 		return errors.New("the other side shows no certificate")
 	}
 	leaf := cs.PeerCertificates[0]
-	err := c.verify(leaf, cs.PeerCertificates[1:], time.Now())
+	err := c.verify(cs.PeerCertificates, time.Now())
 	var name Name
 	if err == nil {
 		name, err = NameOf(leaf)

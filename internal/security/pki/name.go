@@ -49,10 +49,9 @@ var errNameless = errors.New("the certificate names no node: it needs a URI like
 // NameOf is the node that a certificate names.
 func NameOf(cert *x509.Certificate) (Name, error) {
 	for _, u := range cert.URIs {
-		if u.Scheme != scheme {
-			continue
+		if u.Scheme == scheme {
+			return parseName(u)
 		}
-		return parseName(u)
 	}
 	return Name{}, errNameless
 }

@@ -18,9 +18,12 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"maps"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Config is what a Network stands between.
@@ -82,8 +85,7 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 		return c, n.track(c)
 	}
 	_ = raw.Close()
-	var header tls.RecordHeaderError
-	if errors.As(err, &header) && string(header.RecordHeader[:4]) == "HTTP" {
+	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(header.RecordHeader[:4]) == "HTTP" {
 		return nil, fmt.Errorf("%s is a port for clients: name the node's port for other nodes (--raft)", address)
 	}
 	if ctx.Err() != nil || !speaksNoTLS(err) {
@@ -150,19 +152,19 @@ func (g *gate) Close() error {
 }
 
 func (g *gate) accept() {
-	for pause := time.Millisecond; ; {
+	backoff := retry.Backoff{Min: time.Millisecond, Max: time.Second}
+	for {
 		raw, err := g.Listener.Accept()
 		if err != nil {
 			if ne, ok := err.(interface{ Temporary() bool }); ok && ne.Temporary() && g.ctx.Err() == nil {
-				time.Sleep(pause)
-				pause = min(2*pause, time.Second)
+				backoff.Wait(g.ctx)
 				continue
 			}
 			g.failed.Store(&err)
 			g.stop()
 			return
 		}
-		pause = time.Millisecond
+		backoff.Reset()
 		select {
 		case g.room <- struct{}{}:
 		case <-g.ctx.Done():
@@ -252,11 +254,7 @@ func (n *Network) refuse(from net.Addr) {
 		n.cfg.Log.Warn("a node speaks no TLS, and this cluster needs it: it is refused", "address", host)
 	}
 	n.refused[host] = time.Now()
-	for h, at := range n.refused {
-		if time.Since(at) > refusedFor {
-			delete(n.refused, h)
-		}
-	}
+	maps.DeleteFunc(n.refused, func(_ string, at time.Time) bool { return time.Since(at) > refusedFor })
 }
 
 // Refused are the hosts whose nodes were refused lately, for want of TLS.
