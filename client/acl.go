@@ -168,7 +168,7 @@ func (c *Client) DeleteRole(ctx context.Context, id string) (Meta, error) {
 
 // Authorize says what a token may do: the one with an accessor, or the client's own when that is empty.
 func (c *Client) Authorize(ctx context.Context, accessor string, permissions ...Permission) ([]Decision, Meta, error) {
-	r := request{method: http.MethodPost, path: "/v1/internal/acl/authorize", kind: "application/json"}
+	r := request{method: http.MethodPost, path: "/v1/internal/acl/authorize", contentType: "application/json"}
 	r.query.SetNonEmpty("accessor", accessor)
 	return callJSON[[]Decision](ctx, c, r, permissions)
 }

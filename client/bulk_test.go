@@ -153,8 +153,8 @@ func TestImportStopsAtARecordThatIsRefused(t *testing.T) {
 	}
 	got, err := connect(t, serve(t, s.ServeHTTP)).Import(t.Context(), numbered(20), ImportOptions{BatchRecords: 5})
 	var at *ImportError
-	var named *Error
-	if !errors.As(err, &at) || at.Record != 8 || at.Key != "k007" || !errors.As(err, &named) || named.Code != "too_large" ||
+	var apiErr *Error
+	if !errors.As(err, &at) || at.Record != 8 || at.Key != "k007" || !errors.As(err, &apiErr) || apiErr.Code != "too_large" ||
 		err.Error() != "record 8 (k007): value is too large" {
 		t.Errorf("%v", err)
 	}
@@ -191,7 +191,7 @@ func TestAnImportThatIsInterruptedSaysWhatIsNotKnown(t *testing.T) {
 }
 
 func TestImportGivesUpWithoutProgress(t *testing.T) {
-	c := connect(t, serve(t, refuse(500, "no_leader", "No cluster leader")))
+	c := connect(t, serve(t, reject(500, "no_leader", "No cluster leader")))
 	begin := time.Now()
 	got, err := c.Import(t.Context(), numbered(3), ImportOptions{Patience: 300 * time.Millisecond})
 	if !errors.Is(err, command.ErrNoLeader) || got.Records != 0 || got.Retries == 0 {
@@ -255,14 +255,14 @@ func TestExportDeliversAllOrFails(t *testing.T) {
 		}
 	})
 	t.Run("cut off after a record", func(t *testing.T) {
-		second := serve(t, answerWith(whole))
-		keys, _, err := export(t, serve(t, answerWith(whole[:45])), second)
+		second := serve(t, respondWith(whole))
+		keys, _, err := export(t, serve(t, respondWith(whole[:45])), second)
 		if !errors.Is(err, io.ErrUnexpectedEOF) || len(keys) != 1 {
 			t.Errorf("%q %v", keys, err)
 		}
 	})
 	t.Run("cut off before any", func(t *testing.T) {
-		keys, _, err := export(t, serve(t, hangUp), serve(t, answerWith(whole)))
+		keys, _, err := export(t, serve(t, hangUp), serve(t, respondWith(whole)))
 		if err != nil || len(keys) != 2 {
 			t.Errorf("%q %v", keys, err)
 		}
@@ -281,7 +281,7 @@ func TestExportDeliversAllOrFails(t *testing.T) {
 	})
 	t.Run("the caller stops", func(t *testing.T) {
 		enough := errors.New("enough")
-		_, err := connect(t, serve(t, answerWith(whole))).Export(t.Context(), "", func(Pair) error { return enough })
+		_, err := connect(t, serve(t, respondWith(whole))).Export(t.Context(), "", func(Pair) error { return enough })
 		if err != enough {
 			t.Errorf("%v", err)
 		}

@@ -47,8 +47,8 @@ type Span struct {
 	Limit    int
 }
 
-// mostChanges is how many changes a server puts into one reply.
-const mostChanges = 10_000
+// maxChangesPerResponse is how many changes a server puts into one reply.
+const maxChangesPerResponse = 10_000
 
 // History returns the changes of a key that are kept, newest first;
 // command.ErrKeyNotFound when it never existed as far as history goes back,
@@ -56,7 +56,7 @@ const mostChanges = 10_000
 // was then.
 func (c *Client) History(ctx context.Context, key string, span Span, opts ...ReadOption) ([]Change, Meta, error) {
 	if strings.HasPrefix(key, "/") {
-		return nil, Meta{}, leadingSlash("key", key)
+		return nil, Meta{}, leadingSlashError("key", key)
 	}
 	var all []Change
 	for {
@@ -65,7 +65,7 @@ func (c *Client) History(ctx context.Context, key string, span Span, opts ...Rea
 			return nil, a.meta, err
 		}
 		all = append(all, changes...)
-		if a.next == 0 || span.used(len(changes)) {
+		if a.next == 0 || span.consume(len(changes)) {
 			return all, a.meta, nil
 		}
 		span.To = a.next
@@ -82,7 +82,7 @@ func (c *Client) History(ctx context.Context, key string, span Span, opts ...Rea
 // Watch follows a prefix.
 func (c *Client) Changes(ctx context.Context, prefix string, span Span, fn func(Change) error, opts ...ReadOption) (next uint64, meta Meta, err error) {
 	if strings.HasPrefix(prefix, "/") {
-		return span.From, Meta{}, leadingSlash("prefix", prefix)
+		return span.From, Meta{}, leadingSlashError("prefix", prefix)
 	}
 	o := read(opts)
 	for {
@@ -97,7 +97,7 @@ func (c *Client) Changes(ctx context.Context, prefix string, span Span, fn func(
 		}
 		caughtUp := a.next > a.meta.Applied || a.next <= span.From
 		span.From = max(span.From, a.next)
-		if caughtUp || span.used(len(changes)) || span.To > 0 && span.From > span.To {
+		if caughtUp || span.consume(len(changes)) || span.To > 0 && span.From > span.To {
 			return span.From, a.meta, nil
 		}
 		// Only the first answer is worth waiting for: there is more already.
@@ -105,8 +105,8 @@ func (c *Client) Changes(ctx context.Context, prefix string, span Span, fn func(
 	}
 }
 
-// used takes n changes off the limit, and reports whether none are left.
-func (s *Span) used(n int) bool {
+// consume takes n changes off the limit, and reports whether none are left.
+func (s *Span) consume(n int) bool {
 	if s.Limit <= 0 {
 		return false
 	}
@@ -115,8 +115,8 @@ func (s *Span) used(n int) bool {
 }
 
 // changes asks for one reply of changes.
-func (c *Client) changes(ctx context.Context, path string, span Span, o readOptions) ([]Change, answer, error) {
-	limit := mostChanges
+func (c *Client) changes(ctx context.Context, path string, span Span, o readOptions) ([]Change, responseInfo, error) {
+	limit := maxChangesPerResponse
 	if span.Limit > 0 {
 		limit = min(limit, span.Limit)
 	}

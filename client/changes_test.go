@@ -141,7 +141,7 @@ func TestHistoryIsPutTogetherFromItsReplies(t *testing.T) {
 func TestCompactedRevisionsTellTheOldest(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Holdfast-Oldest", "17")
-		refuse(http.StatusGone, "compacted", "revision has been compacted")(w, r)
+		reject(http.StatusGone, "compacted", "revision has been compacted")(w, r)
 	}))
 	for name, call := range map[string]func(context.Context) error{
 		"get":     func(ctx context.Context) error { _, _, err := c.Get(ctx, "k", AtRevision(3, 0)); return err },
@@ -151,8 +151,8 @@ func TestCompactedRevisionsTellTheOldest(t *testing.T) {
 			return err
 		},
 	} {
-		var named *Error
-		if err := call(t.Context()); !errors.Is(err, command.ErrCompacted) || !errors.As(err, &named) || named.Oldest != 17 {
+		var apiErr *Error
+		if err := call(t.Context()); !errors.Is(err, command.ErrCompacted) || !errors.As(err, &apiErr) || apiErr.Oldest != 17 {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

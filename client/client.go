@@ -62,15 +62,15 @@ type Config struct {
 
 // Client talks to a cluster. Its methods may be called concurrently.
 type Client struct {
-	given   []server
+	seeds   []server
 	servers atomic.Pointer[[]server] // in the order they are asked in
 	token   string
 	reason  string
 	timeout time.Duration
 	http    *http.Client
-	// at is the index of the current server, which the next request asks first.
-	at   atomic.Int64
-	seen seen
+	// current is the index of the current server, which the next request asks first.
+	current atomic.Int64
+	seen    revisionTracker
 	// shared has the connections that requests share; nil when Config.HTTP
 	// says how requests are to travel.
 	shared *sharedConns
@@ -120,9 +120,9 @@ func New(cfg Config) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.given = append(c.given, s)
+		c.seeds = append(c.seeds, s)
 	}
-	c.servers.Store(&c.given)
+	c.servers.Store(&c.seeds)
 	return c, nil
 }
 
@@ -140,9 +140,9 @@ func dialTo(d *net.Dialer, conf *tls.Config) func(ctx context.Context, network, 
 				digits, secure := strings.CutSuffix(digits, withTLS)
 				if path, err := hex.DecodeString(digits); err == nil {
 					if secure {
-						named := cmp.Or(conf, &tls.Config{}).Clone()
-						named.ServerName = cmp.Or(named.ServerName, "localhost")
-						return (&tls.Dialer{NetDialer: d, Config: named}).DialContext(ctx, "unix", string(path))
+						tlsConf := cmp.Or(conf, &tls.Config{}).Clone()
+						tlsConf.ServerName = cmp.Or(tlsConf.ServerName, "localhost")
+						return (&tls.Dialer{NetDialer: d, Config: tlsConf}).DialContext(ctx, "unix", string(path))
 					}
 					return d.DialContext(ctx, "unix", string(path))
 				}
@@ -177,7 +177,7 @@ func parseServer(address string) (server, error) {
 }
 
 // Addresses lists the servers as they were given.
-func (c *Client) Addresses() []string { return addresses(c.given) }
+func (c *Client) Addresses() []string { return addresses(c.seeds) }
 
 func addresses(servers []server) []string {
 	var as []string
@@ -233,25 +233,25 @@ type Meta struct {
 
 // request is what all endpoints have in common.
 type request struct {
-	method string
-	path   string // unescaped
-	query  query
-	body   []byte
-	stream io.ReadSeeker // sent instead of body; nil when there is none
-	accept string        // application/json when empty
-	kind   string        // of the body's content; not sent when empty
-	after  string        // the last event the client has; not sent when empty
+	method      string
+	path        string // unescaped
+	query       query
+	body        []byte
+	stream      io.ReadSeeker // sent instead of body; nil when there is none
+	accept      string        // application/json when empty
+	contentType string        // of the body's content; not sent when empty
+	lastEventID string        // the last event the client has; not sent when empty
 	// write: a second try could do it twice, so there is one only if the first
 	// certainly did nothing.
 	write bool
 	// reads: the answer shows the state. plain: of whichever age the server gives it.
-	reads, plain bool
-	// long: the answer may be of any size, and would hold up others on a shared connection.
-	long bool
-	// once is the idempotency key of a write: with one it may be sent again.
-	once string
-	wait time.Duration // that the server was asked to wait
-	also int           // a status from 300 on that is an answer all the same
+	reads, defaultMode bool
+	// largeResponse: the answer may be of any size, and would hold up others on a shared connection.
+	largeResponse bool
+	// idempotencyKey is the idempotency key of a write: with one it may be sent again.
+	idempotencyKey string
+	wait           time.Duration // that the server was asked to wait
+	acceptStatus   int           // a status from 300 on that is an answer all the same
 
 	scope scope
 }
@@ -266,15 +266,15 @@ func localRequest(path string) request {
 
 // putRequest returns a write request for a JSON body, which the caller must add.
 func putRequest(path string, q query) request {
-	return request{method: http.MethodPut, path: path, query: q, kind: "application/json", write: true}
+	return request{method: http.MethodPut, path: path, query: q, contentType: "application/json", write: true}
 }
 
-// onceField is the idempotency key as it is sent. HTTP drops the space around a value and frames do not, while a
+// idempotencyHeader is the idempotency key as it is sent. HTTP drops the space around a value and frames do not, while a
 // repeat may go either way.
-func (r *request) onceField() string { return strings.TrimSpace(r.once) }
+func (r *request) idempotencyHeader() string { return strings.TrimSpace(r.idempotencyKey) }
 
-// answer says what a successful reply has beside its body.
-type answer struct {
+// responseInfo says what a successful reply has beside its body.
+type responseInfo struct {
 	meta Meta
 	next uint64 // where a list of changes goes on; 0 when it is whole
 }
@@ -282,19 +282,19 @@ type answer struct {
 // do sends r to the servers in turn until one of them decides it, and decodes
 // its answer into v. A write with an idempotency key goes round them until its
 // outcome is known or nothing can be reached.
-func (c *Client) do(ctx context.Context, r request, v any) (answer, error) {
-	if r.once == "" {
-		return c.round(ctx, r, v)
+func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error) {
+	if r.idempotencyKey == "" {
+		return c.tryAll(ctx, r, v)
 	}
 	var unknown error // of a try that may have happened
 	for failed := 0; ; {
-		a, err := c.round(ctx, r, v)
+		a, err := c.tryAll(ctx, r, v)
 		switch {
 		case mayHaveHappened(err):
 			if !errors.Is(err, command.ErrOutcomeUnknown) {
 				failed++ // such an error may be permanent, so each server gets one try
 			}
-			if unknown = err; failed >= len(*c.servers.Load()) || !retry.Sleep(ctx, leastRetry) {
+			if unknown = err; failed >= len(*c.servers.Load()) || !retry.Sleep(ctx, minRetryDelay) {
 				return a, err
 			}
 		case unknown == nil || decided(err):
@@ -311,8 +311,8 @@ func decided(err error) bool {
 	return err == nil || errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession)
 }
 
-// ask is do for answers that have no next.
-func (c *Client) ask(ctx context.Context, r request, v any) (Meta, error) {
+// doMeta is do for answers that have no next.
+func (c *Client) doMeta(ctx context.Context, r request, v any) (Meta, error) {
 	a, err := c.do(ctx, r, v)
 	return a.meta, err
 }
@@ -320,7 +320,7 @@ func (c *Client) ask(ctx context.Context, r request, v any) (Meta, error) {
 // call sends r and returns the response body decoded as a T.
 func call[T any](ctx context.Context, c *Client, r request) (T, Meta, error) {
 	var v T
-	meta, err := c.ask(ctx, r, &v)
+	meta, err := c.doMeta(ctx, r, &v)
 	return v, meta, err
 }
 
@@ -340,36 +340,36 @@ func withoutValue[T any](_ T, meta Meta, err error) (Meta, error) { return meta,
 
 // delete sends a DELETE request to an endpoint that responds with a boolean.
 func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
-	return c.ask(ctx, request{method: http.MethodDelete, path: path, write: true}, new(bool))
+	return c.doMeta(ctx, request{method: http.MethodDelete, path: path, write: true}, new(bool))
 }
 
-// round sends r to the servers once around.
-func (c *Client) round(ctx context.Context, r request, v any) (answer, error) {
-	var got answer
-	err := c.each(ctx, r, func(s server) (sent bool, err error) {
+// tryAll sends r to the servers once around.
+func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, error) {
+	var got responseInfo
+	err := c.failover(ctx, r, func(s server) (sent bool, err error) {
 		ctx := ctx
 		if end, ok := ctx.Deadline(); !ok || time.Until(end) > c.timeout+r.wait {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, c.timeout+r.wait)
 			defer cancel()
 		}
-		room := replyRooms.Get().(*replyRoom)
-		defer replyRooms.Put(room)
-		res, sent, err := c.fetch(ctx, s, r, room[:])
+		buf := responseBuffers.Get().(*responseBuffer)
+		defer responseBuffers.Put(buf)
+		res, sent, err := c.fetch(ctx, s, r, buf[:])
 		if err != nil {
 			return sent, err
 		}
 		meta := res.meta
 		if err := decode(meta, res.Body, v); err != nil {
-			if meta.ofNode() { // what it has done is not known
+			if meta.fromNode() { // what it has done is not known
 				return true, fmt.Errorf("read the answer: %w", err)
 			}
-			return true, stranger(s, res.Response(), err.Error())
+			return true, foreignError(s, res.Response(), err.Error())
 		}
 		if r.query.Has("journaled") && meta.Journaled == "" {
 			meta.AwaitTimeout = true // also at an older node, which knows of no journals
 		}
-		got = answer{meta: meta, next: res.next}
+		got = responseInfo{meta: meta, next: res.next}
 		return true, nil
 	})
 	return got, err
@@ -409,14 +409,14 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		}
 	}
 	req.Header.Set("Accept", cmp.Or(r.accept, "application/json"))
-	if r.kind != "" {
-		req.Header.Set("Content-Type", r.kind)
+	if r.contentType != "" {
+		req.Header.Set("Content-Type", r.contentType)
 	}
-	if r.once != "" {
-		req.Header.Set("Idempotency-Key", r.onceField())
+	if r.idempotencyKey != "" {
+		req.Header.Set("Idempotency-Key", r.idempotencyHeader())
 	}
-	if r.after != "" {
-		req.Header.Set("Last-Event-ID", r.after)
+	if r.lastEventID != "" {
+		req.Header.Set("Last-Event-ID", r.lastEventID)
 	}
 	if c.token != "" {
 		req.Header.Set("X-Consul-Token", c.token)
@@ -431,13 +431,13 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		}
 		return nil, wrote.Load(), err
 	}
-	if res.StatusCode >= 300 && res.StatusCode != r.also {
+	if res.StatusCode >= 300 && res.StatusCode != r.acceptStatus {
 		err = readError(s, res)
 		_ = res.Body.Close()
 		return nil, true, err
 	}
-	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && !parseMeta(s, res.Header).ofNode() { // nodes send pages to browsers only
-		err = stranger(s, res, "a page")
+	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && !parseMeta(s, res.Header).fromNode() { // nodes send pages to browsers only
+		err = foreignError(s, res, "a page")
 		_ = res.Body.Close()
 		return nil, true, err
 	}

@@ -38,7 +38,7 @@ func closed(t *testing.T) string {
 // hangUp ends the connection without an answer.
 func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
-func refuse(status int, code, message string) http.HandlerFunc {
+func reject(status int, code, message string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Content-Type", "application/json")
@@ -47,7 +47,7 @@ func refuse(status int, code, message string) http.HandlerFunc {
 	}
 }
 
-func answerWith(body string) http.HandlerFunc {
+func respondWith(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, _ = io.WriteString(w, body)
@@ -130,8 +130,8 @@ func TestAMissingKeyIsToldFromAMissingServer(t *testing.T) {
 	}
 
 	other := connect(t, serve(t, http.NotFound))
-	var named *Error
-	if _, _, err := other.Get(t.Context(), "k"); errors.Is(err, command.ErrKeyNotFound) || !errors.As(err, &named) || named.Status != 404 {
+	var apiErr *Error
+	if _, _, err := other.Get(t.Context(), "k"); errors.Is(err, command.ErrKeyNotFound) || !errors.As(err, &apiErr) || apiErr.Status != 404 {
 		t.Errorf("get from some other server: %v", err)
 	}
 }
@@ -204,10 +204,10 @@ func TestErrorsMatchTheirSentinels(t *testing.T) {
 		command.ErrNoLeader, command.ErrOutcomeUnknown, command.ErrTooStale, command.ErrRevisionNotReached,
 		command.ErrCompacted, command.ErrNotReady, command.ErrInvalidSession,
 	} {
-		c := connect(t, serve(t, refuse(500, want.Code, "some words")))
+		c := connect(t, serve(t, reject(500, want.Code, "some words")))
 		_, _, err := c.Get(t.Context(), "k")
-		var named *Error
-		if !errors.Is(err, want) || !errors.As(err, &named) || named.Hint != "do better" || err.Error() != "some words" {
+		var apiErr *Error
+		if !errors.Is(err, want) || !errors.As(err, &apiErr) || apiErr.Hint != "do better" || err.Error() != "some words" {
 			t.Errorf("%s: %v", want.Code, err)
 		}
 	}
@@ -216,8 +216,8 @@ func TestErrorsMatchTheirSentinels(t *testing.T) {
 func TestPlainTextErrorsKeepTheirText(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "bad\n gateway", http.StatusBadGateway) }))
 	_, _, err := c.Get(t.Context(), "k")
-	var named *Error
-	if !errors.As(err, &named) || named.Status != 502 || named.Message != "bad gateway" {
+	var apiErr *Error
+	if !errors.As(err, &apiErr) || apiErr.Status != 502 || apiErr.Message != "bad gateway" {
 		t.Errorf("%v", err)
 	}
 }
@@ -230,12 +230,12 @@ func TestAProxyIsNoServer(t *testing.T) {
 			w.WriteHeader(status)
 			_, _ = w.Write([]byte("<html><title>sorry</title></html>"))
 		})
-		behind := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`[{"Key":"k","Value":"MQ=="}]`)) })
-		c := connect(t, proxy, behind)
+		healthy := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`[{"Key":"k","Value":"MQ=="}]`)) })
+		c := connect(t, proxy, healthy)
 		if rec, _, err := c.Get(t.Context(), "k"); err != nil || string(rec.Value) != "1" {
 			t.Errorf("%d: read %q, %v", status, rec.Value, err)
 		}
-		c = connect(t, proxy, behind)
+		c = connect(t, proxy, healthy)
 		if _, _, err := c.Put(t.Context(), "k", nil); !errors.Is(err, command.ErrOutcomeUnknown) || strings.Contains(err.Error(), "<") {
 			t.Errorf("%d: write: %v", status, err)
 		}
@@ -245,13 +245,13 @@ func TestAProxyIsNoServer(t *testing.T) {
 func TestReadsGoOnToTheNextServer(t *testing.T) {
 	var stuck atomic.Int32
 	hang := serve(t, func(_ http.ResponseWriter, r *http.Request) { stuck.Add(1); <-r.Context().Done() })
-	good := serve(t, answerWith(`["k"]`))
+	good := serve(t, respondWith(`["k"]`))
 	for name, first := range map[string]string{
 		"refused":   closed(t),
 		"hung up":   serve(t, hangUp),
-		"no leader": serve(t, refuse(500, "no_leader", "No cluster leader")),
-		"too stale": serve(t, refuse(503, "too_stale", "too old")),
-		"diverged":  serve(t, refuse(503, "diverged", "contents differ")),
+		"no leader": serve(t, reject(500, "no_leader", "No cluster leader")),
+		"too stale": serve(t, reject(503, "too_stale", "too old")),
+		"diverged":  serve(t, reject(503, "diverged", "contents differ")),
 		"silent":    hang,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -277,11 +277,11 @@ func TestWritesGoOnOnlyWhenNothingWasWritten(t *testing.T) {
 		unknown bool
 	}{
 		"refused":         {first: closed(t), goesOn: true},
-		"no leader":       {first: serve(t, refuse(500, "no_leader", "No cluster leader")), goesOn: true},
-		"stopping":        {first: serve(t, refuse(500, "stopping", "node is stopping")), goesOn: true},
+		"no leader":       {first: serve(t, reject(500, "no_leader", "No cluster leader")), goesOn: true},
+		"stopping":        {first: serve(t, reject(500, "stopping", "node is stopping")), goesOn: true},
 		"hung up":         {first: serve(t, hangUp), unknown: true},
-		"outcome unknown": {first: serve(t, refuse(500, "outcome_unknown", "lost")), unknown: true},
-		"too large":       {first: serve(t, refuse(413, "too_large", "value is too large"))},
+		"outcome unknown": {first: serve(t, reject(500, "outcome_unknown", "lost")), unknown: true},
+		"too large":       {first: serve(t, reject(413, "too_large", "value is too large"))},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var writes atomic.Int32
@@ -392,7 +392,7 @@ func TestAWriteTellsWhatItHasAwaitedInVain(t *testing.T) {
 		c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-Consul-Index", "7")
 			w.Header().Set("X-Holdfast-Await", await)
-			answerWith("true")(w, r)
+			respondWith("true")(w, r)
 		}))
 		if _, m, err := c.Put(t.Context(), "k", nil); err != nil || m.Behind != (await == "behind") || m.AwaitTimeout != (await == "timeout") {
 			t.Errorf("X-Holdfast-Await %q: %+v, %v", await, m, err)

@@ -60,16 +60,16 @@ func (c *Client) ReplicaStatus(ctx context.Context) (command.ReplicaStatus, Meta
 // (command.ErrNotLearner). No other server is tried. The learner keeps serving the data it has, also
 // after a restart, until ResumeReplica. Both return the new status of the replica.
 func (c *Client) PauseReplica(ctx context.Context) (command.ReplicaStatus, Meta, error) {
-	return c.orderReplica(ctx, "pause")
+	return c.controlReplica(ctx, "pause")
 }
 
 // ResumeReplica resumes replication to the first server of Config.Addresses.
 func (c *Client) ResumeReplica(ctx context.Context) (command.ReplicaStatus, Meta, error) {
-	return c.orderReplica(ctx, "resume")
+	return c.controlReplica(ctx, "resume")
 }
 
-func (c *Client) orderReplica(ctx context.Context, action string) (command.ReplicaStatus, Meta, error) {
-	return call[command.ReplicaStatus](ctx, c, request{method: http.MethodPut, path: "/v1/replica/" + action, write: true, scope: firstGiven})
+func (c *Client) controlReplica(ctx context.Context, action string) (command.ReplicaStatus, Meta, error) {
+	return call[command.ReplicaStatus](ctx, c, request{method: http.MethodPut, path: "/v1/replica/" + action, write: true, scope: firstSeed})
 }
 
 // Replicas is how the leader sees each learner; any server may be asked.
@@ -80,6 +80,6 @@ func (c *Client) Replicas(ctx context.Context) ([]command.Replica, Meta, error) 
 // Ready reports whether the server that answers may serve. A nil error means
 // yes; an *Error with status 503 says why not.
 func (c *Client) Ready(ctx context.Context) error {
-	_, err := c.ask(ctx, localRequest("/readyz"), word("ready"))
+	_, err := c.doMeta(ctx, localRequest("/readyz"), exactText("ready"))
 	return err
 }

@@ -15,8 +15,8 @@ import (
 // How often servers are looked at again while nothing changes, and how long one may
 // take to say that it is ready.
 const (
-	discoverEvery = 30 * time.Second
-	readyWithin   = 2 * time.Second
+	discoverInterval = 30 * time.Second
+	readyTimeout     = 2 * time.Second
 )
 
 // Discover keeps the servers this client asks up to date, until ctx ends, whose cause
@@ -32,13 +32,13 @@ func (c *Client) Discover(ctx context.Context) error {
 		sites, meta, err := c.sitesSince(ctx, index)
 		if err == nil {
 			index = meta.Index
-			c.use(c.byDistance(ctx, sites))
+			c.setServers(c.sortByLatency(ctx, sites))
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if err != nil {
-			retry.Sleep(ctx, leastRetry)
+			retry.Sleep(ctx, minRetryDelay)
 		}
 	}
 }
@@ -51,15 +51,15 @@ func (c *Client) Servers() []string { return addresses(*c.servers.Load()) }
 func (c *Client) sitesSince(ctx context.Context, index uint64) ([]command.Site, Meta, error) {
 	r := getRequest("/v1/sites")
 	if index > 0 {
-		r.query = param("index", strconv.FormatUint(index, 10)).and(param("wait", discoverEvery.String()))
-		r.wait = discoverEvery + discoverEvery/16
+		r.query = param("index", strconv.FormatUint(index, 10)).and(param("wait", discoverInterval.String()))
+		r.wait = discoverInterval + discoverInterval/16
 	}
 	return call[[]command.Site](ctx, c, r)
 }
 
-// byDistance orders the servers of the sites: ready ones by the time they take to
+// sortByLatency orders the servers of the sites: ready ones by the time they take to
 // say so, then the others.
-func (c *Client) byDistance(ctx context.Context, sites []command.Site) []server {
+func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []server {
 	type candidate struct {
 		server
 		took time.Duration
@@ -76,7 +76,7 @@ func (c *Client) byDistance(ctx context.Context, sites []command.Site) []server 
 				continue // it has told nobody where clients reach it
 			}
 			wg.Go(func() {
-				took := c.readyIn(ctx, s)
+				took := c.readyLatency(ctx, s)
 				mu.Lock()
 				defer mu.Unlock()
 				all = append(all, candidate{s, took})
@@ -92,11 +92,11 @@ func (c *Client) byDistance(ctx context.Context, sites []command.Site) []server 
 	return servers
 }
 
-// readyIn is how long a server takes to say that it is ready; far more than any does
+// readyLatency is how long a server takes to say that it is ready; far more than any does
 // when it is not.
-func (c *Client) readyIn(ctx context.Context, s server) time.Duration {
+func (c *Client) readyLatency(ctx context.Context, s server) time.Duration {
 	const never = time.Hour
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	// The second answer counts: the first one pays for the connection.
 	took := never
@@ -112,14 +112,14 @@ func (c *Client) readyIn(ctx context.Context, s server) time.Duration {
 	return took
 }
 
-// use makes these the servers to ask, and those given to New the last resort.
-func (c *Client) use(servers []server) {
-	for _, g := range c.given {
+// setServers makes these the servers to ask, and those given to New the last resort.
+func (c *Client) setServers(servers []server) {
+	for _, g := range c.seeds {
 		if !slices.ContainsFunc(servers, func(s server) bool { return s.base == g.base }) {
 			servers = append(servers, g)
 		}
 	}
 	c.servers.Store(&servers)
-	c.at.Store(0)
+	c.current.Store(0)
 	c.shared.keepOnly(servers)
 }

@@ -30,10 +30,10 @@ type Error struct {
 	Rebuilt bool
 
 	sentinel error
-	// stranger is set when what answered is no node of Holdfast. It has done nothing.
-	stranger bool
-	// absent is set when a 404 says that there is no such key.
-	absent *Meta
+	// foreign is set when what answered is no node of Holdfast. It has done nothing.
+	foreign bool
+	// notFound is set when a 404 says that there is no such key.
+	notFound *Meta
 }
 
 // Error gives the server's message.
@@ -42,9 +42,9 @@ func (e *Error) Error() string { return e.Message }
 // Unwrap gives the sentinel, if the code is one of package command.
 func (e *Error) Unwrap() error { return e.sentinel }
 
-// ofProxy reports whether a proxy answered in the place of a server. It may have passed the
+// fromProxy reports whether a proxy answered in the place of a server. It may have passed the
 // request on, unless it does not know the method.
-func (e *Error) ofProxy() bool {
+func (e *Error) fromProxy() bool {
 	return e.Code == "" && e.Status >= http.StatusInternalServerError && e.Status != http.StatusNotImplemented
 }
 
@@ -91,10 +91,10 @@ func (e *UnreachableError) Unwrap() []error {
 	return errs
 }
 
-// absent is the Meta of an answer that there is no such key; nil when err is no such answer.
-func absent(err error) *Meta {
-	if named, ok := errors.AsType[*Error](err); ok {
-		return named.absent
+// notFoundMeta is the Meta of an answer that there is no such key; nil when err is no such answer.
+func notFoundMeta(err error) *Meta {
+	if apiErr, ok := errors.AsType[*Error](err); ok {
+		return apiErr.notFound
 	}
 	return nil
 }
@@ -150,9 +150,9 @@ func readError(s server, res *http.Response) error {
 	}
 	switch {
 	case res.StatusCode == http.StatusNotFound && meta.Index > 0:
-		e.absent = &meta
-	case e.Code == "" && !e.ofProxy() && !e.throttled() && !meta.ofNode():
-		return stranger(s, res, e.Message)
+		e.notFound = &meta
+	case e.Code == "" && !e.fromProxy() && !e.throttled() && !meta.fromNode():
+		return foreignError(s, res, e.Message)
 	}
 	return e
 }
@@ -172,8 +172,8 @@ func sentinelOf(code string) error {
 	return nil
 }
 
-// leadingSlash refuses what would reach another key. No server is asked.
-func leadingSlash(what, key string) error {
+// leadingSlashError refuses what would reach another key. No server is asked.
+func leadingSlashError(what, key string) error {
 	return &Error{
 		Code:    "invalid_key",
 		Message: fmt.Sprintf("%s %q begins with a slash, which the HTTP API drops", what, key),
@@ -181,27 +181,27 @@ func leadingSlash(what, key string) error {
 	}
 }
 
-// cutOff is the error of an answer of which only a part has come.
-func cutOff(s server, what string, cause error) error {
+// cutOffError is the error of an answer of which only a part has come.
+func cutOffError(s server, what string, cause error) error {
 	return &Error{
 		Address: s.address, Code: codeCutOff, Message: fmt.Sprintf("the %s was cut off: %v", what, cause), Hint: "ask again",
 		sentinel: cause,
 	}
 }
 
-// lostAnswer is the error of a write that was sent and not answered.
-func lostAnswer(s server, cause error) error {
+// outcomeUnknownError is the error of a write that was sent and not answered.
+func outcomeUnknownError(s server, cause error) error {
 	return &Error{
 		Address:  s.address,
 		Code:     command.ErrOutcomeUnknown.Code,
 		Message:  fmt.Sprintf("%s did not answer (%v): the write may or may not have happened", s.address, cause),
 		Hint:     command.ErrOutcomeUnknown.Hint,
-		sentinel: lost{sentinel: command.ErrOutcomeUnknown, cause: cause},
+		sentinel: lostResponse{sentinel: command.ErrOutcomeUnknown, cause: cause},
 	}
 }
 
-// lost matches both the sentinel and what ended the connection.
-type lost struct{ sentinel, cause error }
+// lostResponse matches both the sentinel and what ended the connection.
+type lostResponse struct{ sentinel, cause error }
 
-func (l lost) Error() string   { return l.cause.Error() }
-func (l lost) Unwrap() []error { return []error{l.sentinel, l.cause} }
+func (l lostResponse) Error() string   { return l.cause.Error() }
+func (l lostResponse) Unwrap() []error { return []error{l.sentinel, l.cause} }

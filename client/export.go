@@ -34,8 +34,8 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 		meta  Meta
 		ended error // the stream's end, once fn was called
 	)
-	err = c.each(ctx, r, func(s server) (bool, error) {
-		ctx, dog := watch(ctx, c.timeout+r.wait)
+	err = c.failover(ctx, r, func(s server) (bool, error) {
+		ctx, dog := newWatchdog(ctx, c.timeout+r.wait)
 		defer dog.stop()
 		res, sent, err := c.send(ctx, s, r, dog)
 		if err != nil {
@@ -52,8 +52,8 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 		})
 		if err = dog.cause(err); err != nil && started {
 			if ended = err; !stopped {
-				ended = cutOff(s, "export", err)
-				c.leave(s)
+				ended = cutOffError(s, "export", err)
+				c.skipServer(s)
 			}
 			return true, nil
 		}
@@ -65,8 +65,8 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 // readPairs reads one JSON array to its end.
 func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) error {
 	d := json.NewDecoder(r)
-	if t, err := d.Token(); notOurJSON(err) || err == nil && t != json.Delim('[') {
-		return stranger(s, res, "no array")
+	if t, err := d.Token(); isUnexpectedJSON(err) || err == nil && t != json.Delim('[') {
+		return foreignError(s, res, "no array")
 	} else if err != nil {
 		return unexpectedEOF(err)
 	}
@@ -85,7 +85,7 @@ func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) e
 
 func bulkPath(prefix string) (string, error) {
 	if strings.HasPrefix(prefix, "/") {
-		return "", leadingSlash("prefix", prefix)
+		return "", leadingSlashError("prefix", prefix)
 	}
 	return "/v1/bulk/" + prefix, nil
 }
@@ -101,9 +101,9 @@ type watchdog struct {
 	limit  time.Duration
 }
 
-// watch returns a context that ends with errStalled once moved was not called
+// newWatchdog returns a context that ends with errStalled once moved was not called
 // for limit.
-func watch(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
+func newWatchdog(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	return ctx, &watchdog{
 		ctx: ctx, cancel: cancel, limit: limit,
@@ -111,7 +111,7 @@ func watch(ctx context.Context, limit time.Duration) (context.Context, *watchdog
 	}
 }
 
-func (w *watchdog) moved() { w.timer.Reset(w.limit) }
+func (w *watchdog) reset() { w.timer.Reset(w.limit) }
 
 func (w *watchdog) stop() {
 	w.timer.Stop()
@@ -135,7 +135,7 @@ type watchedReader struct {
 func (r watchedReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if n > 0 && r.dog != nil {
-		r.dog.moved()
+		r.dog.reset()
 	}
 	return n, err
 }

@@ -66,9 +66,9 @@ func (e *Error) failure() failure {
 		return f
 	}
 	switch {
-	case e.stranger, e.throttled():
+	case e.foreign, e.throttled():
 		return elsewhere
-	case e.ofProxy(), e.Code == codeCutOff, e.Status == http.StatusServiceUnavailable:
+	case e.fromProxy(), e.Code == codeCutOff, e.Status == http.StatusServiceUnavailable:
 		return uncertain
 	}
 	return final
@@ -76,16 +76,16 @@ func (e *Error) failure() failure {
 
 // failureOf classifies the error of one attempt. An error that is no response is uncertain.
 func failureOf(err error) failure {
-	if named, ok := errors.AsType[*Error](err); ok {
-		return named.failure()
+	if apiErr, ok := errors.AsType[*Error](err); ok {
+		return apiErr.failure()
 	}
 	return uncertain
 }
 
 // mayHaveHappened reports whether a write that failed with err may have been carried out.
 func mayHaveHappened(err error) bool {
-	named, ok := err.(*Error) // not one inside an UnreachableError
-	return ok && named.failure() == uncertain
+	apiErr, ok := err.(*Error) // not one inside an UnreachableError
+	return ok && apiErr.failure() == uncertain
 }
 
 // scope says which servers may respond to a request.
@@ -96,24 +96,24 @@ const (
 	anyServer scope = iota
 	// firstReached: the request is about the server that responds, so its errors are final.
 	firstReached
-	// firstGiven: the request changes the first server of Config.Addresses, and no other.
-	firstGiven
+	// firstSeed: the request changes the first server of Config.Addresses, and no other.
+	firstSeed
 )
 
-// each calls try for one server after the other, starting with the current one, until a server
+// failover calls try for one server after the other, starting with the current one, until a server
 // decides the request or all were tried. Later requests skip a server that has failed.
-func (c *Client) each(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
+func (c *Client) failover(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx) // no server is to blame
 	}
 	servers := *c.servers.Load()
-	if r.scope == firstGiven {
-		servers = c.given[:1]
+	if r.scope == firstSeed {
+		servers = c.seeds[:1]
 	}
 	var (
-		first     = int(c.at.Load())
+		first     = int(c.current.Load())
 		unreached []Try
-		refusal   error // the last error response of a node
+		rejection error // the last error response of a node
 	)
 	for i := range servers {
 		s := servers[(first+i)%len(servers)]
@@ -124,41 +124,41 @@ func (c *Client) each(ctx context.Context, r request, try func(server) (sent boo
 		if ctx.Err() != nil {
 			if i == 0 && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				// The server may hang. A caller with less patience than Timeout would stay with it for ever.
-				c.leave(s)
+				c.skipServer(s)
 			}
 			// The caller gave up; that is the cause, whatever came of it.
 			if r.write && sent {
-				return lostAnswer(s, context.Cause(ctx))
+				return outcomeUnknownError(s, context.Cause(ctx))
 			}
 			return context.Cause(ctx)
 		}
-		named, _ := errors.AsType[*Error](err)
-		ofNode, failed := named != nil && !named.stranger && !named.ofProxy(), failureOf(err)
-		if ofNode && (failed == final || r.scope != anyServer) {
+		apiErr, _ := errors.AsType[*Error](err)
+		fromNode, failed := apiErr != nil && !apiErr.foreign && !apiErr.fromProxy(), failureOf(err)
+		if fromNode && (failed == final || r.scope != anyServer) {
 			return err
 		}
-		c.leave(s)
+		c.skipServer(s)
 		switch unsafe := r.write && sent && failed == uncertain; {
-		case unsafe && ofNode:
+		case unsafe && fromNode:
 			return err
 		case unsafe:
-			return lostAnswer(s, err)
-		case ofNode:
-			refusal = err
+			return outcomeUnknownError(s, err)
+		case fromNode:
+			rejection = err
 		default:
 			unreached = append(unreached, Try{Address: s.address, Err: err})
 		}
 	}
-	if refusal != nil {
-		return refusal
+	if rejection != nil {
+		return rejection
 	}
 	return &UnreachableError{Tries: unreached}
 }
 
-// leave makes the next server the current one, if s still is.
-func (c *Client) leave(s server) {
-	servers, at := *c.servers.Load(), c.at.Load()
+// skipServer makes the next server the current one, if s still is.
+func (c *Client) skipServer(s server) {
+	servers, at := *c.servers.Load(), c.current.Load()
 	if n := int64(len(servers)); servers[at%n].address == s.address {
-		c.at.CompareAndSwap(at, (at+1)%n)
+		c.current.CompareAndSwap(at, (at+1)%n)
 	}
 }

@@ -90,8 +90,8 @@ func healthy(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// refusePlain responds in plain text, as a proxy does, or a node that has not read the request.
-func refusePlain(status int, code string) http.HandlerFunc {
+// rejectPlain responds in plain text, as a proxy does, or a node that has not read the request.
+func rejectPlain(status int, code string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if code != "" {
 			w.Header().Set("X-Holdfast-Error", code)
@@ -106,14 +106,14 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 		handler http.HandlerFunc
 	}
 	responses := map[string]response{
-		"connection limit":  {"elsewhere", refusePlain(503, "too_many_connections")},
-		"node cannot start": {"elsewhere", refusePlain(503, "not_ready")},
-		"proxy 429":         {"elsewhere", refusePlain(429, "")},
-		"503 of a new code": {"uncertain", refuse(503, "not_invented_yet", "no")},
+		"connection limit":  {"elsewhere", rejectPlain(503, "too_many_connections")},
+		"node cannot start": {"elsewhere", rejectPlain(503, "not_ready")},
+		"proxy 429":         {"elsewhere", rejectPlain(429, "")},
+		"503 of a new code": {"uncertain", reject(503, "not_invented_yet", "no")},
 	}
 	for meaning, codes := range codesByMeaning {
 		for code := range strings.FieldsSeq(codes) {
-			responses[code] = response{meaning, refuse(500, code, "no")}
+			responses[code] = response{meaning, reject(500, code, "no")}
 		}
 	}
 	// The nodes that two calls in a row ask.
@@ -144,7 +144,7 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 
 func TestFailover_IdempotentWriteEndsWhenEveryNodeFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, asked := twoNodes(t, refuse(500, "internal", "no"), refuse(500, "internal", "no"))
+		c, asked := twoNodes(t, reject(500, "internal", "no"), reject(500, "internal", "no"))
 		if _, _, err := c.Put(t.Context(), "k", nil, Once()); !mayHaveHappened(err) || *asked != "ab" {
 			t.Errorf("got %v after asking %s", err, *asked)
 		}
@@ -152,7 +152,7 @@ func TestFailover_IdempotentWriteEndsWhenEveryNodeFails(t *testing.T) {
 }
 
 func TestFailover_CallsAboutOneNodeStayWithIt(t *testing.T) {
-	c, asked := twoNodes(t, refuse(503, "not_ready", "no"), healthy)
+	c, asked := twoNodes(t, reject(503, "not_ready", "no"), healthy)
 	ctx := t.Context()
 	_, _, self := c.Self(ctx)
 	_, _, status := c.ReplicaStatus(ctx)
@@ -163,7 +163,7 @@ func TestFailover_CallsAboutOneNodeStayWithIt(t *testing.T) {
 		}
 	}
 
-	c, asked = twoNodes(t, refuse(503, "paused", "no"), healthy)
+	c, asked = twoNodes(t, reject(503, "paused", "no"), healthy)
 	_, _, _ = c.PauseReplica(ctx)
 	_, _, _ = c.Put(ctx, "k", nil)
 	if _, _, _ = c.ResumeReplica(ctx); *asked != "a"+"ab"+"a" {
@@ -209,7 +209,7 @@ func TestFailover_LeavesANodeWhoseStreamFails(t *testing.T) {
 }
 
 func TestRestore_SkipsAProxyWithoutItsNode(t *testing.T) {
-	c, asked := twoNodes(t, refusePlain(502, ""), healthy)
+	c, asked := twoNodes(t, rejectPlain(502, ""), healthy)
 	if _, err := c.Restore(t.Context(), strings.NewReader("archive")); err != nil || *asked != "abb" {
 		t.Errorf("got %v after asking %s", err, *asked)
 	}
@@ -217,7 +217,7 @@ func TestRestore_SkipsAProxyWithoutItsNode(t *testing.T) {
 
 func TestImport_SendsOnlyTheRestToTheNextNode(t *testing.T) {
 	var rest []byte
-	c, _ := twoNodes(t, answerWith(`{"Done":1,"Errors":[{"error":"no_leader","status":500}]}`), func(w http.ResponseWriter, r *http.Request) {
+	c, _ := twoNodes(t, respondWith(`{"Done":1,"Errors":[{"error":"no_leader","status":500}]}`), func(w http.ResponseWriter, r *http.Request) {
 		rest, _ = io.ReadAll(r.Body)
 		_, _ = fmt.Fprintf(w, `{"Done":%d,"Errors":[]}`, strings.Count(string(rest), "\n"))
 	})
@@ -230,7 +230,7 @@ func TestImport_SendsOnlyTheRestToTheNextNode(t *testing.T) {
 }
 
 func TestWatchAndSession_OutlastARateLimit(t *testing.T) {
-	for name, limit := range map[string]http.HandlerFunc{"node": refuse(429, "too_many_requests", "no"), "proxy": refusePlain(429, "")} {
+	for name, limit := range map[string]http.HandlerFunc{"node": reject(429, "too_many_requests", "no"), "proxy": rejectPlain(429, "")} {
 		// limited rejects the second to fifth request.
 		limited := func(t *testing.T, body string) *Client {
 			requests := 0
@@ -248,7 +248,7 @@ func TestWatchAndSession_OutlastARateLimit(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			events := 0
-			if err := limited(t, told("1.0", 1)).Watch(ctx, "", Start{}, func(Event) error {
+			if err := limited(t, putEvent("1.0", 1)).Watch(ctx, "", Start{}, func(Event) error {
 				if events++; events == 2 {
 					return errEnough
 				}
@@ -256,7 +256,7 @@ func TestWatchAndSession_OutlastARateLimit(t *testing.T) {
 			}); !errors.Is(err, errEnough) {
 				t.Errorf("watch, limited by a %s: %v", name, err)
 			}
-			if err := limited(t, `[{"ID":"s"}]`).keepSession(ctx, "s", 15*time.Second); err != nil {
+			if err := limited(t, `[{"ID":"s"}]`).renewPeriodically(ctx, "s", 15*time.Second); err != nil {
 				t.Errorf("session, limited by a %s: %v", name, err)
 			}
 		})
@@ -267,8 +267,8 @@ func TestDiscover_ForgetsConnectionsOfRemovedNodes(t *testing.T) {
 	c := connect(t, "a:1")
 	for i := range 10 {
 		s, _ := parseServer(fmt.Sprint("b:", i+1))
-		c.use([]server{s})
-		c.shared.to(&s)
+		c.setServers([]server{s})
+		c.shared.pool(&s)
 	}
 	if n := len(c.shared.pools); n != 1 {
 		t.Errorf("%d connection pools for one discovered node", n)
@@ -288,9 +288,9 @@ func TestWatch_LeavesASilentNodeThatIsNotReady(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			others := scripted(func(w http.ResponseWriter, r *http.Request) error {
 				if r.Host == "b:1" {
-					_, _ = io.WriteString(w, told("1.0", 1))
+					_, _ = io.WriteString(w, putEvent("1.0", 1))
 				} else if !tc.ready {
-					refusePlain(503, "not_ready")(w, r)
+					rejectPlain(503, "not_ready")(w, r)
 				}
 				return nil
 			})
@@ -302,7 +302,7 @@ func TestWatch_LeavesASilentNodeThatIsNotReady(t *testing.T) {
 				body, feed := io.Pipe()
 				go func() { // sends heartbeats, and no events
 					defer feed.Close()
-					for active := true; active; active = retry.Sleep(r.Context(), sign) {
+					for active := true; active; active = retry.Sleep(r.Context(), heartbeatInterval) {
 						_, _ = io.WriteString(feed, ":\n\n")
 					}
 				}()

@@ -28,8 +28,8 @@ const (
 
 // Bounds of the pause before an import tries again.
 const (
-	firstPause   = 100 * time.Millisecond
-	longestPause = 5 * time.Second
+	minImportDelay = 100 * time.Millisecond
+	maxImportDelay = 5 * time.Second
 )
 
 // ImportOptions says how an import goes about it. The zero value is usable.
@@ -187,7 +187,7 @@ type importer struct {
 func (m *importer) send(ctx context.Context, b *batch) error {
 	acked := 0
 	unsure := 0 // what is before it may be there
-	backoff, progress := retry.Backoff{Min: firstPause, Max: longestPause}, time.Now()
+	backoff, progress := retry.Backoff{Min: minImportDelay, Max: maxImportDelay}, time.Now()
 	for acked < len(b.ends) {
 		before := acked
 		acknowledge := func(n int, index uint64) {
@@ -218,13 +218,13 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if mayHaveHappened(err) {
 			unsure = len(b.ends)
 		}
-		stop := &ImportError{Record: m.done.Records + 1, Key: b.ends[acked].key, Unsure: uint64(max(unsure-acked, 0)), Err: withoutPlace(err)}
+		stop := &ImportError{Record: m.done.Records + 1, Key: b.ends[acked].key, Unsure: uint64(max(unsure-acked, 0)), Err: trimRecordPrefix(err)}
 		if ctx.Err() != nil {
 			stop.Err = context.Cause(ctx)
 			return stop
 		}
 		left := m.o.Patience - time.Since(progress)
-		if !passing(err) || left <= 0 {
+		if !canRetryImport(err) || left <= 0 {
 			return stop
 		}
 		m.done.Retries++
@@ -247,12 +247,12 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge func(n int, index uint64)) error {
 	r := request{
 		method: http.MethodPut, path: m.path, query: m.waits.query, write: true,
-		kind: "application/x-ndjson", accept: "application/x-ndjson, application/json",
+		contentType: "application/x-ndjson", accept: "application/x-ndjson, application/json",
 	}
-	return m.c.each(ctx, r, func(s server) (bool, error) {
+	return m.c.failover(ctx, r, func(s server) (bool, error) {
 		skipped := *acked
 		r.body = b.from(skipped)
-		ctx, dog := watch(ctx, m.c.timeout+m.waits.wait)
+		ctx, dog := newWatchdog(ctx, m.c.timeout+m.waits.wait)
 		defer dog.stop()
 		res, sent, err := m.c.send(ctx, s, r, dog)
 		if err != nil {
@@ -281,8 +281,8 @@ func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Aw
 			command.Awaited
 		}
 		err := d.Decode(&line)
-		if first && (notOurJSON(err) || err == nil && line.Done == nil) {
-			return stranger(s, res, "no progress of an import")
+		if first && (isUnexpectedJSON(err) || err == nil && line.Done == nil) {
+			return foreignError(s, res, "no progress of an import")
 		}
 		if err != nil {
 			return fmt.Errorf("the answer was cut off: %w", unexpectedEOF(err))
@@ -322,15 +322,15 @@ func bulkError(s server, raw json.RawMessage) error {
 	}
 }
 
-// passing reports whether the same request may succeed a little later: yes for
+// canRetryImport reports whether the same request may succeed a little later: yes for
 // the network, and for whatever a server takes on itself; no for a refusal that
 // names the request as its cause.
-func passing(err error) bool {
-	var named *Error
-	if inVain(err) {
+func canRetryImport(err error) bool {
+	var apiErr *Error
+	if isMisconfigured(err) {
 		return false
 	}
-	if nowhere := new(UnreachableError); errors.As(err, &nowhere) || !errors.As(err, &named) {
+	if unreachable := new(UnreachableError); errors.As(err, &unreachable) || !errors.As(err, &apiErr) {
 		return true
 	}
 	for _, e := range []error{command.ErrNoLeader, command.ErrNotLeader, command.ErrOutcomeUnknown, command.ErrStopping} {
@@ -338,17 +338,17 @@ func passing(err error) bool {
 			return true
 		}
 	}
-	return named.temporary()
+	return apiErr.temporary()
 }
 
 // recordPrefix is how a server names a record it refuses: by its place in the
 // request. An ImportError names it by its place in the input.
 var recordPrefix = regexp.MustCompile(`^Record \d+( \("(\\.|[^"\\])*"\))?: `)
 
-// withoutPlace drops recordPrefix.
-func withoutPlace(err error) error {
-	if named, ok := errors.AsType[*Error](err); ok {
-		named.Message = recordPrefix.ReplaceAllString(named.Message, "")
+// trimRecordPrefix drops recordPrefix.
+func trimRecordPrefix(err error) error {
+	if apiErr, ok := errors.AsType[*Error](err); ok {
+		apiErr.Message = recordPrefix.ReplaceAllString(apiErr.Message, "")
 	}
 	return err
 }

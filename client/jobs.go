@@ -13,11 +13,11 @@ import (
 
 const (
 	jobsPath = "/v1/jobs"
-	// jobCheck is how long a node may take to try the other stores of a job.
-	jobCheck = 30 * time.Second
-	// followEvery is how often FollowJob asks while there are no new results, and followPatience for how long it does so in vain.
-	followEvery    = 100 * time.Millisecond
-	followPatience = time.Minute
+	// jobCheckTimeout is how long a node may take to try the other stores of a job.
+	jobCheckTimeout = 30 * time.Second
+	// followInterval is how often FollowJob asks while there are no new results, and followPatience for how long it does so in vain.
+	followInterval = 100 * time.Millisecond
+	followTimeout  = time.Minute
 )
 
 // StartJob has the cluster send, mirror or compare keys in the background. Errors: command.ErrInvalidJob,
@@ -26,7 +26,7 @@ func (c *Client) StartJob(ctx context.Context, spec command.JobSpec) (command.Jo
 	if spec.Keys != nil && len(spec.Keys) == 0 { // which would be sent as no list, and mean all
 		return command.Job{}, command.ErrInvalidJob.With("its list of keys is empty")
 	}
-	return c.orderJob(ctx, http.MethodPost, jobsPath, spec)
+	return c.controlJob(ctx, http.MethodPost, jobsPath, spec)
 }
 
 // Jobs lists the jobs, the oldest first.
@@ -41,37 +41,37 @@ func (c *Client) Job(ctx context.Context, id string) (command.Job, error) {
 
 // PauseJob stops a job until it is resumed. The target of a mirror stays read-only.
 func (c *Client) PauseJob(ctx context.Context, id string) (command.Job, error) {
-	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/pause", nil)
+	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/pause", nil)
 }
 
 // ResumeJob runs a job anew, with the rights of this client's token. Credentials replace those for the other stores: one
 // for all, or one for each.
 func (c *Client) ResumeJob(ctx context.Context, id string, renewed ...command.Credentials) (command.Job, error) {
-	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
+	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
 }
 
 // RenewJob is like ResumeJob, and can also replace the CAs and TLS server names of the other stores.
 func (c *Client) RenewJob(ctx context.Context, id string, renewed ...command.JobRenewal) (command.Job, error) {
-	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
+	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
 }
 
 // SwitchJob has a mirror end, and make its target writable, as soon as a comparison finds both sides equal.
 func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) {
-	return c.orderJob(ctx, http.MethodPut, jobsPath+"/"+id+"/switch", nil)
+	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/switch", nil)
 }
 
-func (c *Client) orderJob(ctx context.Context, method, path string, body any) (command.Job, error) {
-	return withoutMeta(callJSON[command.Job](ctx, c, request{method: method, path: path, write: true, wait: jobCheck}, body))
+func (c *Client) controlJob(ctx context.Context, method, path string, body any) (command.Job, error) {
+	return withoutMeta(callJSON[command.Job](ctx, c, request{method: method, path: path, write: true, wait: jobCheckTimeout}, body))
 }
 
 // EndJob stops a job and forgets it. The target of a mirror becomes writable as it is; with force it is not asked, and
 // stays read-only.
 func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
-	r := request{method: http.MethodDelete, path: jobsPath + "/" + id, write: true, wait: jobCheck}
+	r := request{method: http.MethodDelete, path: jobsPath + "/" + id, write: true, wait: jobCheckTimeout}
 	if force {
 		r.query = param("force", "true")
 	}
-	_, err := c.ask(ctx, r, new(bool))
+	_, err := c.doMeta(ctx, r, new(bool))
 	return err
 }
 
@@ -97,7 +97,7 @@ func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Jo
 	var page command.JobResults
 	for answered := time.Now(); ; {
 		job, err := c.Job(ctx, id)
-		if errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || err != nil && time.Since(answered) > followPatience {
+		if errors.Is(err, command.ErrJobNotFound) || errors.Is(err, command.ErrForbidden) || err != nil && time.Since(answered) > followTimeout {
 			return job, err
 		}
 		if err == nil {
@@ -111,7 +111,7 @@ func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Jo
 			}
 			answered = time.Now()
 		}
-		if !retry.Sleep(ctx, followEvery) {
+		if !retry.Sleep(ctx, followInterval) {
 			return job, context.Cause(ctx)
 		}
 	}

@@ -57,7 +57,7 @@ func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error
 		sent.Updated = time.Time{} // the cluster sets it, and released versions reject it
 		r.body, _ = json.Marshal(sent)
 	}
-	_, err := c.ask(ctx, r, new(bool))
+	_, err := c.doMeta(ctx, r, new(bool))
 	return err
 }
 
@@ -81,8 +81,8 @@ func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page
 	r := request{method: http.MethodGet, path: "/v1/journal/changes", query: param(
 		"after", fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage),
 	)}
-	err = c.each(ctx, r, func(s server) (bool, error) {
-		ctx, dog := watch(ctx, c.timeout)
+	err = c.failover(ctx, r, func(s server) (bool, error) {
+		ctx, dog := newWatchdog(ctx, c.timeout)
 		defer dog.stop()
 		res, sent, err := c.sendOnce(ctx, s, r, dog)
 		if err == nil {
@@ -104,10 +104,10 @@ func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begi
 	} else {
 		r.query.SetNonZero("rev", want.Revision)
 	}
-	return c.long(ctx, r, func(s server, res *http.Response) error {
+	return c.doLong(ctx, r, func(s server, res *http.Response) error {
 		var base command.Base
 		if err := json.Unmarshal([]byte(res.Header.Get("X-Holdfast-Base")), &base); err != nil {
-			return stranger(s, res, "no base")
+			return foreignError(s, res, "no base")
 		}
 		_, err := io.Copy(begin(base), res.Body)
 		return err

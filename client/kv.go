@@ -120,10 +120,10 @@ func (c *Client) readKV(ctx context.Context, key string, o readOptions, v any) (
 
 // doRead is do for reads: a 404 that carries an index is the answer that there
 // is no such key, and its Meta is worth as much as that of any other.
-func (c *Client) doRead(ctx context.Context, r request, v any) (answer, error) {
+func (c *Client) doRead(ctx context.Context, r request, v any) (responseInfo, error) {
 	a, err := c.do(ctx, r, v)
-	if missing := absent(err); missing != nil {
-		return answer{meta: *missing}, command.ErrKeyNotFound
+	if missing := notFoundMeta(err); missing != nil {
+		return responseInfo{meta: *missing}, command.ErrKeyNotFound
 	}
 	return a, err
 }
@@ -155,7 +155,7 @@ func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta
 		return false, Meta{}, err
 	}
 	var ok bool
-	meta, err := c.ask(ctx, r, &ok)
+	meta, err := c.doMeta(ctx, r, &ok)
 	return ok, meta, err
 }
 
@@ -163,7 +163,7 @@ func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta
 // the request would reach another key.
 func kvPath(key string) (string, error) {
 	if strings.HasPrefix(key, "/") {
-		return "", leadingSlash("key", key)
+		return "", leadingSlashError("key", key)
 	}
 	return "/v1/kv/" + key, nil
 }

@@ -42,29 +42,29 @@ type Lock struct {
 	// has seen. It is a revision at which this lock was held.
 	Fence uint64
 
-	index  uint64 // the key's LockIndex
-	c      *Client
-	ctx    context.Context
-	end    context.CancelCauseFunc
-	keeper sync.WaitGroup
-	once   sync.Once
-	err    error // of Unlock
+	index      uint64 // the key's LockIndex
+	c          *Client
+	ctx        context.Context
+	cancel     context.CancelCauseFunc
+	background sync.WaitGroup
+	once       sync.Once
+	err        error // of Unlock
 }
 
 // ErrLockLost is the cause of the context of a lock that was lost.
 var ErrLockLost = errors.New("lock was lost")
 
-// mayPass reports whether an error may be gone at the next try.
-func mayPass(err error) bool {
-	var named *Error
-	var nowhere *UnreachableError
+// isTemporary reports whether an error may be gone at the next try.
+func isTemporary(err error) bool {
+	var apiErr *Error
+	var unreachable *UnreachableError
 	switch {
-	case inVain(err):
+	case isMisconfigured(err):
 		return false
-	case errors.As(err, &nowhere), errors.Is(err, context.DeadlineExceeded), errors.Is(err, command.ErrOutcomeUnknown):
+	case errors.As(err, &unreachable), errors.Is(err, context.DeadlineExceeded), errors.Is(err, command.ErrOutcomeUnknown):
 		return true
-	case errors.As(err, &named):
-		return named.temporary() && !errors.Is(err, command.ErrInvalidSession)
+	case errors.As(err, &apiErr):
+		return apiErr.temporary() && !errors.Is(err, command.ErrInvalidSession)
 	}
 	return false
 }
@@ -79,25 +79,25 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 		return nil, fmt.Errorf("create a session: %w", err)
 	}
 	l := &Lock{Key: key, Session: id, c: c}
-	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
-	l.keeper.Go(func() {
-		if err := c.keepSession(l.ctx, id, o.TTL); err != nil {
-			l.end(fmt.Errorf("%w: %w", ErrLockLost, err))
+	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	l.background.Go(func() {
+		if err := c.renewPeriodically(l.ctx, id, o.TTL); err != nil {
+			l.cancel(fmt.Errorf("%w: %w", ErrLockLost, err))
 		}
 	})
 	if err := l.acquire(ctx, o); err != nil {
-		_ = l.drop() // the session ends by itself otherwise
+		_ = l.abandon() // the session ends by itself otherwise
 		return nil, err
 	}
-	l.keeper.Go(l.watch)
+	l.background.Go(l.watch)
 	return l, nil
 }
 
 // acquire takes the lock, waiting for it.
 func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 	for {
-		ok, err := l.take(ctx, o.Value)
-		if err != nil && (!mayPass(err) || ctx.Err() != nil) {
+		ok, err := l.tryAcquire(ctx, o.Value)
+		if err != nil && (!isTemporary(err) || ctx.Err() != nil) {
 			return err
 		}
 		// Whether it is held is read back, with the revision at which it is; so also when
@@ -107,7 +107,7 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 		case rerr == nil && rec.Session == l.Session:
 			l.Fence, l.index = meta.Applied, rec.LockIndex
 			return nil
-		case rerr != nil && !errors.Is(rerr, command.ErrKeyNotFound) && (!mayPass(rerr) || ctx.Err() != nil):
+		case rerr != nil && !errors.Is(rerr, command.ErrKeyNotFound) && (!isTemporary(rerr) || ctx.Err() != nil):
 			return rerr
 		case o.Try && err == nil && !ok:
 			return ErrLockHeld
@@ -118,13 +118,13 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 	}
 }
 
-// take asks for the lock once.
-func (l *Lock) take(ctx context.Context, value []byte) (bool, error) {
+// tryAcquire asks for the lock once.
+func (l *Lock) tryAcquire(ctx context.Context, value []byte) (bool, error) {
 	if value != nil {
 		ok, _, err := l.c.Put(ctx, l.Key, value, Acquire(l.Session))
 		return ok, err
 	}
-	ok, err := l.withValue(ctx, command.VerbLock, "")
+	ok, err := l.applyKeepingValue(ctx, command.VerbLock, "")
 	if hasCode(err, codeTooLarge) {
 		return false, &Error{
 			Code:    codeTooLarge,
@@ -135,10 +135,10 @@ func (l *Lock) take(ctx context.Context, value []byte) (bool, error) {
 	return ok, err
 }
 
-// withValue locks or unlocks the key if holder has it, and leaves it the value and flags it has at
+// applyKeepingValue locks or unlocks the key if holder has it, and leaves it the value and flags it has at
 // that moment: each lock and unlock writes both, so it is tried again when the key has changed since
 // they were read.
-func (l *Lock) withValue(ctx context.Context, verb command.Verb, holder string) (bool, error) {
+func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder string) (bool, error) {
 	for {
 		rec, _, err := l.c.Get(ctx, l.Key, Consistent())
 		missing := errors.Is(err, command.ErrKeyNotFound)
@@ -192,11 +192,11 @@ func (l *Lock) watch() {
 		case err == nil && rec.Session == l.Session && rec.LockIndex == l.index:
 			index = meta.Index
 		case err == nil, errors.Is(err, command.ErrKeyNotFound):
-			l.end(ErrLockLost)
+			l.cancel(ErrLockLost)
 			return
 		default:
 			// The keeper of the session decides when not to know is to have lost it.
-			retry.Sleep(l.ctx, leastRetry)
+			retry.Sleep(l.ctx, minRetryDelay)
 		}
 	}
 }
@@ -220,20 +220,20 @@ func (l *Lock) unlock(ctx context.Context) error {
 	// Released first: a session that ends with its keys held leaves a lock-delay.
 	var err error
 	if lost == nil {
-		if _, err = l.withValue(ctx, command.VerbUnlock, l.Session); errors.Is(err, command.ErrKeyNotFound) || hasCode(err, codeTooLarge) {
+		if _, err = l.applyKeepingValue(ctx, command.VerbUnlock, l.Session); errors.Is(err, command.ErrKeyNotFound) || hasCode(err, codeTooLarge) {
 			err = nil // the end of the session gives it back
 		}
 	}
-	l.end(nil)
-	l.keeper.Wait()
+	l.cancel(nil)
+	l.background.Wait()
 	_, destroyErr := l.c.DestroySession(ctx, l.Session)
 	return cmp.Or(lost, err, destroyErr)
 }
 
-// drop ends the session of a lock that was not taken.
-func (l *Lock) drop() error {
-	l.end(nil)
-	l.keeper.Wait()
+// abandon ends the session of a lock that was not taken.
+func (l *Lock) abandon() error {
+	l.cancel(nil)
+	l.background.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), l.c.timeout)
 	defer cancel()
 	_, err := l.c.DestroySession(ctx, l.Session)
@@ -251,15 +251,15 @@ func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, 
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case err != nil && !mayPass(err) && !errors.Is(err, ErrLockLost):
+		case err != nil && !isTemporary(err) && !errors.Is(err, ErrLockLost):
 			return err
 		case err != nil:
-			if !retry.Sleep(ctx, leastRetry) {
+			if !retry.Sleep(ctx, minRetryDelay) {
 				return context.Cause(ctx)
 			}
 			continue
 		}
-		err = c.lead(ctx, l, lead)
+		err = c.leadTerm(ctx, l, lead)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -269,8 +269,8 @@ func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, 
 	}
 }
 
-// lead runs one term of office.
-func (c *Client) lead(ctx context.Context, l *Lock, lead func(context.Context) error) error {
+// leadTerm runs one term of office.
+func (c *Client) leadTerm(ctx context.Context, l *Lock, lead func(context.Context) error) error {
 	term, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	stop := context.AfterFunc(l.Context(), func() { end(ErrLockLost) })

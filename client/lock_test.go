@@ -47,7 +47,7 @@ func TestTheFenceOfALockNeverGoesBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	archive, err := io.ReadAll(stream)
+	file, err := io.ReadAll(stream)
 	if err != nil || stream.Close() != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestTheFenceOfALockNeverGoesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	higher("a delete")
-	if _, err := c.Restore(ctx, bytes.NewReader(archive)); err != nil {
+	if _, err := c.Restore(ctx, bytes.NewReader(file)); err != nil {
 		t.Fatal(err)
 	}
 	higher("a restore")

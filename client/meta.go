@@ -14,7 +14,7 @@ const stalenessUnknown = "unknown"
 func parseMeta(s server, h http.Header) Meta { return parseFields(s, multiplex.FieldsOf(h)).meta }
 
 // parseFields reads the fields of a reply, whose names are canonical. What is absent stays zero.
-func parseFields(s server, fields multiplex.Fields) (a answer) {
+func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 	m := &a.meta
 	m.Address = s.address
 	for name, value := range fields.All() {
@@ -53,8 +53,8 @@ func parseFields(s server, fields multiplex.Fields) (a answer) {
 	return a
 }
 
-// ofNode reports whether a reply has headers that only nodes send. All replies to writes of data do.
-func (m Meta) ofNode() bool { return m.Index > 0 || m.Node != "" }
+// fromNode reports whether a reply has headers that only nodes send. All replies to writes of data do.
+func (m Meta) fromNode() bool { return m.Index > 0 || m.Node != "" }
 
 // number is 0 for what is none.
 func number(text string) uint64 {

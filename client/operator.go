@@ -35,7 +35,7 @@ func (c *Client) RaftConfiguration(ctx context.Context, opts ...ReadOption) ([]R
 func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/operator/raft/transfer-leader", write: true}
 	r.query.SetNonEmpty("id", to)
-	return c.ask(ctx, r, new(struct{ Success bool }))
+	return c.doMeta(ctx, r, new(struct{ Success bool }))
 }
 
 // PromoteSite asks what making a site the home would do, since the site that is home is
@@ -57,7 +57,7 @@ func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bo
 // come back but as a new member, with an empty data directory. command.ErrNoTarget
 // says that there is none, or that the others would be no majority.
 func (c *Client) RemovePeer(ctx context.Context, id string) (Meta, error) {
-	return c.ask(ctx, request{method: http.MethodDelete, path: "/v1/operator/raft/peer", query: param("id", id), write: true}, nil)
+	return c.doMeta(ctx, request{method: http.MethodDelete, path: "/v1/operator/raft/peer", query: param("id", id), write: true}, nil)
 }
 
 // Autopilot is the cluster's setting of that name.
@@ -129,7 +129,7 @@ func (c *Client) RequireTLS(ctx context.Context, required bool) (Meta, error) {
 	if required {
 		r.body = []byte(`{"Nodes": "required"}`)
 	}
-	return c.ask(ctx, r, new(bool))
+	return c.doMeta(ctx, r, new(bool))
 }
 
 // Health is how the leader sees the servers.
@@ -155,7 +155,7 @@ type ServerHealth struct {
 // Health returns how the leader sees the servers; that they are not healthy is no
 // error.
 func (c *Client) Health(ctx context.Context) (Health, Meta, error) {
-	v, meta, err := call[Health](ctx, c, request{method: http.MethodGet, path: "/v1/operator/autopilot/health", also: http.StatusTooManyRequests})
+	v, meta, err := call[Health](ctx, c, request{method: http.MethodGet, path: "/v1/operator/autopilot/health", acceptStatus: http.StatusTooManyRequests})
 	if err != nil {
 		err = fmt.Errorf("health of the servers: %w", err)
 	}

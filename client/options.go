@@ -99,7 +99,7 @@ func read(opts []ReadOption) readOptions {
 
 // request is a read of a path with these options.
 func (o readOptions) request(path string) request {
-	return request{method: http.MethodGet, path: path, query: o.query, wait: o.wait, reads: true, plain: plainRead(o.query)}
+	return request{method: http.MethodGet, path: path, query: o.query, wait: o.wait, reads: true, defaultMode: isDefaultMode(o.query)}
 }
 
 // WriteOption says under which condition, and with what, a write is made.
@@ -107,9 +107,9 @@ type WriteOption func(*writeOptions)
 
 type writeOptions struct {
 	query query
-	// once is the idempotency key; empty when the write has none.
-	once string
-	wait time.Duration // that the server was asked to wait
+	// idempotencyKey is the idempotency key; empty when the write has none.
+	idempotencyKey string
+	wait           time.Duration // that the server was asked to wait
 }
 
 // CAS lets the write happen only if the key's ModifyRevision is n; 0 on a put:
@@ -140,14 +140,14 @@ func Release(session string) WriteOption {
 // it. The servers remember it for some minutes, which costs them about as much as a
 // small write. If no server decides a repeat, the error is command.ErrOutcomeUnknown.
 func Once() WriteOption {
-	return func(o *writeOptions) { o.once = newOnceKey() }
+	return func(o *writeOptions) { o.idempotencyKey = newIdempotencyKey() }
 }
 
 // IdempotencyKey is Once with a key of the caller's own, 1 to 128 printable ASCII
 // characters, so that another process may repeat the write too: the same key with
 // another write is command.ErrKeyReused.
 func IdempotencyKey(key string) WriteOption {
-	return func(o *writeOptions) { o.once = key }
+	return func(o *writeOptions) { o.idempotencyKey = key }
 }
 
 // Await has the answer wait, up to the given time, until all servers of a site have
@@ -181,7 +181,7 @@ func onlyWaits(opts []WriteOption) (writeOptions, error) {
 	for _, name := range []string{"await", "journaled", "wait"} {
 		others.Del(name)
 	}
-	if others != "" || o.once != "" {
+	if others != "" || o.idempotencyKey != "" {
 		return o, errors.New("WaitFor accepts only the options Journaled and Await")
 	}
 	return o, nil
@@ -189,11 +189,11 @@ func onlyWaits(opts []WriteOption) (writeOptions, error) {
 
 // request is a write with these options and a body.
 func (o writeOptions) request(method string, body []byte) request {
-	return request{method: method, query: o.query, body: body, write: true, once: o.once, wait: o.wait}
+	return request{method: method, query: o.query, body: body, write: true, idempotencyKey: o.idempotencyKey, wait: o.wait}
 }
 
-// newOnceKey draws a key that nobody else has.
-func newOnceKey() string { return rand.Text() }
+// newIdempotencyKey draws a key that nobody else has.
+func newIdempotencyKey() string { return rand.Text() }
 
 // Limit asks for only the first n items of a listing.
 func Limit(n int) ReadOption {

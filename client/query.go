@@ -13,8 +13,8 @@ type query string
 // param is a query of one parameter.
 func param(name, value string) query { return query(name + "=" + url.QueryEscape(value)) }
 
-// around returns the parameters before a name and behind it, and whether it is there.
-func (q query) around(name string) (before, behind query, found bool) {
+// split returns the parameters before a name and behind it, and whether it is there.
+func (q query) split(name string) (before, after query, found bool) {
 	for rest := string(q); rest != ""; {
 		one, next, _ := strings.Cut(rest, "&")
 		if have, _, _ := strings.Cut(one, "="); have >= name {
@@ -37,13 +37,13 @@ func (q query) and(more query) query {
 }
 
 func (q query) Has(name string) bool {
-	_, _, found := q.around(name)
+	_, _, found := q.split(name)
 	return found
 }
 
 func (q *query) Set(name, value string) {
-	before, behind, _ := q.around(name)
-	*q = before.and(param(name, value)).and(behind)
+	before, after, _ := q.split(name)
+	*q = before.and(param(name, value)).and(after)
 }
 
 // SetNonEmpty is like Set, but does nothing if value is empty.
@@ -61,6 +61,6 @@ func (q *query) SetNonZero(name string, n uint64) {
 }
 
 func (q *query) Del(name string) {
-	before, behind, _ := q.around(name)
-	*q = before.and(behind)
+	before, after, _ := q.split(name)
+	*q = before.and(after)
 }

@@ -74,7 +74,7 @@ func TestASessionOutlivesANodeThatHangs(t *testing.T) {
 		}).client(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := c.keepSession(ctx, "s", 15*time.Second); err != nil {
+		if err := c.renewPeriodically(ctx, "s", 15*time.Second); err != nil {
 			t.Error(err)
 		}
 	})

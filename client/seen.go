@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 )
 
-// seen is the newest revision that any server has shown a client, or made for it.
+// revisionTracker is the newest revision that any server has shown a client, or made for it.
 // Servers differ in how far they are; a read that names no mode is not to go back
 // behind it.
-type seen struct{ revision atomic.Uint64 }
+type revisionTracker struct{ revision atomic.Uint64 }
 
-func (s *seen) note(revision uint64) {
+func (s *revisionTracker) note(revision uint64) {
 	for {
 		old := s.revision.Load()
 		if revision <= old || s.revision.CompareAndSwap(old, revision) {
@@ -21,8 +21,8 @@ func (s *seen) note(revision uint64) {
 	}
 }
 
-// plainRead reports whether a query leaves it to the server how new its answer is.
-func plainRead(q query) bool {
+// isDefaultMode reports whether a query leaves it to the server how new its answer is.
+func isDefaultMode(q query) bool {
 	for _, mode := range []string{"stale", "consistent", "max_stale", "min_index", "rev"} {
 		if q.Has(mode) {
 			return false
@@ -33,7 +33,7 @@ func plainRead(q query) bool {
 
 // send is sendOnce for an answer that is fresh enough.
 func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
-	err = c.freshest(&r, func() (Meta, error) {
+	err = c.tryMonotonic(&r, func() (Meta, error) {
 		if res != nil {
 			_, _ = io.CopyN(io.Discard, res.Body, maxErrorBody) // so that the connection serves on
 			_ = res.Body.Close()
@@ -47,32 +47,32 @@ func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (
 }
 
 // fetch is send for an answer that is read as a whole, into room if it fits.
-func (c *Client) fetch(ctx context.Context, s server, r request, room []byte) (res reply, sent bool, err error) {
-	err = c.freshest(&r, func() (Meta, error) {
-		res.Answer, sent, err = c.fetchOnce(ctx, s, r, room)
-		res.answer = parseFields(s, res.Fields)
+func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (res response, sent bool, err error) {
+	err = c.tryMonotonic(&r, func() (Meta, error) {
+		res.Answer, sent, err = c.fetchOnce(ctx, s, r, buf)
+		res.responseInfo = parseFields(s, res.Fields)
 		return res.meta, err
 	})
 	return res, sent, err
 }
 
-// freshest makes one try of r. A plain read that is answered from a state older
+// tryMonotonic makes one try of r. A plain read that is answered from a state older
 // than what this client has seen is made again of the newest one. If that is older too, the
 // cluster was built anew, and what was seen before counts no longer.
-func (c *Client) freshest(r *request, try func() (Meta, error)) error {
+func (c *Client) tryMonotonic(r *request, try func() (Meta, error)) error {
 	revisions := func() (index, applied uint64, err error) {
 		meta, err := try()
 		if err == nil {
 			return meta.Index, meta.Applied, nil
 		}
-		if missing := absent(err); missing != nil {
+		if missing := notFoundMeta(err); missing != nil {
 			return missing.Index, missing.Applied, err
 		}
 		return 0, 0, err
 	}
 	seen := c.seen.revision.Load()
 	index, applied, err := revisions()
-	if r.plain && 0 < applied && applied < seen {
+	if r.defaultMode && 0 < applied && applied < seen {
 		r.query.Set("consistent", "")
 		if index, applied, err = revisions(); 0 < applied && applied < seen {
 			c.seen.revision.CompareAndSwap(seen, applied)

@@ -12,16 +12,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// copyOf is a server whose own copy is at one revision while the leader is at another. The
+// fakeReplica is a server whose own copy is at one revision while the leader is at another. The
 // only key exists from revision 20 on.
-type copyOf struct {
+type fakeReplica struct {
 	own     uint64
 	leader  *atomic.Uint64 // nil: it cannot be asked
 	mu      sync.Mutex
 	queries []string // guarded by mu; of the reads
 }
 
-func (c *copyOf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *fakeReplica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	if r.Method == http.MethodPut {
 		w.Header().Set("X-Consul-Index", strconv.FormatUint(c.leader.Add(1), 10))
@@ -34,7 +34,7 @@ func (c *copyOf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	revision := c.own
 	if r.URL.Query().Has("consistent") {
 		if c.leader == nil {
-			refuse(500, command.ErrNoLeader.Code, "No cluster leader")(w, r)
+			reject(500, command.ErrNoLeader.Code, "No cluster leader")(w, r)
 			return
 		}
 		revision = c.leader.Load()
@@ -49,7 +49,7 @@ func (c *copyOf) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // asked gives the queries since the last call.
-func (c *copyOf) asked() []string {
+func (c *fakeReplica) asked() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	q := c.queries
@@ -61,7 +61,7 @@ func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
 	ctx := t.Context()
 	leader := new(atomic.Uint64)
 	leader.Store(40)
-	behind, cutOff := &copyOf{own: 30, leader: leader}, &copyOf{own: 35}
+	behind, cutOff := &fakeReplica{own: 30, leader: leader}, &fakeReplica{own: 35}
 	at := func(m Meta, err error, want uint64) {
 		t.Helper()
 		if err != nil || m.Applied != want {
@@ -75,7 +75,7 @@ func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
 	c := connect(t, serve(t, cutOff.ServeHTTP), serve(t, behind.ServeHTTP))
 	m, err := get(c)
 	at(m, err, 35)
-	c.at.Store(1) // as after a failover to the other one
+	c.current.Store(1) // as after a failover to the other one
 	m, err = get(c)
 	at(m, err, 40)
 	if _, m, err = c.Put(ctx, "k", nil); err != nil || m.Index != 41 {
@@ -86,11 +86,11 @@ func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
 	if list, m, err := c.List(ctx, ""); len(list) != 1 || err != nil || m.Applied != 41 {
 		t.Errorf("%v, %+v, %v", list, m, err)
 	}
-	c.at.Store(0) // one that cannot ask the leader: another one can
+	c.current.Store(0) // one that cannot ask the leader: another one can
 	m, err = get(c)
 	at(m, err, 41)
 	// Who names a mode gets it, and nothing else.
-	c.at.Store(0)
+	c.current.Store(0)
 	m, err = get(c, Stale())
 	at(m, err, 35)
 	alone := connect(t, serve(t, cutOff.ServeHTTP))
@@ -103,7 +103,7 @@ func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
 func TestAClientFollowsAClusterThatWasBuiltAnew(t *testing.T) {
 	leader := new(atomic.Uint64)
 	leader.Store(30)
-	s := &copyOf{own: 30, leader: leader}
+	s := &fakeReplica{own: 30, leader: leader}
 	c := connect(t, serve(t, s.ServeHTTP))
 	c.seen.note(1 << 40)
 	for i, want := range []int{2, 1, 1} { // requests: only the first read has to make sure
@@ -119,7 +119,7 @@ func TestAClientFollowsAClusterThatWasBuiltAnew(t *testing.T) {
 func TestAKeyThatAnOldCopyLacksIsNotMissing(t *testing.T) {
 	leader := new(atomic.Uint64)
 	leader.Store(40)
-	c := connect(t, serve(t, (&copyOf{own: 10, leader: leader}).ServeHTTP))
+	c := connect(t, serve(t, (&fakeReplica{own: 10, leader: leader}).ServeHTTP))
 	if _, _, err := c.Get(t.Context(), "k"); !errors.Is(err, command.ErrKeyNotFound) {
 		t.Error(err) // the client knows nothing of it yet
 	}

@@ -46,11 +46,11 @@ func (w *wireSession) session() Session {
 func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOption) (id string, meta Meta, err error) {
 	s.ID, s.CreateIndex = "", 0
 	o := write(opts)
-	if o.once == "" {
-		o.once = newOnceKey()
+	if o.idempotencyKey == "" {
+		o.idempotencyKey = newIdempotencyKey()
 	}
 	r := o.request(http.MethodPut, nil)
-	r.path, r.kind = "/v1/session/create", "application/json"
+	r.path, r.contentType = "/v1/session/create", "application/json"
 	created, meta, err := callJSON[struct{ ID string }](ctx, c, r, s)
 	return created.ID, meta, err
 }
@@ -65,7 +65,7 @@ func (c *Client) DestroySession(ctx context.Context, id string) (Meta, error) {
 func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
 	o := write(opts)
 	// A second try changes nothing, so it is sent like a read.
-	return c.ask(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id, query: o.query, wait: o.wait}, new(bool))
+	return c.doMeta(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id, query: o.query, wait: o.wait}, new(bool))
 }
 
 // RenewSession starts a session's TTL anew and returns it;
@@ -108,11 +108,11 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 	return list, meta, nil
 }
 
-// keepSession renews a session until ctx ends. It returns nil then, and
+// renewPeriodically renews a session until ctx ends. It returns nil then, and
 // command.ErrSessionNotFound when the session has ended. A server that cannot say
 // is asked again: the session is as alive as its keeper may believe for its TTL
 // after the last renewal, and after that keepSession returns the last error.
-func (c *Client) keepSession(ctx context.Context, id string, ttl time.Duration) error {
+func (c *Client) renewPeriodically(ctx context.Context, id string, ttl time.Duration) error {
 	renewed := time.Now()
 	for next := ttl / 3; retry.Sleep(ctx, next); {
 		sent := time.Now()
@@ -125,7 +125,7 @@ func (c *Client) keepSession(ctx context.Context, id string, ttl time.Duration) 
 			return nil
 		case err == nil:
 			renewed, next = sent, ttl/3
-		case time.Since(renewed) >= ttl || !mayPass(err):
+		case time.Since(renewed) >= ttl || !isTemporary(err):
 			return err
 		default:
 			next = min(ttl/10, time.Second) - time.Since(sent)

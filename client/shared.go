@@ -22,8 +22,8 @@ type sharedConns struct {
 	pools map[string]*multiplex.Pool // guarded by mu; by the server's address, nil for one behind a proxy
 }
 
-// to is the pool of a server; nil when its requests go by HTTP alone.
-func (c *sharedConns) to(s *server) *multiplex.Pool {
+// pool is the pool of a server; nil when its requests go by HTTP alone.
+func (c *sharedConns) pool(s *server) *multiplex.Pool {
 	if c == nil {
 		return nil
 	}
@@ -89,19 +89,19 @@ func (c *sharedConns) keepOnly(servers []server) {
 	}
 }
 
-// reply is an answer that was read as a whole.
-type reply struct {
+// response is an answer that was read as a whole.
+type response struct {
 	multiplex.Answer
-	answer
+	responseInfo
 }
 
-// replyRoom takes a short answer until it is decoded.
-type replyRoom [1 << 10]byte
+// responseBuffer takes a short answer until it is decoded.
+type responseBuffer [1 << 10]byte
 
-var replyRooms = sync.Pool{New: func() any { return new(replyRoom) }}
+var responseBuffers = sync.Pool{New: func() any { return new(responseBuffer) }}
 
 // fetchOnce makes one try, over a shared connection where that can be.
-func (c *Client) fetchOnce(ctx context.Context, s server, r request, room []byte) (multiplex.Answer, bool, error) {
+func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte) (multiplex.Answer, bool, error) {
 	plain := func() (multiplex.Answer, bool, error) {
 		res, sent, err := c.sendOnce(ctx, s, r, nil)
 		if err != nil {
@@ -110,19 +110,19 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, room []byte
 		a, err := multiplex.ReadAnswer(res)
 		return a, true, err
 	}
-	pool := c.shared.to(&s)
-	if pool == nil || r.long || r.stream != nil || r.accept != "" {
+	pool := c.shared.pool(&s)
+	if pool == nil || r.largeResponse || r.stream != nil || r.accept != "" {
 		return plain()
 	}
-	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: room}
-	if r.kind != "" {
-		ask.Fields = ask.Fields.With("Content-Type", r.kind)
+	ask := multiplex.Request{Method: r.method, Target: target(r.path, r.query), Body: r.body, Room: buf}
+	if r.contentType != "" {
+		ask.Fields = ask.Fields.With("Content-Type", r.contentType)
 	}
-	if r.once != "" {
-		ask.Fields = ask.Fields.With("Idempotency-Key", r.onceField())
+	if r.idempotencyKey != "" {
+		ask.Fields = ask.Fields.With("Idempotency-Key", r.idempotencyHeader())
 	}
 	a, sent, err := pool.Do(ctx, &ask, plain)
-	if err == nil && a.Status >= 300 && a.Status != r.also {
+	if err == nil && a.Status >= 300 && a.Status != r.acceptStatus {
 		err = readError(s, a.Response())
 	}
 	return a, sent, err

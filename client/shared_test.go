@@ -15,20 +15,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// sharing is a server that lets requests share connections, and counts how they come.
-type sharing struct {
-	answer         http.HandlerFunc
-	lines, by, own atomic.Int64 // connections, requests over them, and others
-	stopping       chan struct{}
+// multiplexServer is a server that lets requests share connections, and counts how they come.
+type multiplexServer struct {
+	handler              http.HandlerFunc
+	conns, shared, plain atomic.Int64 // connections, requests over them, and others
+	stopping             chan struct{}
 }
 
-func (s *sharing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *multiplexServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != multiplex.Path {
-		s.own.Add(1)
-		s.answer(w, r)
+		s.plain.Add(1)
+		s.handler(w, r)
 		return
 	}
-	s.lines.Add(1)
+	s.conns.Add(1)
 	conn, in, err := w.(http.Hijacker).Hijack()
 	if err != nil {
 		panic(err)
@@ -37,21 +37,21 @@ func (s *sharing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	(&multiplex.Server{
 		Base: r.WithContext(r.Context()), WriteTimeout: time.Second, IdleTimeout: time.Minute, Stopping: s.stopping,
 		Answer: func(w *multiplex.Response, r *http.Request) bool {
-			s.by.Add(1)
-			s.answer(w, r)
+			s.shared.Add(1)
+			s.handler(w, r)
 			return true
 		},
 	}).Serve(conn, bufio.NewReader(in))
 }
 
 // crowd has so many clients write a key, and waits until enough of them have shared a connection.
-func (s *sharing) crowd(t *testing.T, c *Client, enough int64) {
+func (s *multiplexServer) crowd(t *testing.T, c *Client, enough int64) {
 	t.Helper()
 	var all sync.WaitGroup
 	deadline := time.Now().Add(20 * time.Second)
 	for i := range 8 {
 		all.Go(func() {
-			for s.by.Load() < enough && time.Now().Before(deadline) {
+			for s.shared.Load() < enough && time.Now().Before(deadline) {
 				if ok, _, err := c.Put(t.Context(), fmt.Sprint("key ", i), []byte("v")); err != nil || !ok {
 					t.Errorf("%v, %v", ok, err)
 					return
@@ -60,13 +60,13 @@ func (s *sharing) crowd(t *testing.T, c *Client, enough int64) {
 		})
 	}
 	all.Wait()
-	if s.by.Load() < enough {
-		t.Errorf("%d requests have shared a connection, %d have not", s.by.Load(), s.own.Load())
+	if s.shared.Load() < enough {
+		t.Errorf("%d requests have shared a connection, %d have not", s.shared.Load(), s.plain.Load())
 	}
 }
 
 func TestRequestsThatAreNotAloneShareConnections(t *testing.T) {
-	s := &sharing{stopping: make(chan struct{}), answer: func(w http.ResponseWriter, r *http.Request) {
+	s := &multiplexServer{stopping: make(chan struct{}), handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("X-Consul-Index", "7")
 		_, _ = io.WriteString(w, "true")
@@ -77,16 +77,16 @@ func TestRequestsThatAreNotAloneShareConnections(t *testing.T) {
 			t.Fatalf("%v %+v, %v", ok, meta, err)
 		}
 	}
-	if n := s.lines.Load(); n > 0 {
+	if n := s.conns.Load(); n > 0 {
 		t.Errorf("a request that is alone has made %d connections to share", n)
 	}
 	s.crowd(t, c, 2000)
-	if n := s.lines.Load(); n > multiplex.MostConns {
+	if n := s.conns.Load(); n > multiplex.MostConns {
 		t.Errorf("there are %d shared connections", n)
 	}
 	// A server that stops is left without a request that fails.
 	close(s.stopping)
-	before := s.own.Load()
+	before := s.plain.Load()
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
@@ -98,7 +98,7 @@ func TestRequestsThatAreNotAloneShareConnections(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if s.own.Load() == before {
+	if s.plain.Load() == before {
 		t.Error("nothing went in the ordinary way")
 	}
 	c.Close()

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// snapshotPatience is how long an archive may stand still. A server looks through
+// snapshotIdleTimeout is how long an archive may stand still. A server looks through
 // all it has before it sends the first byte.
-const snapshotPatience = 5 * time.Minute
+const snapshotIdleTimeout = 5 * time.Minute
 
 // Snapshot returns an archive of all keys, sessions and settings as they are at one
 // revision, Meta.Index, which the leader confirms to be the newest; with Stale, as
@@ -26,47 +26,47 @@ func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadClose
 	r := read(opts).request("/v1/snapshot")
 	r.accept = "application/x-gzip, application/json"
 	var (
-		archive *snapshot
-		meta    Meta
+		file *snapshotReader
+		meta Meta
 	)
-	err := c.each(ctx, r, func(s server) (bool, error) {
+	err := c.failover(ctx, r, func(s server) (bool, error) {
 		if err := c.ping(ctx, s); err != nil {
 			return false, err
 		}
-		ctx, dog := watch(ctx, snapshotPatience)
+		ctx, dog := newWatchdog(ctx, snapshotIdleTimeout)
 		res, sent, err := c.send(ctx, s, r, dog)
 		if err != nil {
 			err = dog.cause(err)
 			dog.stop()
 			return sent, err
 		}
-		archive, meta = &snapshot{watchedReader{res.Body, dog}, res.Body, c, s}, parseMeta(s, res.Header)
+		file, meta = &snapshotReader{watchedReader{res.Body, dog}, res.Body, c, s}, parseMeta(s, res.Header)
 		return true, nil
 	})
 	if err != nil {
 		return nil, Meta{}, err
 	}
-	return archive, meta, nil
+	return file, meta, nil
 }
 
-// snapshot is an archive on its way.
-type snapshot struct {
+// snapshotReader is an archive on its way.
+type snapshotReader struct {
 	watchedReader
 	body   io.Closer
 	client *Client
 	from   server
 }
 
-func (s *snapshot) Read(b []byte) (int, error) {
+func (s *snapshotReader) Read(b []byte) (int, error) {
 	n, err := s.watchedReader.Read(b)
 	if err != nil && err != io.EOF {
-		err = cutOff(s.from, "snapshot", s.dog.cause(err))
-		s.client.leave(s.from)
+		err = cutOffError(s.from, "snapshot", s.dog.cause(err))
+		s.client.skipServer(s.from)
 	}
 	return n, err
 }
 
-func (s *snapshot) Close() error {
+func (s *snapshotReader) Close() error {
 	s.dog.stop()
 	return s.body.Close()
 }
@@ -79,32 +79,32 @@ func (s *snapshot) Close() error {
 // command.ErrArchive says that the archive is refused and nothing has changed;
 // command.ErrOutcomeUnknown that it may have been restored. Another server is tried
 // only if the one before certainly did nothing; the archive is then read anew.
-func (c *Client) Restore(ctx context.Context, archive io.ReadSeeker) (Meta, error) {
-	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: archive, kind: "application/x-gzip", write: true}
+func (c *Client) Restore(ctx context.Context, file io.ReadSeeker) (Meta, error) {
+	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: file, contentType: "application/x-gzip", write: true}
 	var meta Meta
-	err := c.long(ctx, r, func(s server, res *http.Response) error {
+	err := c.doLong(ctx, r, func(s server, res *http.Response) error {
 		if meta = parseMeta(s, res.Header); meta.Index == 0 {
-			return stranger(s, res, "no index")
+			return foreignError(s, res, "no index")
 		}
 		return nil
 	})
 	return meta, err
 }
 
-// long makes a request that takes as long as the cluster needs, while the server gives a sign of life. No other server is
+// doLong makes a request that takes as long as the cluster needs, while the server gives a sign of life. No other server is
 // tried once use has the answer of a node.
-func (c *Client) long(ctx context.Context, r request, use func(server, *http.Response) error) error {
+func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.Response) error) error {
 	var used error
-	err := c.each(ctx, r, func(s server) (bool, error) {
+	err := c.failover(ctx, r, func(s server) (bool, error) {
 		if err := c.ping(ctx, s); err != nil {
 			return false, err
 		}
-		ctx, dog := watch(ctx, 2*c.timeout)
+		ctx, dog := newWatchdog(ctx, 2*c.timeout)
 		defer dog.stop()
 		go func() {
 			for retry.Sleep(ctx, c.timeout/4) {
 				if c.ping(ctx, s) == nil {
-					dog.moved()
+					dog.reset()
 				}
 			}
 		}()
@@ -114,11 +114,11 @@ func (c *Client) long(ctx context.Context, r request, use func(server, *http.Res
 		}
 		defer res.Body.Close()
 		used = use(s, res)
-		if named := new(Error); errors.As(used, &named) && named.stranger {
+		if apiErr := new(Error); errors.As(used, &apiErr) && apiErr.foreign {
 			return true, used
 		}
 		if used != nil && failureOf(used) != final {
-			c.leave(s)
+			c.skipServer(s)
 		}
 		return true, nil
 	})
@@ -131,7 +131,7 @@ func (c *Client) ping(ctx context.Context, s server) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	res, _, err := c.send(ctx, s, getRequest("/healthz"), nil)
-	if named, ok := errors.AsType[*Error](err); ok && !named.stranger && !named.ofProxy() {
+	if apiErr, ok := errors.AsType[*Error](err); ok && !apiErr.foreign && !apiErr.fromProxy() {
 		return nil // any answer of a node will do
 	}
 	if err != nil {

@@ -51,29 +51,29 @@ func TestASnapshotIsWholeOrAnError(t *testing.T) {
 		t.Error("a snapshot that was cut off ended like a whole one")
 	}
 	_ = r.Close()
-	if _, _, err := connect(t, serve(t, refuse(500, command.ErrNoLeader.Code, "none"))).Snapshot(t.Context()); !errors.Is(err, command.ErrNoLeader) {
+	if _, _, err := connect(t, serve(t, reject(500, command.ErrNoLeader.Code, "none"))).Snapshot(t.Context()); !errors.Is(err, command.ErrNoLeader) {
 		t.Error(err)
 	}
 }
 
 func TestARestoreIsSentWholeToTheFirstServerThatTakesIt(t *testing.T) {
-	archive := strings.Repeat("archive ", 100_000)
+	file := strings.Repeat("archive ", 100_000)
 	got := ""
 	good := serve(t, alive(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		got = string(b)
 		w.Header().Set("X-Consul-Index", "12")
 	}))
-	meta, err := connect(t, closed(t), serve(t, refuse(500, command.ErrNoLeader.Code, "none")), good).Restore(t.Context(), strings.NewReader(archive))
-	if err != nil || meta.Index != 12 || got != archive {
-		t.Errorf("%d of %d bytes arrived: %+v, %v", len(got), len(archive), meta, err)
+	meta, err := connect(t, closed(t), serve(t, reject(500, command.ErrNoLeader.Code, "none")), good).Restore(t.Context(), strings.NewReader(file))
+	if err != nil || meta.Index != 12 || got != file {
+		t.Errorf("%d of %d bytes arrived: %+v, %v", len(got), len(file), meta, err)
 	}
 	got = ""
-	bad := serve(t, refuse(500, command.ErrArchive.Code, "no"))
-	if _, err := connect(t, bad, good).Restore(t.Context(), strings.NewReader(archive)); !errors.Is(err, command.ErrArchive) || got != "" {
+	bad := serve(t, reject(500, command.ErrArchive.Code, "no"))
+	if _, err := connect(t, bad, good).Restore(t.Context(), strings.NewReader(file)); !errors.Is(err, command.ErrArchive) || got != "" {
 		t.Errorf("after a refusal: %v, %d bytes went to another server", err, len(got))
 	}
-	if _, err := connect(t, serve(t, alive(hangUp)), good).Restore(t.Context(), strings.NewReader(archive)); !errors.Is(err, command.ErrOutcomeUnknown) || got != "" {
+	if _, err := connect(t, serve(t, alive(hangUp)), good).Restore(t.Context(), strings.NewReader(file)); !errors.Is(err, command.ErrOutcomeUnknown) || got != "" {
 		t.Errorf("without an answer: %v, %d bytes went to another server", err, len(got))
 	}
 }

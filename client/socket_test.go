@@ -43,7 +43,7 @@ func TestALockGivesUpAtAServerWithoutPUT(t *testing.T) {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if _, err := c.Lock(ctx, "a", LockOptions{}); !inVain(err) {
+	if _, err := c.Lock(ctx, "a", LockOptions{}); !isMisconfigured(err) {
 		t.Error(err)
 	}
 }

@@ -16,10 +16,10 @@ import (
 // answers to it, and takes all else for the answer of a stranger: nothing was done, and the next
 // server is asked.
 
-// stranger is the error of an answer that no node gives: what says it in some words.
-func stranger(s server, res *http.Response, what string) error {
+// foreignError is the error of an answer that no node gives: what says it in some words.
+func foreignError(s server, res *http.Response, what string) error {
 	e := &Error{
-		Address: s.address, Status: res.StatusCode, stranger: true,
+		Address: s.address, Status: res.StatusCode, foreign: true,
 		Message: "another web server: " + res.Status,
 		Hint:    "name the address of a node's API",
 	}
@@ -35,26 +35,26 @@ func stranger(s server, res *http.Response, what string) error {
 	return e
 }
 
-// inVain reports whether err says that no server was reached, and the next try will not find one:
+// isMisconfigured reports whether err says that no server was reached, and the next try will not find one:
 // each is a stranger, speaks no TLS, or has a certificate that is not trusted.
-func inVain(err error) bool {
-	var nowhere *UnreachableError
-	return errors.As(err, &nowhere) && !slices.ContainsFunc(nowhere.Tries, func(t Try) bool {
-		var named *Error
+func isMisconfigured(err error) bool {
+	var unreachable *UnreachableError
+	return errors.As(err, &unreachable) && !slices.ContainsFunc(unreachable.Tries, func(t Try) bool {
+		var apiErr *Error
 		var certificate *tls.CertificateVerificationError
-		return !(errors.As(t.Err, &named) && named.stranger) && !errors.As(t.Err, &certificate) && !errors.Is(t.Err, http.ErrSchemeMismatch)
+		return !(errors.As(t.Err, &apiErr) && apiErr.foreign) && !errors.As(t.Err, &certificate) && !errors.Is(t.Err, http.ErrSchemeMismatch)
 	})
 }
 
-// notOurJSON reports whether a decoder has found something else than it was to, and not just an end.
-func notOurJSON(err error) bool {
+// isUnexpectedJSON reports whether a decoder has found something else than it was to, and not just an end.
+func isUnexpectedJSON(err error) bool {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	return errors.As(err, &syntax) || errors.As(err, &kind)
 }
 
-// word is an answer that is always the same text.
-type word string
+// exactText is an answer that is always the same text.
+type exactText string
 
 // decode reads the body of an answer into v: JSON, a word, or for nil nothing. The error says why
 // no node can have sent it.
@@ -73,7 +73,7 @@ func decode(meta Meta, body []byte, v any) error {
 	case *plainText:
 		*v = plainText(body)
 		return nil
-	case word:
+	case exactText:
 		if string(bytes.TrimSpace(body)) != string(v) {
 			return fmt.Errorf("%.40q instead of %q", body, v)
 		}
@@ -87,7 +87,7 @@ func decode(meta Meta, body []byte, v any) error {
 	}
 	err := json.Unmarshal(body, v)
 	into := reflect.ValueOf(v).Elem()
-	if err == nil && into.Kind() == reflect.Struct && into.IsZero() && !meta.ofNode() {
+	if err == nil && into.Kind() == reflect.Struct && into.IsZero() && !meta.fromNode() {
 		err = errors.New("no field is known")
 	}
 	if err != nil {

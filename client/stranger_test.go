@@ -14,7 +14,7 @@ import (
 
 // calls are all kinds of requests of a client, but Discover, which goes on for ever.
 func calls(c *Client) map[string]func(context.Context) error {
-	archive := strings.NewReader("archive")
+	file := strings.NewReader("archive")
 	pairs := func(yield func(Pair, error) bool) { yield(Pair{Key: "k"}, nil) }
 	return map[string]func(context.Context) error{
 		"Get":        func(ctx context.Context) error { _, _, err := c.Get(ctx, "k"); return err },
@@ -42,7 +42,7 @@ func calls(c *Client) map[string]func(context.Context) error {
 		"Lock":           func(ctx context.Context) error { _, err := c.Lock(ctx, "k", LockOptions{}); return err },
 		"Campaign":       func(ctx context.Context) error { return c.Campaign(ctx, "k", "n", LockOptions{}, nil) },
 		"Snapshot":       func(ctx context.Context) error { _, _, err := c.Snapshot(ctx); return err },
-		"Restore":        func(ctx context.Context) error { _, err := c.Restore(ctx, archive); return err },
+		"Restore":        func(ctx context.Context) error { _, err := c.Restore(ctx, file); return err },
 		"Self":           func(ctx context.Context) error { _, _, err := c.Self(ctx); return err },
 		"Sites":          func(ctx context.Context) error { _, _, err := c.Sites(ctx); return err },
 		"Leader":         func(ctx context.Context) error { _, _, err := c.Leader(ctx); return err },
@@ -72,17 +72,17 @@ func TestAStrangerIsToldFromANode(t *testing.T) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			_, _ = io.WriteString(w, "<!doctype html><html><body>Welcome to the intranet</body></html>\n")
 		},
-		"a word": answerWith("OK\n"),
+		"a word": respondWith("OK\n"),
 		"other JSON": func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			answerWith(`{"ok":1}`)(w, r)
+			respondWith(`{"ok":1}`)(w, r)
 		},
 		"not found":    http.NotFound,
 		"a login":      func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/login", http.StatusFound) },
-		"a JSON error": refuse(404, "Not Found", "No message available"),
+		"a JSON error": reject(404, "Not Found", "No message available"),
 	}
-	for what, answer := range answers {
-		c := connect(t, serve(t, answer))
+	for what, handler := range answers {
+		c := connect(t, serve(t, handler))
 		for name, call := range calls(c) {
 			if name == "Snapshot" && (what == "a word" || what == "other JSON") {
 				continue // whoever reads an archive verifies it
@@ -90,9 +90,9 @@ func TestAStrangerIsToldFromANode(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			err := call(ctx)
 			cancel()
-			var nowhere *UnreachableError
-			var named *Error
-			if !errors.As(err, &nowhere) || !errors.As(err, &named) || named.Status == 0 || !strings.Contains(err.Error(), "no node of Holdfast") {
+			var unreachable *UnreachableError
+			var apiErr *Error
+			if !errors.As(err, &unreachable) || !errors.As(err, &apiErr) || apiErr.Status == 0 || !strings.Contains(err.Error(), "no node of Holdfast") {
 				t.Errorf("%s for an answer to %s: %v", what, name, err)
 			}
 		}
@@ -102,7 +102,7 @@ func TestAStrangerIsToldFromANode(t *testing.T) {
 // A stranger among the servers keeps nobody from the nodes: it has done nothing.
 func TestTheNextServerIsAskedAfterAStranger(t *testing.T) {
 	page := func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html></html>") }
-	c := connect(t, serve(t, page), serve(t, http.NotFound), serve(t, answerWith("true")))
+	c := connect(t, serve(t, page), serve(t, http.NotFound), serve(t, respondWith("true")))
 	if ok, _, err := c.Put(t.Context(), "k", []byte("v")); !ok || err != nil {
 		t.Errorf("%v, %v", ok, err)
 	}
@@ -114,7 +114,7 @@ func TestANodeThatIsNotUnderstoodIsNoStranger(t *testing.T) {
 		w.Header().Set("X-Consul-Index", "7")
 		_, _ = io.WriteString(w, "tr")
 	}
-	c := connect(t, serve(t, torn), serve(t, answerWith("false")))
+	c := connect(t, serve(t, torn), serve(t, respondWith("false")))
 	if ok, _, err := c.Put(t.Context(), "k", nil, CAS(0)); ok || !errors.Is(err, command.ErrOutcomeUnknown) {
 		t.Errorf("%v, %v", ok, err)
 	}

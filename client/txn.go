@@ -62,19 +62,19 @@ func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (Txn
 		return TxnResult{}, Meta{}, err
 	}
 	r := write(opts).request(http.MethodPut, body)
-	r.path, r.kind, r.write, r.also = "/v1/txn", "application/json", writes, http.StatusConflict
-	r.reads, r.plain = !writes, !writes
-	r.long = slices.ContainsFunc(ops, func(op TxnOp) bool { return op.Verb == command.VerbGetTree })
-	var answer struct {
+	r.path, r.contentType, r.write, r.acceptStatus = "/v1/txn", "application/json", writes, http.StatusConflict
+	r.reads, r.defaultMode = !writes, !writes
+	r.largeResponse = slices.ContainsFunc(ops, func(op TxnOp) bool { return op.Verb == command.VerbGetTree })
+	var result struct {
 		Results []struct{ KV entry }
 		Errors  []TxnError
 	}
-	meta, err := c.ask(ctx, r, &answer)
+	meta, err := c.doMeta(ctx, r, &result)
 	if err != nil {
 		return TxnResult{}, meta, err
 	}
-	res := TxnResult{OK: len(answer.Errors) == 0, Errors: answer.Errors}
-	for _, e := range answer.Results {
+	res := TxnResult{OK: len(result.Errors) == 0, Errors: result.Errors}
+	for _, e := range result.Results {
 		res.Records = append(res.Records, e.KV.record())
 	}
 	return res, meta, nil

@@ -61,13 +61,13 @@ type UndoOptions struct {
 // done: call it again with the plan's Index for the rest.
 func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
 	if strings.HasPrefix(prefix, "/") {
-		return plan, sum, leadingSlash("prefix", prefix)
+		return plan, sum, leadingSlashError("prefix", prefix)
 	}
 	r, err := o.request(prefix)
 	if err != nil {
 		return plan, sum, err
 	}
-	err = c.long(ctx, r, func(s server, res *http.Response) error {
+	err = c.doLong(ctx, r, func(s server, res *http.Response) error {
 		for lines := json.NewDecoder(res.Body); ; {
 			var line struct {
 				command.UndoStep
@@ -77,9 +77,9 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 			}
 			switch err := lines.Decode(&line); {
 			case err != nil && o.DryRun:
-				return cutOff(s, "difference", err)
+				return cutOffError(s, "difference", err)
 			case err != nil:
-				return lostAnswer(s, err)
+				return outcomeUnknownError(s, err)
 			case line.Summary != nil:
 				sum = *line.Summary
 				c.seen.note(sum.Index)
@@ -146,9 +146,9 @@ func (o UndoOptions) request(prefix string) (r request, err error) {
 	r = request{method: http.MethodGet, path: "/v1/undo/" + prefix, query: waits.query}
 	switch {
 	case o.Archive != nil:
-		r.method, r.path, r.stream, r.kind = http.MethodPost, "/v1/restore/"+prefix, o.Archive, "application/x-gzip"
+		r.method, r.path, r.stream, r.contentType = http.MethodPost, "/v1/restore/"+prefix, o.Archive, "application/x-gzip"
 	case o.Changes != nil:
-		r.method, r.path, r.stream, r.kind = http.MethodPost, "/v1/restore/"+prefix, o.Changes, "application/x-ndjson"
+		r.method, r.path, r.stream, r.contentType = http.MethodPost, "/v1/restore/"+prefix, o.Changes, "application/x-ndjson"
 	}
 	if !o.DryRun {
 		r.method, r.write = http.MethodPut, true

@@ -39,12 +39,12 @@ type Start struct {
 
 // How long a watch waits between two rounds over servers that gave it nothing.
 const (
-	leastRetry = 100 * time.Millisecond
-	mostRetry  = 2 * time.Second
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
 )
 
-// sign is how often a server gives a sign of life on a stream.
-const sign = 15 * time.Second
+// heartbeatInterval is how often a server gives a sign of life on a stream.
+const heartbeatInterval = 15 * time.Second
 
 // Watch calls fn for each change of a key under the prefix, in order, none left
 // out and none twice, until ctx ends, whose cause it returns, or fn fails, whose
@@ -56,7 +56,7 @@ const sign = 15 * time.Second
 // one that was followed (Rebuilt); begin anew with Init then.
 func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(Event) error, opts ...ReadOption) error {
 	if strings.HasPrefix(prefix, "/") {
-		return leadingSlash("prefix", prefix)
+		return leadingSlashError("prefix", prefix)
 	}
 	o := read(opts)
 	o.query.SetNonZero("from", start.From)
@@ -64,18 +64,18 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 		o.query.Set("init", "")
 	}
 	w := watcher{c: c, fn: fn, request: o.request("/v1/changes/" + prefix)}
-	w.request.accept, w.request.after = "text/event-stream, application/json", start.After
-	backoff := retry.Backoff{Min: leastRetry, Max: mostRetry}
+	w.request.accept, w.request.lastEventID = "text/event-stream, application/json", start.After
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for {
 		before := w.events
-		err := c.each(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
-		named, refused := err.(*Error) // not one inside an UnreachableError
+		err := c.failover(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
+		apiErr, refused := err.(*Error) // not one inside an UnreachableError
 		switch {
 		case w.ended != nil:
 			return w.ended
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !w.connected, inVain(err), refused && !named.temporary():
+		case !w.connected, isMisconfigured(err), refused && !apiErr.temporary():
 			return err
 		case w.events > before:
 			backoff.Reset()
@@ -99,29 +99,29 @@ type watcher struct {
 
 // follow reads one stream. The error says why it ended; nil that the watch did.
 func (w *watcher) follow(ctx context.Context, s server) error {
-	ctx, dog := watch(ctx, w.c.timeout+w.request.wait)
+	ctx, dog := newWatchdog(ctx, w.c.timeout+w.request.wait)
 	defer dog.stop()
 	res, _, err := w.c.send(ctx, s, w.request, dog)
 	if err != nil {
 		return dog.cause(err)
 	}
 	defer func() { _ = res.Body.Close() }()
-	w.request.plain = false                                   // it goes on behind an event, wherever that is
+	w.request.defaultMode = false                             // it goes on behind an event, wherever that is
 	if id := res.Header.Get("X-Holdfast-Cluster"); id != "" { // an older node does not say it
 		if w.cluster != "" && w.cluster != id {
-			w.ended = w.lost(s, 0, "this is another cluster")
+			w.ended = w.rebuiltError(s, 0, "this is another cluster")
 			return nil
 		}
 		w.cluster = id
 	}
-	dog.limit = sign + w.c.timeout
-	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, 64<<10), id: w.request.after}
+	dog.limit = heartbeatInterval + w.c.timeout
+	r := eventReader{r: bufio.NewReaderSize(watchedReader{res.Body, dog}, 64<<10), id: w.request.lastEventID}
 	for heard := time.Now(); ; heard = time.Now() {
 		err := r.next()
 		w.connected = w.connected || r.begun
 		if err != nil {
 			if err == errNoEvents {
-				return stranger(s, res, "no stream of events")
+				return foreignError(s, res, "no stream of events")
 			}
 			return dog.cause(unexpectedEOF(err))
 		}
@@ -131,14 +131,14 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			if w.ended, err = w.deliver(s, &r); w.ended != nil || err != nil {
 				return err
 			}
-			dog.moved()
+			dog.reset()
 		}
-		w.request.after = r.id
-		if len(r.data) == 0 && time.Since(heard) > sign/2 {
+		w.request.lastEventID = r.id
+		if len(r.data) == 0 && time.Since(heard) > heartbeatInterval/2 {
 			if err := w.checkReady(ctx, s); err != nil {
 				return err
 			}
-			dog.moved()
+			dog.reset()
 		}
 	}
 }
@@ -166,11 +166,11 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 			return nil, notAnEvent(s, err)
 		}
 		if at.Index > 0 {
-			return w.lost(s, at.Oldest, fmt.Sprintf("the cluster is at revision %d", at.Index)), nil
+			return w.rebuiltError(s, at.Oldest, fmt.Sprintf("the cluster is at revision %d", at.Index)), nil
 		}
 		return &Error{
 			Address: s.address, Code: command.ErrCompacted.Code, Oldest: at.Oldest, sentinel: command.ErrCompacted,
-			Message: fmt.Sprintf("%s: what follows %s, the oldest kept is %d", command.ErrCompacted.Message, w.place(), at.Oldest),
+			Message: fmt.Sprintf("%s: what follows %s, the oldest kept is %d", command.ErrCompacted.Message, w.position(), at.Oldest),
 			Hint:    "begin again with what there is now",
 		}, nil
 	}
@@ -183,21 +183,21 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 	return w.fn(Event{Change: wire.change(), ID: r.id}), nil
 }
 
-// lost is the error of a watch whose place is of another past than the server's.
-func (w *watcher) lost(s server, oldest uint64, now string) error {
+// rebuiltError is the error of a watch whose place is of another past than the server's.
+func (w *watcher) rebuiltError(s server, oldest uint64, now string) error {
 	return &Error{
 		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, Rebuilt: true, sentinel: command.ErrCompacted,
-		Message: fmt.Sprintf("%s is of another past: %s", w.place(), now),
+		Message: fmt.Sprintf("%s is of another past: %s", w.position(), now),
 		Hint:    "the cluster was built anew, put back to a backup, or has another home; begin again with what there is now",
 	}
 }
 
-// place says for people where the watch is.
-func (w *watcher) place() string {
-	if w.request.after == "" {
+// position says for people where the watch is.
+func (w *watcher) position() string {
+	if w.request.lastEventID == "" {
 		return "the beginning asked for"
 	}
-	at, _, _ := strings.Cut(w.request.after, "@")
+	at, _, _ := strings.Cut(w.request.lastEventID, "@")
 	return "revision " + at
 }
 
@@ -226,7 +226,7 @@ func (e *eventReader) next() error {
 	for {
 		line, err := e.readLine()
 		if !e.begun && len(e.line) > 0 {
-			if e.begun = isOfEvent(e.line); !e.begun {
+			if e.begun = canStartStream(e.line); !e.begun {
 				return errNoEvents
 			}
 		}
@@ -253,8 +253,8 @@ func (e *eventReader) next() error {
 	}
 }
 
-// isOfEvent reports whether a stream of events may begin with a line, or what has come of it.
-func isOfEvent(line []byte) bool {
+// canStartStream reports whether a stream of events may begin with a line, or what has come of it.
+func canStartStream(line []byte) bool {
 	line = bytes.TrimSpace(line)
 	return len(line) == 0 || slices.ContainsFunc([]string{":", "id:", "event:", "data:", "retry:"}, func(field string) bool {
 		n := min(len(field), len(line))

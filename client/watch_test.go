@@ -36,8 +36,8 @@ func (s *streaming) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.streams = s.streams[1:]
 }
 
-// told is a put as a stream tells it.
-func told(id string, index int) string {
+// putEvent is a put as a stream tells it.
+func putEvent(id string, index int) string {
 	return fmt.Sprintf("id: %s\nevent: put\ndata: %s\n\n", id, put(index))
 }
 
@@ -56,11 +56,11 @@ func until(last string, ids *[]string) func(Event) error {
 
 func TestAWatchGoesOnBehindTheLastEventAtTheNextServer(t *testing.T) {
 	a := &streaming{t: t, streams: []string{
-		":\nid: 7\n\n" + told("8.0", 8) + told("9.1", 9) + "id: 10.0\nevent: pu", // cut off inside an event
-		told("14.0", 14) + told("15.0", 15),
+		":\nid: 7\n\n" + putEvent("8.0", 8) + putEvent("9.1", 9) + "id: 10.0\nevent: pu", // cut off inside an event
+		putEvent("14.0", 14) + putEvent("15.0", 15),
 	}}
 	b := &streaming{t: t, streams: []string{
-		told("10.0", 10) + ":\nid: 12\n\n", // the last place is that of a sign of life
+		putEvent("10.0", 10) + ":\nid: 12\n\n", // the last place is that of a sign of life
 	}}
 	c := connect(t, closed(t), serve(t, a.ServeHTTP), serve(t, b.ServeHTTP))
 	var got []string
@@ -76,9 +76,9 @@ func TestAWatchGoesOnBehindTheLastEventAtTheNextServer(t *testing.T) {
 
 func TestAWatchListsWhatThereIsFirst(t *testing.T) {
 	a := &streaming{t: t, streams: []string{
-		":\n\n" + told("7@k", 3), // cut off in the list
-		":\n\n",                  // and again
-		strings.ReplaceAll(told("7@l", 5), "\n", "\r\n") + "event: sync\nid: 7\ndata: {\"Index\":\ndata: 7}\n\n" + told("8.0", 8),
+		":\n\n" + putEvent("7@k", 3), // cut off in the list
+		":\n\n",                      // and again
+		strings.ReplaceAll(putEvent("7@l", 5), "\n", "\r\n") + "event: sync\nid: 7\ndata: {\"Index\":\ndata: 7}\n\n" + putEvent("8.0", 8),
 	}}
 	c := connect(t, serve(t, a.ServeHTTP))
 	var got []string
@@ -99,21 +99,21 @@ func TestAWatchListsWhatThereIsFirst(t *testing.T) {
 }
 
 func TestAWatchEndsWhenHistoryDoes(t *testing.T) {
-	a := &streaming{t: t, streams: []string{told("8.0", 8) + "id:\nevent: compacted\ndata: {\"Oldest\":17}\n\n"}}
+	a := &streaming{t: t, streams: []string{putEvent("8.0", 8) + "id:\nevent: compacted\ndata: {\"Oldest\":17}\n\n"}}
 	c := connect(t, serve(t, a.ServeHTTP))
 	var got []string
 	err := c.Watch(t.Context(), "", Start{From: 1}, until("", &got))
-	var named *Error
-	if !errors.Is(err, command.ErrCompacted) || !errors.As(err, &named) || named.Oldest != 17 || len(got) != 1 || !strings.Contains(err.Error(), "revision 8.0") {
+	var apiErr *Error
+	if !errors.Is(err, command.ErrCompacted) || !errors.As(err, &apiErr) || apiErr.Oldest != 17 || len(got) != 1 || !strings.Contains(err.Error(), "revision 8.0") {
 		t.Errorf("%v %v", got, err)
 	}
 }
 
 // After a cluster was built anew the place of a watch means nothing, or another one.
 func TestAWatchEndsWhenThePastIsAnother(t *testing.T) {
-	back := &streaming{t: t, streams: []string{told("8.0", 8), "id:\nevent: compacted\ndata: {\"Oldest\":2,\"Index\":5}\n\n"}}
+	back := &streaming{t: t, streams: []string{putEvent("8.0", 8), "id:\nevent: compacted\ndata: {\"Oldest\":2,\"Index\":5}\n\n"}}
 	clusters := []string{"first", "", "first", "second"}
-	other := &streaming{t: t, streams: []string{told("8.0", 8), ":\n\n", ":\n\n", told("9.0", 9)}}
+	other := &streaming{t: t, streams: []string{putEvent("8.0", 8), ":\n\n", ":\n\n", putEvent("9.0", 9)}}
 	for name, serving := range map[string]http.HandlerFunc{
 		"the index has gone back": back.ServeHTTP,
 		"it is another cluster": func(w http.ResponseWriter, r *http.Request) {
@@ -126,8 +126,8 @@ func TestAWatchEndsWhenThePastIsAnother(t *testing.T) {
 	} {
 		var got []string
 		err := connect(t, serve(t, serving)).Watch(t.Context(), "", Start{}, until("", &got))
-		var named *Error
-		if !errors.Is(err, command.ErrCompacted) || !errors.As(err, &named) || !named.Rebuilt || len(got) != 1 || !strings.Contains(err.Error(), "revision 8.0") {
+		var apiErr *Error
+		if !errors.Is(err, command.ErrCompacted) || !errors.As(err, &apiErr) || !apiErr.Rebuilt || len(got) != 1 || !strings.Contains(err.Error(), "revision 8.0") {
 			t.Errorf("%s: %v %v", name, got, err)
 		}
 	}
@@ -135,7 +135,7 @@ func TestAWatchEndsWhenThePastIsAnother(t *testing.T) {
 
 func TestAWatchThatCannotBeginSaysWhy(t *testing.T) {
 	fn := func(Event) error { return nil }
-	refused := connect(t, serve(t, refuse(400, "bad_request", "Invalid from")))
+	refused := connect(t, serve(t, reject(400, "bad_request", "Invalid from")))
 	if err := refused.Watch(t.Context(), "", Start{}, fn); err == nil || err.Error() != "Invalid from" {
 		t.Error(err)
 	}
@@ -173,7 +173,7 @@ func TestAWatchOutlivesServers(t *testing.T) {
 			body, feed := io.Pipe()
 			context.AfterFunc(r.Context(), func() { feed.CloseWithError(r.Context().Err()) })
 			go func() {
-				_, _ = io.WriteString(feed, told(fmt.Sprintf("%d.0", len(tries)), 1))
+				_, _ = io.WriteString(feed, putEvent(fmt.Sprintf("%d.0", len(tries)), 1))
 			}()
 			return &http.Response{StatusCode: 200, Header: http.Header{}, Body: body}, nil
 		})}})

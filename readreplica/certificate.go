@@ -7,15 +7,15 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// certificate is the freshest proven moment of the local state.
-type certificate struct {
+// freshnessProof is the freshest proven moment of the local state.
+type freshnessProof struct {
 	mu   sync.Mutex
 	asOf node.Instant // guarded by mu; zero until the first proof of this process
 }
 
 // prove records that the local state holds all that was acknowledged before t.
 // It returns false when that was known.
-func (c *certificate) prove(t node.Instant) bool {
+func (c *freshnessProof) prove(t node.Instant) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.asOf.IsZero() && t.Steady <= c.asOf.Steady {
@@ -26,7 +26,7 @@ func (c *certificate) prove(t node.Instant) bool {
 }
 
 // get returns the freshest moment; ok is false when there is none.
-func (c *certificate) get() (t node.Instant, ok bool) {
+func (c *freshnessProof) get() (t node.Instant, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.asOf, !c.asOf.IsZero()

@@ -84,22 +84,22 @@ type Replica struct {
 
 	deadlines deadline.Source
 
-	cert        certificate
+	proof       freshnessProof
 	failed      atomic.Uint64 // consecutive failed probes
 	lastSuccess atomic.Int64  // steady clock, 0 for never
 	waiting     atomic.Int64  // probe answers whose index is not applied yet
 	returning   atomic.Bool   // the first answer after an absence is not applied yet
-	// levelBy is how the copy had got level when it last was: another way since
+	// lastCatchUp is how the copy had got level when it last was: another way since
 	// means that it has taken a copy, which has recorded itself.
-	levelBy atomic.Pointer[command.CatchUp]
+	lastCatchUp atomic.Pointer[command.CatchUp]
 
 	// resumed makes the next probe come at once; resumedAt is on the steady clock.
 	resumed   chan struct{}
 	resumedAt atomic.Int64
 
-	ctx   context.Context
-	end   context.CancelFunc
-	loops sync.WaitGroup
+	ctx    context.Context
+	cancel context.CancelFunc
+	loops  sync.WaitGroup
 }
 
 // New returns the reading side of n. Start begins to probe.
@@ -112,7 +112,7 @@ func New(cfg Config, n Node) *Replica {
 		cfg.Log = hclog.NewNullLogger()
 	}
 	r := &Replica{node: n, cfg: cfg, clock: n.Clock(), state: n.State(), began: n.Clock().Steady(), resumed: make(chan struct{}, 1)}
-	r.ctx, r.end = context.WithCancel(context.Background())
+	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
@@ -121,7 +121,7 @@ func (r *Replica) Start() { r.loops.Go(r.probe) }
 
 // Stop ends the probe and waits for its goroutines. The node goes on.
 func (r *Replica) Stop() {
-	r.end()
+	r.cancel()
 	r.loops.Wait()
 }
 
@@ -185,7 +185,7 @@ const leaderPoll = 25 * time.Millisecond
 func (r *Replica) contactLimit() time.Duration { return r.cfg.ContactLimit + 2*r.node.RoundTrip() }
 
 func (r *Replica) probeOnce() {
-	t, known := r.cert.get()
+	t, known := r.proof.get()
 	p, err := r.node.Probe(r.ctx, age(t, r.clock), known)
 	if err != nil {
 		if n := r.failed.Add(1); n == 1 {
@@ -208,7 +208,7 @@ func (r *Replica) probeOnce() {
 		if r.node.Await(r.ctx, p) == nil && r.node.Diverged() == 0 {
 			r.prove(p.AsOf)
 			if first || !r.returning.Load() {
-				r.level(first && p.Index > had, command.CatchUp{Kind: command.CatchUpLog, Records: p.Index - min(had, p.Index), Seconds: (r.clock.Steady() - began).Seconds()})
+				r.recordCatchUp(first && p.Index > had, command.CatchUp{Kind: command.CatchUpLog, Records: p.Index - min(had, p.Index), Seconds: (r.clock.Steady() - began).Seconds()})
 			}
 		}
 		if first {
@@ -217,15 +217,15 @@ func (r *Replica) probeOnce() {
 	})
 }
 
-// level notes that the copy is level, and, when it has returned from an absence
+// recordCatchUp notes that the copy is level, and, when it has returned from an absence
 // and has taken no copy meanwhile, that the log brought it there.
-func (r *Replica) level(returned bool, byLog command.CatchUp) {
+func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 	by := r.node.CatchUp()
-	if before := r.levelBy.Load(); returned && (before == nil && by.Kind == "" || before != nil && by == *before) {
+	if before := r.lastCatchUp.Load(); returned && (before == nil && by.Kind == "" || before != nil && by == *before) {
 		r.node.CaughtUp(byLog)
 		by = byLog
 	}
-	r.levelBy.Store(&by)
+	r.lastCatchUp.Store(&by)
 }
 
 func (r *Replica) appliedIndex() uint64 {
@@ -233,13 +233,13 @@ func (r *Replica) appliedIndex() uint64 {
 	return index
 }
 
-// certifyStep is by how much the certificate on disk may be older than the one in memory. Each
+// persistInterval is by how much the certificate on disk may be older than the one in memory. Each
 // consistent read proves a newer one, and would cost a system call.
-const certifyStep = 10 * time.Millisecond
+const persistInterval = 10 * time.Millisecond
 
 // prove records a certificate, also for the next start of the process.
 func (r *Replica) prove(t node.Instant) {
-	if r.cert.prove(t) && t.Wall.Sub(r.state.LastCertified()) >= certifyStep {
+	if r.proof.prove(t) && t.Wall.Sub(r.state.LastCertified()) >= persistInterval {
 		r.state.Certify(t.Wall)
 	}
 }
@@ -262,12 +262,12 @@ func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(comma
 			return r.info(node.Instant{}, false), err
 		}
 		if !o.MayCome { // what is only waited for is as good as any that came
-			answer := fn
+			inner := fn
 			fn = func(v command.View) error {
 				if err := v.Given(o.MinRevision); err != nil {
 					return err
 				}
-				return answer(v)
+				return inner(v)
 			}
 		}
 	}
@@ -277,7 +277,7 @@ func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(comma
 		if err != nil {
 			return r.info(asOf, known), err
 		}
-		revision, oldest, err := r.evaluateSound(ctx, fn)
+		revision, oldest, err := r.evaluateAwaitingRepair(ctx, fn)
 		if err != nil {
 			return r.info(asOf, known), err
 		}
@@ -305,17 +305,17 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 		mode = command.ReadStale
 	}
 	if mode == command.ReadConsistent && o.Confirmed {
-		asOf, known = r.cert.get()
+		asOf, known = r.proof.get()
 		return asOf, known, nil
 	}
 	if mode != command.ReadStale {
 		if asOf, err = r.awaitReadIndex(ctx, mode == command.ReadDefault); err == nil {
 			return asOf, true, nil
 		}
-		asOf, known = r.cert.get()
+		asOf, known = r.proof.get()
 		return asOf, known, err
 	}
-	asOf, known = r.cert.get()
+	asOf, known = r.proof.get()
 	switch {
 	case o.MaxStale > 0 && (fresh || !known || age(asOf, r.clock) > o.MaxStale):
 		short, cancel := context.WithTimeout(ctx, r.cfg.BoundedWait+2*r.node.RoundTrip())
@@ -392,11 +392,11 @@ func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) erro
 	return nil
 }
 
-// evaluateSound is evaluate that waits for other members to mend a record which it finds
+// evaluateAwaitingRepair is evaluate that waits for other members to mend a record which it finds
 // damaged: that takes them a moment.
-func (r *Replica) evaluateSound(ctx context.Context, fn func(command.View) error) (revision, oldest uint64, err error) {
+func (r *Replica) evaluateAwaitingRepair(ctx context.Context, fn func(command.View) error) (revision, oldest uint64, err error) {
 	began := r.clock.Steady()
-	backoff := retry.Backoff{Min: mendPause, Max: mendMaxPause}
+	backoff := retry.Backoff{Min: minRepairDelay, Max: maxRepairDelay}
 	for {
 		revision, oldest, err = r.evaluate(fn)
 		if !errors.Is(err, command.ErrDamaged) || r.clock.Steady()-began >= r.cfg.BoundedWait || !backoff.Wait(ctx) {
@@ -407,8 +407,8 @@ func (r *Replica) evaluateSound(ctx context.Context, fn func(command.View) error
 
 // How often a read that meets damage is tried again.
 const (
-	mendPause    = 5 * time.Millisecond
-	mendMaxPause = 100 * time.Millisecond
+	minRepairDelay = 5 * time.Millisecond
+	maxRepairDelay = 100 * time.Millisecond
 )
 
 // evaluate runs fn on a view, and says of which revision it is and which is the
@@ -441,9 +441,9 @@ func (r *Replica) info(asOf node.Instant, known bool) command.ReadInfo {
 
 // provenSince reports whether the copy was known to be complete at a moment of the steady
 // clock or later; always for 0, which is no moment.
-func (r *Replica) provenSince(moment time.Duration) bool {
-	t, ok := r.cert.get()
-	return moment == 0 || ok && t.Steady >= moment
+func (r *Replica) provenSince(when time.Duration) bool {
+	t, ok := r.proof.get()
+	return when == 0 || ok && t.Steady >= when
 }
 
 // ReplicaStatus says how this copy does.
@@ -467,7 +467,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 		contact = now - at
 		s.SecondsSinceLastSuccess = int64(contact / time.Second)
 	}
-	if t, ok := r.cert.get(); ok {
+	if t, ok := r.proof.get(); ok {
 		s.Staleness = (age(t, r.clock) + time.Millisecond - 1).Milliseconds() // an upper bound: round up
 	}
 	if t := r.state.LastCertified(); !t.IsZero() {

@@ -110,18 +110,18 @@ func (n *fakeNode) Resume(context.Context) error { n.paused.Store(false); return
 func newFake(learner bool) *fakeNode {
 	n := &fakeNode{learner: learner, clock: fakeClock{began: time.Now().Add(-time.Hour)}}
 	n.reachable.Store(true)
-	n.level()
+	n.catchUp()
 	return n
 }
 
-// behind makes Await wait until level is called.
-func (n *fakeNode) behind() {
+// fallBehind makes Await wait until level is called.
+func (n *fakeNode) fallBehind() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.applied = make(chan struct{})
 }
 
-func (n *fakeNode) level() {
+func (n *fakeNode) catchUp() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.applied == nil {
@@ -192,7 +192,7 @@ func started(t *testing.T, learner bool, fn func(t *testing.T, n *fakeNode, r *R
 		r.Start()
 		synctest.Wait()
 		fn(t, n, r)
-		n.level()
+		n.catchUp()
 		r.Stop()
 	})
 }
@@ -213,13 +213,13 @@ func TestStalenessGrowsFromTheMomentTheLeaderWasAsked(t *testing.T) {
 // Until the leader's index is applied here, its answer proves nothing.
 func TestACertificateCountsOnceItsIndexIsApplied(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
-		n.behind()
+		n.fallBehind()
 		time.Sleep(3 * time.Second)
 		info, err := r.Read(t.Context(), stale, nothing)
 		if err != nil || info.Staleness != 3*time.Second {
 			t.Errorf("while behind: %+v, %v", info, err)
 		}
-		n.level()
+		n.catchUp()
 		synctest.Wait()
 		info, err = r.Read(t.Context(), stale, nothing)
 		if err != nil || info.Staleness > DefaultProbeInterval {
@@ -431,7 +431,7 @@ func TestAReadWaitsUntilADamagedRecordIsMended(t *testing.T) {
 		}
 		began = time.Now()
 		_, err = r.Read(t.Context(), stale, func(command.View) error { return command.ErrDamaged })
-		if took := time.Since(began); !errors.Is(err, command.ErrDamaged) || took > DefaultBoundedWait+mendMaxPause {
+		if took := time.Since(began); !errors.Is(err, command.ErrDamaged) || took > DefaultBoundedWait+maxRepairDelay {
 			t.Errorf("a record that nobody mends: %v after %v", err, took)
 		}
 	})
@@ -451,10 +451,10 @@ func TestTheReturnAfterAnAbsenceIsRecordedAsACatchUpByLog(t *testing.T) {
 		n.reachable.Store(false)
 		n.state.applied.Store(40)
 		time.Sleep(time.Minute)
-		n.behind()
+		n.fallBehind()
 		n.reachable.Store(true)
 		time.Sleep(2 * time.Second)
-		n.level()
+		n.catchUp()
 		synctest.Wait()
 		got := r.ReplicaStatus().LastCatchUp
 		if got.Kind != command.CatchUpLog || got.Records != 60 || got.Seconds < 1 || got.Seconds > 2 {
@@ -474,11 +474,11 @@ func TestStatusFollowsTheProbe(t *testing.T) {
 		n.reachable.Store(false)
 		r := New(Config{}, n)
 		r.Start()
-		want := func(moment, status string, failed bool) {
+		want := func(when, status string, failed bool) {
 			t.Helper()
 			synctest.Wait()
 			if s := r.ReplicaStatus(); s.Status != status || (s.FailedRequests > 0) != failed || s.Mode != "learner" || !s.Running {
-				t.Errorf("%s: %+v, want %s", moment, s, status)
+				t.Errorf("%s: %+v, want %s", when, s, status)
 			}
 		}
 		want("at once", "starting", true)
@@ -487,10 +487,10 @@ func TestStatusFollowsTheProbe(t *testing.T) {
 		n.reachable.Store(true)
 		time.Sleep(DefaultProbeInterval)
 		want("in contact", "level", false)
-		n.behind()
+		n.fallBehind()
 		time.Sleep(4 * DefaultProbeInterval)
 		want("behind", "catching-up", false)
-		n.level()
+		n.catchUp()
 		want("level again", "level", false)
 		n.reachable.Store(false)
 		time.Sleep(2 * DefaultContactLimit)
@@ -586,15 +586,15 @@ func TestACopyTakenDuringAnAbsenceStaysOnRecord(t *testing.T) {
 
 func TestACopyIsLevelOnceItHasWhatItMissed(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
-		status := func(moment, want string) {
+		status := func(when, want string) {
 			t.Helper()
 			synctest.Wait()
 			if s := r.ReplicaStatus(); s.Status != want {
-				t.Errorf("%s: %s, want %s", moment, s.Status, want)
+				t.Errorf("%s: %s, want %s", when, s.Status, want)
 			}
 		}
 		n.paused.Store(true)
-		n.behind()
+		n.fallBehind()
 		time.Sleep(DefaultProbeInterval / 10) // too short to lose contact
 		if err := r.Resume(t.Context()); err != nil {
 			t.Fatal(err)
@@ -603,17 +603,17 @@ func TestACopyIsLevelOnceItHasWhatItMissed(t *testing.T) {
 			t.Errorf("in the answer to the resumption: %s", s.Status)
 		}
 		status("resumed, without what it missed", "catching-up")
-		n.level()
+		n.catchUp()
 		time.Sleep(DefaultProbeInterval)
 		status("resumed, with it", "level")
 		n.reachable.Store(false)
 		time.Sleep(2 * DefaultContactLimit)
 		status("cut off", "cut-off")
-		n.behind()
+		n.fallBehind()
 		n.reachable.Store(true)
 		time.Sleep(DefaultProbeInterval)
 		status("in contact again, without what it missed", "catching-up")
-		n.level()
+		n.catchUp()
 		status("in contact again, with it", "level")
 	})
 }

@@ -11,15 +11,15 @@ import (
 // Authorizer judges by the rules of some policies together. The rule with the longest name that fits decides; one
 // about the very name comes before one about a prefix. It never changes, so that any number may ask it at once.
 type Authorizer struct {
-	// otherwise is the access to what no rule is about, but for tokens and policies: those always take a rule.
-	otherwise Access
-	of        [howManyResources]ruleTree
+	// defaultAccess is the access to what no rule is about, but for tokens and policies: those always take a rule.
+	defaultAccess Access
+	trees         [numResources]ruleTree
 }
 
 // New makes the authorizer of some rules. otherwise is the access to what none of them is about.
-func New(rules []Rule, otherwise Access) *Authorizer {
-	a := &Authorizer{otherwise: otherwise}
-	var of [howManyResources][]Rule
+func New(rules []Rule, defaultAccess Access) *Authorizer {
+	a := &Authorizer{defaultAccess: defaultAccess}
+	var of [numResources][]Rule
 	var limits []Rule // all of them for keys
 	for _, r := range rules {
 		if r.limitOnly {
@@ -29,15 +29,15 @@ func New(rules []Rule, otherwise Access) *Authorizer {
 		}
 	}
 	for r := range of {
-		a.of[r] = newRuleTree(of[r])
+		a.trees[r] = newRuleTree(of[r])
 	}
-	keys := &a.of[Key]
+	keys := &a.trees[Key]
 	limits = slices.DeleteFunc(limits, func(limit Rule) bool {
 		deciding := keys.match(limit.Name)
 		if limit.Prefix {
 			deciding = keys.matchPrefix(limit.Name)
 		}
-		return limit.Access > a.given(Key, deciding)
+		return limit.Access > a.granted(Key, deciding)
 	})
 	if len(limits) > 0 {
 		*keys = newRuleTree(append(limits, keys.rules...))
@@ -59,8 +59,8 @@ func (a *Authorizer) May(access Access, r Resource, name string) bool {
 
 // Decide is May with the reason.
 func (a *Authorizer) Decide(access Access, r Resource, name string) Decision {
-	rule := a.of[r].match(name)
-	return Decision{Allowed: allows(a.given(r, rule), access), Rule: rule}
+	rule := a.trees[r].match(name)
+	return Decision{Allowed: allows(a.granted(r, rule), access), Rule: rule}
 }
 
 // DecideTree reports whether access is given to every name that begins with a prefix, whatever there is: a rule that
@@ -75,9 +75,9 @@ func (a *Authorizer) DecideScope(access Access, s command.Scope) Decision {
 }
 
 func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Decision {
-	tree := &a.of[r]
+	tree := &a.trees[r]
 	rule := tree.matchPrefix(s.Prefix)
-	if !allows(a.given(r, rule), access) {
+	if !allows(a.granted(r, rule), access) {
 		return Decision{Rule: rule}
 	}
 	for _, below := range tree.under(s.Prefix) {
@@ -91,8 +91,8 @@ func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Dec
 // Uniform reports whether all names that begin with a prefix are judged alike for an access: who lists them needs
 // ask for none of them then.
 func (a *Authorizer) Uniform(access Access, r Resource, prefix string) (allowed, uniform bool) {
-	tree := &a.of[r]
-	allowed = allows(a.given(r, tree.matchPrefix(prefix)), access)
+	tree := &a.trees[r]
+	allowed = allows(a.granted(r, tree.matchPrefix(prefix)), access)
 	for _, below := range tree.under(prefix) {
 		if allows(below.Access, access) != allowed {
 			return allowed, false
@@ -101,14 +101,14 @@ func (a *Authorizer) Uniform(access Access, r Resource, prefix string) (allowed,
 	return allowed, true
 }
 
-func (a *Authorizer) given(r Resource, rule *Rule) Access {
+func (a *Authorizer) granted(r Resource, rule *Rule) Access {
 	switch {
 	case rule != nil:
 		return rule.Access
 	case r == ACL:
 		return Deny
 	}
-	return a.otherwise
+	return a.defaultAccess
 }
 
 func allows(given, wanted Access) bool { return given >= wanted && given > Deny }
@@ -117,8 +117,8 @@ func allows(given, wanted Access) bool { return given >= wanted && given > Deny 
 // longest prefix above it, so that a search takes as many steps as prefixes lie in each other.
 type ruleTree struct {
 	rules []Rule
-	// above has, for each rule, the place of the one with the longest prefix of its name; -1 when there is none.
-	above []int
+	// parent has, for each rule, the place of the one with the longest prefix of its name; -1 when there is none.
+	parent []int
 }
 
 func newRuleTree(rules []Rule) ruleTree {
@@ -128,9 +128,9 @@ func newRuleTree(rules []Rule) ruleTree {
 		return cmp.Or(strings.Compare(a.Name, b.Name), compareBool(b.Prefix, a.Prefix), cmp.Compare(precedence(b), precedence(a)))
 	})
 	rules = slices.CompactFunc(rules, func(a, b Rule) bool { return a.Name == b.Name && a.Prefix == b.Prefix })
-	t := ruleTree{rules: rules, above: make([]int, len(rules))}
+	t := ruleTree{rules: rules, parent: make([]int, len(rules))}
 	for i := range rules {
-		t.above[i] = t.prefixOf(i-1, rules[i].Name)
+		t.parent[i] = t.prefixOf(i-1, rules[i].Name)
 	}
 	return t
 }
@@ -161,17 +161,17 @@ func compareBool(a, b bool) int {
 // prefixOf is the place of the longest prefix of a name, when the rule at i is the last one before the name.
 func (t *ruleTree) prefixOf(i int, name string) int {
 	for i >= 0 && !(t.rules[i].Prefix && strings.HasPrefix(name, t.rules[i].Name)) {
-		i = t.above[i]
+		i = t.parent[i]
 	}
 	return i
 }
 
-// behind is the place of the first rule whose name is greater; or, with same, not less.
-func (t *ruleTree) behind(name string, same bool) int {
+// search is the place of the first rule whose name is greater; or, with same, not less.
+func (t *ruleTree) search(name string, inclusive bool) int {
 	lo, hi := 0, len(t.rules)
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
-		if c := strings.Compare(t.rules[mid].Name, name); c < 0 || c == 0 && !same {
+		if c := strings.Compare(t.rules[mid].Name, name); c < 0 || c == 0 && !inclusive {
 			lo = mid + 1
 		} else {
 			hi = mid
@@ -182,7 +182,7 @@ func (t *ruleTree) behind(name string, same bool) int {
 
 // match is the rule that decides about a name; nil when none does.
 func (t *ruleTree) match(name string) *Rule {
-	i := t.behind(name, false) - 1
+	i := t.search(name, false) - 1
 	if i >= 0 && t.rules[i].Name == name {
 		return &t.rules[i] // the very name, or, if no rule has that, the prefix that is all of it
 	}
@@ -191,7 +191,7 @@ func (t *ruleTree) match(name string) *Rule {
 
 // matchPrefix is the rule that decides about names which begin with a prefix, where no longer one does.
 func (t *ruleTree) matchPrefix(prefix string) *Rule {
-	return t.at(t.prefixOf(t.behind(prefix, false)-1, prefix))
+	return t.at(t.prefixOf(t.search(prefix, false)-1, prefix))
 }
 
 func (t *ruleTree) at(i int) *Rule {
@@ -204,7 +204,7 @@ func (t *ruleTree) at(i int) *Rule {
 // under gives the rules about names that begin with a prefix, but for that about all of them.
 func (t *ruleTree) under(prefix string) []*Rule {
 	var under []*Rule
-	for i := t.behind(prefix, true); i < len(t.rules) && strings.HasPrefix(t.rules[i].Name, prefix); i++ {
+	for i := t.search(prefix, true); i < len(t.rules) && strings.HasPrefix(t.rules[i].Name, prefix); i++ {
 		if r := &t.rules[i]; r.Name != prefix || !r.Prefix {
 			under = append(under, r)
 		}
@@ -215,21 +215,21 @@ func (t *ruleTree) under(prefix string) []*Rule {
 // Skip is behind which name the next one may be judged otherwise than a name, so that whoever lists many passes by
 // those that are refused in one step; more is false when there is none. Names are UTF-8, in which the byte 0xff does
 // not occur.
-func (a *Authorizer) Skip(r Resource, name string) (behind string, more bool) {
-	t := &a.of[r]
-	i := t.behind(name, false)
+func (a *Authorizer) Skip(r Resource, name string) (after string, more bool) {
+	t := &a.trees[r]
+	i := t.search(name, false)
 	if i > 0 && t.rules[i-1].Name == name && !t.rules[i-1].Prefix {
 		return name, true
 	}
 	if i < len(t.rules) {
-		behind, more = before(t.rules[i].Name), true
+		after, more = before(t.rules[i].Name), true
 	}
 	if p := t.prefixOf(i-1, name); p >= 0 && t.rules[p].Name != "" {
-		if end := t.rules[p].Name + "\xff"; !more || end < behind {
-			behind, more = end, true
+		if end := t.rules[p].Name + "\xff"; !more || end < after {
+			after, more = end, true
 		}
 	}
-	return behind, more
+	return after, more
 }
 
 // before is a text that no name is between and a given one.

@@ -33,8 +33,8 @@ const (
 	spacePolicies  = "acl/policy/"
 	spaceRoles     = "acl/role/"
 	bootstrapped   = "acl/bootstrap"
-	// named is put before the last slash for the names of things.
-	named = "-name/"
+	// nameIndexSuffix is put before the last slash for the names of things.
+	nameIndexSuffix = "-name/"
 )
 
 // What is there from the beginning, with the names that it has in Consul.
@@ -276,7 +276,9 @@ func Roles(r Records) (all []*Role, err error) {
 	return all, err
 }
 
-func nameOf(space, name string) string { return strings.TrimSuffix(space, "/") + named + name }
+func nameOf(space, name string) string {
+	return strings.TrimSuffix(space, "/") + nameIndexSuffix + name
+}
 
 // lookup returns the ID or hash stored in an index setting, or ErrNotFound.
 func lookup(r Records, setting string) (string, error) {
@@ -362,23 +364,23 @@ func DeleteToken(t *Token) *command.SettingsChange {
 	return c
 }
 
-// swept is how many tokens that have ended go with each that is made. So there are never many, and nobody has to look
+// maxSwept is how many tokens that have ended go with each that is made. So there are never many, and nobody has to look
 // for them.
-const swept = 8
+const maxSwept = 8
 
 // Sweep adds to a change the removal of some tokens that have ended.
 func Sweep(r Records, now time.Time, c *command.SettingsChange) error {
-	var ended []string // hashes of their secrets
+	var expired []string // hashes of their secrets
 	err := r.Settings(spaceExpiries, "", func(s command.Setting) bool {
 		at, _, _ := strings.Cut(strings.TrimPrefix(s.Name, spaceExpiries), "/")
 		expires, err := time.Parse(expiryFormat, at)
-		if err != nil || expires.After(now) || len(ended) == swept {
+		if err != nil || expires.After(now) || len(expired) == maxSwept {
 			return false
 		}
-		ended = append(ended, string(s.Value))
+		expired = append(expired, string(s.Value))
 		return true
 	})
-	for _, hash := range ended {
+	for _, hash := range expired {
 		t, terr := TokenBySecret(r, hash)
 		if terr != nil {
 			return errors.Join(err, terr)

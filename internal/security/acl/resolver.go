@@ -32,13 +32,13 @@ func (i *Identity) Ended(now time.Time) bool { return !i.Expires.IsZero() && !no
 // and never that there was none.
 type Resolver struct {
 	// Read reads the cluster's state, this node's as it is or, with newest, what the leader knows.
-	Read func(ctx context.Context, newest bool, fn func(command.View) error) error
+	Read func(ctx context.Context, consistent bool, fn func(command.View) error) error
 	// Changed goes up whenever a setting may have changed.
 	Changed func() uint64
 	// Default is the access to what no rule is about.
 	Default Access
 
-	found atomic.Pointer[identities]
+	cache atomic.Pointer[identityCache]
 	uses  sync.Map // from accessor to *uses
 
 	mu     sync.Mutex
@@ -48,26 +48,26 @@ type Resolver struct {
 // maxCached limits the cached identities, and the cached policies. A full cache is emptied.
 const maxCached = 1 << 15
 
-// identities are those found while the number of changes stayed the same.
-type identities struct {
-	changed uint64
-	mu      sync.RWMutex
-	of      map[[sha256.Size]byte]*Identity // by the hash of the secret, guarded by mu
-	byID    map[command.UUID]*Identity      // by accessor, guarded by mu
-	byName  map[string]*Identity            // by the names of certificates, nil for those without a token here; guarded by mu
+// identityCache are those found while the number of changes stayed the same.
+type identityCache struct {
+	changed  uint64
+	mu       sync.RWMutex
+	bySecret map[[sha256.Size]byte]*Identity // by the hash of the secret, guarded by mu
+	byID     map[command.UUID]*Identity      // by accessor, guarded by mu
+	byName   map[string]*Identity            // by the names of certificates, nil for those without a token here; guarded by mu
 }
 
-func (i *identities) get(find func() *Identity) *Identity {
+func (i *identityCache) get(find func() *Identity) *Identity {
 	i.mu.RLock()
 	defer i.mu.RUnlock()
 	return find()
 }
 
-func (i *identities) put(keep func()) {
+func (i *identityCache) put(keep func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if len(i.of)+len(i.byID)+len(i.byName) >= maxCached {
-		clear(i.of)
+	if len(i.bySecret)+len(i.byID)+len(i.byName) >= maxCached {
+		clear(i.bySecret)
 		clear(i.byID)
 		clear(i.byName)
 	}
@@ -92,21 +92,21 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 		secret = anonymousSecret
 	}
 	sum := sha256.Sum256(append(make([]byte, 0, 64), secret...)) // on the stack
-	known := r.known()
-	id := known.get(func() *Identity { return known.of[sum] })
+	known := r.currentCache()
+	id := known.get(func() *Identity { return known.bySecret[sum] })
 	if id == nil {
 		var err error
 		if id, err = r.find(ctx, known, func(v command.View) (*Identity, error) { return r.identify(v, Hash(secret)) }); err != nil {
 			return nil, err
 		}
-		known.put(func() { known.of[sum] = id })
+		known.put(func() { known.bySecret[sum] = id })
 	}
-	return id.unlessEnded()
+	return id.unlessExpired()
 }
 
 // ResolveAccessor is Resolve for the token with an accessor.
 func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (*Identity, error) {
-	known := r.known()
+	known := r.currentCache()
 	id := known.get(func() *Identity { return known.byID[accessor] })
 	if id == nil {
 		var err error
@@ -115,13 +115,13 @@ func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (
 		}
 		known.put(func() { known.byID[accessor] = id })
 	}
-	return id.unlessEnded()
+	return id.unlessExpired()
 }
 
 // resolveCertificate is Resolve for the names of a client certificate, by this node's state alone: its client may come
 // as the anonymous. That it has no token here is no ground for a refusal; see SeekCertificate.
 func (r *Resolver) resolveCertificate(ctx context.Context, names []string) (*Identity, error) {
-	known, all := r.known(), strings.Join(names, "\x00")
+	known, all := r.currentCache(), strings.Join(names, "\x00")
 	var looked bool
 	id := known.get(func() (id *Identity) { id, looked = known.byName[all]; return id })
 	if !looked {
@@ -133,7 +133,7 @@ func (r *Resolver) resolveCertificate(ctx context.Context, names []string) (*Ide
 	if id == nil {
 		return nil, ErrNotFound
 	}
-	return id.unlessEnded()
+	return id.unlessExpired()
 }
 
 // SeekCertificate asks the leader for the token of a client certificate, and reports whether Resolve now finds one.
@@ -143,9 +143,9 @@ func (r *Resolver) SeekCertificate(ctx context.Context, names []string) bool {
 }
 
 // readCertificate finds and remembers the token of a client certificate; nil when it has none.
-func (r *Resolver) readCertificate(ctx context.Context, newest bool, names []string) (id *Identity, err error) {
-	known, all := r.known(), strings.Join(names, "\x00")
-	err = r.Read(ctx, newest, func(v command.View) error {
+func (r *Resolver) readCertificate(ctx context.Context, consistent bool, names []string) (id *Identity, err error) {
+	known, all := r.currentCache(), strings.Join(names, "\x00")
+	err = r.Read(ctx, consistent, func(v command.View) error {
 		t, err := TokenByCertificate(v, names)
 		if err == nil {
 			id, err = r.identify(v, t.Secret)
@@ -161,20 +161,20 @@ func (r *Resolver) readCertificate(ctx context.Context, newest bool, names []str
 	return id, nil
 }
 
-// known are the identities that count now.
-func (r *Resolver) known() *identities {
+// currentCache are the identities that count now.
+func (r *Resolver) currentCache() *identityCache {
 	// The number comes before the state that is read: what changes in between is looked for again.
 	changed := r.Changed()
-	known := r.found.Load()
+	known := r.cache.Load()
 	if known == nil || known.changed != changed {
-		known = &identities{changed: changed, of: map[[sha256.Size]byte]*Identity{}, byID: map[command.UUID]*Identity{}, byName: map[string]*Identity{}}
-		r.found.Store(known)
+		known = &identityCache{changed: changed, bySecret: map[[sha256.Size]byte]*Identity{}, byID: map[command.UUID]*Identity{}, byName: map[string]*Identity{}}
+		r.cache.Store(known)
 	}
 	return known
 }
 
 // find looks in this node's state, and for what it lacks in what the leader knows: it may be too new for this copy.
-func (r *Resolver) find(ctx context.Context, known *identities, look func(v command.View) (*Identity, error)) (id *Identity, err error) {
+func (r *Resolver) find(ctx context.Context, known *identityCache, look func(v command.View) (*Identity, error)) (id *Identity, err error) {
 	in := func(v command.View) (err error) {
 		id, err = look(v)
 		return err
@@ -189,7 +189,7 @@ func (r *Resolver) find(ctx context.Context, known *identities, look func(v comm
 	return id, nil
 }
 
-func (i *Identity) unlessEnded() (*Identity, error) {
+func (i *Identity) unlessExpired() (*Identity, error) {
 	if !i.Expires.IsZero() && i.Ended(time.Now()) {
 		return nil, ErrNotFound
 	}
@@ -206,7 +206,7 @@ func (r *Resolver) ByAccessor(v command.View, accessor string) (*Identity, error
 	if err != nil {
 		return nil, err
 	}
-	return i.unlessEnded()
+	return i.unlessExpired()
 }
 
 // identify gathers the rules of a token.

@@ -18,13 +18,13 @@ func TestARestoredPolicyIsParsedAnew(t *testing.T) {
 func TestResolver_BoundsItsCaches(t *testing.T) {
 	r := Resolver{Changed: func() uint64 { return 1 }}
 	for i := range maxCached + 1 {
-		known, name := r.known(), strconv.Itoa(i)
+		known, name := r.currentCache(), strconv.Itoa(i)
 		known.put(func() { known.byName[name] = nil })
 		if _, err := r.rulesOf(&Policy{ID: name}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if identities, policies := len(r.known().byName), len(r.parsed); identities > maxCached || policies > maxCached {
+	if identities, policies := len(r.currentCache().byName), len(r.parsed); identities > maxCached || policies > maxCached {
 		t.Errorf("%d identities and %d policies are cached", identities, policies)
 	}
 }

@@ -42,7 +42,7 @@ const (
 	Agent
 	Operator
 	ACL
-	howManyResources
+	numResources
 )
 
 var resourceNames = [...]string{Key: "key", Session: "session", Agent: "agent", Operator: "operator", ACL: "acl"}
@@ -79,9 +79,9 @@ func (r *Rule) String() string {
 // Largest is how long the rules of a policy may be, in bytes.
 const Largest = 256 << 10
 
-// elsewhere are resources of Consul that Holdfast does not have. Rules about them are taken, so that policies can be
+// consulOnlyResources are resources of Consul that Holdfast does not have. Rules about them are taken, so that policies can be
 // carried over as they are, and do nothing.
-var elsewhere = []string{
+var consulOnlyResources = []string{
 	"service", "service_prefix", "node", "node_prefix", "event", "event_prefix", "query", "query_prefix",
 	"identity", "identity_prefix", "keyring", "mesh", "peering",
 }
@@ -129,8 +129,8 @@ func parse(text string) (p *policyParser, err error) {
 		}
 		text = jsonString.ReplaceAllStringFunc(text, plainEscapes)
 	}
-	if deepest(text) > depth {
-		return nil, fmt.Errorf("blocks lie in more than %d others", depth)
+	if nestingDepth(text) > maxDepth {
+		return nil, fmt.Errorf("blocks lie in more than %d others", maxDepth)
 	}
 	defer func() { // the library panics at escapes that it has let pass, such as \400
 		if cause := recover(); cause != nil {
@@ -165,11 +165,11 @@ func plainEscapes(quoted string) string {
 	return string(b)
 }
 
-// depth is how many blocks may lie in each other; rules have two or three. The library's time grows with their square.
-const depth = 8
+// maxDepth is how many blocks may lie in each other; rules have two or three. The library's time grows with their square.
+const maxDepth = 8
 
-// deepest is how many brackets are open at most, outside text and comments.
-func deepest(text string) (most int) {
+// nestingDepth is how many brackets are open at most, outside text and comments.
+func nestingDepth(text string) (most int) {
 	for i, open := 0, 0; i < len(text); i++ {
 		until := ""
 		switch rest := text[i:]; {
@@ -217,14 +217,14 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 		for _, key := range item.Keys {
 			name, ok := key.Token.Value().(string)
 			if !ok {
-				return wrong(key.Pos(), "%s is no name", key.Token.Text)
+				return errorAt(key.Pos(), "%s is no name", key.Token.Text)
 			}
 			if len(all) != 1 { // keywords are case-insensitive, but the name of a key, session or agent is not
 				name = strings.ToLower(name)
 			}
 			all = append(all, name)
 		}
-		if _, literal := item.Val.(*ast.LiteralType); !literal || slices.Contains(elsewhere, all[0]) {
+		if _, literal := item.Val.(*ast.LiteralType); !literal || slices.Contains(consulOnlyResources, all[0]) {
 			if err := p.item(all, item.Val); err != nil {
 				return err
 			}
@@ -239,7 +239,7 @@ func (p *policyParser) list(names []string, list *ast.ObjectList) error {
 		if !repeated {
 			attributes = append(attributes, attribute)
 		} else if (earlier == nil) != (rule == nil) || rule != nil && earlier.Access != rule.Access {
-			p.reject(wrong(item.Val.Pos(), "%s is set twice with different values; keep one of them", all[len(all)-1]))
+			p.reject(errorAt(item.Val.Pos(), "%s is set twice with different values; keep one of them", all[len(all)-1]))
 		}
 		// The last value counts, as in HCL. A stored deny has always been enforced, and remains in force.
 		if earlier == nil || earlier.Access != Deny {
@@ -283,7 +283,7 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 	access, err := accessOf(value, r)
 	if err == nil && !r.named() && word != access.String() {
 		// Consul accepts it, but compares these rules by their exact text when it merges policies, so it has no effect.
-		p.reject(wrong(value.Pos(), "%q has no effect in Consul; write %q", word, access))
+		p.reject(errorAt(value.Pos(), "%q has no effect in Consul; write %q", word, access))
 	}
 	if err != nil {
 		return nil, err
@@ -295,14 +295,14 @@ func (p *policyParser) attribute(names []string, value ast.Node) (*Rule, error) 
 	rule.Name = names[1]
 	at := value.Pos()
 	if strings.Contains(rule.Name, "*") {
-		p.notes = append(p.notes, wrong(at, `"*" in %q is matched literally and is no wildcard; to match a prefix, use %v_prefix without it`, rule.Name, r).Error())
+		p.notes = append(p.notes, errorAt(at, `"*" in %q is matched literally and is no wildcard; to match a prefix, use %v_prefix without it`, rule.Name, r).Error())
 	}
 	switch name := strings.TrimLeft(rule.Name, "/"); {
 	case r != Key || name == rule.Name:
 	case access == Deny:
-		p.notes = append(p.notes, wrong(at, "keys do not begin with a slash; unlike in Consul, this rule also denies %q", name).Error())
+		p.notes = append(p.notes, errorAt(at, "keys do not begin with a slash; unlike in Consul, this rule also denies %q", name).Error())
 	default:
-		p.reject(wrong(at, "the rule for %q matches nothing, because keys do not begin with a slash; remove the rule, or write %q if that is what you mean", rule.Name, name))
+		p.reject(errorAt(at, "the rule for %q matches nothing, because keys do not begin with a slash; remove the rule, or write %q if that is what you mean", rule.Name, name))
 	}
 	return rule, nil
 }
@@ -330,26 +330,26 @@ var enterpriseBlocks = []string{"namespace", "namespace_prefix", "partition", "p
 // item reads the block under names. For any other value it returns the reason why the value does not belong there.
 func (p *policyParser) item(names []string, value ast.Node) error {
 	at := value.Pos()
-	if slices.Contains(elsewhere, names[0]) {
-		p.notes = append(p.notes, wrong(at, "Holdfast has no %s, and the rule does nothing", names[0]).Error())
+	if slices.Contains(consulOnlyResources, names[0]) {
+		p.notes = append(p.notes, errorAt(at, "Holdfast has no %s, and the rule does nothing", names[0]).Error())
 		return nil
 	}
 	r, _, known := ResourceNamed(names[0])
 	switch {
 	case slices.Contains(enterpriseBlocks, names[0]):
-		return wrong(at, "%s blocks are a Consul Enterprise feature, and Holdfast has only one namespace and one partition; move the rules that apply out of the block", names[0])
+		return errorAt(at, "%s blocks are a Consul Enterprise feature, and Holdfast has only one namespace and one partition; move the rules that apply out of the block", names[0])
 	case !known:
-		return wrong(at, "%s is nothing that rules are about", names[0])
+		return errorAt(at, "%s is nothing that rules are about", names[0])
 	case isAssignment(r, names):
 		_, err := accessOf(value, r) // fails, because the value is a block or a list
 		return err
 	case !r.named() || len(names) > 2:
-		return wrong(at, "%s is no part of a rule about %s", names[len(names)-1], names[0])
+		return errorAt(at, "%s is no part of a rule about %s", names[len(names)-1], names[0])
 	}
 	switch value := value.(type) {
 	case *ast.ObjectType:
 		if len(names) == 2 && len(value.List.Items) == 0 {
-			return wrong(at, "%s %q has no policy", names[0], names[1])
+			return errorAt(at, "%s %q has no policy", names[0], names[1])
 		}
 		return p.list(names, value.List)
 	case *ast.ListType:
@@ -360,12 +360,12 @@ func (p *policyParser) item(names []string, value ast.Node) error {
 		}
 		return nil
 	}
-	return wrong(at, `a rule about %s is written as %s "NAME" { policy = "read" }`, names[0], names[0])
+	return errorAt(at, `a rule about %s is written as %s "NAME" { policy = "read" }`, names[0], names[0])
 }
 
 // ResourceNamed finds a resource by the name that rules have for it; prefix: of all names with a prefix.
 func ResourceNamed(name string) (r Resource, prefix, known bool) {
-	for r = range howManyResources {
+	for r = range numResources {
 		if r.String() == name {
 			return r, false, true
 		}
@@ -377,7 +377,7 @@ func ResourceNamed(name string) (r Resource, prefix, known bool) {
 }
 
 // IsElsewhere reports whether Consul has a resource of the name, and Holdfast has none.
-func IsElsewhere(name string) bool { return slices.Contains(elsewhere, name) }
+func IsElsewhere(name string) bool { return slices.Contains(consulOnlyResources, name) }
 
 // AccessNamed finds a kind of access that may be asked for.
 func AccessNamed(name string) (Access, bool) {
@@ -402,11 +402,11 @@ func accessOf(value ast.Node, r Resource) (Access, error) {
 	if r == Key {
 		kinds = `"read", "list", "write" or "deny"`
 	}
-	return None, wrong(value.Pos(), "a rule about %v gives %s", r, kinds)
+	return None, errorAt(value.Pos(), "a rule about %v gives %s", r, kinds)
 }
 
-// wrong is an error with the line it is about, where that is known: JSON has none.
-func wrong(at token.Pos, format string, values ...any) error {
+// errorAt is an error with the line it is about, where that is known: JSON has none.
+func errorAt(at token.Pos, format string, values ...any) error {
 	err := fmt.Errorf(format, values...)
 	if at.Line > 0 {
 		err = fmt.Errorf("line %d: %w", at.Line, err)

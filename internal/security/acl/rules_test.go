@@ -171,7 +171,7 @@ func FuzzAuthorizer(f *testing.F) {
 		for c := byte(1); strings.Contains(text, other) && c > 0; c++ {
 			other = string([]byte{c})
 		}
-		judge := func(name string) Access {
+		decide := func(name string) Access {
 			best := Rule{Access: Deny}
 			found := false
 			for _, r := range rules {
@@ -189,14 +189,14 @@ func FuzzAuthorizer(f *testing.F) {
 			return best.Access
 		}
 		for _, access := range []Access{Read, List, Write} {
-			if got, want := a.May(access, Key, name), allows(judge(name), access); got != want {
+			if got, want := a.May(access, Key, name), allows(decide(name), access); got != want {
 				t.Errorf("%q: %v %q: %v, want %v", text, access, name, got, want)
 			}
 			// All under a prefix: each rule's name below it, and a name that is in no rule.
-			want := allows(judge(name+other), access)
+			want := allows(decide(name+other), access)
 			for _, r := range rules {
 				if strings.HasPrefix(r.Name, name) {
-					want = want && allows(judge(r.Name), access) && (!r.Prefix || allows(judge(r.Name+other), access))
+					want = want && allows(decide(r.Name), access) && (!r.Prefix || allows(decide(r.Name+other), access))
 				}
 			}
 			if got := a.DecideTree(access, Key, name).Allowed; got != want {

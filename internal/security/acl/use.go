@@ -20,10 +20,10 @@ type Use struct {
 const (
 	// usePrecision is how old what the cluster knows of a token's use may be before it is told of a later one.
 	usePrecision = time.Hour
-	// noticePause is for how many seconds uses of a token at one node are taken for one.
-	noticePause = 10
-	// toldTogether bounds the tokens of one change.
-	toldTogether = 500
+	// useIntervalSeconds is for how many seconds uses of a token at one node are taken for one.
+	useIntervalSeconds = 10
+	// maxUsesPerChange bounds the tokens of one change.
+	maxUsesPerChange = 500
 )
 
 // spaceUses has a Use under the accessor of each token that was used.
@@ -31,29 +31,29 @@ const spaceUses = command.SettingsOfUses
 
 // uses is what one node has seen of a token.
 type uses struct {
-	noted  atomic.Int64 // when last was, in Unix seconds
-	mu     sync.Mutex
-	last   Use  // guarded by mu
-	untold bool // guarded by mu
+	noted      atomic.Int64 // when last was, in Unix seconds
+	mu         sync.Mutex
+	last       Use  // guarded by mu
+	unreported bool // guarded by mu
 }
 
 // Used notes that the token was used, and reports whether for the first time since this node started. address is asked
 // for only when that is worth noting.
 func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
-	if i.uses == nil || now.Unix()-i.uses.noted.Load() < noticePause {
+	if i.uses == nil || now.Unix()-i.uses.noted.Load() < useIntervalSeconds {
 		return false
 	}
 	i.uses.mu.Lock()
 	defer i.uses.mu.Unlock()
 	first = i.uses.noted.Swap(now.Unix()) == 0
-	i.uses.last, i.uses.untold = Use{now.UTC().Truncate(time.Second), address()}, true
+	i.uses.last, i.uses.unreported = Use{now.UTC().Truncate(time.Second), address()}, true
 	return first
 }
 
 // TellUses is the change that tells the cluster of tokens that were used at this node; nil when it knows enough. done is
 // to be called once it has happened. TellUses also forgets the tokens that were deleted.
 func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), err error) {
-	told := map[*uses]Use{}
+	reported := map[*uses]Use{}
 	r.uses.Range(func(accessor, value any) bool {
 		if _, gone := TokenByAccessor(v, accessor.(string)); errors.Is(gone, ErrNotFound) {
 			r.uses.Delete(accessor)
@@ -61,9 +61,9 @@ func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), 
 		}
 		u := value.(*uses)
 		u.mu.Lock()
-		last, untold := u.last, u.untold
+		last, unreported := u.last, u.unreported
 		u.mu.Unlock()
-		if !untold {
+		if !unreported {
 			return true
 		}
 		var known Use
@@ -78,13 +78,13 @@ func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), 
 			c = &command.SettingsChange{}
 		}
 		c.Changes = append(c.Changes, command.SettingChange{Name: spaceUses + accessor.(string), Value: b})
-		told[u] = last
-		return len(told) < toldTogether
+		reported[u] = last
+		return len(reported) < maxUsesPerChange
 	})
 	return c, func() {
-		for u, use := range told {
+		for u, use := range reported {
 			u.mu.Lock()
-			u.untold = u.last != use
+			u.unreported = u.last != use
 			u.mu.Unlock()
 		}
 	}, err

@@ -44,7 +44,7 @@ func enrollmentURI(e command.Enrollment) *url.URL {
 
 // EnrollmentOf returns the origin of a verified certificate.
 func EnrollmentOf(cert *x509.Certificate) command.Enrollment {
-	e := command.Enrollment{Automatic: cert.Issuer.CommonName == authorityName}
+	e := command.Enrollment{Automatic: cert.Issuer.CommonName == caName}
 	if !e.Automatic {
 		e.Cleared = cert.NotBefore
 		return e

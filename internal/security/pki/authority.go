@@ -25,14 +25,14 @@ import (
 const (
 	// Lifetime is how long a certificate of an Authority is valid. It is renewed after two thirds.
 	Lifetime = 30 * 24 * time.Hour
-	// leeway is by how much the clocks of hosts may differ.
-	leeway = time.Hour
+	// clockSkew is by how much the clocks of hosts may differ.
+	clockSkew = time.Hour
 	// minSecret is the least length of a secret. One of NewSecret has 43 characters.
 	minSecret = 32
-	// rounds make each guess at a secret that people chose cost something.
-	rounds = 200_000
-	// authorityName is the common name of every Authority.
-	authorityName = "Holdfast cluster authority"
+	// pbkdf2Rounds make each guess at a secret that people chose cost something.
+	pbkdf2Rounds = 200_000
+	// caName is the common name of every Authority.
+	caName = "Holdfast cluster authority"
 )
 
 // NewSecret draws a secret for a new cluster.
@@ -51,18 +51,18 @@ type Authority struct {
 	token []byte // signs join tokens
 }
 
-// known has the authorities of secrets met so far: a start again must not take longer for it.
-var known sync.Map
+// caCache has the authorities of secrets met so far: a start again must not take longer for it.
+var caCache sync.Map
 
 // NewAuthority makes the authority that follows from a secret.
 func NewAuthority(secret string) (*Authority, error) {
 	if len(secret) < minSecret {
 		return nil, fmt.Errorf("the secret has %d characters, and needs %d: make one with 'holdfast operator tls-secret'", len(secret), minSecret)
 	}
-	if a, ok := known.Load(secret); ok {
+	if a, ok := caCache.Load(secret); ok {
 		return a.(*Authority), nil
 	}
-	seed, err := pbkdf2.Key(sha256.New, secret, []byte("holdfast authority 1"), rounds, 32)
+	seed, err := pbkdf2.Key(sha256.New, secret, []byte("holdfast authority 1"), pbkdf2Rounds, 32)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func NewAuthority(secret string) (*Authority, error) {
 	// All of it is the same wherever it is made, the signature too.
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
-		Subject:               pkix.Name{CommonName: authorityName},
+		Subject:               pkix.Name{CommonName: caName},
 		NotBefore:             time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC),
 		NotAfter:              time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -90,7 +90,7 @@ func NewAuthority(secret string) (*Authority, error) {
 	if a.Cert, err = x509.ParseCertificate(der); err != nil {
 		return nil, err
 	}
-	known.Store(secret, a)
+	caCache.Store(secret, a)
 	return a, nil
 }
 
@@ -122,7 +122,7 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 	template := &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial[:]),
 		Subject:      pkix.Name{CommonName: name.Node},
-		NotBefore:    now.Add(-leeway),
+		NotBefore:    now.Add(-clockSkew),
 		NotAfter:     now.Add(Lifetime),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -132,8 +132,8 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 	return x509.CreateCertificate(rand.Reader, template, a.Cert, key, a.key)
 }
 
-// vouch signs the certificate of another authority, so that who trusts this one trusts that.
-func (a *Authority) vouch(other *Authority) (*x509.Certificate, error) {
+// crossSign signs the certificate of another authority, so that who trusts this one trusts that.
+func (a *Authority) crossSign(other *Authority) (*x509.Certificate, error) {
 	template := *other.Cert
 	template.AuthorityKeyId = a.Cert.SubjectKeyId
 	template.SerialNumber = new(big.Int).SetBytes(other.Cert.SubjectKeyId) // 1 is its own
@@ -187,7 +187,7 @@ func (l Authorities) issue(key any, name Name, e command.Enrollment, hosts []str
 	}
 	chain = [][]byte{leaf}
 	for _, old := range l[1:] {
-		vouched, err := old.vouch(l[0])
+		vouched, err := old.crossSign(l[0])
 		if err != nil {
 			return nil, err
 		}

@@ -59,8 +59,8 @@ func (c *Credentials) renewAt() time.Time {
 	return c.expires.Add(-c.expires.Sub(c.Certificate.Leaf.NotBefore) / 3)
 }
 
-// names reports whether the certificate has all these names of a host.
-func (c *Credentials) names(hosts []string) bool {
+// coversHosts reports whether the certificate has all these names of a host.
+func (c *Credentials) coversHosts(hosts []string) bool {
 	leaf := c.Certificate.Leaf
 	for _, host := range hosts {
 		if host != "" && !slices.Contains(leaf.DNSNames, host) && !slices.ContainsFunc(leaf.IPAddresses, net.ParseIP(host).Equal) {
@@ -82,14 +82,14 @@ func explain(leaf *x509.Certificate, err error) error {
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("the certificate of %s is valid from %s to %s only", who(leaf), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("the certificate of %s is valid from %s to %s only", subjectName(leaf), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 	case errors.As(err, &unknown):
-		return fmt.Errorf("the certificate of %s is of an authority that is not trusted: %s", who(leaf), leaf.Issuer)
+		return fmt.Errorf("the certificate of %s is of an authority that is not trusted: %s", subjectName(leaf), leaf.Issuer)
 	}
-	return fmt.Errorf("the certificate of %s: %w", who(leaf), err)
+	return fmt.Errorf("the certificate of %s: %w", subjectName(leaf), err)
 }
 
-func who(leaf *x509.Certificate) string {
+func subjectName(leaf *x509.Certificate) string {
 	if n, err := NameOf(leaf); err == nil {
 		return n.Node
 	}

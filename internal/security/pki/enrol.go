@@ -18,13 +18,13 @@ import (
 
 // Enrols reports whether a client wants a certificate of this node.
 func Enrols(hello *tls.ClientHelloInfo) bool {
-	return len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == enrolProtocol
+	return len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == enrollProtocol
 }
 
 // ForEnrolment is the configuration of connections from who wants a certificate and may have none yet.
 func (k *Keeper) ForEnrolment() *tls.Config {
 	c := k.ForPeers()
-	c.NextProtos, c.ClientAuth, c.VerifyConnection = []string{enrolProtocol}, tls.RequestClientCert, nil
+	c.NextProtos, c.ClientAuth, c.VerifyConnection = []string{enrollProtocol}, tls.RequestClientCert, nil
 	// A join token knows its authority by a hash only, and that may be one of the older ones.
 	have := k.Current()
 	shown := have.Certificate
@@ -38,25 +38,25 @@ func (k *Keeper) ForEnrolment() *tls.Config {
 
 // Enrol answers one question for a certificate. admission decides whether the node may have one.
 func (k *Keeper) Enrol(ctx context.Context, conn *tls.Conn, admission Admission) error {
-	ctx, cancel := context.WithTimeout(ctx, enrolLimit)
+	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
-	var ask enrolment
-	if err := json.NewDecoder(&limited{conn, maxEnrol}).Decode(&ask); err != nil {
+	var ask enrollRequest
+	if err := json.NewDecoder(&limited{conn, maxEnrollBytes}).Decode(&ask); err != nil {
 		return err
 	}
-	name, answer, err := k.certify(ctx, conn, ask, admission)
+	name, response, err := k.certify(ctx, conn, ask, admission)
 	if err != nil {
-		answer = &enrolled{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret) || errors.Is(err, ErrTryElsewhere)}
+		response = &enrollResponse{Refusal: err.Error(), Elsewhere: errors.Is(err, errNoSecret) || errors.Is(err, ErrTryElsewhere)}
 	} else {
 		k.cfg.Log.Info("a certificate was made", "for", name, "address", conn.RemoteAddr())
 	}
-	return errors.Join(err, json.NewEncoder(conn).Encode(answer))
+	return errors.Join(err, json.NewEncoder(conn).Encode(response))
 }
 
 var errNoSecret = errors.New("this node has no secret to make one with")
 
-func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrolment, admission Admission) (name Name, answer *enrolled, err error) {
+func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest, admission Admission) (name Name, response *enrollResponse, err error) {
 	s, ok := k.source.(*secretSource)
 	if !ok {
 		return name, nil, errNoSecret
@@ -127,11 +127,11 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrolment, adm
 	if err != nil {
 		return name, nil, err
 	}
-	answer = &enrolled{Chain: chain}
+	response = &enrollResponse{Chain: chain}
 	for _, a := range authorities {
-		answer.Authorities = append(answer.Authorities, a.Cert.Raw)
+		response.Authorities = append(response.Authorities, a.Cert.Raw)
 	}
-	return name, answer, nil
+	return name, response, nil
 }
 
 // checkNames refuses a certificate with which a node could pass for a member of another site, before nodes or clients.

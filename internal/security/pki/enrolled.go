@@ -25,23 +25,23 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
-// enrolProtocol is what a connection speaks that asks for a certificate, and not for the node port.
-const enrolProtocol = "holdfast-enrol"
+// enrollProtocol is what a connection speaks that asks for a certificate, and not for the node port.
+const enrollProtocol = "holdfast-enrol"
 
 const (
-	// enrolLimit bounds one request for a certificate. It takes a round trip each for TCP, TLS
+	// enrollTimeout bounds one request for a certificate. It takes a round trip each for TCP, TLS
 	// and the request itself.
-	enrolLimit = 2*time.Second + 3*peerproto.MaxRoundTrip
-	maxEnrol   = 64 << 10
+	enrollTimeout  = 2*time.Second + 3*peerproto.MaxRoundTrip
+	maxEnrollBytes = 64 << 10
 )
 
-// enrolment asks for a certificate. Who asks has a join token, or shows the certificate that it has.
-type enrolment struct {
+// enrollRequest asks for a certificate. Who asks has a join token, or shows the certificate that it has.
+type enrollRequest struct {
 	Request []byte `json:"csr"`
 	Token   string `json:"token,omitempty"`
 }
 
-type enrolled struct {
+type enrollResponse struct {
 	Chain       [][]byte `json:"chain,omitempty"`
 	Authorities [][]byte `json:"authorities,omitempty"`
 	Refusal     string   `json:"refusal,omitempty"`
@@ -49,15 +49,15 @@ type enrolled struct {
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
-// errRefused says that there is no certificate, and will be none however often it is asked for.
-var errRefused = errors.New("there is none to be had")
+// errRejected says that there is no certificate, and will be none however often it is asked for.
+var errRejected = errors.New("there is none to be had")
 
 // enrolledSource has them made by a node that has the secret, first for a join token, then for the certificate
 // before. They are kept on disk.
 type enrolledSource struct {
-	cfg  *Config
-	have *Credentials
-	kept *Credentials // those in the file
+	cfg    *Config
+	have   *Credentials
+	stored *Credentials // those in the file
 	// key is the key of the next certificate. Retries keep it, because a single-use token is bound to its first key.
 	key *ecdsa.PrivateKey
 }
@@ -65,14 +65,14 @@ type enrolledSource struct {
 func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
 	starting := s.have == nil
 	if starting {
-		if err := s.recall(now); err != nil {
+		if err := s.restore(now); err != nil {
 			return nil, err
 		}
 	}
 	usable := s.have != nil && s.have.Name.Node == s.cfg.ID && now.Before(s.have.Expires())
 	due := !usable || s.cfg.Token != "" && s.cfg.Role.MayVote() && !s.have.Name.Credential().Votes
 	if !due && !starting { // a start does not wait for this: the site may be cut off
-		due = stale || !now.Before(s.have.renewAt()) || !s.have.names(s.cfg.Hosts)
+		due = stale || !now.Before(s.have.renewAt()) || !s.have.coversHosts(s.cfg.Hosts)
 		// A member drops the reference to its predecessor, which would reject it if autopilot removed it for a while.
 		due = due || EnrollmentOf(s.have.Certificate.Leaf).Predecessor != "" && s.cfg.isMember(s.cfg.ID)
 	}
@@ -85,20 +85,20 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 			return nil, problem
 		}
 	}
-	if s.kept == nil || !s.kept.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
+	if s.stored == nil || !s.stored.Certificate.Leaf.Equal(s.have.Certificate.Leaf) {
 		if err := writeCredentials(s.cfg.KeptFile, s.have, starting); err != nil {
 			return s.have, fmt.Errorf("it would be lost at a restart: %w", err)
 		}
-		s.kept = s.have
+		s.stored = s.have
 	}
 	return s.have, problem
 }
 
-// recall finds the credentials from before this start. Those in memory are the newer ones. To have none is an error
+// restore finds the credentials from before this start. Those in memory are the newer ones. To have none is an error
 // only without a token.
-func (s *enrolledSource) recall(now time.Time) (err error) {
-	s.kept, err = readCredentials(s.cfg.KeptFile, now)
-	s.have = s.kept
+func (s *enrolledSource) restore(now time.Time) (err error) {
+	s.stored, err = readCredentials(s.cfg.KeptFile, now)
+	s.have = s.stored
 	if last := s.cfg.Last.Load(); last != nil && (err != nil || last.Name.Node == s.cfg.ID) {
 		s.have = last
 	}
@@ -106,9 +106,9 @@ func (s *enrolledSource) recall(now time.Time) (err error) {
 	case s.have != nil || s.cfg.Token != "":
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%w: start it with --join-token, or with --tls-secret-file where the secret may be", errRefused)
+		return fmt.Errorf("%w: start it with --join-token, or with --tls-secret-file where the secret may be", errRejected)
 	}
-	return fmt.Errorf("%w: %w: start it with a new --join-token", errRefused, err)
+	return fmt.Errorf("%w: %w: start it with a new --join-token", errRejected, err)
 }
 
 // renew asks the members in turn. It takes older authorities than it has, or when stale the same ones, only if no member
@@ -119,15 +119,15 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 	for _, address := range s.cfg.Members() {
 		next, err := s.ask(ctx, address, now)
 		if err != nil {
-			if last = fmt.Errorf("ask %s for a certificate: %w", address, err); errors.Is(err, errRefused) || ctx.Err() != nil {
+			if last = fmt.Errorf("ask %s for a certificate: %w", address, err); errors.Is(err, errRejected) || ctx.Err() != nil {
 				break
 			}
 			continue
 		}
 		switch {
-		case s.have != nil && next.succession().behind(s.have.succession()):
+		case s.have != nil && next.caOrder().olderThan(s.have.caOrder()):
 			best = cmp.Or(best, next)
-		case s.have != nil && stale && slices.Equal(next.succession(), s.have.succession()):
+		case s.have != nil && stale && slices.Equal(next.caOrder(), s.have.caOrder()):
 			best = next
 		default:
 			return next, nil
@@ -145,16 +145,16 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 	before := s.have != nil && now.Before(s.have.Expires())
 	switch {
 	case s.cfg.Token == "" && !before:
-		return nil, fmt.Errorf("%w: the one it had ended at %s: start it with a new --join-token", errRefused, s.have.Expires().Format(time.RFC3339))
+		return nil, fmt.Errorf("%w: the one it had ended at %s: start it with a new --join-token", errRejected, s.have.Expires().Format(time.RFC3339))
 	case s.cfg.Token == "" || !before:
-		return s.enrol(ctx, address, now, before)
+		return s.enroll(ctx, address, now, before)
 	}
 	own := s.have.Name.Node == s.cfg.ID
-	next, err := s.enrol(ctx, address, now, own)
+	next, err := s.enroll(ctx, address, now, own)
 	if err == nil || ctx.Err() != nil {
 		return next, err
 	}
-	next, other := s.enrol(ctx, address, now, !own)
+	next, other := s.enroll(ctx, address, now, !own)
 	if other == nil {
 		return next, nil
 	}
@@ -164,12 +164,12 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 	return nil, fmt.Errorf("with the join token: %w; with the certificate before: %w", err, other)
 }
 
-// enrol asks one node, by the certificate before or by the token.
-func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Time, byCertificate bool) (*Credentials, error) {
-	ctx, cancel := context.WithTimeout(ctx, enrolLimit)
+// enroll asks one node, by the certificate before or by the token.
+func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Time, byCertificate bool) (*Credentials, error) {
+	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
 	var token JoinToken
-	conf := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{enrolProtocol}, InsecureSkipVerify: true}
+	conf := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{enrollProtocol}, InsecureSkipVerify: true}
 	if byCertificate {
 		conf.Certificates = []tls.Certificate{s.have.Certificate}
 		conf.VerifyConnection = func(cs tls.ConnectionState) error {
@@ -180,7 +180,9 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 		if token, err = ParseToken(s.cfg.Token); err != nil {
 			return nil, err
 		}
-		conf.VerifyConnection = func(cs tls.ConnectionState) error { return isOf(token.Authority, cs.PeerCertificates, now) }
+		conf.VerifyConnection = func(cs tls.ConnectionState) error {
+			return verifyByFingerprint(token.Authority, cs.PeerCertificates, now)
+		}
 	}
 	raw, err := s.cfg.Dial(ctx, address)
 	if err != nil {
@@ -208,29 +210,29 @@ func (s *enrolledSource) enrol(ctx context.Context, address string, now time.Tim
 	if err != nil {
 		return nil, err
 	}
-	ask := enrolment{Request: csr}
+	ask := enrollRequest{Request: csr}
 	if !byCertificate {
 		ask.Token = s.cfg.Token
 	}
-	var answer enrolled
-	if err := exchange(conn, ask, &answer); err != nil {
+	var response enrollResponse
+	if err := exchange(conn, ask, &response); err != nil {
 		return nil, err
 	}
-	if answer.Elsewhere {
-		return nil, errors.New(answer.Refusal)
+	if response.Elsewhere {
+		return nil, errors.New(response.Refusal)
 	}
-	if answer.Refusal != "" {
-		return nil, fmt.Errorf("%w: %s", errRefused, answer.Refusal)
+	if response.Refusal != "" {
+		return nil, fmt.Errorf("%w: %s", errRejected, response.Refusal)
 	}
-	authorities, err := parseDER(answer.Authorities)
+	authorities, err := parseDER(response.Authorities)
 	if err != nil {
 		return nil, err
 	}
-	return newCredentials(answer.Chain, key, newTrust(authorities), now)
+	return newCredentials(response.Chain, key, newTrust(authorities), now)
 }
 
-// isOf checks that a chain ends at the authority with a fingerprint.
-func isOf(fingerprint string, chain []*x509.Certificate, now time.Time) error {
+// verifyByFingerprint checks that a chain ends at the authority with a fingerprint.
+func verifyByFingerprint(fingerprint string, chain []*x509.Certificate, now time.Time) error {
 	for _, a := range chain {
 		if Fingerprint(a) == fingerprint {
 			return newTrust([]*x509.Certificate{a}).verify(chain, now)
@@ -239,11 +241,11 @@ func isOf(fingerprint string, chain []*x509.Certificate, now time.Time) error {
 	return errors.New("the node does not use the CA of the join token: either the cluster secret was replaced and a new token is needed, or the token is for another cluster")
 }
 
-func exchange(conn net.Conn, ask enrolment, answer *enrolled) error {
+func exchange(conn net.Conn, ask enrollRequest, response *enrollResponse) error {
 	if err := json.NewEncoder(conn).Encode(ask); err != nil {
 		return err
 	}
-	return json.NewDecoder(&limited{conn, maxEnrol}).Decode(answer)
+	return json.NewDecoder(&limited{conn, maxEnrollBytes}).Decode(response)
 }
 
 // limited reads up to so many bytes.
@@ -262,9 +264,9 @@ func (l *limited) Read(b []byte) (int, error) {
 }
 
 const (
-	keyBlock       = "PRIVATE KEY"
-	chainBlock     = "CERTIFICATE"
-	authorityBlock = "TRUSTED CERTIFICATE"
+	keyBlock   = "PRIVATE KEY"
+	chainBlock = "CERTIFICATE"
+	caBlock    = "TRUSTED CERTIFICATE"
 )
 
 // writeCredentials puts credentials into one file, so that its parts always fit each other. Only a start makes the
@@ -281,7 +283,7 @@ func writeCredentials(path string, c *Credentials, starting bool) error {
 		block(chainBlock, der)
 	}
 	for _, a := range c.Authorities {
-		block(authorityBlock, a.Raw)
+		block(caBlock, a.Raw)
 	}
 	mkdir := os.Mkdir
 	if starting {
@@ -307,7 +309,7 @@ func readCredentials(path string, now time.Time) (*Credentials, error) {
 			key, err = x509.ParsePKCS8PrivateKey(block.Bytes)
 		case chainBlock:
 			chain = append(chain, block.Bytes)
-		case authorityBlock:
+		case caBlock:
 			var a *x509.Certificate
 			if a, err = x509.ParseCertificate(block.Bytes); err == nil {
 				authorities = append(authorities, a)

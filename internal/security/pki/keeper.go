@@ -58,8 +58,8 @@ func (c *Config) role() command.Role {
 
 const (
 	// filePeriod is how often files are looked at, and lookPeriod all else.
-	filePeriod = time.Second
-	lookPeriod = time.Minute
+	filePeriod    = time.Second
+	refreshPeriod = time.Minute
 	// While no node renews a certificate, they are asked again in pauses between these: longer than
 	// lookPeriod only after a refusal.
 	shortestPause, longestPause = 5 * time.Second, time.Hour
@@ -99,18 +99,18 @@ func New(cfg Config) *Keeper {
 
 // Begin gets the first credentials. Errors: those of the files, or that no node gives any.
 func (k *Keeper) Begin(ctx context.Context) error {
-	if err := k.look(ctx, false); k.current.Load() == nil {
+	if err := k.refresh(ctx, false); k.current.Load() == nil {
 		return err
 	}
 	return nil
 }
 
 // Refused reports whether an error of Begin is the cluster's answer, which will not change.
-func Refused(err error) bool { return errors.Is(err, errRefused) || errors.Is(err, errToken) }
+func Refused(err error) bool { return errors.Is(err, errRejected) || errors.Is(err, errToken) }
 
 // Run keeps them up to date until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
-	period, minPause := lookPeriod, shortestPause
+	period, minPause := refreshPeriod, shortestPause
 	if k.cfg.CertFile != "" || k.cfg.SecretFile != "" {
 		period, minPause = filePeriod, filePeriod
 	}
@@ -133,7 +133,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			return
 		}
 		old := k.Current()
-		err := k.look(ctx, stale)
+		err := k.refresh(ctx, stale)
 		stale = stale && err != nil && k.Current() == old
 		switch {
 		case err == nil:
@@ -146,8 +146,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// look takes what is new. stale says that there may be new authorities.
-func (k *Keeper) look(ctx context.Context, stale bool) error {
+// refresh takes what is new. stale says that there may be new authorities.
+func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	old := k.current.Load()
 	next, err := k.source.load(ctx, time.Now(), stale)
 	if next != nil && next != old {
@@ -211,7 +211,7 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 		name, err = NameOf(leaf)
 		k.reserveHosts(name, leaf)
 	}
-	differs := name.Role == command.RoleVoter && !slices.Equal(shownBy(cs.PeerCertificates), c.succession())
+	differs := name.Role == command.RoleVoter && !slices.Equal(caOrderOf(cs.PeerCertificates), c.caOrder())
 	last := cs.PeerCertificates[len(cs.PeerCertificates)-1]
 	if differs || last.IsCA && !slices.ContainsFunc(c.Authorities, last.Equal) {
 		select {

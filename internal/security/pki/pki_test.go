@@ -32,7 +32,7 @@ func authorities(t testing.TB, secrets ...string) Authorities {
 // everywhere and for ever.
 func TestAnAuthorityFollowsFromItsSecret(t *testing.T) {
 	first := authorities(t, secret)[0]
-	known.Delete(secret) // so that it is made again
+	caCache.Delete(secret) // so that it is made again
 	if again := authorities(t, secret)[0]; !bytes.Equal(first.Cert.Raw, again.Cert.Raw) {
 		t.Error("made again, it is another one")
 	}
@@ -226,7 +226,7 @@ func TestFilesAreTakenUpWhenTheyFit(t *testing.T) {
 		"holdfast://SITE/ROLE/NODE":  func() { write(authorities(t, secret), Name{Site: "home", Role: "king", Node: "n1"}) },
 	} {
 		spoil()
-		if err := k.look(t.Context(), false); err == nil || !strings.Contains(err.Error(), what) {
+		if err := k.refresh(t.Context(), false); err == nil || !strings.Contains(err.Error(), what) {
 			t.Errorf("%v, want %q", err, what)
 		}
 		if s := k.State(); k.Current() != first || !strings.Contains(s.Problem, what) {
@@ -234,7 +234,7 @@ func TestFilesAreTakenUpWhenTheyFit(t *testing.T) {
 		}
 	}
 	write(authorities(t, other), home)
-	if err := k.look(t.Context(), false); err != nil || k.Current() == first || k.State().Problem != "" {
+	if err := k.refresh(t.Context(), false); err != nil || k.Current() == first || k.State().Problem != "" {
 		t.Errorf("files that fit: %v, %+v", err, k.State())
 	}
 }

@@ -87,7 +87,7 @@ func (t *Trust) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now ti
 		return expires, explain(leaf, err)
 	}
 	if paths = slices.DeleteFunc(paths, t.revoked); len(paths) == 0 {
-		return expires, fmt.Errorf("the certificate of %s was revoked by its CA", who(leaf))
+		return expires, fmt.Errorf("the certificate of %s was revoked by its CA", subjectName(leaf))
 	}
 	for _, path := range paths {
 		first := slices.MinFunc(path, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })

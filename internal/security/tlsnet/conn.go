@@ -19,10 +19,10 @@ import (
 // A write to it may be cut short by its deadline and go on with the next one, as on any other connection: TLS
 // by itself gives up for ever then. What was encrypted by that time is owed, and goes out before anything else.
 type Conn struct {
-	net.Conn // beneath TLS
-	tls      *tls.Conn
-	out      *patient
-	who      command.Credential
+	net.Conn   // beneath TLS
+	tls        *tls.Conn
+	out        *bufferingConn
+	credential command.Credential
 
 	net        *Network // nil until the handshake is complete
 	enrollment command.Enrollment
@@ -34,7 +34,7 @@ type Conn struct {
 }
 
 func newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls.Config) *Conn {
-	out := &patient{Conn: raw}
+	out := &bufferingConn{Conn: raw}
 	return &Conn{Conn: raw, out: out, tls: side(out, conf)}
 }
 
@@ -44,8 +44,8 @@ func (c *Conn) NetConn() net.Conn { return c.Conn }
 // Credential is what the other side has proved of itself, with an error if it was removed or locked out. That is decided
 // at the first call, because a starting node completes handshakes before it has opened its state.
 func (c *Conn) Credential() (command.Credential, error) {
-	c.admit.Do(func() { c.rejection = c.net.cfg.Admission.CheckNode(c.who, c.enrollment) })
-	return c.who, c.rejection
+	c.admit.Do(func() { c.rejection = c.net.cfg.Admission.CheckNode(c.credential, c.enrollment) })
+	return c.credential, c.rejection
 }
 
 // Read implements net.Conn. The end of the other side is an end, whether it said so or not: what travels here
@@ -58,19 +58,19 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// piece is the most that may be owed.
-const piece = 64 << 10
+// maxChunk is the most that may be owed.
+const maxChunk = 64 << 10
 
 // Write implements net.Conn.
 func (c *Conn) Write(b []byte) (done int, err error) {
 	for {
-		if err := c.out.pay(); err != nil {
+		if err := c.out.flush(); err != nil {
 			return done, err
 		}
 		if done == len(b) {
 			return done, nil
 		}
-		n, err := c.tls.Write(b[done:min(len(b), done+piece)])
+		n, err := c.tls.Write(b[done:min(len(b), done+maxChunk)])
 		done += n
 		if err != nil {
 			return done, err
@@ -86,44 +86,44 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// patient never tells TLS of a deadline that has passed: it keeps what the system has not taken.
-type patient struct {
+// bufferingConn never tells TLS of a deadline that has passed: it keeps what the system has not taken.
+type bufferingConn struct {
 	net.Conn
-	lasting atomic.Bool // the handshake is over; until then a deadline ends it
-	owed    []byte
+	established atomic.Bool // the handshake is over; until then a deadline ends it
+	pending     []byte
 }
 
-func (p *patient) Write(b []byte) (int, error) {
-	if len(p.owed) > 0 {
-		p.owed = append(p.owed, b...)
+func (p *bufferingConn) Write(b []byte) (int, error) {
+	if len(p.pending) > 0 {
+		p.pending = append(p.pending, b...)
 		return len(b), nil
 	}
 	n, err := p.Conn.Write(b)
-	if errors.Is(err, os.ErrDeadlineExceeded) && p.lasting.Load() {
-		p.owed = append(p.owed[:0], b[n:]...)
+	if errors.Is(err, os.ErrDeadlineExceeded) && p.established.Load() {
+		p.pending = append(p.pending[:0], b[n:]...)
 		return len(b), nil
 	}
 	return n, err
 }
 
-// pay writes what is owed.
-func (p *patient) pay() error {
-	for len(p.owed) > 0 {
-		n, err := p.Conn.Write(p.owed)
-		if p.owed = p.owed[n:]; err != nil {
+// flush writes what is owed.
+func (p *bufferingConn) flush() error {
+	for len(p.pending) > 0 {
+		n, err := p.Conn.Write(p.pending)
+		if p.pending = p.pending[n:]; err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// begunConn is a connection of which the first bytes were read.
-type begunConn struct {
+// peekedConn is a connection of which the first bytes were read.
+type peekedConn struct {
 	net.Conn
 	first []byte
 }
 
-func (c *begunConn) Read(b []byte) (int, error) {
+func (c *peekedConn) Read(b []byte) (int, error) {
 	if len(c.first) > 0 {
 		n := copy(b, c.first)
 		c.first = c.first[n:]
@@ -133,19 +133,21 @@ func (c *begunConn) Read(b []byte) (int, error) {
 }
 
 // NetConn is the connection beneath.
-func (c *begunConn) NetConn() net.Conn { return c.Conn }
+func (c *peekedConn) NetConn() net.Conn { return c.Conn }
 
 // plainConn is the connection of a node without TLS.
 type plainConn struct {
 	net.Conn
-	refusal error
+	rejection error
 }
 
 // NetConn is the connection beneath.
 func (c *plainConn) NetConn() net.Conn { return c.Conn }
 
 // Credential says why the other side may not talk, if it may not. It proves nothing.
-func (c *plainConn) Credential() (command.Credential, error) { return command.Credential{}, c.refusal }
+func (c *plainConn) Credential() (command.Credential, error) {
+	return command.Credential{}, c.rejection
+}
 
 // hungUp reports whether an error is the end of the other side.
 func hungUp(err error) bool {

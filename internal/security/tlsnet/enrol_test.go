@@ -32,8 +32,8 @@ func TestAJoinTokenGivesNoCertificateOfAnotherMember(t *testing.T) {
 func TestARemovedMembersCertificateProvesNothing(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, n2 := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", &pki.Config{Secret: secret})
-		w.bars.Store("n2-01", true)
-		_, far, err := w.meet(n2, n1, "n1:1")
+		w.removed.Store("n2-01", true)
+		_, far, err := w.connect(n2, n1, "n1:1")
 		if err != nil {
 			w.Fatal(err)
 		}

@@ -10,14 +10,14 @@ import (
 
 // track identifies the peer of a connection after its handshake, and registers the connection for Recheck.
 func (n *Network) track(c *Conn) error {
-	c.out.lasting.Store(true)
+	c.out.established.Store(true)
 	chain := c.tls.ConnectionState().PeerCertificates
 	name, err := pki.NameOf(chain[0])
 	if err != nil {
 		_ = c.Close()
 		return err
 	}
-	c.net, c.who, c.enrollment = n, name.Credential(), pki.EnrollmentOf(chain[0])
+	c.net, c.credential, c.enrollment = n, name.Credential(), pki.EnrollmentOf(chain[0])
 	c.peer = pki.Peer{Chain: chain, Usage: x509.ExtKeyUsageAny}
 	n.open.Store(c, true)
 	return nil
@@ -35,7 +35,7 @@ func (n *Network) Recheck() {
 			err = errors.New("this node's certificate has expired")
 		}
 		if err == nil {
-			err = n.cfg.Admission.CheckNode(c.who, c.enrollment)
+			err = n.cfg.Admission.CheckNode(c.credential, c.enrollment)
 			// A rejected peer gets until the next call to receive the reason.
 			if rejectedBefore := c.rejected; err != nil && !rejectedBefore {
 				c.rejected = true
@@ -43,7 +43,7 @@ func (n *Network) Recheck() {
 			}
 		}
 		if c.rejected = false; err != nil {
-			n.cfg.Log.Warn("closing a node connection", "peer", c.who.Node, "address", c.RemoteAddr(), "reason", err)
+			n.cfg.Log.Warn("closing a node connection", "peer", c.credential.Node, "address", c.RemoteAddr(), "reason", err)
 			_ = c.Close()
 		}
 		return true

@@ -16,11 +16,11 @@ func TestRecheck_ClosesConnectionsWithInvalidCertificates(t *testing.T) {
 	for name, invalidate := range map[string]func(w *world){
 		"valid":   nil,
 		"expired": func(*world) { <-time.After(pki.Lifetime + time.Second) }, // virtual time
-		"removed": func(w *world) { w.bars.Store("n2-01", true) },
+		"removed": func(w *world) { w.removed.Store("n2-01", true) },
 	} {
 		inVirtualTime(t, func(w *world) {
 			n1, n2 := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", &pki.Config{Secret: secret})
-			_, far, err := w.meet(n2, n1, "n1:1")
+			_, far, err := w.connect(n2, n1, "n1:1")
 			if err != nil {
 				w.Fatal(err)
 			}

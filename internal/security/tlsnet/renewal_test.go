@@ -45,8 +45,8 @@ func (w *world) byToken(role command.Role, members ...string) *pki.Config {
 	return &pki.Config{Role: role, Token: token, KeptFile: filepath.Join(w.TempDir(), "kept"), Members: func() []string { return members }}
 }
 
-// again is the keeper of a node that starts once more.
-func (w *world) again(cfg *pki.Config) *pki.Keeper {
+// restart is the keeper of a node that starts once more.
+func (w *world) restart(cfg *pki.Config) *pki.Keeper {
 	w.Helper()
 	k := pki.New(*cfg)
 	w.must(k.Begin(w.Context()))
@@ -69,7 +69,7 @@ func TestALearnerFollowsTheVoterThatIsFurthest(t *testing.T) {
 		for _, secrets := range [][]string{{other, secret}, {other}} {
 			replace2(secrets...)
 			for _, voter := range []*side{n2, n1} {
-				_, _, err := w.meet(voter, e1, "e1:1")
+				_, _, err := w.connect(voter, e1, "e1:1")
 				w.must(err)
 				w.pass(10 * time.Second)
 				w.wantSameAuthorities("after meeting "+voter.keeper.State().Name, e1.keeper, n2.keeper)
@@ -101,7 +101,7 @@ func TestACertificateIsKeptOnceTheDiskTakesIt(t *testing.T) {
 		w.must(os.Remove(cfg.KeptFile + ".new"))
 		w.pass(2 * time.Minute)
 		cfg.Token = ""
-		w.wantSameAuthorities("after a restart", w.again(cfg), n1.keeper)
+		w.wantSameAuthorities("after a restart", w.restart(cfg), n1.keeper)
 	})
 }
 
@@ -111,11 +111,11 @@ func TestACertificateFollowsNamesAndRole(t *testing.T) {
 		cfg := w.byToken(command.RoleLearner, "n1:1")
 		w.node("e1", "east", cfg)
 		cfg.Role, cfg.Token = command.RoleVoter, w.byToken(command.RoleVoter).Token
-		if name := w.again(cfg).Current().Name; name.Role != command.RoleVoter {
+		if name := w.restart(cfg).Current().Name; name.Role != command.RoleVoter {
 			w.Errorf("with a voter's token it is %s", name)
 		}
 		cfg.Hosts = []string{"moved.example.org", "192.0.2.1"}
-		moved := w.again(cfg)
+		moved := w.restart(cfg)
 		go moved.Run(w.Context())
 		w.pass(time.Second)
 		have := moved.Current()
@@ -143,7 +143,7 @@ func TestALearnerThatIsCutOffStartsAtOnceAndRenewsSoonAfter(t *testing.T) {
 			}
 			return []string{"n1:1"}
 		}
-		e1 := w.again(cfg)
+		e1 := w.restart(cfg)
 		if took := time.Since(began); took > 0 {
 			w.Errorf("the start took %v", took)
 		}
@@ -162,7 +162,7 @@ func TestUnusableFilesDoNotEndANodeThatStartsAgainInItsProcess(t *testing.T) {
 		w.node("n1", "home", cfg)
 		w.must(os.Remove(file))
 		for _, cfg.CertFile = range []string{"", file} {
-			if state := w.again(cfg).State(); state.Name == "" || state.Problem == "" {
+			if state := w.restart(cfg).State(); state.Name == "" || state.Problem == "" {
 				w.Errorf("%+v, want a certificate and a problem", state)
 			}
 		}

@@ -44,8 +44,8 @@ type Network struct {
 	cfg  Config
 	open sync.Map // the set of encrypted connections, as *Conn
 
-	mu      sync.Mutex
-	refused map[string]time.Time // guarded by mu: hosts whose nodes have no TLS, and when they came last
+	mu       sync.Mutex
+	rejected map[string]time.Time // guarded by mu: hosts whose nodes have no TLS, and when they came last
 }
 
 // New returns a Network.
@@ -58,15 +58,15 @@ func New(cfg Config) *Network {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
 	}
-	return &Network{cfg: cfg, refused: map[string]time.Time{}}
+	return &Network{cfg: cfg, rejected: map[string]time.Time{}}
 }
 
 const (
-	// handshakeLimit bounds what a connection may take to say who it is. A request for a
+	// handshakeTimeout bounds what a connection may take to say who it is. A request for a
 	// certificate takes up to two round trips.
-	handshakeLimit = 2*time.Second + 2*peerproto.MaxRoundTrip
-	// handshakes is how many connections may be about to.
-	handshakes = 256
+	handshakeTimeout = 2*time.Second + 2*peerproto.MaxRoundTrip
+	// maxHandshakes is how many connections may be about to.
+	maxHandshakes = 256
 )
 
 // Dial connects to the node port at an address. Of a node that has no TLS it gives a plain connection, where that is
@@ -112,18 +112,18 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &gate{Listener: l, n: n, conns: make(chan net.Conn), room: make(chan struct{}, handshakes)}
+	g := &handshakeListener{Listener: l, n: n, conns: make(chan net.Conn), slots: make(chan struct{}, maxHandshakes)}
 	g.ctx, g.stop = context.WithCancel(context.Background())
 	g.running.Go(g.accept)
 	return g, nil
 }
 
-// A gate has each connection say who it is before the node gets it, all at the same time.
-type gate struct {
+// A handshakeListener has each connection say who it is before the node gets it, all at the same time.
+type handshakeListener struct {
 	net.Listener
 	n       *Network
 	conns   chan net.Conn
-	room    chan struct{}
+	slots   chan struct{}
 	ctx     context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -131,7 +131,7 @@ type gate struct {
 }
 
 // Accept implements net.Listener.
-func (g *gate) Accept() (net.Conn, error) {
+func (g *handshakeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-g.conns:
 		return c, nil
@@ -144,14 +144,14 @@ func (g *gate) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (g *gate) Close() error {
+func (g *handshakeListener) Close() error {
 	err := g.Listener.Close()
 	g.stop()
 	g.running.Wait()
 	return err
 }
 
-func (g *gate) accept() {
+func (g *handshakeListener) accept() {
 	backoff := retry.Backoff{Min: time.Millisecond, Max: time.Second}
 	for {
 		raw, err := g.Listener.Accept()
@@ -166,13 +166,13 @@ func (g *gate) accept() {
 		}
 		backoff.Reset()
 		select {
-		case g.room <- struct{}{}:
+		case g.slots <- struct{}{}:
 		case <-g.ctx.Done():
 			_ = raw.Close()
 			return
 		}
 		g.running.Go(func() {
-			defer func() { <-g.room }()
+			defer func() { <-g.slots }()
 			c, err := g.n.receive(g.ctx, raw)
 			if err != nil && g.ctx.Err() == nil {
 				g.n.cfg.Log.Warn("connection refused", "from", raw.RemoteAddr(), "error", err)
@@ -192,9 +192,9 @@ func (g *gate) accept() {
 
 // receive finds out who connects. It gives nil for a connection that is not for the node.
 func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeLimit)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	if err := raw.SetReadDeadline(time.Now().Add(handshakeLimit)); err != nil {
+	if err := raw.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
 	var first [1]byte
@@ -204,7 +204,7 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	if err := raw.SetReadDeadline(time.Time{}); err != nil {
 		return nil, err
 	}
-	begun := &begunConn{Conn: raw, first: first[:]}
+	begun := &peekedConn{Conn: raw, first: first[:]}
 	if n.cfg.Keeper.Current() == nil { // it is as a node without TLS, and asks nobody for a certificate
 		if first[0] == handshakeRecord {
 			return nil, nil
@@ -214,8 +214,8 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	if first[0] != handshakeRecord {
 		c := &plainConn{Conn: begun}
 		if !n.cfg.Plain() {
-			n.refuse(raw.RemoteAddr())
-			c.refusal = command.ErrTLSRequired.With("it speaks no TLS, and this cluster does: start it with --tls")
+			n.recordRejection(raw.RemoteAddr())
+			c.rejection = command.ErrTLSRequired.With("it speaks no TLS, and this cluster does: start it with --tls")
 		}
 		return c, nil
 	}
@@ -239,30 +239,30 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	return c, n.track(c)
 }
 
-// refusedFor is how long a host is remembered whose node was refused for want of TLS.
-const refusedFor = time.Minute
+// rejectionTTL is how long a host is remembered whose node was refused for want of TLS.
+const rejectionTTL = time.Minute
 
-// refuse notes that a node without TLS was refused, and says so once a while.
-func (n *Network) refuse(from net.Addr) {
+// recordRejection notes that a node without TLS was refused, and says so once a while.
+func (n *Network) recordRejection(from net.Addr) {
 	host, _, err := net.SplitHostPort(from.String())
 	if err != nil {
 		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if time.Since(n.refused[host]) > refusedFor {
+	if time.Since(n.rejected[host]) > rejectionTTL {
 		n.cfg.Log.Warn("a node speaks no TLS, and this cluster needs it: it is refused", "address", host)
 	}
-	n.refused[host] = time.Now()
-	maps.DeleteFunc(n.refused, func(_ string, at time.Time) bool { return time.Since(at) > refusedFor })
+	n.rejected[host] = time.Now()
+	maps.DeleteFunc(n.rejected, func(_ string, at time.Time) bool { return time.Since(at) > rejectionTTL })
 }
 
 // Refused are the hosts whose nodes were refused lately, for want of TLS.
 func (n *Network) Refused() (hosts []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for h, at := range n.refused {
-		if time.Since(at) <= refusedFor {
+	for h, at := range n.rejected {
+		if time.Since(at) <= rejectionTTL {
 			hosts = append(hosts, h)
 		}
 	}

@@ -33,7 +33,7 @@ type world struct {
 	log bytes.Buffer // guarded by logging
 
 	logging sync.Mutex
-	bars    sync.Map // ids of removed members
+	removed sync.Map // ids of removed members
 }
 
 func inVirtualTime(t *testing.T, test func(w *world)) {
@@ -45,7 +45,7 @@ func inVirtualTime(t *testing.T, test func(w *world)) {
 
 // CheckNode, LatestLockout and UseToken implement pki.Admission for a cluster without lockouts.
 func (w *world) CheckNode(c command.Credential, _ command.Enrollment) error {
-	if _, removed := w.bars.Load(c.Node); removed {
+	if _, removed := w.removed.Load(c.Node); removed {
 		return command.ErrRemoved.With("%s", c.Node)
 	}
 	return nil
@@ -99,8 +99,8 @@ func (w *world) node(name, site string, cfg *pki.Config) *side {
 	return s
 }
 
-// meet connects one node to another.
-func (w *world) meet(from, to *side, address string) (near, far net.Conn, err error) {
+// connect connects one node to another.
+func (w *world) connect(from, to *side, address string) (near, far net.Conn, err error) {
 	w.Helper()
 	accepted := make(chan net.Conn, 1)
 	ctx, cancel := context.WithTimeout(w.Context(), 5*time.Second)
@@ -145,7 +145,7 @@ func credential(t testing.TB, c net.Conn) (command.Credential, error) {
 func TestNodesOfOneSecretKnowEachOther(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, n2 := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", &pki.Config{Secret: secret})
-		near, far, err := w.meet(n1, n2, "n2:1")
+		near, far, err := w.connect(n1, n2, "n2:1")
 		if err != nil {
 			w.Fatal(err)
 		}
@@ -164,7 +164,7 @@ func TestNodesOfOneSecretKnowEachOther(t *testing.T) {
 			w.Errorf("the end is %v", err)
 		}
 		n3 := w.node("n3", "home", &pki.Config{Secret: other})
-		if _, _, err := w.meet(n3, n1, "n1:1"); err == nil || !strings.Contains(err.Error(), "not trusted") {
+		if _, _, err := w.connect(n3, n1, "n1:1"); err == nil || !strings.Contains(err.Error(), "not trusted") {
 			w.Errorf("a node of another secret: %v", err)
 		}
 	})
@@ -174,7 +174,7 @@ func TestNodesOfOneSecretKnowEachOther(t *testing.T) {
 func TestAWriteGoesOnBehindItsDeadline(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, n2 := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", &pki.Config{Secret: secret})
-		near, far, err := w.meet(n1, n2, "n2:1")
+		near, far, err := w.connect(n1, n2, "n2:1")
 		if err != nil {
 			w.Fatal(err)
 		}
@@ -214,7 +214,7 @@ func TestNodesWithoutTLSAreMetWhileTheyAreAllowed(t *testing.T) {
 		with, without := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", nil)
 		for _, allowed := range []bool{true, false} {
 			with.plain = allowed
-			_, far, err := w.meet(without, with, "n1:1")
+			_, far, err := w.connect(without, with, "n1:1")
 			if err != nil {
 				w.Fatal(err)
 			}
@@ -263,7 +263,7 @@ func TestALearnerGetsItsCertificateForATokenAndRenewsIt(t *testing.T) {
 			return &pki.Config{Role: command.RoleLearner, Token: token, KeptFile: filepath.Join(w.TempDir(), "kept"), Members: func() []string { return []string{"gone:1", "n1:1"} }}
 		}
 		e1 := w.node("e1", "east", cfg(token))
-		_, far, err := w.meet(e1, n1, "n1:1")
+		_, far, err := w.connect(e1, n1, "n1:1")
 		if err != nil {
 			w.Fatal(err)
 		}
@@ -295,13 +295,13 @@ func TestALearnerGetsItsCertificateForATokenAndRenewsIt(t *testing.T) {
 		if now := e1.keeper.State(); !now.Expires.After(first) || now.Problem != "" {
 			w.Errorf("not renewed: %+v", now)
 		}
-		w.bars.Store("e1-01", true)
+		w.removed.Store("e1-01", true)
 		time.Sleep(pki.Lifetime / 2)
 		if now := e1.keeper.State(); !strings.Contains(now.Problem, "removed") {
 			w.Errorf("removed, it has %+v", now)
 		}
 		time.Sleep(pki.Lifetime / 2)
-		if _, _, err := w.meet(e1, n1, "n1:1"); err == nil {
+		if _, _, err := w.connect(e1, n1, "n1:1"); err == nil {
 			w.Error("a certificate that has ended is taken")
 		}
 	})
@@ -332,7 +332,7 @@ func TestTheAuthorityIsReplacedWhileALearnerIsAway(t *testing.T) {
 		}
 		// The learner was away until now.
 		go e1.keeper.Run(ctx)
-		if _, _, err := w.meet(e1, n1, "n1:1"); err != nil {
+		if _, _, err := w.connect(e1, n1, "n1:1"); err != nil {
 			w.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
@@ -341,7 +341,7 @@ func TestTheAuthorityIsReplacedWhileALearnerIsAway(t *testing.T) {
 		}
 		write(other)
 		time.Sleep(2 * time.Second)
-		if _, _, err := w.meet(e1, n1, "n1:1"); err != nil {
+		if _, _, err := w.connect(e1, n1, "n1:1"); err != nil {
 			w.Errorf("without the old one: %v", err)
 		}
 		write("too short")
@@ -411,7 +411,7 @@ func TestALearnerFollowsItsCluster(t *testing.T) {
 		if now := e1.State(); len(now.Authorities) != 1 || now.Authorities[0] != n1.keeper.State().Authorities[0] {
 			w.Errorf("the new token has not brought it back: %+v", now)
 		}
-		w.bars.Store("e1-01", true)
+		w.removed.Store("e1-01", true)
 		if next, _ := learner("e1-02", token(third)); !strings.HasSuffix(next.State().Name, "/e1-02") {
 			w.Errorf("in the place of the removed one it is %+v", next.State())
 		}

@@ -11,26 +11,26 @@ import (
 // copy of 32 MiB into memory that the system has yet to provide takes a tenth of a second on a
 // busy host, or several: all that time the process neither sends nor answers a heartbeat, and
 // the others find its leader silent. So whatever may hold a large value is copied in pieces.
-const copyPiece = 64 << 10
+const chunkSize = 64 << 10
 
 // AppendLarge is append for data that may be large.
 func AppendLarge[T string | []byte](b []byte, data T) []byte {
-	if len(data) <= copyPiece {
+	if len(data) <= chunkSize {
 		return append(b, data...)
 	}
 	b = GrowLarge(b, len(data))
 	for len(data) > 0 {
-		n := min(len(data), copyPiece)
-		b = appendPiece(b, data[:n])
+		n := min(len(data), chunkSize)
+		b = appendChunk(b, data[:n])
 		data = data[n:]
 	}
 	return b
 }
 
-// appendPiece is a call of its own since a goroutine can be stopped where one begins.
+// appendChunk is a call of its own since a goroutine can be stopped where one begins.
 //
 //go:noinline
-func appendPiece[T string | []byte](b []byte, data T) []byte { return append(b, data...) }
+func appendChunk[T string | []byte](b []byte, data T) []byte { return append(b, data...) }
 
 // growSpare is what GrowLarge leaves for the few fields that follow something large: without it
 // they would have all of it copied again.
@@ -38,7 +38,7 @@ const growSpare = 4 << 10
 
 // GrowLarge is slices.Grow for room that may be large: make, unlike append, clears memory in pieces.
 func GrowLarge(b []byte, n int) []byte {
-	if n <= copyPiece || n <= cap(b)-len(b) {
+	if n <= chunkSize || n <= cap(b)-len(b) {
 		return slices.Grow(b, n)
 	}
 	return AppendLarge(make([]byte, 0, len(b)+n+growSpare), b)
@@ -47,7 +47,7 @@ func GrowLarge(b []byte, n int) []byte {
 // WriteLarge writes data that may be large to a hash.
 func WriteLarge(h hash.Hash, data []byte) {
 	for len(data) > 0 {
-		n := min(len(data), copyPiece)
+		n := min(len(data), chunkSize)
 		_, _ = h.Write(data[:n]) // a hash never fails
 		data = data[n:]
 	}
@@ -58,9 +58,9 @@ var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // CRC32C adds data, which may be large, to a checksum; the first one is 0.
 func CRC32C(sum uint32, data []byte) uint32 {
-	for len(data) > copyPiece {
-		sum = crc32.Update(sum, Castagnoli, data[:copyPiece])
-		data = data[copyPiece:]
+	for len(data) > chunkSize {
+		sum = crc32.Update(sum, Castagnoli, data[:chunkSize])
+		data = data[chunkSize:]
 	}
 	return crc32.Update(sum, Castagnoli, data)
 }

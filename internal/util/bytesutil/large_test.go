@@ -20,7 +20,7 @@ func (h *largestWrite) Write(b []byte) (int, error) {
 }
 
 func TestLargeDataIsTakenWholeAndInPieces(t *testing.T) {
-	for _, size := range []int{0, 1, copyPiece, copyPiece + 1, 3*copyPiece + 7} {
+	for _, size := range []int{0, 1, chunkSize, chunkSize + 1, 3*chunkSize + 7} {
 		data := make([]byte, size)
 		for i := range data {
 			data[i] = byte(i * 7 / 3)
@@ -29,12 +29,12 @@ func TestLargeDataIsTakenWholeAndInPieces(t *testing.T) {
 		if !bytes.Equal(b, append([]byte("before"), data...)) {
 			t.Errorf("%d bytes: appended wrongly", size)
 		}
-		if size > copyPiece && &append(b, "a few fields"...)[0] != &b[0] {
+		if size > chunkSize && &append(b, "a few fields"...)[0] != &b[0] {
 			t.Errorf("%d bytes: copied again for what follows", size)
 		}
 		h := &largestWrite{Hash: sha256.New()}
 		WriteLarge(h, data)
-		if sum := sha256.Sum256(data); !bytes.Equal(h.Sum(nil), sum[:]) || h.bytes > copyPiece {
+		if sum := sha256.Sum256(data); !bytes.Equal(h.Sum(nil), sum[:]) || h.bytes > chunkSize {
 			t.Errorf("%d bytes: hashed wrongly, or %d at once", size, h.bytes)
 		}
 		if CRC32C(0, data) != crc32.Checksum(data, Castagnoli) {
