@@ -83,3 +83,9 @@ func (c *Client) Ready(ctx context.Context) error {
 	_, err := c.doMeta(ctx, localRequest("/readyz"), exactText("ready"))
 	return err
 }
+
+// Metrics returns those of the server that answers, in Prometheus' text format.
+func (c *Client) Metrics(ctx context.Context) (string, Meta, error) {
+	text, meta, err := call[plainText](ctx, c, localRequest("/metrics"))
+	return string(text), meta, err
+}

@@ -56,6 +56,9 @@ func isUnexpectedJSON(err error) bool {
 // exactText is an answer that is always the same text.
 type exactText string
 
+// plainText receives a response body without decoding.
+type plainText string
+
 // decode reads the body of an answer into v: JSON, a word, or for nil nothing. The error says why
 // no node can have sent it.
 func decode(meta Meta, body []byte, v any) error {
