@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Access says who may talk to the API, and how much of it one client may take. Clients on the node's own host, and
@@ -138,12 +140,7 @@ const accessPeriod = time.Second
 // stops.
 func (s *Server) followAccess() {
 	last := s.cfg.Access()
-	for {
-		select {
-		case <-time.After(accessPeriod):
-		case <-s.stopping.Done():
-			return
-		}
+	for retry.Sleep(s.stopping, accessPeriod) {
 		if now := s.cfg.Access(); now != last {
 			last = now
 			s.clients.drop(now)

@@ -47,8 +47,8 @@ func aclRoutes(everywhere, reads, writes params) []route {
 	}
 	for _, k := range []struct {
 		path, list     string
-		get, put, drop func(*Server, *exchange)
-		all            func(*Server, *exchange)
+		get, put, drop handlerFunc
+		all            handlerFunc
 	}{
 		{"/v1/acl/policy/*id", "/v1/acl/policies", (*Server).getPolicy, (*Server).putPolicy, (*Server).deletePolicy, (*Server).getPolicies},
 		{"/v1/acl/role/*id", "/v1/acl/roles", (*Server).getRole, (*Server).putRole, (*Server).deleteRole, (*Server).getRoles},
@@ -62,12 +62,11 @@ func aclRoutes(everywhere, reads, writes params) []route {
 	}
 	for i := range all {
 		handle := all[i].handle
-		all[i].handle = func(s *Server, x *exchange) {
+		all[i].handle = func(s *Server, x *exchange) error {
 			if s.tokens == nil {
-				x.fail(errACLDisabled)
-				return
+				return errACLDisabled
 			}
-			handle(s, x)
+			return handle(s, x)
 		}
 	}
 	return all
@@ -100,9 +99,7 @@ func useUUID(what, given string) (string, error) {
 
 // readACL reads the body of a request about what.
 func (x *exchange) readACL(what string, into any) error {
-	body, err := x.readBody(maxACLBody, func(sizes string) error {
-		return tooLarge(what+" is too large ("+sizes+")", "split it")
-	})
+	body, err := x.readBody(maxACLBody, what+" is too large", "split it")
 	if err != nil {
 		return err
 	}
@@ -159,12 +156,11 @@ func (x *exchange) changeACL(store Store, change func(v command.View) (*command.
 }
 
 // deleteACL is changeACL for a request that deletes something, and answers it.
-func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChange, error)) {
+func (x *exchange) deleteACL(change func(v command.View) (*command.SettingsChange, error)) error {
 	if _, err := x.changeACL(x.store, change); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.replyValue(true)
+	return x.replyValue(true)
 }
 
 // asKnown refuses a change of what is not as the client has seen it, when it says how that was.
@@ -188,14 +184,13 @@ func everyoneKnows(v command.View) error {
 }
 
 // replyACL reads from the state what find gives, and sends it.
-func (x *exchange) replyACL(find func(v command.View) (any, error)) {
+func (x *exchange) replyACL(find func(v command.View) (any, error)) error {
 	opts, err := x.readOptions()
 	if err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetSettings}, opts)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var reply any
 	var index uint64
@@ -205,11 +200,10 @@ func (x *exchange) replyACL(find func(v command.View) (any, error)) {
 		return err
 	})
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, max(index, 1))
-	x.replyValue(reply)
+	return x.replyValue(reply)
 }
 
 // hashOf is what clients see change with a record.
@@ -220,7 +214,7 @@ func hashOf(v any) []byte {
 }
 
 // bootstrapACL is PUT /v1/acl/bootstrap: it makes the first token, which may do everything.
-func (s *Server) bootstrapACL(x *exchange) {
+func (s *Server) bootstrapACL(x *exchange) error {
 	var r struct{ BootstrapSecret string }
 	var err error
 	if x.r.ContentLength != 0 {
@@ -232,15 +226,13 @@ func (s *Server) bootstrapACL(x *exchange) {
 		secret, err = useUUID("BootstrapSecret", r.BootstrapSecret)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	t := &acl.Token{Secret: acl.Hash(secret), Accessor: accessor, Description: "Bootstrap Token (Global Management)", Policies: []string{acl.ManagementPolicy}, Created: time.Now().UTC()}
 	again := false
 	if s.cfg.ACL.Reset != nil {
 		if again, err = s.cfg.ACL.Reset(); err != nil {
-			x.fail(&problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Permission denied: " + err.Error(), hint: "reset and ask a voter"})
-			return
+			return &problem{status: nethttp.StatusForbidden, code: codeForbidden, text: "Permission denied: " + err.Error(), hint: "reset and ask a voter"}
 		}
 	}
 	at, err := x.changeACL(s.unguarded, func(v command.View) (*command.SettingsChange, error) {
@@ -255,8 +247,7 @@ func (s *Server) bootstrapACL(x *exchange) {
 		return acl.Bootstrap(before, t), err
 	})
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if again {
 		s.cfg.ACL.Done()
@@ -265,12 +256,12 @@ func (s *Server) bootstrapACL(x *exchange) {
 	reply := tokenReplyOf(t, map[string]string{acl.ManagementPolicy: "global-management"}, nil)
 	reply.SecretID = secret
 	x.object = &auditObject{t.Accessor, t.Description}
-	x.replyValue(&reply)
+	return x.replyValue(&reply)
 }
 
 // getACLReplication tells tools that there is none to wait for: tokens are data as any other.
-func (s *Server) getACLReplication(x *exchange) {
-	x.replyValue(struct {
+func (s *Server) getACLReplication(x *exchange) error {
+	return x.replyValue(struct {
 		Enabled, Running bool
 		SourceDatacenter string
 	}{})
@@ -287,11 +278,10 @@ type authorization struct {
 }
 
 // authorizeAll is POST /v1/internal/acl/authorize: what the token of the request may do.
-func (s *Server) authorizeAll(x *exchange) {
+func (s *Server) authorizeAll(x *exchange) error {
 	var asked []authorization
 	if err := x.readACL("Authorization request", &asked); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	who := x.guard.who()
 	if accessor := strings.ToLower(x.q.get(paramAccessor)); accessor != "" && accessor != who.Accessor {
@@ -303,8 +293,7 @@ func (s *Server) authorizeAll(x *exchange) {
 			})
 		}
 		if err != nil {
-			x.fail(err)
-			return
+			return err
 		}
 	}
 	mirrors, _ := x.mirrors(command.ReadOptions{Mode: command.ReadStale}) // an extra: rights are told without it, too
@@ -313,12 +302,10 @@ func (s *Server) authorizeAll(x *exchange) {
 		r, prefix, known := acl.ResourceNamed(a.Resource)
 		access, ok := acl.AccessNamed(a.Access)
 		if !ok {
-			x.fail(badRequest(fmt.Sprintf("Invalid access %q: it is read, list or write", a.Access)))
-			return
+			return badRequest(fmt.Sprintf("Invalid access %q: it is read, list or write", a.Access))
 		}
 		if !known && !acl.IsElsewhere(a.Resource) {
-			x.fail(badRequest(fmt.Sprintf("Invalid resource %q: it is key, key_prefix, session, agent, operator or acl", a.Resource)))
-			return
+			return badRequest(fmt.Sprintf("Invalid resource %q: it is key, key_prefix, session, agent, operator or acl", a.Resource))
 		}
 		if !known {
 			continue // what there is not, nobody may use
@@ -346,7 +333,7 @@ func (s *Server) authorizeAll(x *exchange) {
 			a.Mirror = mirrorOver(mirrors, a.Segment, prefix)
 		}
 	}
-	x.replyValue(orNone(asked))
+	return x.replyValue(orNone(asked))
 }
 
 // resolveLinks finds the ids of policies or roles that a client names.

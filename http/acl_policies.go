@@ -67,7 +67,7 @@ func namedOrID[T any](v command.View, path string, byID, byName func(acl.Records
 // absent is notFound with status 404, for the reads by which clients ask whether something is there.
 func absent(what string, err error) error {
 	err = notFound(what, err)
-	if p := new(problem); errors.As(err, &p) {
+	if p, ok := errors.AsType[*problem](err); ok {
 		gone := *p
 		gone.status = nethttp.StatusNotFound
 		return &gone
@@ -76,8 +76,8 @@ func absent(what string, err error) error {
 }
 
 // getPolicy is GET /v1/acl/policy/ID and GET /v1/acl/policy/name/NAME.
-func (s *Server) getPolicy(x *exchange) {
-	x.replyACL(func(v command.View) (any, error) {
+func (s *Server) getPolicy(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
 		p, err := namedOrID(v, x.named(), acl.PolicyByID, acl.PolicyByName)
 		if err != nil && strings.HasPrefix(x.named(), "name/") {
 			return nil, absent("policy", err)
@@ -90,8 +90,8 @@ func (s *Server) getPolicy(x *exchange) {
 }
 
 // getPolicies is GET /v1/acl/policies, which leaves the rules out.
-func (s *Server) getPolicies(x *exchange) {
-	x.replyACL(func(v command.View) (any, error) {
+func (s *Server) getPolicies(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
 		all, err := acl.Policies(v)
 		type entry struct {
 			ID, Name, Description    string
@@ -108,7 +108,7 @@ func (s *Server) getPolicies(x *exchange) {
 }
 
 // putPolicy is PUT /v1/acl/policy, which makes one, and PUT /v1/acl/policy/ID, which changes it.
-func (s *Server) putPolicy(x *exchange) {
+func (s *Server) putPolicy(x *exchange) error {
 	id := strings.ToLower(x.named())
 	var r policyReply
 	err := x.readACL("Policy", &r)
@@ -128,8 +128,7 @@ func (s *Server) putPolicy(x *exchange) {
 		err = &problem{status: nethttp.StatusBadRequest, code: codeBadRequest, text: "Changing the builtin policies is not permitted", hint: "make one of your own"}
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	p := &acl.Policy{ID: id, Name: r.Name, Description: r.Description, Rules: r.Rules, Datacenters: r.Datacenters}
 	if id == "" {
@@ -158,8 +157,7 @@ func (s *Server) putPolicy(x *exchange) {
 		return acl.PutPolicy(old, p), nil
 	})
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if p.Modify = at; p.Create == 0 {
 		p.Create = at
@@ -169,13 +167,13 @@ func (s *Server) putPolicy(x *exchange) {
 	if !p.CountsIn(s.cfg.Datacenter) {
 		reply.Warnings = append(notes, fmt.Sprintf("the policy is for the datacenters %q, and does nothing in %s", p.Datacenters, s.cfg.Datacenter))
 	}
-	x.replyValue(reply)
+	return x.replyValue(reply)
 }
 
 // deletePolicy is DELETE /v1/acl/policy/ID.
-func (s *Server) deletePolicy(x *exchange) {
+func (s *Server) deletePolicy(x *exchange) error {
 	id := strings.ToLower(x.named())
-	x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		if acl.IsBuiltin(id) {
 			return nil, badRequest("Delete operation not permitted on the builtin policies")
 		}
@@ -208,8 +206,8 @@ func roleReplyOf(r *acl.Role, policies map[string]string) *roleReply {
 }
 
 // getRole is GET /v1/acl/role/ID and GET /v1/acl/role/name/NAME. Clients take 404 for one that is not there.
-func (s *Server) getRole(x *exchange) {
-	x.replyACL(func(v command.View) (any, error) {
+func (s *Server) getRole(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
 		r, err := namedOrID(v, x.named(), acl.RoleByID, acl.RoleByName)
 		if err != nil {
 			return nil, absent("role", err)
@@ -220,8 +218,8 @@ func (s *Server) getRole(x *exchange) {
 }
 
 // getRoles is GET /v1/acl/roles.
-func (s *Server) getRoles(x *exchange) {
-	x.replyACL(func(v command.View) (any, error) {
+func (s *Server) getRoles(x *exchange) error {
+	return x.replyACL(func(v command.View) (any, error) {
 		policies, err := namesOfPolicies(v)
 		if err != nil {
 			return nil, err
@@ -238,7 +236,7 @@ func (s *Server) getRoles(x *exchange) {
 }
 
 // putRole is PUT /v1/acl/role, which makes one, and PUT /v1/acl/role/ID, which changes it.
-func (s *Server) putRole(x *exchange) {
+func (s *Server) putRole(x *exchange) error {
 	id := strings.ToLower(x.named())
 	var r roleReply
 	err := x.readACL("Role", &r)
@@ -249,8 +247,7 @@ func (s *Server) putRole(x *exchange) {
 		err = checkPlace("Role", id, r.ID, r.Namespace, r.Partition)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	role := &acl.Role{
 		ID: id, Name: r.Name, Description: r.Description,
@@ -286,19 +283,18 @@ func (s *Server) putRole(x *exchange) {
 		return acl.PutRole(old, role), err
 	})
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if role.Modify = at; role.Create == 0 {
 		role.Create = at
 	}
-	x.replyValue(roleReplyOf(role, policies))
+	return x.replyValue(roleReplyOf(role, policies))
 }
 
 // deleteRole is DELETE /v1/acl/role/ID.
-func (s *Server) deleteRole(x *exchange) {
+func (s *Server) deleteRole(x *exchange) error {
 	id := strings.ToLower(x.named())
-	x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		r, err := acl.RoleByID(v, id)
 		if err != nil {
 			return nil, notFound("role", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // maxCertificateName is the longest name of a certificate that can stand for a token.
@@ -205,16 +206,11 @@ func (r *tokenRequest) applyCertificates(v command.View, t *acl.Token) error {
 // usesPeriod is how often a node tells the cluster which tokens were used there.
 const usesPeriod = time.Minute
 
-// followUses has the cluster know when tokens were used, until the server stops.
+// followUses periodically tells the cluster when tokens were used, until the server stops.
 func (s *Server) followUses() {
-	for {
-		select {
-		case <-time.After(usesPeriod):
-			if err := s.tellUses(s.stopping); err != nil {
-				s.log.Debug("the cluster was not told of the use of tokens", "error", err)
-			}
-		case <-s.stopping.Done():
-			return
+	for retry.Sleep(s.stopping, usesPeriod) {
+		if err := s.tellUses(s.stopping); err != nil {
+			s.log.Debug("the cluster was not told of the use of tokens", "error", err)
 		}
 	}
 }
@@ -269,21 +265,20 @@ func unexpiredToken(v command.View, find func(acl.Records, string) (*acl.Token, 
 }
 
 // getToken is GET /v1/acl/token/ID. Every token may read itself.
-func (s *Server) getToken(x *exchange) {
+func (s *Server) getToken(x *exchange) error {
 	accessor := strings.ToLower(x.named())
 	own := accessor == "self" || accessor == x.guard.who().Accessor
 	if own {
 		accessor = x.guard.who().Accessor
 	} else if err := x.guard.need(acl.Read, acl.ACL, ""); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	find := acl.TokenByAccessor
 	id, byHash := strings.CutPrefix(accessor, bySecretHash)
 	if byHash {
 		find = acl.TokenBySecret
 	}
-	x.replyACL(func(v command.View) (any, error) {
+	return x.replyACL(func(v command.View) (any, error) {
 		t, err := unexpiredToken(v, find, id)
 		if err != nil {
 			return nil, err
@@ -293,7 +288,7 @@ func (s *Server) getToken(x *exchange) {
 }
 
 // getTokens is GET /v1/acl/tokens.
-func (s *Server) getTokens(x *exchange) {
+func (s *Server) getTokens(x *exchange) error {
 	filters := 0
 	for _, p := range []param{paramPolicy, paramRole, paramServiceName, paramAuthMethod} {
 		if x.q.get(p) != "" {
@@ -301,10 +296,9 @@ func (s *Server) getTokens(x *exchange) {
 		}
 	}
 	if filters > 1 {
-		x.fail(badRequest("can only filter by one of: policy, role, servicename, authmethod"))
-		return
+		return badRequest("can only filter by one of: policy, role, servicename, authmethod")
 	}
-	x.replyACL(func(v command.View) (any, error) {
+	return x.replyACL(func(v command.View) (any, error) {
 		policies, err := namesOfPolicies(v)
 		if err != nil {
 			return nil, err
@@ -343,18 +337,16 @@ func (r *tokenReply) matches(q *query) bool {
 
 // putToken is PUT /v1/acl/token, which makes one, PUT /v1/acl/token/ID, which changes it, and PUT
 // /v1/acl/token/ID/clone.
-func (s *Server) putToken(x *exchange) {
+func (s *Server) putToken(x *exchange) error {
 	accessor, clone := strings.CutSuffix(strings.ToLower(x.named()), "/clone")
 	var r tokenRequest
 	if !clone || x.r.ContentLength != 0 {
 		if err := x.readACL("Token", &r); err != nil {
-			x.fail(err)
-			return
+			return err
 		}
 	}
 	if accessor != "" && r.AccessorID != "" && !clone && !strings.EqualFold(accessor, r.AccessorID) {
-		x.fail(badRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID)))
-		return
+		return badRequest(fmt.Sprintf("Token Accessor ID in URL and payload do not match: %s and %s", accessor, r.AccessorID))
 	}
 	var (
 		now    = x.start.UTC()
@@ -429,21 +421,20 @@ func (s *Server) putToken(x *exchange) {
 		return c, err
 	})
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.object = &auditObject{t.Accessor, t.Description}
 	shown := reply.(*tokenReply)
 	if shown.ModifyIndex = at; shown.CreateIndex == 0 {
 		shown.CreateIndex = at
 	}
-	x.replyValue(shown)
+	return x.replyValue(shown)
 }
 
 // deleteToken is DELETE /v1/acl/token/ID.
-func (s *Server) deleteToken(x *exchange) {
+func (s *Server) deleteToken(x *exchange) error {
 	accessor := strings.ToLower(x.named())
-	x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
+	return x.deleteACL(func(v command.View) (*command.SettingsChange, error) {
 		if accessor == acl.Anonymous {
 			return nil, badRequest("Delete operation not permitted on the anonymous token")
 		}

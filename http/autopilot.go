@@ -87,73 +87,47 @@ func (d *duration) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-func (s *Server) getAutopilot(x *exchange) {
-	opts, err := x.readOptions()
-	if err != nil {
-		x.fail(err)
-		return
-	}
-	pilot, info, err := s.readAutopilot(x, opts)
-	if err != nil {
-		x.failRead(&info, err)
-		return
-	}
-	x.replyValue(&pilot)
-}
-
-func (s *Server) readAutopilot(x *exchange, opts command.ReadOptions) (autopilot, command.ReadInfo, error) {
+func readAutopilot(v command.View) (*autopilot, error) {
 	pilot := command.DefaultAutopilot
-	var revision uint64
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
-		value, at, err := v.Setting(command.SettingAutopilot)
-		if err != nil || at == 0 {
-			return err
-		}
-		revision = at
-		return json.Unmarshal(value, &pilot)
-	})
-	return autopilotOf(&pilot, revision), info, err
+	value, revision, err := v.Setting(command.SettingAutopilot)
+	if err == nil && revision > 0 {
+		err = json.Unmarshal(value, &pilot)
+	}
+	a := autopilotOf(&pilot, revision)
+	return &a, err
 }
 
 // largestSetting is the largest body of a setting in bytes.
 const largestSetting = 64 << 10
 
-func (s *Server) putAutopilot(x *exchange) {
-	body, err := x.readBody(largestSetting, func(sizes string) error {
-		return tooLarge("Autopilot configuration is too large ("+sizes+")", "send only the fields that GET lists")
-	})
+func (s *Server) putAutopilot(x *exchange) error {
+	body, err := x.readBody(largestSetting, "Autopilot configuration is too large", "send only the fields that GET lists")
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	now, info, err := s.readAutopilot(x, command.ReadOptions{})
+	now, info, err := readFrom(x, command.ReadOptions{}, readAutopilot)
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	// What is left out is as by default, as with the dialect's own server; but what its
 	// tools do not know, and so always leave out, stays as it is.
 	a := autopilotOf(&command.DefaultAutopilot, 0)
 	a.DeadServerTime, a.VoterCleanupTime, a.LearnerCleanupTime = now.DeadServerTime, now.VoterCleanupTime, now.LearnerCleanupTime
 	if err := decodeStrictly(body, &a); err != nil {
-		x.fail(badRequest("Error parsing autopilot config: " + err.Error()))
-		return
+		return badRequest("Error parsing autopilot config: " + err.Error())
 	}
 	if err := a.check(); err != nil {
-		x.fail(badRequest("Error parsing autopilot config: " + err.Error()))
-		return
+		return badRequest("Error parsing autopilot config: " + err.Error())
 	}
 	index, err := x.q.number(paramCAS)
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	value, err := json.Marshal(a.setting())
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.proposeAndReply(&command.SettingPut{Name: command.SettingAutopilot, Value: value, CAS: x.q.has(paramCAS), Index: index}, "")
+	return x.proposeAndReply(&command.SettingPut{Name: command.SettingAutopilot, Value: value, CAS: x.q.has(paramCAS), Index: index}, "")
 }
 
 // lastContact is the time since a member was heard, as the dialect writes it.
@@ -205,11 +179,10 @@ func aliveStatus(m *command.MemberHealth) string {
 	return statusFailed
 }
 
-func (s *Server) getAutopilotHealth(x *exchange) {
+func (s *Server) getAutopilotHealth(x *exchange) error {
 	h, err := s.status.Health(x.r.Context())
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	v := struct {
 		Healthy          bool
@@ -224,7 +197,7 @@ func (s *Server) getAutopilotHealth(x *exchange) {
 	if !h.Healthy {
 		status = nethttp.StatusTooManyRequests
 	}
-	x.replyStatus(status, &v)
+	return x.replyStatus(status, &v)
 }
 
 // serverState is one server of GET /v1/operator/autopilot/state.
@@ -236,11 +209,10 @@ type serverState struct {
 	NodeType   string
 }
 
-func (s *Server) getAutopilotState(x *exchange) {
+func (s *Server) getAutopilotState(x *exchange) error {
 	h, err := s.status.Health(x.r.Context())
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	v := struct {
 		Healthy          bool
@@ -266,7 +238,7 @@ func (s *Server) getAutopilotState(x *exchange) {
 		}
 		v.Servers[m.ID] = st
 	}
-	x.replyValue(&v)
+	return x.replyValue(&v)
 }
 
 // nodeType is what a member of a role is meant for, as the dialect calls it.

@@ -72,7 +72,7 @@ type siteApplied struct {
 
 // getApplied is GET /v1/sites/NAME/applied: it waits until all servers of the site
 // have applied a revision.
-func (s *Server) getApplied(x *exchange) {
+func (s *Server) getApplied(x *exchange) error {
 	site := strings.TrimSuffix(strings.TrimPrefix(x.r.URL.Path, "/v1/sites/"), "/applied")
 	index, err := x.q.index()
 	var wait time.Duration
@@ -80,8 +80,7 @@ func (s *Server) getApplied(x *exchange) {
 		wait, err = x.siteWait()
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var a siteApplied
 	err = x.whileAuthorized(x.r.Context(), func(ctx context.Context) (err error) {
@@ -91,10 +90,9 @@ func (s *Server) getApplied(x *exchange) {
 	st := s.status.Status()
 	x.statusHeaders(&st)
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.replyValue(a)
+	return x.replyValue(a)
 }
 
 // awaitSite waits until all servers of a site, or of all sites when it is empty, have

@@ -42,16 +42,22 @@ func (x *exchange) extendReadDeadline(d time.Duration) {
 // readValue reads the whole body as the value of a key. The caller owns the result.
 func (x *exchange) readValue(key string) ([]byte, error) {
 	limit := x.s.cfg.MaxValue
-	return x.readBody(limit, func(sizes string) error { return valueTooLarge(key, sizes) })
+	return x.readLimitedBody(limit, func(sizes string) error { return valueTooLarge(key, sizes) })
 }
 
-// readBody reads the whole body, of at most limit bytes, or gives what refuse makes of
+// readBody is readLimitedBody with a fixed error text and hint for a body that is too large.
+func (x *exchange) readBody(limit int64, text, hint string) ([]byte, error) {
+	return x.readLimitedBody(limit, func(sizes string) error { return tooLarge(text+" ("+sizes+")", hint) })
+}
+
+// readLimitedBody reads the whole body, of at most limit bytes, or gives what refuse makes of
 // the sizes in question. The caller owns the result. It returns command.ErrBusy when the node has no
 // memory for the body (see admission).
-func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byte, error) {
+func (x *exchange) readLimitedBody(limit int64, refuse func(sizes string) error) ([]byte, error) {
 	declared := x.r.ContentLength
 	if declared > limit {
-		return nil, refuse(x.rejectBody(declared, limit))
+		x.discardBody(false)
+		return nil, refuse(sizesOf(declared, limit))
 	}
 	if declared == 0 {
 		return nil, nil
@@ -84,7 +90,8 @@ func (x *exchange) readBody(limit int64, refuse func(sizes string) error) ([]byt
 		n, err := x.r.Body.Read(buf[len(buf):cap(buf)])
 		buf = buf[:len(buf)+n]
 		if int64(len(buf)) > limit {
-			return nil, refuse(x.rejectBody(-1, limit))
+			x.discardBody(true)
+			return nil, refuse("more than " + strconv.FormatInt(limit, 10) + " bytes")
 		}
 		if err == io.EOF {
 			break
@@ -113,31 +120,22 @@ func (x *exchange) admitRest(received, size, whole int64) error {
 	err := x.admitBody(received, size, whole)
 	if err != nil {
 		x.releaseBody()
-		x.discardBody()
+		x.discardBody(true)
 	} else if x.memory.waited != waited {
 		x.extendReadDeadline(x.s.cfg.BodyTimeout) // the wait was not the sender's fault
 	}
 	return err
 }
 
-// discardBody reads the rest of a rejected body, because most clients read no response before they
-// have sent all of it.
-func (x *exchange) discardBody() {
-	if !x.drain() {
+// discardBody reads the rest of a rejected body, because most clients read no response until they have
+// sent the whole request. started says whether the handler has already read from the body. If it has
+// not, a body is left alone when the client is still waiting for 100 Continue or has declared more than
+// drainBytes. Unless the body was read to its end, the connection is closed after the response.
+func (x *exchange) discardBody(started bool) {
+	skip := !started && (x.r.Header.Get("Expect") != "" || x.r.ContentLength > drainBytes)
+	if skip || !x.drain() {
 		x.closeConnAfter()
 	}
-}
-
-// rejectBody says what is wrong with the size of a body, and reads what the client sends of it, so
-// that the client gets to see the answer. size is -1 when all we know is that it is above the limit.
-func (x *exchange) rejectBody(size, limit int64) string {
-	if size < 0 || x.r.Header.Get("Expect") == "" && size <= drainBytes { // else it was not sent yet
-		x.drain()
-	}
-	if size < 0 {
-		return "more than " + strconv.FormatInt(limit, 10) + " bytes"
-	}
-	return sizesOf(size, limit)
 }
 
 // sizesOf says that a size is above a limit.

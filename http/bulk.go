@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,22 +31,15 @@ const (
 // which has Errors; or an ordinary error when nothing was acknowledged. Two goroutines work on an upload: one, owned
 // by this call, takes records off the body; this one makes chunks of them,
 // keeps the writes going and tells the client.
-func (s *Server) putBulk(x *exchange) {
+func (s *Server) putBulk(x *exchange) error {
 	prefix := x.named()
-	if err := checkKey(prefix); err != nil {
-		x.fail(err)
-		return
-	}
 	waits, err := x.parseWaits()
-	if err != nil {
-		x.discardBody()
-		x.fail(err)
-		return
+	if err = cmp.Or(checkKey(prefix), err); err == nil {
+		err = x.waitFor(s.admission.uploads, 1, errNoUploadSlot)
 	}
-	if err := x.waitFor(s.admission.uploads, 1, errNoUploadSlot); err != nil {
-		x.discardBody()
-		x.fail(err)
-		return
+	if err != nil {
+		x.discardBody(false)
+		return err
 	}
 	defer s.admission.uploads.Release(1)
 	// Progress is told while records are still coming in.
@@ -84,6 +78,7 @@ func (s *Server) putBulk(x *exchange) {
 	if err != nil {
 		x.extendReadDeadline(drainPause) // what is left of the body need not arrive at leisure
 	}
+	return nil
 }
 
 // upload is one PUT /v1/bulk under way.
@@ -203,8 +198,8 @@ func (up *upload) read(prefix string) error {
 // explain says which record could not be taken, unless it is the connection
 // that failed.
 func (up *upload) explain(err error, number int, key string) error {
-	var p *problem
-	if !errors.As(err, &p) {
+	p, ok := errors.AsType[*problem](err)
+	if !ok {
 		up.broken = true
 		return up.x.brokenBody(err)
 	}
@@ -403,7 +398,7 @@ func (up *upload) finish(failure error) {
 }
 
 // getBulk is GET /v1/bulk/PREFIX: all records under the prefix at one revision.
-func (s *Server) getBulk(x *exchange) {
+func (s *Server) getBulk(x *exchange) error {
 	prefix := x.named()
 	err := checkKey(prefix)
 	var opts command.ReadOptions
@@ -418,8 +413,7 @@ func (s *Server) getBulk(x *exchange) {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var revision uint64
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
@@ -427,15 +421,13 @@ func (s *Server) getBulk(x *exchange) {
 		return nil
 	})
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	if past > 0 {
 		revision = past
 	}
 	if err := x.checkExport(prefix, revision); err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, max(revision, 1))
 	out := export{x: x, lines: strings.Contains(headerValue(x.r.Header, "Accept"), "application/x-ndjson")}
@@ -446,7 +438,7 @@ func (s *Server) getBulk(x *exchange) {
 		err = out.end()
 	}
 	if err == nil {
-		return
+		return nil
 	}
 	if x.w.Written() {
 		x.log().Debug("export broke off", "prefix", prefix, "revision", revision, "error", err)
@@ -454,7 +446,7 @@ func (s *Server) getBulk(x *exchange) {
 		panic(nethttp.ErrAbortHandler)
 	}
 	delete(x.w.Header(), "X-Consul-Index")
-	x.failRead(&info, err)
+	return x.failRead(&info, err)
 }
 
 // export writes records as they come, in pieces.

@@ -96,5 +96,5 @@ func (g *guard) surelyAllowed(rt *route) bool {
 	if strings.HasPrefix(x.base, "/v1/session/") {
 		return who.DecideTree(access, acl.Session, "").Allowed
 	}
-	return rt.rule != ruleData && g.mayEnter(rt) == nil
+	return rt.rule != ruleData && g.satisfies(rt.rule) == nil
 }

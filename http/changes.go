@@ -102,7 +102,7 @@ func (c *changes) nextHeader() {
 }
 
 // getHistory is GET /v1/history/KEY: the kept changes of a key, newest first.
-func (s *Server) getHistory(x *exchange) {
+func (s *Server) getHistory(x *exchange) error {
 	key := x.namedKeys(false)
 	err := checkKey(key)
 	if err == nil && key == "" {
@@ -117,8 +117,7 @@ func (s *Server) getHistory(x *exchange) {
 		c, err = x.readChanges(historyLimit)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var (
 		known bool   // the key has a history
@@ -153,31 +152,28 @@ func (s *Server) getHistory(x *exchange) {
 		return err
 	}, &index)
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, max(index, 1))
 	x.oldestHeader(&info)
 	if !known {
-		x.replyEmpty(nethttp.StatusNotFound)
-		return
+		return x.replyEmpty(nethttp.StatusNotFound)
 	}
 	if c.next > 0 {
 		c.nextHeader()
 	}
-	x.replyJSON(nethttp.StatusOK)
+	return x.replyJSON(nethttp.StatusOK)
 }
 
 // getChanges is GET /v1/changes/PREFIX: the changes of all keys under a prefix,
 // in order, index by index.
-func (s *Server) getChanges(x *exchange) {
+func (s *Server) getChanges(x *exchange) error {
 	prefix := x.named()
 	if !x.mayReadTree(prefix) { // a hidden key may have been deleted, or may be written later
 		x.markFiltered()
 	}
 	if x.wantsFeed() {
-		s.getFeed(x, prefix)
-		return
+		return s.getFeed(x, prefix)
 	}
 	err := checkKey(prefix)
 	var opts command.ReadOptions
@@ -198,8 +194,7 @@ func (s *Server) getChanges(x *exchange) {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var index uint64 // up to which the reply is whole
 	deadline := x.start.Add(opts.Wait)
@@ -216,8 +211,7 @@ func (s *Server) getChanges(x *exchange) {
 			err = command.ErrCompacted.With("revision %d was never given by this cluster, which is at %d: it was built anew, or put back to a backup", c.from-1, info.Revision)
 		}
 		if err != nil {
-			x.failRead(&info, err)
-			return
+			return x.failRead(&info, err)
 		}
 		if waiting && c.count == 0 && c.next <= c.to {
 			// Up to next there is nothing, and that stays so. When the wait is
@@ -229,8 +223,7 @@ func (s *Server) getChanges(x *exchange) {
 		x.readHeaders(&info, max(index, 1))
 		x.oldestHeader(&info)
 		c.nextHeader()
-		x.replyJSON(nethttp.StatusOK)
-		return
+		return x.replyJSON(nethttp.StatusOK)
 	}
 }
 

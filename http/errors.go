@@ -149,11 +149,10 @@ func (p *problem) advise(hint string) *problem {
 // explain finds the problem in err. known is false when nothing but a status
 // 500 can be told of it, so that the cause belongs in the log.
 func explain(err error) (p *problem, known bool) {
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*problem](err); ok {
 		return p, true
 	}
-	var e *command.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*command.Error](err); ok {
 		if r, ok := table[e.Code]; ok {
 			p = &problem{status: r.status, code: e.Code, text: e.Error(), hint: e.Hint}
 			if e.Code == command.ErrWrongCertificate.Code { // the error's own hint is for a node that tries to join

@@ -130,7 +130,9 @@ func (s *Server) answerer(rt route) answerer {
 		if s.cfg.Tracer != nil {
 			x.startSpan(&rt)
 		}
-		x.serve(rt)
+		if err := x.serve(rt); err != nil {
+			x.fail(err)
+		}
 		return true
 	}
 }
@@ -144,7 +146,7 @@ func handler(answer answerer) gin.HandlerFunc {
 	}
 }
 
-func (x *exchange) serve(rt route) {
+func (x *exchange) serve(rt route) error {
 	x.store = x.s.unguarded
 	if x.s.stopping.Err() != nil { // for the streams and metrics, whose replies do not pass begin
 		x.closeConnAfter()
@@ -154,23 +156,19 @@ func (x *exchange) serve(rt route) {
 		x.extendReadDeadline(x.s.cfg.BodyTimeout)
 	}
 	if p := x.checkAccess(); p != nil {
-		x.fail(p)
-		return
+		return p
 	}
 	if err := x.q.parse(x.r.URL.RawQuery, rt.params); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if rt.scoped() {
 		if err := x.q.scope(x.s.cfg.Datacenter, x.r.Header); err != nil {
-			x.fail(err)
-			return
+			return err
 		}
 	}
 	if x.s.tokens != nil {
 		if err := x.authorize(&rt); err != nil {
-			x.fail(err)
-			return
+			return err
 		}
 	} else if headerValue(x.r.Header, headerReason) != "" {
 		x.store = &reasoned{x.s.unguarded, x}
@@ -182,11 +180,10 @@ func (x *exchange) serve(rt route) {
 			err = x.readBarrier()
 		}
 		if err != nil {
-			x.fail(err)
-			return
+			return err
 		}
 	}
-	rt.handle(x.s, x)
+	return rt.handle(x.s, x)
 }
 
 // closeConnAfter has the connection closed behind this reply, and the client told.
@@ -252,8 +249,9 @@ var (
 	kindNDJSON = []string{"application/x-ndjson"}
 )
 
-// reply sends what out and more hold.
-func (x *exchange) reply(status int, kind []string) {
+// reply sends the buffered body. Like the other reply methods, it is meant to be the result of a handler.
+// It returns nil even if the write fails, because the client is gone then and cannot be told.
+func (x *exchange) reply(status int, kind []string) error {
 	x.setHeader("Content-Type", kind[0])
 	size := x.gathered + int64(len(x.out))
 	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
@@ -262,20 +260,21 @@ func (x *exchange) reply(status int, kind []string) {
 	x.begin(status)
 	for _, b := range x.more {
 		if x.write(b) != nil {
-			return
+			return nil
 		}
 	}
 	_ = x.write(x.out) // the client is gone; there is nobody to tell
 	x.endIndented()
+	return nil
 }
 
 // replyJSON sends what out and more hold, indented when the client asked.
-func (x *exchange) replyJSON(status int) {
+func (x *exchange) replyJSON(status int) error {
 	if x.indentReply(); x.indenter != nil && x.gathered == 0 && len(x.out) <= pieceSize {
 		x.out = append(append(x.out[:0:0], x.indenter.indent(x.out)...), '\n')
 		x.indenter = nil
 	}
-	x.reply(status, kindJSON)
+	return x.reply(status, kindJSON)
 }
 
 // indentReply has what is written from now on indented if the client asked.
@@ -294,24 +293,27 @@ func (x *exchange) endIndented() {
 }
 
 // replyValue sends v as JSON with status 200.
-func (x *exchange) replyValue(v any) { x.replyStatus(nethttp.StatusOK, v) }
+func (x *exchange) replyValue(v any) error { return x.replyStatus(nethttp.StatusOK, v) }
 
 // replyStatus sends v as JSON.
-func (x *exchange) replyStatus(status int, v any) {
+func (x *exchange) replyStatus(status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.out = append(x.out[:0], b...)
-	x.replyJSON(status)
+	return x.replyJSON(status)
 }
 
 // replyEmpty sends a status and headers only.
-func (x *exchange) replyEmpty(status int) {
+func (x *exchange) replyEmpty(status int) error {
 	x.begin(status)
 	x.w.WriteHeaderNow()
+	return nil
 }
+
+// beginStream sends the status 200 and the headers of a response whose body follows in pieces.
+func (x *exchange) beginStream() { _ = x.replyEmpty(nethttp.StatusOK) }
 
 // begin sets the status of a reply. The server's own write deadline, set when
 // the request arrived, serves for what is small and soon; a reply that took
@@ -369,7 +371,7 @@ func (x *exchange) fail(err error) {
 	x.indenter = nil
 	if wantsJSON(x.r.Header) {
 		x.out = appendProblem(x.out, p, false)
-		x.reply(p.status, kindJSON)
+		_ = x.reply(p.status, kindJSON)
 		return
 	}
 	x.out = append(x.out, p.text...)
@@ -377,18 +379,18 @@ func (x *exchange) fail(err error) {
 		x.out = append(x.out, " ("+p.hint+")"...)
 	}
 	x.setHeader("X-Content-Type-Options", "nosniff")
-	x.reply(p.status, kindText)
+	_ = x.reply(p.status, kindText)
 }
 
-// failRead is fail for a read: it also says what the asked node could tell.
-func (x *exchange) failRead(info *command.ReadInfo, err error) {
+// failRead sets the headers that describe a failed read, and returns the error for the handler to return.
+func (x *exchange) failRead(info *command.ReadInfo, err error) error {
 	if info.Node != "" {
 		x.readHeaders(info, 0)
 	}
 	if errors.Is(err, command.ErrCompacted) {
 		x.oldestHeader(info)
 	}
-	x.fail(x.s.explainAbandoned(err))
+	return x.s.explainAbandoned(err)
 }
 
 // explainAbandoned gives command.ErrStopping for a read that Shutdown has cancelled. It is not for

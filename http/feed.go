@@ -71,7 +71,7 @@ var (
 
 // getFeed streams the changes under the prefix until the client goes away, the
 // server stops, or what is next is no longer kept.
-func (s *Server) getFeed(x *exchange, prefix string) {
+func (s *Server) getFeed(x *exchange, prefix string) error {
 	f := &feed{x: x, prefix: prefix, full: x.root() + prefix, wake: make(chan struct{}, 1)}
 	err := checkKey(prefix)
 	var opts command.ReadOptions
@@ -83,8 +83,7 @@ func (s *Server) getFeed(x *exchange, prefix string) {
 		placed, err = f.parseStart()
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var applied uint64
 	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
@@ -96,8 +95,7 @@ func (s *Server) getFeed(x *exchange, prefix string) {
 		return f.checkHistoryIsHere(v)
 	})
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	if !placed {
 		f.pos = command.EndOf(applied)
@@ -115,6 +113,7 @@ func (s *Server) getFeed(x *exchange, prefix string) {
 		x.log().Debug("feed broke off", "prefix", prefix, "error", err)
 		panic(nethttp.ErrAbortHandler)
 	}
+	return nil
 }
 
 // checkHistoryIsHere returns command.ErrHistoryAway when this node has not received yet what is

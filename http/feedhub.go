@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -154,10 +155,7 @@ func (h *feedHub) follow(ctx context.Context) {
 		}
 		// The system's timers are no finer than a millisecond.
 		if pause >= time.Millisecond {
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-			}
+			retry.Sleep(ctx, pause)
 		}
 	}
 }

@@ -95,11 +95,8 @@ func (x *exchange) authorize(rt *route) error {
 		x.store = rooted{g, root}
 	}
 	g.route = rt.rule
-	return g.mayEnter(rt)
+	return g.satisfies(rt.rule)
 }
-
-// mayEnter checks the rule of a route.
-func (g *guard) mayEnter(rt *route) error { return g.satisfies(rt.rule) }
 
 func (g *guard) satisfies(r rule) error {
 	switch r {

@@ -58,16 +58,16 @@ type jobRequest struct {
 	id   string
 }
 
-func jobHandler(answer func(*jobRequest) (any, error)) func(*Server, *exchange) {
-	return func(s *Server, x *exchange) {
+func jobHandler(answer func(*jobRequest) (any, error)) handlerFunc {
+	return func(s *Server, x *exchange) error {
 		id, _, _ := strings.Cut(strings.TrimPrefix(x.r.URL.Path, jobsPath+"/"), "/")
 		switch by, err := x.asker(); {
 		case err != nil:
-			x.fail(err)
+			return err
 		case s.cfg.Jobs == nil:
-			s.noRoute(x)
+			return s.noRoute(x)
 		default:
-			x.replyOrFail(answer(&jobRequest{x, x.r.Context(), s.cfg.Jobs, by, id}))
+			return x.replyOrFail(answer(&jobRequest{x, x.r.Context(), s.cfg.Jobs, by, id}))
 		}
 	}
 }
@@ -178,9 +178,7 @@ func (r *jobRequest) resume() (any, error) {
 
 // decode reads the body, if there is one.
 func (r *jobRequest) decode(into any) error {
-	body, err := r.x.readBody(maxJob, func(sizes string) error {
-		return tooLarge("Job is too large ("+sizes+")", "split its list of keys, or send a prefix")
-	})
+	body, err := r.x.readBody(maxJob, "Job is too large", "split its list of keys, or send a prefix")
 	if err == nil && len(body) > 0 {
 		if err = decodeStrictly(body, into); err != nil {
 			err = badRequest("Invalid job: " + err.Error())

@@ -56,39 +56,36 @@ func backupRoutes() []route {
 		{method: put, path: "/v1/restore/*prefix", params: ofArchive, handle: (*Server).restoreFolder, rule: ruleACLWrite},
 	}
 	for i, rt := range all {
-		all[i].handle = func(s *Server, x *exchange) {
+		all[i].handle = func(s *Server, x *exchange) error {
 			if s.cfg.Backups == nil {
-				s.noRoute(x)
-				return
+				return s.noRoute(x)
 			}
-			rt.handle(s, x)
+			return rt.handle(s, x)
 		}
 	}
 	return all
 }
 
 // getJournalChanges is GET /v1/journal/changes?after=CLUSTER-EPOCH-REVISION-LINEAGE.
-func (s *Server) getJournalChanges(x *exchange) {
+func (s *Server) getJournalChanges(x *exchange) error {
 	var after command.Moment
 	if _, err := fmt.Sscan(strings.ReplaceAll(x.q.get(paramAfter), "-", " "), &after.Cluster, &after.Epoch, &after.Revision, &after.Lineage); err != nil || after.Revision == 0 {
-		x.fail(badRequest("Invalid after: it is not CLUSTER-EPOCH-REVISION-LINEAGE").advise("holdfast journal is the client of this path"))
-		return
+		return badRequest("Invalid after: it is not CLUSTER-EPOCH-REVISION-LINEAGE").advise("holdfast journal is the client of this path")
 	}
 	page, err := s.cfg.Backups.JournalChanges(x.r.Context(), after)
 	if err == nil && x.guard != nil { // it has waited
 		_, err = guardedArchive{io.Discard, x.guard}.Write(nil)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.more, x.gathered = [][]byte{page}, int64(len(page))
 	x.indexHeader(after.Revision)
-	x.reply(nethttp.StatusOK, []string{"application/octet-stream"})
+	return x.reply(nethttp.StatusOK, []string{"application/octet-stream"})
 }
 
 // getJournalBase is GET /v1/journal/base: an archive, and in a header the moment that it is of.
-func (s *Server) getJournalBase(x *exchange) {
+func (s *Server) getJournalBase(x *exchange) error {
 	var err error
 	want := command.BaseRequest{Earliest: x.q.get(paramRev) == "earliest"}
 	if !want.Earliest {
@@ -99,7 +96,7 @@ func (s *Server) getJournalBase(x *exchange) {
 			text, _ := json.Marshal(base)
 			h := x.w.Header()
 			h["Content-Type"], h["X-Holdfast-Base"] = kindGzip, []string{string(text)}
-			x.replyEmpty(nethttp.StatusOK)
+			x.beginStream()
 			if x.guard != nil {
 				return guardedArchive{streamed{x}, x.guard}
 			}
@@ -108,14 +105,13 @@ func (s *Server) getJournalBase(x *exchange) {
 	}
 	if err != nil && x.w.Written() {
 		panic(nethttp.ErrAbortHandler) // only a cut connection tells the client that this is not all
-	} else if err != nil {
-		x.fail(err)
 	}
+	return err
 }
 
-func (s *Server) getJournals(x *exchange) {
+func (s *Server) getJournals(x *exchange) error {
 	journals, err := s.cfg.Backups.Journals(x.r.Context())
-	x.replyOrFail(x.visibleJournals(journals), err)
+	return x.replyOrFail(x.visibleJournals(journals), err)
 }
 
 // namedJournal is the journal that the path names, which is not the cluster's own.
@@ -127,7 +123,7 @@ func (x *exchange) namedJournal() (string, error) {
 	return name, command.CheckJournalName(name)
 }
 
-func (s *Server) ackJournal(x *exchange) {
+func (s *Server) ackJournal(x *exchange) error {
 	var (
 		ack    command.JournalAck
 		answer struct{ Wanted uint64 }
@@ -139,29 +135,27 @@ func (s *Server) ackJournal(x *exchange) {
 	if err == nil {
 		answer.Wanted, err = s.cfg.Backups.AckJournal(x.r.Context(), name, ack)
 	}
-	x.replyOrFail(answer, err)
+	return x.replyOrFail(answer, err)
 }
 
-func (s *Server) forgetJournal(x *exchange) {
+func (s *Server) forgetJournal(x *exchange) error {
 	name, err := x.namedJournal()
 	if err == nil {
 		err = x.knowsJournals([]string{name})
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	s.removeJournal(x, name, command.SettingsOfJournals+name)
+	return s.removeJournal(x, name, command.SettingsOfJournals+name)
 }
 
 // removeJournal clears a journal's setting. If a journal of the name starts again, the pause is not a loss.
-func (s *Server) removeJournal(x *exchange, name, setting string) {
+func (s *Server) removeJournal(x *exchange, name, setting string) error {
 	if err := s.cfg.Backups.ForgetCoverage(x.r.Context(), name); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.logOrder("removing a journal; its files stay", "journal", name)
-	x.proposeAndReply(&command.SettingPut{Name: setting}, "")
+	return x.proposeAndReply(&command.SettingPut{Name: setting}, "")
 }
 
 func (x *exchange) knowsJournals(names []string) error {
@@ -173,43 +167,41 @@ func (x *exchange) knowsJournals(names []string) error {
 	return err
 }
 
-func (s *Server) getBackup(x *exchange) {
+func (s *Server) getBackup(x *exchange) error {
 	backup, err := s.cfg.Backups.Backup(x.r.Context())
-	x.replyOrFail(x.visibleBackup(backup), err)
+	return x.replyOrFail(x.visibleBackup(backup), err)
 }
 
-func (s *Server) putBackup(x *exchange) {
+func (s *Server) putBackup(x *exchange) error {
 	var settings command.BackupSettings
 	if err := x.decodeSetting("Backup", decodeStrictly, &settings); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if err := s.cfg.Backups.CheckSettings(x.r.Context(), &settings); err != nil {
-		x.fail(badRequest("Invalid backup: " + err.Error()).advise("holdfast backup set --help explains the settings"))
-		return
+		return badRequest("Invalid backup: " + err.Error()).advise("holdfast backup set --help explains the settings")
 	}
 	value, _ := json.Marshal(settings)
 	x.logOrder("changing the backup settings", "to", settings.To, "keep", settings.Keep, "recipients", len(settings.Recipients), "override", settings.Override)
-	x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup, Value: value}, "")
+	return x.proposeAndReply(&command.SettingPut{Name: command.SettingBackup, Value: value}, "")
 }
 
-func (s *Server) deleteBackup(x *exchange) {
-	s.removeJournal(x, command.BackupJournal, command.SettingBackup)
+func (s *Server) deleteBackup(x *exchange) error {
+	return s.removeJournal(x, command.BackupJournal, command.SettingBackup)
 }
 
 // acknowledgeLosses is DELETE /v1/backup/losses/NAME. Without a name it acknowledges those of all sources.
-func (s *Server) acknowledgeLosses(x *exchange) {
+func (s *Server) acknowledgeLosses(x *exchange) error {
 	losses, err := s.cfg.Backups.AcknowledgeLosses(x.r.Context(), x.named())
 	losses = x.visibleLosses(losses)
 	for i := range losses {
 		x.noteChange("unacknowledged loss of coverage", losses[i].Describe(), nil)
 		x.logOrder("acknowledged a loss of coverage", "lost", losses[i].Describe())
 	}
-	x.replyOrFail(losses, err)
+	return x.replyOrFail(losses, err)
 }
 
 func (x *exchange) decodeSetting(what string, decode func([]byte, any) error, into any) error {
-	body, err := x.readBody(largestSetting, func(sizes string) error { return tooLarge(what+" is too large ("+sizes+")", "shorten it") })
+	body, err := x.readBody(largestSetting, what+" is too large", "shorten it")
 	if err != nil {
 		return err
 	}
@@ -219,12 +211,11 @@ func (x *exchange) decodeSetting(what string, decode func([]byte, any) error, in
 	return nil
 }
 
-func (x *exchange) replyOrFail(v any, err error) {
+func (x *exchange) replyOrFail(v any, err error) error {
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	st := x.s.status.Status()
 	x.statusHeaders(&st)
-	x.replyValue(v)
+	return x.replyValue(v)
 }

@@ -69,17 +69,15 @@ func (p past) ScanKeys(prefix, after string, fn func(string, uint64) bool) error
 }
 
 // getKey is GET /v1/kv/KEY.
-func (s *Server) getKey(x *exchange) {
+func (s *Server) getKey(x *exchange) error {
 	counting := x.q.has(paramCount)
 	listing := counting || x.q.has(paramKeys) || x.q.has(paramRecurse)
 	key := x.namedKeys(listing)
 	if err := checkKey(key); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if key == "" && !listing {
-		x.fail(errMissingKey)
-		return
+		return errMissingKey
 	}
 	opts, err := x.readOptions()
 	if err == nil {
@@ -98,8 +96,7 @@ func (s *Server) getKey(x *exchange) {
 		evaluate = x.countKeys
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.read.key = key
 	if barrier := barrierOf(x.w); barrier != nil {
@@ -112,8 +109,7 @@ func (s *Server) getKey(x *exchange) {
 		info, err = x.block(target, opts, evaluate, &x.read.index)
 	}
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	if opts.Mode == command.ReadConsistent {
 		s.barriers.noteRead(x.start)
@@ -129,22 +125,21 @@ func (s *Server) getKey(x *exchange) {
 		x.setHeader("X-Holdfast-More", "true")
 	}
 	if x.read.goesOn {
-		x.stream(func() error { return x.pageAt(x.read.revision, x.page) })
-		return
+		return x.stream(func() error { return x.pageAt(x.read.revision, x.page) })
 	}
 	switch {
 	case !x.satisfiesIfMatch(tag, x.read.found):
-		x.replyEmpty(nethttp.StatusPreconditionFailed)
+		return x.replyEmpty(nethttp.StatusPreconditionFailed)
 	case !x.read.found:
-		x.replyEmpty(nethttp.StatusNotFound)
+		return x.replyEmpty(nethttp.StatusNotFound)
 	case !listing && x.has(tag):
-		x.replyEmpty(nethttp.StatusNotModified)
+		return x.replyEmpty(nethttp.StatusNotModified)
 	case !listing && x.q.has(paramRaw):
 		x.setHeader("X-Content-Type-Options", "nosniff")
 		x.setHeader("Content-Security-Policy", "sandbox")
-		x.reply(nethttp.StatusOK, kindText)
+		return x.reply(nethttp.StatusOK, kindText)
 	default:
-		x.replyJSON(nethttp.StatusOK)
+		return x.replyJSON(nethttp.StatusOK)
 	}
 }
 
@@ -217,7 +212,7 @@ func (x *exchange) replyTooLarge() error {
 }
 
 // putKey is PUT /v1/kv/KEY.
-func (s *Server) putKey(x *exchange) {
+func (s *Server) putKey(x *exchange) error {
 	put := &command.Put{Key: x.namedKeys(false)}
 	err := checkKey(put.Key)
 	if err == nil && put.Key == "" {
@@ -230,10 +225,9 @@ func (s *Server) putKey(x *exchange) {
 		put.Value, err = x.readValue(put.Key)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.proposeAndReply(put, put.Session)
+	return x.proposeAndReply(put, put.Session)
 }
 
 // putParams reads the condition and the flags of a put.
@@ -273,7 +267,7 @@ func (x *exchange) putParams(put *command.Put) (err error) {
 }
 
 // deleteKey is DELETE /v1/kv/KEY.
-func (s *Server) deleteKey(x *exchange) {
+func (s *Server) deleteKey(x *exchange) error {
 	recurse := x.q.has(paramRecurse)
 	key := x.namedKeys(recurse)
 	cas, index, err := x.deleteParams()
@@ -282,15 +276,15 @@ func (s *Server) deleteKey(x *exchange) {
 	}
 	switch {
 	case err != nil:
-		x.fail(err)
+		return err
 	case recurse && cas:
-		x.fail(badRequest("Conflicting flags: only one of recurse, cas, If-Match and If-None-Match may be given"))
+		return badRequest("Conflicting flags: only one of recurse, cas, If-Match and If-None-Match may be given")
 	case recurse:
-		x.proposeAndReply(&command.DeleteTree{Prefix: key}, "")
+		return x.proposeAndReply(&command.DeleteTree{Prefix: key}, "")
 	case key == "":
-		x.fail(errMissingKey)
+		return errMissingKey
 	default:
-		x.proposeAndReply(&command.Delete{Key: key, CAS: cas, Index: index}, "")
+		return x.proposeAndReply(&command.Delete{Key: key, CAS: cas, Index: index}, "")
 	}
 }
 

@@ -2,6 +2,8 @@ package http
 
 import (
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -16,19 +18,12 @@ func (s *Server) knowsLeader() bool { return s.status.Status().Leader != "" }
 
 // watchLeader runs until the server stops. A learner answers without a leader.
 func (s *Server) watchLeader() {
-	tick := time.NewTicker(leaderlessEvery)
-	defer tick.Stop()
 	seen := time.Now()
-	for {
-		select {
-		case <-tick.C:
-		case <-s.stopping.Done():
-			return
-		}
+	retry.Every(s.stopping, leaderlessEvery, func() {
 		if s.knowsLeader() || s.status.Status().State == "Learner" {
 			seen = time.Now()
 		} else if time.Since(seen) >= leaderlessAfter {
 			s.leaderless.Notify()
 		}
-	}
+	})
 }

@@ -24,37 +24,17 @@ const (
 // admissionName matches the name of a site or a node, and the ID of a node or a join token.
 var admissionName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
-// settingsHandler returns a handler that responds with the result of list.
-func settingsHandler[T any](list func(command.View) (T, error)) func(*Server, *exchange) {
-	return func(_ *Server, x *exchange) {
-		opts, err := x.readOptions()
-		if err != nil {
-			x.fail(err)
-			return
-		}
-		var all T
-		info, err := x.store.Read(x.r.Context(), opts, func(v command.View) (err error) { all, err = list(v); return err })
-		if err != nil {
-			x.failRead(&info, err)
-			return
-		}
-		x.replyValue(all)
-	}
-}
-
 // lockoutHandler returns a handler that responds with the result of change.
-func lockoutHandler(change func(Lockouts, *exchange) (any, error)) func(*Server, *exchange) {
-	return func(s *Server, x *exchange) {
+func lockoutHandler(change func(Lockouts, *exchange) (any, error)) handlerFunc {
+	return func(s *Server, x *exchange) error {
 		if s.cfg.Lockouts == nil {
-			x.fail(badRequest("this node does not manage lockouts and join tokens"))
-			return
+			return badRequest("this node does not manage lockouts and join tokens")
 		}
 		result, err := change(s.cfg.Lockouts, x)
 		if err != nil {
-			x.fail(err)
-			return
+			return err
 		}
-		x.replyValue(result)
+		return x.replyValue(result)
 	}
 }
 
@@ -75,9 +55,7 @@ func listJoinTokens(v command.View) ([]command.JoinTokenRecord, error) {
 }
 
 func (x *exchange) decodeAdmission(into any) error {
-	body, err := x.readBody(largestSetting, func(sizes string) error {
-		return tooLarge("request is too large ("+sizes+")", "send only the documented fields")
-	})
+	body, err := x.readBody(largestSetting, "request is too large", "send only the documented fields")
 	if err != nil {
 		return err
 	}

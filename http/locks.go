@@ -21,15 +21,14 @@ type heldLock struct {
 }
 
 // getLocks is GET /v1/locks/PREFIX: who holds each lock, and who waits for it.
-func (s *Server) getLocks(x *exchange) {
+func (s *Server) getLocks(x *exchange) error {
 	prefix := x.named()
 	opts, err := x.readOptions()
 	if err = cmp.Or(err, checkKey(prefix)); err == nil {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: prefix}, opts)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var answer struct {
 		Locks []heldLock
@@ -56,12 +55,11 @@ func (s *Server) getLocks(x *exchange) {
 		})
 	}
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, max(info.Revision, 1))
 	x.markHiddenKeys(prefix, info.Revision)
-	x.replyValue(&answer)
+	return x.replyValue(&answer)
 }
 
 // contenders are the waiters without the holder, and without sessions that have ended or that the

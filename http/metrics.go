@@ -81,9 +81,10 @@ func (m *metrics) route(method, path string) func(status int, took time.Duration
 	}
 }
 
-func (s *Server) getMetrics(x *exchange) {
+func (s *Server) getMetrics(x *exchange) error {
 	x.extendWriteDeadline()
 	s.metrics.handler.ServeHTTP(x.w, x.r)
+	return nil
 }
 
 // scrape is what the node says of itself for one scrape.

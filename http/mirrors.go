@@ -16,7 +16,7 @@ func (x *exchange) mirrors(o command.ReadOptions) (all []transfer.Owned, err err
 }
 
 // getMirrors is GET /v1/mirrors: the prefixes that other stores own here.
-func (s *Server) getMirrors(x *exchange) {
+func (s *Server) getMirrors(x *exchange) error {
 	o, err := x.readOptions()
 	var all []transfer.Owned
 	if err == nil {
@@ -26,23 +26,22 @@ func (s *Server) getMirrors(x *exchange) {
 	for i := range all {
 		list[i] = x.visibleMirror(all[i].Status())
 	}
-	x.replyOrFail(list, err)
+	return x.replyOrFail(list, err)
 }
 
 // deleteMirror is DELETE /v1/mirrors/ID: its keys become this cluster's own.
-func (s *Server) deleteMirror(x *exchange) {
+func (s *Server) deleteMirror(x *exchange) error {
 	all, err := x.mirrors(command.ReadOptions{Mode: command.ReadConsistent})
 	if i := slices.IndexFunc(all, func(m transfer.Owned) bool { return m.ID == x.named() }); i >= 0 {
 		if !x.mayReadScope(all[i].Scope) {
-			x.fail(transfer.Forbidden("the token may not read all keys of mirror %s", all[i].ID))
-			return
+			return transfer.Forbidden("the token may not read all keys of mirror %s", all[i].ID)
 		}
 		_, err = x.transfer(&transfer.Request{Scope: all[i].Scope, Release: all[i].ID})
 		x.noteChange("mirror", all[i].Mirror, nil)
 	} else if err == nil {
 		err = command.ErrJobNotFound.With("%q", x.named())
 	}
-	x.replyOrFail(true, err)
+	return x.replyOrFail(true, err)
 }
 
 // mirrorOver is the ID of a mirror that owns a key, or any key under a prefix; empty when there is none.

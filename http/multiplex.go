@@ -10,20 +10,18 @@ import (
 )
 
 // getMultiplex is GET /v1/multiplex: it takes the connection for many requests at the same time.
-func (s *Server) getMultiplex(x *exchange) {
+func (s *Server) getMultiplex(x *exchange) error {
 	h := x.w.Header()
 	if headerValue(x.r.Header, "Upgrade") != multiplex.Protocol || proxied(x.r.Header) || s.stopping.Err() != nil {
 		h["Upgrade"] = []string{multiplex.Protocol}
-		x.fail(&problem{
+		return &problem{
 			status: nethttp.StatusUpgradeRequired, code: codeBadRequest,
 			text: "This path is for connections that are to be upgraded", hint: "use Holdfast's Go client, or ask the other paths",
-		})
-		return
+		}
 	}
 	taker, ok := x.w.(nethttp.Hijacker)
 	if !ok {
-		x.fail(badRequest("This connection cannot be upgraded"))
-		return
+		return badRequest("This connection cannot be upgraded")
 	}
 	base := x.r.Clone(context.WithValue(s.requests, securedKey{}, x.r.Context().Value(securedKey{})))
 	for _, name := range []string{"Connection", "Upgrade"} {
@@ -31,13 +29,12 @@ func (s *Server) getMultiplex(x *exchange) {
 	}
 	conn, in, err := taker.Hijack()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	_ = conn.SetDeadline(time.Time{})
 	if _, err := conn.Write([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + multiplex.Protocol + "\r\n\r\n")); err != nil {
 		_ = conn.Close()
-		return
+		return nil
 	}
 	reads := &consistentReads{s: s}
 	line := &multiplex.Server{
@@ -48,6 +45,7 @@ func (s *Server) getMultiplex(x *exchange) {
 		defer context.AfterFunc(s.connections, func() { _ = conn.Close() })()
 		line.Serve(conn, in.Reader)
 	})
+	return nil
 }
 
 // proxied reports whether a request came through a proxy, which is to see each request.

@@ -28,11 +28,10 @@ type raftServer struct {
 	LastIndex         uint64
 }
 
-func (s *Server) getRaftConfiguration(x *exchange) {
+func (s *Server) getRaftConfiguration(x *exchange) error {
 	h, err := x.health()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	v := struct {
 		Servers []raftServer
@@ -44,49 +43,43 @@ func (s *Server) getRaftConfiguration(x *exchange) {
 			ProtocolVersion: protocolVersion, Voter: m.Voter, LastIndex: m.LastIndex,
 		})
 	}
-	x.replyValue(&v)
+	return x.replyValue(&v)
 }
 
-func (s *Server) deleteRaftPeer(x *exchange) {
+func (s *Server) deleteRaftPeer(x *exchange) error {
 	id, address := x.q.get(paramID), x.q.get(paramAddress)
 	switch {
 	case id == "" && address == "":
-		x.fail(badRequest("Must specify either ?id with the server's ID or ?address with IP:port of peer to remove"))
-		return
+		return badRequest("Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")
 	case id != "" && address != "":
-		x.fail(badRequest("Must specify only one of ?id or ?address"))
-		return
+		return badRequest("Must specify only one of ?id or ?address")
 	}
 	x.noteChange("member", x.memberForAudit(id, address), nil)
 	if err := s.operator.RemovePeer(x.r.Context(), id, address); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.replyEmpty(nethttp.StatusOK)
+	return x.replyEmpty(nethttp.StatusOK)
 }
 
-func (s *Server) transferLeader(x *exchange) {
+func (s *Server) transferLeader(x *exchange) error {
 	before := s.status.Status().Leader
 	if err := s.operator.TransferLeader(x.r.Context(), x.q.get(paramID)); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.noteChange("leader", before, cmp.Or(x.q.get(paramID), s.status.Status().Leader))
-	x.replyValue(struct{ Success bool }{true})
+	return x.replyValue(struct{ Success bool }{true})
 }
 
-func (s *Server) promoteSite(x *exchange) {
+func (s *Server) promoteSite(x *exchange) error {
 	site := x.q.get(paramSite)
 	if site == "" {
-		x.fail(badRequest("Must specify ?site with the site that is to become home"))
-		return
+		return badRequest("Must specify ?site with the site that is to become home")
 	}
 	force, err := x.q.boolean(paramForce)
 	force = force || err != nil // any value that does not mean false counts
 	plan, err := s.operator.PromoteSite(x.r.Context(), site, x.q.get(paramConfirm), force)
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if x.q.get(paramConfirm) != "" {
 		x.noteChange("home site", plan.HomeSite, plan.Site)
@@ -95,5 +88,5 @@ func (s *Server) promoteSite(x *exchange) {
 	for i := range plan.Members {
 		plan.Members[i].Reaches = orNone(plan.Members[i].Reaches)
 	}
-	x.replyValue(&plan)
+	return x.replyValue(&plan)
 }

@@ -45,25 +45,23 @@ var pageParts = sync.OnceValue(func() map[string]pagePart {
 
 // getRoot leads people with a browser to the page. Programs get the 404 they
 // expect.
-func (s *Server) getRoot(x *exchange) {
+func (s *Server) getRoot(x *exchange) error {
 	x.setHeader("Vary", "Accept")
 	if strings.Contains(headerValue(x.r.Header, "Accept"), "text/html") {
-		s.redirectUI(x)
-		return
+		return s.redirectUI(x)
 	}
-	s.noRoute(x)
+	return s.noRoute(x)
 }
 
-func (s *Server) redirectUI(x *exchange) {
+func (s *Server) redirectUI(x *exchange) error {
 	x.setHeader("Location", "/ui/")
-	x.replyEmpty(nethttp.StatusFound)
+	return x.replyEmpty(nethttp.StatusFound)
 }
 
 // getUI serves the page and its parts.
-func (s *Server) getUI(x *exchange) {
+func (s *Server) getUI(x *exchange) error {
 	if x.r.URL.Path == "/ui" {
-		s.redirectUI(x)
-		return
+		return s.redirectUI(x)
 	}
 	name := strings.TrimPrefix(x.r.URL.Path, "/ui/")
 	if name == "" {
@@ -71,8 +69,7 @@ func (s *Server) getUI(x *exchange) {
 	}
 	part, found := pageParts()[name]
 	if !found {
-		s.noRoute(x)
-		return
+		return s.noRoute(x)
 	}
 	h := x.w.Header()
 	h["Content-Security-Policy"] = []string{pagePolicy}
@@ -82,13 +79,12 @@ func (s *Server) getUI(x *exchange) {
 	h["Vary"] = []string{"Accept-Encoding"}
 	h["Etag"] = []string{part.tag}
 	if headerValue(x.r.Header, ifNoneMatch) == part.tag {
-		x.replyEmpty(nethttp.StatusNotModified)
-		return
+		return x.replyEmpty(nethttp.StatusNotModified)
 	}
 	content := part.plain
 	if accepted := headerValue(x.r.Header, "Accept-Encoding"); strings.Contains(accepted, "gzip") && !strings.Contains(accepted, "q=0") {
 		content, h["Content-Encoding"] = part.gzipped, []string{"gzip"}
 	}
 	x.out = append(x.out, content...)
-	x.reply(nethttp.StatusOK, []string{mime.TypeByExtension(path.Ext(name))})
+	return x.reply(nethttp.StatusOK, []string{mime.TypeByExtension(path.Ext(name))})
 }

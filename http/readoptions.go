@@ -57,3 +57,27 @@ func (x *exchange) pastRevision(o *command.ReadOptions) (uint64, error) {
 	o.MinRevision = max(o.MinRevision, revision)
 	return revision, nil
 }
+
+// readFrom calls get with a view that satisfies o, as the client may see it, and returns its result.
+func readFrom[T any](x *exchange, o command.ReadOptions, get func(command.View) (T, error)) (result T, info command.ReadInfo, err error) {
+	info, err = x.store.Read(x.r.Context(), o, func(v command.View) (err error) {
+		result, err = get(v)
+		return err
+	})
+	return result, info, err
+}
+
+// settingsHandler returns a handler that responds with the result of list.
+func settingsHandler[T any](list func(command.View) (T, error)) handlerFunc {
+	return func(_ *Server, x *exchange) error {
+		opts, err := x.readOptions()
+		if err != nil {
+			return err
+		}
+		all, info, err := readFrom(x, opts, list)
+		if err != nil {
+			return x.failRead(&info, err)
+		}
+		return x.replyValue(all)
+	}
+}

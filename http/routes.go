@@ -14,6 +14,10 @@ import (
 // keyPath is before the key in the path of a request for one.
 const keyPath = "/v1/kv/"
 
+// handlerFunc serves one request. It either sends a response and returns nil, or returns an error before
+// it has sent anything. The server turns the error into a response.
+type handlerFunc func(*Server, *exchange) error
+
 // route is one method of one path.
 type route struct {
 	method, path string
@@ -22,7 +26,7 @@ type route struct {
 	// rejected are the parameters that it would ignore although they promise something. withOptions sets it and options.
 	rejected params
 	options
-	handle func(*Server, *exchange)
+	handle handlerFunc
 	// rule is what the route wants of a token.
 	rule rule
 	// fast: its requests may be served without net/http.
@@ -93,11 +97,11 @@ func routes() []route {
 		{method: del, path: "/v1/operator/raft/peer", params: everywhere | set(paramID, paramAddress), handle: (*Server).deleteRaftPeer, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/raft/transfer-leader", params: everywhere | set(paramID), handle: (*Server).transferLeader, rule: ruleOperatorWrite},
 		{method: post, path: "/v1/operator/promote-site", params: everywhere | set(paramSite, paramConfirm, paramForce), handle: (*Server).promoteSite, rule: ruleOperatorWrite},
-		{method: get, path: "/v1/operator/autopilot/configuration", params: reads, handle: (*Server).getAutopilot, rule: ruleOperatorRead},
+		{method: get, path: "/v1/operator/autopilot/configuration", params: reads, handle: settingsHandler(readAutopilot), rule: ruleOperatorRead},
 		{method: put, path: "/v1/operator/autopilot/configuration", params: everywhere | set(paramCAS), handle: (*Server).putAutopilot, rule: ruleOperatorWrite},
 		{method: get, path: "/v1/operator/autopilot/health", params: everywhere, handle: (*Server).getAutopilotHealth, rule: ruleOperatorRead},
 		{method: get, path: "/v1/operator/autopilot/state", params: everywhere, handle: (*Server).getAutopilotState, rule: ruleOperatorRead},
-		{method: get, path: "/v1/operator/tls", params: current, handle: (*Server).getTLS, rule: ruleOperatorRead},
+		{method: get, path: "/v1/operator/tls", params: current, handle: settingsHandler(readTLS), rule: ruleOperatorRead},
 		{method: put, path: "/v1/operator/tls", params: everywhere, handle: (*Server).putTLS, rule: ruleOperatorWrite},
 		{method: get, path: lockoutsPath, params: current, handle: settingsHandler(listLockouts), rule: ruleOperatorRead},
 		{method: put, path: lockoutsPath, params: everywhere, handle: lockoutHandler(putLockout), rule: ruleOperatorWrite},
@@ -152,30 +156,29 @@ func (s *Server) newEngine(fast map[string]fastconn.Handler) *gin.Engine {
 	return e
 }
 
-func (s *Server) noRoute(x *exchange) {
+func (s *Server) noRoute(x *exchange) error {
 	text := "Invalid path: " + x.r.URL.Path
 	if !strings.HasPrefix(x.r.URL.Path, "/v1/") {
 		text += " (paths of the API begin with /v1/)"
 	}
-	x.fail(&problem{
+	return &problem{
 		status: nethttp.StatusNotFound, code: codeUnknownPath,
 		text: text, hint: "GET /v1/openapi.json lists all paths",
-	})
+	}
 }
 
 // noMethod answers OPTIONS, and refuses other methods a path does not have.
 // gin has listed those it has.
-func (s *Server) noMethod(x *exchange) {
+func (s *Server) noMethod(x *exchange) error {
 	h := x.w.Header()
 	methods := strings.Split(strings.ReplaceAll(h.Get("Allow"), " ", ""), ",")
 	slices.Sort(methods)
 	h["Allow"] = []string{"OPTIONS," + strings.Join(methods, ",")}
 	if x.r.Method == nethttp.MethodOptions {
-		x.replyEmpty(nethttp.StatusOK)
-		return
+		return x.replyEmpty(nethttp.StatusOK)
 	}
-	x.fail(&problem{
+	return &problem{
 		status: nethttp.StatusMethodNotAllowed, code: codeMethodNotAllowed,
 		text: "method " + x.r.Method + " not allowed", hint: "use one of " + strings.Join(methods, ", "),
-	})
+	}
 }

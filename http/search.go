@@ -65,7 +65,7 @@ type searchProgress struct {
 }
 
 // getSearch is GET /v1/search/PREFIX. It works for as long as the client takes the answer.
-func (s *Server) getSearch(x *exchange) {
+func (s *Server) getSearch(x *exchange) error {
 	opts, err := x.readOptions()
 	revision, badRevision := x.pastRevision(&opts)
 	wanted, badSearch := x.readSearch()
@@ -73,8 +73,7 @@ func (s *Server) getSearch(x *exchange) {
 		err = x.awaitIndex(command.Target{Kind: command.TargetPrefix, Key: x.named()}, opts)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	info, err := x.store.Read(x.r.Context(), opts, func(command.View) error { return nil })
 	fill(&revision, info.Revision)
@@ -95,8 +94,7 @@ func (s *Server) getSearch(x *exchange) {
 		err = nextPage()
 	}
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, max(revision, 1))
 	x.markHiddenKeys(wanted.prefix, revision)
@@ -105,7 +103,7 @@ func (s *Server) getSearch(x *exchange) {
 	for {
 		x.extendWriteDeadline()
 		if x.write(x.out) != nil || reached.Done || x.r.Context().Value(headKey{}) != nil {
-			return
+			return nil
 		}
 		_ = nethttp.NewResponseController(x.w).Flush() // the next write tells of a client that is gone
 		if cmp.Or(x.r.Context().Err(), s.stopping.Err()) != nil || nextPage() != nil {

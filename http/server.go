@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
@@ -364,7 +365,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.abandon()
 		time.AfterFunc(s.lastAnswers, s.disconnect)
 	})
-	s.linger(ctx)                      // what has sent no request by now is dropped
+	retry.Sleep(ctx, s.cfg.Linger)     // what has sent no request by now is dropped
 	_ = s.fast.Shutdown(s.connections) // fails only after ctx has ended
 	multiplexed := make(chan struct{})
 	go func() { s.multiplexed.Wait(); close(multiplexed) }()
@@ -388,12 +389,3 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 // lastAnswers is how long requests have to answer that Shutdown has cancelled.
 const lastAnswers = 250 * time.Millisecond
-
-func (s *Server) linger(ctx context.Context) {
-	over := time.NewTimer(s.cfg.Linger)
-	defer over.Stop()
-	select {
-	case <-over.C:
-	case <-ctx.Done():
-	}
-}

@@ -68,7 +68,7 @@ func (d *lockDelay) UnmarshalJSON(b []byte) error {
 }
 
 // createSession is PUT /v1/session/create.
-func (s *Server) createSession(x *exchange) {
+func (s *Server) createSession(x *exchange) error {
 	session, err := x.readSession()
 	create := &command.SessionCreate{Session: session}
 	var c command.Command
@@ -76,17 +76,15 @@ func (s *Server) createSession(x *exchange) {
 		c, err = x.idempotent(create)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	st := s.status.Status()
 	create.Session.ID = sessionID(c, st.Cluster.ID)
 	fill(&create.Session.Node, st.Name)
 	if _, err := x.propose(c); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.replyValue(struct{ ID string }{create.Session.ID})
+	return x.replyValue(struct{ ID string }{create.Session.ID})
 }
 
 // sessionID makes the id of a session to be created: at random, or, when it is to be
@@ -107,18 +105,16 @@ func sessionID(create command.Command, cluster string) string {
 	return uuidOf(id, version)
 }
 
-// uuidOf writes bytes as a UUID of a version.
-func uuidOf(id [16]byte, version byte) string {
+// uuidOf formats id as a UUID of the given version.
+func uuidOf(id command.UUID, version byte) string {
 	id[6] = id[6]&0x0f | version<<4
 	id[8] = id[8]&0x3f | 0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+	return id.String()
 }
 
 // readSession reads the body of a session's creation, which may be missing.
 func (x *exchange) readSession() (command.Session, error) {
-	body, err := x.readBody(maxSessionBody, func(sizes string) error {
-		return tooLarge("Session is too large ("+sizes+")", "shorten its name or its checks")
-	})
+	body, err := x.readBody(maxSessionBody, "Session is too large", "shorten its name or its checks")
 	if err != nil {
 		return command.Session{}, err
 	}
@@ -195,48 +191,43 @@ func (x *exchange) sessionOf() (string, error) {
 }
 
 // destroySession is PUT /v1/session/destroy/ID.
-func (s *Server) destroySession(x *exchange) {
+func (s *Server) destroySession(x *exchange) error {
 	id, err := x.sessionOf()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if _, err := x.propose(&command.SessionDestroy{ID: id}); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.replyValue(true)
+	return x.replyValue(true)
 }
 
 // renewSession is PUT /v1/session/renew/ID.
-func (s *Server) renewSession(x *exchange) {
+func (s *Server) renewSession(x *exchange) error {
 	id, err := x.sessionOf()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	session, err := x.store.RenewSession(x.r.Context(), id)
 	if errors.Is(err, command.ErrSessionNotFound) {
 		err = reworded(command.ErrSessionNotFound, "Session id '"+id+"' not found")
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.out = append(x.out[:0], '[')
 	x.out = appendSession(x.out, &session)
 	x.out = append(x.out, ']')
-	x.replyJSON(nethttp.StatusOK)
+	return x.replyJSON(nethttp.StatusOK)
 }
 
 // getSession is GET /v1/session/info/ID.
-func (s *Server) getSession(x *exchange) {
+func (s *Server) getSession(x *exchange) error {
 	id, err := x.sessionOf()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
+	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
 		session, err := v.Session(id)
 		if errors.Is(err, command.ErrSessionNotFound) {
 			return nil
@@ -249,18 +240,17 @@ func (s *Server) getSession(x *exchange) {
 }
 
 // getSessions is GET /v1/session/list.
-func (s *Server) getSessions(x *exchange) {
-	s.readSessions(x, func(v command.View, give func(command.Session) bool) error { return v.Sessions(give) })
+func (s *Server) getSessions(x *exchange) error {
+	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error { return v.Sessions(give) })
 }
 
 // getNodeSessions is GET /v1/session/node/NAME.
-func (s *Server) getNodeSessions(x *exchange) {
+func (s *Server) getNodeSessions(x *exchange) error {
 	name := x.named()
 	if name == "" {
-		x.fail(badRequest("Missing node name"))
-		return
+		return badRequest("Missing node name")
 	}
-	s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
+	return s.readSessions(x, func(v command.View, give func(command.Session) bool) error {
 		return v.Sessions(func(session command.Session) bool { return session.Node != name || give(session) })
 	})
 }
@@ -268,11 +258,10 @@ func (s *Server) getNodeSessions(x *exchange) {
 // readSessions answers with the sessions that find gives, an empty list when there
 // are none. All of these reads share one index: that of the last session created or
 // ended.
-func (s *Server) readSessions(x *exchange, find func(v command.View, give func(command.Session) bool) error) {
+func (s *Server) readSessions(x *exchange, find func(v command.View, give func(command.Session) bool) error) error {
 	opts, err := x.readOptions()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var index uint64
 	evaluate := func(v command.View) error {
@@ -297,12 +286,11 @@ func (s *Server) readSessions(x *exchange, find func(v command.View, give func(c
 	}
 	info, err := x.block(command.Target{Kind: command.TargetSessions}, opts, evaluate, &index)
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, max(index, 1))
 	x.markHiddenSessions(find)
-	x.replyJSON(nethttp.StatusOK)
+	return x.replyJSON(nethttp.StatusOK)
 }
 
 // appendSession writes a session as clients decode it.

@@ -19,10 +19,7 @@ func sitePolicyRoutes(everywhere params) []route {
 }
 
 func (x *exchange) readSitePolicies(o command.ReadOptions) (all command.SitePolicies, err error) {
-	_, err = x.store.Read(x.r.Context(), o, func(v command.View) (err error) {
-		all, err = command.ReadSitePolicies(v)
-		return err
-	})
+	all, _, err = readFrom(x, o, command.ReadSitePolicies)
 	return all, err
 }
 
@@ -37,28 +34,26 @@ func (x *exchange) addSitePolicies(sites []command.Site) {
 }
 
 // getSitePolicies is GET /v1/site-policies.
-func (s *Server) getSitePolicies(x *exchange) {
+func (s *Server) getSitePolicies(x *exchange) error {
 	o, err := x.readOptions()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.replyOrFail(x.readSitePolicies(o))
+	return x.replyOrFail(x.readSitePolicies(o))
 }
 
 // putSitePolicy is PUT /v1/site-policies/NAME, which replaces the policy of a site or a pattern.
-func (s *Server) putSitePolicy(x *exchange) {
+func (s *Server) putSitePolicy(x *exchange) error {
 	p := command.SitePolicy{Site: x.named()}
 	err := x.decodeSetting("Site policy", decodeStrictly, &p)
 	if err == nil {
 		err = x.checkSitePolicy(&p)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	value, _ := json.Marshal(p) // it has only plain fields
-	x.storeSitePolicy(p.Site, value, p.Describe(""))
+	return x.storeSitePolicy(p.Site, value, p.Describe(""))
 }
 
 func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
@@ -84,7 +79,7 @@ func (x *exchange) checkSitePolicy(p *command.SitePolicy) error {
 }
 
 // deleteSitePolicy is DELETE /v1/site-policies/NAME.
-func (s *Server) deleteSitePolicy(x *exchange) {
+func (s *Server) deleteSitePolicy(x *exchange) error {
 	name := x.named()
 	all, err := x.readSitePolicies(command.ReadOptions{Mode: command.ReadConsistent})
 	if err == nil && !slices.ContainsFunc(all, func(p command.SitePolicy) bool { return p.Site == name }) {
@@ -95,16 +90,16 @@ func (s *Server) deleteSitePolicy(x *exchange) {
 		err = missing
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.storeSitePolicy(name, nil, "removed")
+	return x.storeSitePolicy(name, nil, "removed")
 }
 
-func (x *exchange) storeSitePolicy(name string, value []byte, described string) {
+func (x *exchange) storeSitePolicy(name string, value []byte, described string) error {
 	x.object = &auditObject{ID: name, Name: described}
-	x.proposeAndReply(&command.SettingPut{Name: command.SettingsOfSitePolicies + name, Value: value}, "")
-	if x.w.Status() == nethttp.StatusOK {
+	err := x.proposeAndReply(&command.SettingPut{Name: command.SettingsOfSitePolicies + name, Value: value}, "")
+	if err == nil && x.w.Status() == nethttp.StatusOK {
 		x.logOrder("changed a site policy", "policy", name, "now", described)
 	}
+	return err
 }

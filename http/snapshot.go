@@ -12,19 +12,17 @@ var kindGzip = []string{"application/x-gzip"}
 // getSnapshot is GET /v1/snapshot: an archive of the state at one revision, made on
 // this node, after the leader has confirmed how far that must have come; with stale,
 // of whatever is here.
-func (s *Server) getSnapshot(x *exchange) {
+func (s *Server) getSnapshot(x *exchange) error {
 	o, err := x.readOptions()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if o.Mode == command.ReadDefault {
 		o.Mode = command.ReadConsistent
 	}
 	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	err = x.store.Archive(x.r.Context(), func(revision uint64) io.Writer {
 		info.Revision = revision
@@ -36,12 +34,13 @@ func (s *Server) getSnapshot(x *exchange) {
 	})
 	switch {
 	case err == nil:
+		return nil
 	case x.w.Written():
 		x.log().Debug("archive broke off", "revision", info.Revision, "error", err)
 		// Only a cut connection tells the client that this is not all.
 		panic(nethttp.ErrAbortHandler)
 	default:
-		x.failRead(&info, err)
+		return x.failRead(&info, err)
 	}
 }
 
@@ -55,7 +54,7 @@ func (w streamed) Write(b []byte) (int, error) {
 
 // putSnapshot is PUT /v1/snapshot: the archive in the body takes the place of the
 // whole state, on all nodes.
-func (s *Server) putSnapshot(x *exchange) {
+func (s *Server) putSnapshot(x *exchange) error {
 	body := &archiveBody{x: x}
 	before := s.status.Status().Revision
 	revision, err := x.store.Restore(x.r.Context(), body)
@@ -63,22 +62,20 @@ func (s *Server) putSnapshot(x *exchange) {
 		x.noteChange("revision of the whole store", before, revision)
 		x.logOrder("restore completed", "revision", revision)
 		x.indexHeader(revision)
-		x.replyEmpty(nethttp.StatusOK)
-		return
+		return x.replyEmpty(nethttp.StatusOK)
 	}
-	if !body.ended && (body.broken || !x.drain()) {
-		x.closeConnAfter()
-	}
-	x.fail(err)
+	body.discardRest()
+	return err
 }
 
 // archiveBody reads a body whose sender may pause for BodyTimeout.
 type archiveBody struct {
-	x             *exchange
-	ended, broken bool
+	x                      *exchange
+	started, ended, broken bool
 }
 
 func (r *archiveBody) Read(b []byte) (int, error) {
+	r.started = true
 	if !r.ended {
 		r.x.extendReadDeadline(r.x.s.cfg.BodyTimeout)
 	}
@@ -94,4 +91,15 @@ func (r *archiveBody) Read(b []byte) (int, error) {
 		err = r.x.brokenBody(err)
 	}
 	return n, err
+}
+
+// discardRest applies discardBody to the part of the body that has not been read.
+func (r *archiveBody) discardRest() {
+	switch {
+	case r.ended:
+	case r.broken:
+		r.x.closeConnAfter()
+	default:
+		r.x.discardBody(r.started)
+	}
 }

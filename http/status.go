@@ -3,6 +3,7 @@ package http
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net"
 	nethttp "net/http"
 	"strconv"
@@ -16,10 +17,10 @@ import (
 // parse it.
 const dialect = "1.22.0"
 
-func (s *Server) getLeader(x *exchange) { x.replyValue(s.status.Status().LeaderRaftAddr) }
+func (s *Server) getLeader(x *exchange) error { return x.replyValue(s.status.Status().LeaderRaftAddr) }
 
-func (s *Server) getPeers(x *exchange) {
-	x.replyValue(orNone(s.status.Status().VoterRaftAddrs))
+func (s *Server) getPeers(x *exchange) error {
+	return x.replyValue(orNone(s.status.Status().VoterRaftAddrs))
 }
 
 // agentSelf is what clients look into to know where they are: `consul lock`
@@ -58,7 +59,7 @@ const (
 	memberFailed = 4
 )
 
-func (s *Server) getSelf(x *exchange) {
+func (s *Server) getSelf(x *exchange) error {
 	st := s.status.Status()
 	var v agentSelf
 	v.Config.Datacenter = s.cfg.Datacenter
@@ -82,7 +83,7 @@ func (s *Server) getSelf(x *exchange) {
 		},
 		"holdfast": {
 			"revision": n(st.Revision),
-			"lineage":  x.visibleLineage(hexOf(st.Lineage)),
+			"lineage":  x.visibleLineage(fmt.Sprintf("%x", st.Lineage[:])),
 			"leader":   st.Leader,
 			"ready":    strconv.FormatBool(st.Ready),
 		},
@@ -93,15 +94,14 @@ func (s *Server) getSelf(x *exchange) {
 		"holdfast-cluster": st.Cluster.ID,
 		"holdfast-http":    st.HTTPAddr,
 	}
-	x.replyValue(&v)
+	return x.replyValue(&v)
 }
 
 // getMembers is GET /v1/agent/members.
-func (s *Server) getMembers(x *exchange) {
+func (s *Server) getMembers(x *exchange) error {
 	sites, _, err := s.status.Sites(x.r.Context())
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	members := []agentMember{}
 	for _, site := range sites {
@@ -113,7 +113,7 @@ func (s *Server) getMembers(x *exchange) {
 			members = append(members, m)
 		}
 	}
-	x.replyValue(members)
+	return x.replyValue(members)
 }
 
 // member describes a server that is up. By its tags tools tell servers from clients,
@@ -129,7 +129,7 @@ func (s *Server) member(name, id, site, address string, learner bool) agentMembe
 }
 
 // getDatacenters is GET /v1/catalog/datacenters: there is one.
-func (s *Server) getDatacenters(x *exchange) { x.replyValue([]string{s.cfg.Datacenter}) }
+func (s *Server) getDatacenters(x *exchange) error { return x.replyValue([]string{s.cfg.Datacenter}) }
 
 // splitAddress parts host and port; a port that is no number is 0.
 func splitAddress(address string) (host string, port int) {
@@ -143,15 +143,7 @@ func splitAddress(address string) (host string, port int) {
 	return host, port
 }
 
-func hexOf(l command.Lineage) string {
-	b := make([]byte, 0, 2*len(l))
-	for _, c := range l {
-		b = append(b, hex[c>>4], hex[c&15])
-	}
-	return string(b)
-}
-
-func (s *Server) getSites(x *exchange) {
+func (s *Server) getSites(x *exchange) error {
 	var sites []command.Site
 	var revision uint64
 	look := func() (_ uint64, err error) {
@@ -166,8 +158,7 @@ func (s *Server) getSites(x *exchange) {
 		err = x.untilNews(command.Target{Kind: command.TargetMembers}, false, look)
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.addSitePolicies(sites)
 	for i := range sites {
@@ -176,67 +167,63 @@ func (s *Server) getSites(x *exchange) {
 	st := s.status.Status()
 	x.statusHeaders(&st)
 	x.indexHeader(revision)
-	x.replyValue(orNone(x.visibleSites(sites)))
+	return x.replyValue(orNone(x.visibleSites(sites)))
 }
 
-func (s *Server) getLag(x *exchange) { x.replyValue(s.status.LagHistory(x.r.Context())) }
+func (s *Server) getLag(x *exchange) error { return x.replyValue(s.status.LagHistory(x.r.Context())) }
 
-func (s *Server) getReplicaStatus(x *exchange) {
+func (s *Server) getReplicaStatus(x *exchange) error {
 	st := s.status.Status()
 	x.statusHeaders(&st)
 	rs := s.status.ReplicaStatus()
 	rs.Damaged = orNone(rs.Damaged)
-	x.replyValue(x.visibleReplicaStatus(rs))
+	return x.replyValue(x.visibleReplicaStatus(rs))
 }
 
-func (s *Server) pauseReplica(x *exchange)  { s.orderReplica(x, s.operator.Pause) }
-func (s *Server) resumeReplica(x *exchange) { s.orderReplica(x, s.operator.Resume) }
+func (s *Server) pauseReplica(x *exchange) error  { return s.orderReplica(x, s.operator.Pause) }
+func (s *Server) resumeReplica(x *exchange) error { return s.orderReplica(x, s.operator.Resume) }
 
 // orderReplica carries an order out and answers with how the copy is then.
-func (s *Server) orderReplica(x *exchange, order func(context.Context) error) {
+func (s *Server) orderReplica(x *exchange, order func(context.Context) error) error {
 	wasRunning := s.status.ReplicaStatus().Running
 	if err := order(x.r.Context()); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.noteChange("replication running", wasRunning, s.status.ReplicaStatus().Running)
-	s.getReplicaStatus(x)
+	return s.getReplicaStatus(x)
 }
 
 // getReplicas is GET /v1/replicas.
-func (s *Server) getReplicas(x *exchange) {
+func (s *Server) getReplicas(x *exchange) error {
 	all, err := s.status.Replicas(x.r.Context())
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
-	x.replyValue(orNone(all))
+	return x.replyValue(orNone(all))
 }
 
-func (s *Server) getOpenAPI(x *exchange) {
+func (s *Server) getOpenAPI(x *exchange) error {
 	if len(s.cfg.OpenAPI) == 0 {
-		s.noRoute(x)
-		return
+		return s.noRoute(x)
 	}
 	x.out = append(x.out, s.cfg.OpenAPI...)
-	x.reply(nethttp.StatusOK, kindJSON)
+	return x.reply(nethttp.StatusOK, kindJSON)
 }
 
 // getHealth says that the process is up.
-func (s *Server) getHealth(x *exchange) {
+func (s *Server) getHealth(x *exchange) error {
 	x.out = append(x.out, "ok\n"...)
-	x.reply(nethttp.StatusOK, kindText)
+	return x.reply(nethttp.StatusOK, kindText)
 }
 
 // getReady says whether the node may serve, and if not, why. A learner that cannot reach the leader
 // still serves stale reads, so it only says so in a header, unless the request is strict.
-func (s *Server) getReady(x *exchange) {
+func (s *Server) getReady(x *exchange) error {
 	if s.stopping.Err() != nil {
-		x.fail(&problem{
+		return &problem{
 			status: nethttp.StatusServiceUnavailable, code: command.ErrStopping.Code,
 			text: command.ErrStopping.Message, hint: command.ErrStopping.Hint,
-		})
-		return
+		}
 	}
 	st := s.status.Status()
 	if st.Degraded != "" {
@@ -244,12 +231,11 @@ func (s *Server) getReady(x *exchange) {
 	}
 	if !st.Ready || st.Degraded != "" && x.q.has(paramStrict) {
 		why := cmp.Or(st.NotReadyBecause, st.Degraded, command.ErrNotReady.Message)
-		x.fail(&problem{
+		return &problem{
 			status: nethttp.StatusServiceUnavailable, code: command.ErrNotReady.Code,
 			text: why, hint: command.ErrNotReady.Hint,
-		})
-		return
+		}
 	}
 	x.out = append(x.out, "ready\n"...)
-	x.reply(nethttp.StatusOK, kindText)
+	return x.reply(nethttp.StatusOK, kindText)
 }

@@ -16,21 +16,21 @@ func newPageSlots() chan struct{} { return make(chan struct{}, max(1, runtime.GO
 // x.read.goesOn says whether another comes. However slow clients are, and however many
 // there are, that costs the node little but connections. When a page cannot be made any
 // more, the connection is cut off: only that tells the client that this is not all.
-func (x *exchange) stream(next func() error) {
+func (x *exchange) stream(next func() error) error {
 	x.w.Header()["Content-Type"] = kindJSON
 	x.begin(nethttp.StatusOK)
 	if x.r.Context().Value(headKey{}) != nil {
 		x.w.WriteHeaderNow()
-		return
+		return nil
 	}
 	x.indentReply()
 	for {
 		if x.extendWriteDeadline(); x.write(x.out) != nil {
-			return // the client is gone; there is nobody to tell
+			return nil // the client is gone; there is nobody to tell
 		}
 		if !x.read.goesOn {
 			x.endIndented()
-			return
+			return nil
 		}
 		x.read.from = x.read.to
 		if err := next(); err != nil {

@@ -14,25 +14,21 @@ import (
 
 // postYAML is POST /v1/syntax/yaml: it says what is wrong with a text, and stores nothing. Browsers
 // have no parser of YAML, and the web page checks a value before it is saved.
-func (s *Server) postYAML(x *exchange) {
-	text, err := x.readBody(command.DefaultMaxValue, func(sizes string) error {
-		return tooLarge("Text is too large to be checked ("+sizes+")", "check it with a tool of your own")
-	})
+func (s *Server) postYAML(x *exchange) error {
+	text, err := x.readBody(command.DefaultMaxValue, "Text is too large to be checked", "check it with a tool of your own")
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	select {
 	case s.pageSlots <- struct{}{}: // a tree takes many times the memory of its text
 	case <-x.r.Context().Done():
-		x.fail(x.r.Context().Err())
-		return
+		return x.r.Context().Err()
 	}
 	problem := func() string {
 		defer func() { <-s.pageSlots }()
 		return yamlProblem(text)
 	}()
-	x.replyValue(struct{ Problem string }{problem})
+	return x.replyValue(struct{ Problem string }{problem})
 }
 
 // yamlProblem is the first mistake in a stream of documents; empty without one. Aliases are not

@@ -10,43 +10,25 @@ type tlsSetting struct{ Nodes string }
 
 const tlsUndecided = "undecided"
 
-func (s *Server) getTLS(x *exchange) {
-	opts, err := x.readOptions()
-	if err != nil {
-		x.fail(err)
-		return
+func readTLS(v command.View) (tlsSetting, error) {
+	value, at, err := v.Setting(command.SettingTLS)
+	if err != nil || at == 0 || len(value) == 0 || string(value) == command.TLSMoving {
+		return tlsSetting{tlsUndecided}, err
 	}
-	setting := tlsSetting{tlsUndecided}
-	info, err := x.store.Read(x.r.Context(), opts, func(v command.View) error {
-		value, at, err := v.Setting(command.SettingTLS)
-		if err == nil && at > 0 && len(value) > 0 && string(value) != command.TLSMoving {
-			setting.Nodes = string(value)
-		}
-		return err
-	})
-	if err != nil {
-		x.failRead(&info, err)
-		return
-	}
-	x.replyValue(&setting)
+	return tlsSetting{string(value)}, nil
 }
 
-func (s *Server) putTLS(x *exchange) {
-	body, err := x.readBody(largestSetting, func(sizes string) error {
-		return tooLarge("TLS setting is too large ("+sizes+")", `send {"Nodes": "required"}`)
-	})
+func (s *Server) putTLS(x *exchange) error {
+	body, err := x.readBody(largestSetting, "TLS setting is too large", `send {"Nodes": "required"}`)
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var setting tlsSetting
 	if err := decode(body, &setting); err != nil {
-		x.fail(badRequest("TLS setting decoding failed: " + err.Error()))
-		return
+		return badRequest("TLS setting decoding failed: " + err.Error())
 	}
 	if setting.Nodes != command.TLSRequired && setting.Nodes != command.TLSOptional {
-		x.fail(badRequest(`Nodes is neither "required" nor "optional"`))
-		return
+		return badRequest(`Nodes is neither "required" nor "optional"`)
 	}
-	x.proposeAndReply(&command.SettingPut{Name: command.SettingTLS, Value: []byte(setting.Nodes)}, "")
+	return x.proposeAndReply(&command.SettingPut{Name: command.SettingTLS, Value: []byte(setting.Nodes)}, "")
 }

@@ -53,23 +53,20 @@ func (x *exchange) transfer(r *transfer.Request) (*transfer.Reply, error) {
 }
 
 // postTransfer is POST /v1/transfer: one call of another cluster's job, or of holdfast compare.
-func (s *Server) postTransfer(x *exchange) {
-	body, err := x.readBody(transfer.MaxRequest+s.cfg.MaxValue, func(sizes string) error { return tooLarge("Transfer is too large ("+sizes+")", "send less at once") })
+func (s *Server) postTransfer(x *exchange) error {
+	body, err := x.readBody(transfer.MaxRequest+s.cfg.MaxValue, "Transfer is too large", "send less at once")
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var r transfer.Request
 	if r.Items, err = transfer.Decode(body, &r); err != nil {
-		x.fail(badRequest("Invalid transfer: " + clientsWords(err).Error()))
-		return
+		return badRequest("Invalid transfer: " + clientsWords(err).Error())
 	}
 	reply, err := x.transfer(&r)
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	message := transfer.Encode(reply, reply.Items)
 	x.more, x.gathered = [][]byte{message}, int64(len(message))
-	x.reply(nethttp.StatusOK, kindTransfer)
+	return x.reply(nethttp.StatusOK, kindTransfer)
 }

@@ -53,26 +53,22 @@ type txn struct {
 }
 
 // putTxn is PUT /v1/txn.
-func (s *Server) putTxn(x *exchange) {
-	body, err := x.readBody(maxTxnBody, txnTooLarge)
+func (s *Server) putTxn(x *exchange) error {
+	body, err := x.readBody(maxTxnBody, "Transaction is too large", "split it, or write large values one by one")
 	t := txn{x: x}
 	if err == nil {
 		err = t.decode(body)
 	}
 	switch {
 	case err != nil:
-		x.fail(err)
+		return err
 	case len(t.errors) > 0:
-		t.appendErrors()
+		return t.appendErrors()
 	case t.writes:
-		t.write()
+		return t.write()
 	default:
-		t.read()
+		return t.read()
 	}
-}
-
-func txnTooLarge(sizes string) error {
-	return tooLarge("Transaction is too large ("+sizes+")", "split it, or write large values one by one")
 }
 
 // decode reads the operations. What is wrong with the request is an error; what is
@@ -139,12 +135,11 @@ func (t *txn) add(place int, e *txnElement) error {
 }
 
 // write has a transaction with writes decided.
-func (t *txn) write() {
+func (t *txn) write() error {
 	x := t.x
 	release, err := t.reserve()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	defer release()
 	c, err := x.idempotent(&command.Txn{Ops: t.ops})
@@ -156,17 +151,14 @@ func (t *txn) write() {
 	x.releaseBody() // the client may be slow to read the response
 	switch {
 	case err != nil:
-		x.fail(err)
-		return
+		return err
 	case res.Txn == nil:
-		x.fail(command.ErrInvalidCommand.With("transaction without a result"))
-		return
+		return command.ErrInvalidCommand.With("transaction without a result")
 	case len(res.Txn.Errors) > 0:
 		for _, e := range res.Txn.Errors {
 			t.errors = append(t.errors, command.TxnError{Op: t.places[e.Op], What: e.What})
 		}
-		t.appendErrors()
-		return
+		return t.appendErrors()
 	}
 	next := func() error {
 		t.openReply()
@@ -179,7 +171,7 @@ func (t *txn) write() {
 		return nil
 	}
 	_ = next() // which does not fail
-	t.answer(next)
+	return t.answer(next)
 }
 
 const (
@@ -217,7 +209,7 @@ func (t *txn) reserve() (release func(), err error) {
 }
 
 // read evaluates a transaction without writes, which needs no log.
-func (t *txn) read() {
+func (t *txn) read() error {
 	x := t.x
 	opts, err := x.readOptions()
 	var w waits
@@ -225,8 +217,7 @@ func (t *txn) read() {
 		w, err = x.parseWaits()
 	}
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.releaseBody() // a read may wait for minutes, and must not hold up writes
 	var revision uint64
@@ -238,16 +229,14 @@ func (t *txn) read() {
 		return t.evaluate(v)
 	})
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, 0)
 	x.awaitInHeaders(w, revision) // for the state that it has read
 	if len(t.errors) > 0 {
-		t.appendErrors()
-		return
+		return t.appendErrors()
 	}
-	t.answer(func() error { return x.pageAt(revision, t.evaluate) })
+	return t.answer(func() error { return x.pageAt(revision, t.evaluate) })
 }
 
 // precheck finds out whether a transaction that only reads succeeds, and may be answered.
@@ -349,16 +338,15 @@ func (t *txn) closeReply() {
 }
 
 // answer sends the reply, of which the first page is made.
-func (t *txn) answer(next func() error) {
+func (t *txn) answer(next func() error) error {
 	if t.x.read.goesOn {
-		t.x.stream(next)
-		return
+		return t.x.stream(next)
 	}
-	t.x.replyJSON(nethttp.StatusOK)
+	return t.x.replyJSON(nethttp.StatusOK)
 }
 
 // appendErrors tells why the transaction failed.
-func (t *txn) appendErrors() {
+func (t *txn) appendErrors() error {
 	x := t.x
 	x.resetReply()
 	x.out = append(x.out, `{"Results":null,"Errors":[`...)
@@ -373,5 +361,5 @@ func (t *txn) appendErrors() {
 		x.out = append(x.out, '}')
 	}
 	x.out = append(x.out, "]}"...)
-	x.replyJSON(nethttp.StatusConflict)
+	return x.replyJSON(nethttp.StatusConflict)
 }

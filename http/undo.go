@@ -36,12 +36,11 @@ func (x *exchange) parseTime(p param) (time.Time, error) {
 }
 
 // getRevision is GET /v1/revision?at=TIME: where in history the cluster stood then.
-func (s *Server) getRevision(x *exchange) {
+func (s *Server) getRevision(x *exchange) error {
 	at, wrong := x.parseTime(paramAt)
 	o, err := x.readOptions()
 	if err = cmp.Or(wrong, err); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	var found command.Found
 	info, err := x.store.Read(x.r.Context(), o, func(command.View) error { return nil })
@@ -49,11 +48,10 @@ func (s *Server) getRevision(x *exchange) {
 		found, err = s.cfg.Backups.FindInHistory(0, at)
 	}
 	if err != nil {
-		x.failRead(&info, err)
-		return
+		return x.failRead(&info, err)
 	}
 	x.readHeaders(&info, found.Revision)
-	x.replyValue(publicMoment(found))
+	return x.replyValue(publicMoment(found))
 }
 
 // publicMoment leaves out the lineage, against which a guess of values that the token may not read could be tried.
@@ -121,9 +119,9 @@ func (u *undoing) begin() (err error) {
 }
 
 // undo is GET /v1/undo/PREFIX, which shows the plan, and PUT, which also carries it out.
-func (s *Server) undo(x *exchange) {
+func (s *Server) undo(x *exchange) error {
 	u := &undoing{x: x}
-	u.end(u.fromCluster(x.r.Context()))
+	return u.end(u.fromCluster(x.r.Context()))
 }
 
 // fromCluster runs an undo whose past is in history, or else in the backup.
@@ -283,7 +281,7 @@ func (u *undoing) findUntil(ctx context.Context) error {
 
 // restoreFolder is undo with a past that the client sends: POST shows the plan, and PUT carries it out. The body is a
 // snapshot file or, with a selection, a list of changes. A node that predates selections rejects that list.
-func (s *Server) restoreFolder(x *exchange) {
+func (s *Server) restoreFolder(x *exchange) error {
 	u, body := &undoing{x: x, plan: command.UndoPlan{Source: "archive"}}, &archiveBody{x: x}
 	err := u.begin()
 	switch {
@@ -294,10 +292,8 @@ func (s *Server) restoreFolder(x *exchange) {
 		u.req.To, u.req.Past = math.MaxInt64, s.cfg.Backups.PastOfArchive(x.r.Context(), body, u.req.Prefix, &u.plan.To.Moment)
 		err = u.run(x.r.Context())
 	}
-	if !body.ended && (body.broken || !x.drain()) {
-		x.closeConnAfter()
-	}
-	u.end(err)
+	body.discardRest()
+	return u.end(err)
 }
 
 // fromUpload runs an undo that selects from the changes in the request's body.
@@ -360,7 +356,7 @@ func (u *undoing) run(ctx context.Context) (err error) {
 		}
 		return command.ErrStopping
 	})
-	if none := new(undo.NoMatchError); errors.As(err, &none) {
+	if none, ok := errors.AsType[*undo.NoMatchError](err); ok {
 		return &problem{
 			status: nethttp.StatusNotFound, code: command.ErrKeyNotFound.Code,
 			text: "Nothing to undo: " + none.Error(), hint: "check the prefix and the selection against the history of a key",
@@ -411,7 +407,7 @@ func (u *undoing) open() {
 	if x := u.x; !x.w.Written() {
 		x.w.Header()["Content-Type"] = kindNDJSON
 		x.indexHeader(u.req.Index)
-		x.replyEmpty(nethttp.StatusOK)
+		x.beginStream()
 		u.plan.To, u.plan.Index = publicMoment(u.plan.To), u.req.Index
 		u.line(struct{ Plan command.UndoPlan }{u.plan})
 	}
@@ -429,7 +425,7 @@ func (u *undoing) send() error {
 }
 
 // end waits for sites and journals, logs the undo, and completes the response.
-func (u *undoing) end(err error) {
+func (u *undoing) end(err error) error {
 	if u.req.Apply && (err == nil || u.x.w.Written() || errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, context.Canceled)) {
 		u.log(err)
 	}
@@ -437,8 +433,7 @@ func (u *undoing) end(err error) {
 		u.sum.Await = command.AwaitTimeout
 	}
 	if err != nil && !u.x.w.Written() {
-		u.x.fail(err)
-		return
+		return err
 	}
 	problems := []json.RawMessage{}
 	if err != nil {
@@ -451,4 +446,5 @@ func (u *undoing) end(err error) {
 		Errors  []json.RawMessage
 	}{u.sum, problems})
 	_ = u.send() // the client is gone; there is nobody to tell
+	return nil
 }

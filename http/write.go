@@ -12,7 +12,7 @@ import (
 
 // proposeAndReply proposes a write of keys and answers whether it happened. session is the
 // one that the write names, if any.
-func (x *exchange) proposeAndReply(c command.Command, session string) {
+func (x *exchange) proposeAndReply(c command.Command, session string) error {
 	c, err := x.idempotent(c)
 	var forOwner command.Command // nil lets the value be collected during a long wait
 	if !x.awaitsCopies() {
@@ -30,14 +30,13 @@ func (x *exchange) proposeAndReply(c command.Command, session string) {
 			// Lock clients compare how this text begins.
 			err = reworded(command.ErrInvalidSession, command.ErrInvalidSession.Message+" "+strconv.Quote(session))
 		}
-		x.fail(err)
-		return
+		return err
 	}
 	if !res.OK && x.q.has(paramAcquire) {
 		x.noteWaiter(x.namedKeys(false), session)(refusedWaits)
 	}
 	x.out = strconv.AppendBool(x.out[:0], res.OK)
-	x.replyJSON(x.statusOf(res.OK))
+	return x.replyJSON(x.statusOf(res.OK))
 }
 
 // awaitsCopies reports whether the write is to wait for sites or journals. Such a write is not

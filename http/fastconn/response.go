@@ -25,11 +25,9 @@ const (
 // Response is a response as net/http would make it. The body of one whose header declares no
 // length must be written by one call of Write. Responses are pooled with their buffers.
 type Response struct {
+	header.Head
 	c        *conn
 	prepared any
-	header   header.List
-	status   int
-	written  bool // the head cannot be changed any more
 	begun    bool // the head is in out, or was sent
 	last     bool // the connection is to be closed behind it
 	length   int64
@@ -43,40 +41,13 @@ var responses = sync.Pool{New: func() any {
 }}
 
 func (w *Response) release() {
-	w.header.Reset()
-	*w = Response{header: w.header, out: w.out[:0]}
+	w.Reset()
+	*w = Response{Head: w.Head, out: w.out[:0]}
 	responses.Put(w)
 }
 
 // Prepared is what Config.Prepare has returned for the request.
 func (w *Response) Prepared() any { return w.prepared }
-
-// Header implements nethttp.ResponseWriter.
-func (w *Response) Header() nethttp.Header { return w.header.Map() }
-
-// SetHeader sets a field, whose name is in canonical form, at less cost than Header does.
-func (w *Response) SetHeader(name, value string) { w.header.Set(name, value) }
-
-// Status is the one set last, 200 when none was.
-func (w *Response) Status() int {
-	if w.status == 0 {
-		return nethttp.StatusOK
-	}
-	return w.status
-}
-
-// Written reports whether the head cannot be changed any more.
-func (w *Response) Written() bool { return w.written }
-
-// WriteHeader implements nethttp.ResponseWriter.
-func (w *Response) WriteHeader(status int) {
-	if !w.written {
-		w.status = status
-	}
-}
-
-// WriteHeaderNow makes the head final.
-func (w *Response) WriteHeaderNow() { w.written = true }
 
 // SetReadDeadline sets the deadline of reads from the request's body.
 func (w *Response) SetReadDeadline(t time.Time) error {
@@ -112,8 +83,9 @@ func (w *Response) begin(length int64) {
 	if w.begun {
 		return
 	}
-	w.begun, w.written = true, true
-	fields := w.header.Fields()
+	w.begun = true
+	w.WriteHeaderNow()
+	fields := w.Fields()
 	declared := first(fields, "Content-Length")
 	if w.length = length; declared != "" {
 		w.length, _ = strconv.ParseInt(declared, 10, 64)

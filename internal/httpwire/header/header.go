@@ -2,7 +2,10 @@
 // one takes a tenth of the time of a short read.
 package header
 
-import "net/http"
+import (
+	"cmp"
+	"net/http"
+)
 
 // Field is one line of a header. Its name is in canonical form.
 type Field struct{ Name, Value string }
@@ -63,4 +66,43 @@ func (l *List) Reset() {
 		clear(l.asMap)
 	}
 	l.fields, l.mapped = l.fields[:0], false
+}
+
+// Head holds the status and the header fields of a response. Response writers embed it to implement
+// the methods that do not depend on how the response is sent. The zero value is ready to use.
+type Head struct {
+	list    List
+	status  int
+	written bool
+}
+
+// Header implements http.ResponseWriter.
+func (h *Head) Header() http.Header { return h.list.Map() }
+
+// SetHeader sets a field at less cost than Header does. The name must be in canonical form.
+func (h *Head) SetHeader(name, value string) { h.list.Set(name, value) }
+
+// Fields returns the header fields, as [List.Fields] does.
+func (h *Head) Fields() []Field { return h.list.Fields() }
+
+// Status returns the status that was set last, or 200 if none was set.
+func (h *Head) Status() int { return cmp.Or(h.status, http.StatusOK) }
+
+// Written reports whether the head is final.
+func (h *Head) Written() bool { return h.written }
+
+// WriteHeader implements http.ResponseWriter. The status can be changed until the head is final.
+func (h *Head) WriteHeader(status int) {
+	if !h.written {
+		h.status = status
+	}
+}
+
+// WriteHeaderNow makes the head final.
+func (h *Head) WriteHeaderNow() { h.written = true }
+
+// Reset prepares the head for another response, and keeps its memory.
+func (h *Head) Reset() {
+	h.list.Reset()
+	h.status, h.written = 0, false
 }

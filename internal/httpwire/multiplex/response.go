@@ -2,7 +2,6 @@ package multiplex
 
 import (
 	"encoding/binary"
-	"net/http"
 	"sync"
 	"time"
 
@@ -11,55 +10,26 @@ import (
 
 // Response gathers an answer.
 type Response struct {
+	header.Head
 	line       *line
 	id         uint32
 	repeatable bool // the request is a read
 	declined   bool
 	prepared   any
 
-	header  header.List
-	status  int
-	written bool
-	body    []byte
+	body []byte
 }
 
 var responses = sync.Pool{New: func() any { return new(Response) }}
 
 func (w *Response) release() {
-	w.header.Reset()
-	*w = Response{header: w.header, body: w.body[:0]}
+	w.Reset()
+	*w = Response{Head: w.Head, body: w.body[:0]}
 	responses.Put(w)
 }
 
 // Prepared is what the Batcher has prepared for the request; nil when it was in no batch.
 func (w *Response) Prepared() any { return w.prepared }
-
-// Header implements http.ResponseWriter.
-func (w *Response) Header() http.Header { return w.header.Map() }
-
-// SetHeader sets a field, whose name is in canonical form, at less cost than Header does.
-func (w *Response) SetHeader(name, value string) { w.header.Set(name, value) }
-
-// Status is the one set last, 200 when none was.
-func (w *Response) Status() int {
-	if w.status == 0 {
-		return http.StatusOK
-	}
-	return w.status
-}
-
-// Written reports whether the head cannot be changed any more.
-func (w *Response) Written() bool { return w.written }
-
-// WriteHeader implements http.ResponseWriter.
-func (w *Response) WriteHeader(status int) {
-	if !w.written {
-		w.status = status
-	}
-}
-
-// WriteHeaderNow makes the head final.
-func (w *Response) WriteHeaderNow() { w.written = true }
 
 // SetReadDeadline does nothing: the request has come whole.
 func (*Response) SetReadDeadline(time.Time) error { return nil }
@@ -73,7 +43,7 @@ func (w *Response) Decline() { w.declined = true }
 // Write implements io.Writer. A read with a long answer is declined. A write cannot be made again:
 // its long answer leaves in pieces, between the answers of others.
 func (w *Response) Write(b []byte) (int, error) {
-	w.written = true
+	w.WriteHeaderNow()
 	if w.declined || w.repeatable && len(w.body)+len(b) > MaxBody {
 		w.Decline()
 		return 0, ErrElsewhere
@@ -94,7 +64,7 @@ func (w *Response) Write(b []byte) (int, error) {
 func (w *Response) append(b []byte) []byte {
 	var room [256]byte
 	fields := room[:0]
-	for _, f := range w.header.Fields() {
+	for _, f := range w.Fields() {
 		fields = appendField(fields, f.Name, f.Value)
 	}
 	b = appendText(binary.AppendUvarint(b, uint64(w.Status())), fields)
