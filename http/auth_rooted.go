@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // rooted is the node as a token uses it that sees the keys under a prefix, its root, as the whole store: names are
@@ -223,7 +224,7 @@ func (v rootedView) Sessions(fn func(command.Session) bool) error { return v.vie
 // nowhere else in an event: within text, JSON escapes its quotes.
 func appendUnderRoot(b, event []byte, root string) []byte {
 	const name = `"Key":`
-	full := appendString([]byte(name), root)
+	full := jsonenc.AppendString([]byte(name), root)
 	full = full[:len(full)-1] // the name goes on
 	return append(b, bytes.ReplaceAll(event, full, []byte(name+`"`))...)
 }

@@ -1,21 +1,27 @@
-// Package http is the HTTP JSON API: the dialect of Consul's key-value store
-// and Holdfast's extensions to it. It decodes a request, calls a Node, and
-// encodes what came of it; it decides nothing about data.
+// Package http serves the HTTP JSON API, which is Consul's key-value API plus Holdfast's extensions.
+// It decodes a request, authorizes it, calls a [Node], and encodes the result. It makes no decisions
+// about data.
 //
-// A request passes through four places. The route table (routes.go) names every
-// path with its methods and the query parameters it reads; a handler cannot see
-// a parameter its route does not name, and a test holds the table and the
-// OpenAPI description together. An exchange (exchange.go) carries one request
-// with its parsed parameters and its pooled buffers. The handlers (kv.go,
-// txn.go, session.go, bulk.go, status.go and others) do the work; what all
-// writes have in common is in write.go. One table (errors.go) turns the errors that
-// all layers share into statuses and texts.
+// A request passes through four places. The route table (server_routes.go) lists every path with its
+// methods, its query parameters and its ACL rule. A handler cannot see a parameter that its route
+// does not list, and a test compares the table with the OpenAPI description. An exchange (request.go)
+// holds one request with its parsed parameters and pooled buffers. A handler does the work, and either
+// sends a response or returns an error. One table (response_errors.go) maps errors to statuses and
+// texts.
 //
-// Reading or writing one key is the hot path: package fastconn serves it, its JSON is
-// written by hand into a pooled buffer, its parameters are parsed without a map, and
-// nothing is logged. Everything else comes through net/http and gin, and may use
-// encoding/json.
+// Files are named by subject. These are shared by all routes:
 //
-// Before there is a node, standin.go answers why; connlimit.go refuses clients when there are
-// too many.
+//   - server: listeners, connections, limits and routes
+//   - request, response: parsing and encoding
+//   - auth: checks of tokens, root prefixes and redaction
+//   - audit: the audit log
+//   - read, write: consistency options, waiting and idempotency keys
+//
+// The handlers are in kv, watch, session, acl, status, operator, backup, transfer and ui.
+//
+// Reading or writing one key is the hot path. Package fastconn serves it, its JSON is written by hand
+// into a pooled buffer, its parameters are parsed without a map, and nothing is logged. All other
+// requests go through net/http and gin, and may use encoding/json.
+//
+// Until the node has started, [StandIn] responds to requests with the reason.
 package http

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
@@ -346,9 +347,9 @@ func (up *upload) acknowledge() error {
 // line begins a line of progress.
 func (up *upload) line() []byte {
 	b := append(up.x.out[:0], `{"Done":`...)
-	b = appendUint(b, up.done)
+	b = jsonenc.AppendUint(b, up.done)
 	b = append(b, `,"Index":`...)
-	return appendUint(b, up.newest.Revision)
+	return jsonenc.AppendUint(b, up.newest.Revision)
 }
 
 // tell sends a line at once.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // skipAfter is how many keys of one folder a listing of folders passes by before it
@@ -81,7 +82,7 @@ func (x *exchange) page(v command.View) error {
 		if rec != nil {
 			x.out = appendEntry(x.out, rec)
 		} else {
-			x.out = appendString(x.out, name)
+			x.out = jsonenc.AppendString(x.out, name)
 		}
 		r.to = place{after: name, count: r.to.count + 1}
 		return true

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 const (
@@ -355,9 +356,9 @@ func (t *txn) appendErrors() error {
 			x.out = append(x.out, ',')
 		}
 		x.out = append(x.out, `{"OpIndex":`...)
-		x.out = appendUint(x.out, uint64(e.Op))
+		x.out = jsonenc.AppendUint(x.out, uint64(e.Op))
 		x.out = append(x.out, `,"What":`...)
-		x.out = appendString(x.out, e.What)
+		x.out = jsonenc.AppendString(x.out, e.What)
 		x.out = append(x.out, '}')
 	}
 	x.out = append(x.out, "]}"...)

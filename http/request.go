@@ -1,19 +1,15 @@
 package http
 
 import (
-	"context"
-	"encoding/json"
-	"errors"
 	nethttp "net/http"
 	"runtime/debug"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/gin-gonic/gin"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 const (
@@ -53,7 +49,7 @@ type exchange struct {
 	gathered int64
 
 	// indenter lays the reply out while it is written; nil when it is sent as it is.
-	indenter *indenter
+	indenter *jsonenc.Indenter
 
 	// lateStatus is that of a failure that came after the reply had begun with 200.
 	lateStatus int
@@ -224,180 +220,4 @@ func (x *exchange) release() {
 		x.q = query{}
 	}
 	exchanges.Put(x)
-}
-
-// resetReply forgets what was gathered for the reply.
-func (x *exchange) resetReply() {
-	x.out, x.more, x.gathered = x.out[:0], nil, 0
-}
-
-// extendBuffer begins a new buffer when the current one is full, so that a long reply
-// is never copied to grow.
-func (x *exchange) extendBuffer() {
-	if len(x.out) < pieceSize {
-		return
-	}
-	x.gathered += int64(len(x.out))
-	x.more = append(x.more, x.out)
-	x.out = make([]byte, 0, pieceSize+pieceSize/8)
-}
-
-// Header values that never change. net/http copies them.
-var (
-	kindJSON   = []string{"application/json"}
-	kindText   = []string{"text/plain; charset=utf-8"}
-	kindNDJSON = []string{"application/x-ndjson"}
-)
-
-// reply sends the buffered body. Like the other reply methods, it is meant to be the result of a handler.
-// It returns nil even if the write fails, because the client is gone then and cannot be told.
-func (x *exchange) reply(status int, kind []string) error {
-	x.setHeader("Content-Type", kind[0])
-	size := x.gathered + int64(len(x.out))
-	if x.indenter == nil && (size > bufferedByServer || status >= nethttp.StatusBadRequest) {
-		x.setHeader("Content-Length", strconv.FormatInt(size, 10))
-	}
-	x.begin(status)
-	for _, b := range x.more {
-		if x.write(b) != nil {
-			return nil
-		}
-	}
-	_ = x.write(x.out) // the client is gone; there is nobody to tell
-	x.endIndented()
-	return nil
-}
-
-// replyJSON sends what out and more hold, indented when the client asked.
-func (x *exchange) replyJSON(status int) error {
-	if x.indentReply(); x.indenter != nil && x.gathered == 0 && len(x.out) <= pieceSize {
-		x.out = append(append(x.out[:0:0], x.indenter.indent(x.out)...), '\n')
-		x.indenter = nil
-	}
-	return x.reply(status, kindJSON)
-}
-
-// indentReply has what is written from now on indented if the client asked.
-func (x *exchange) indentReply() {
-	if x.q.has(paramPretty) {
-		x.indenter = &indenter{}
-	}
-}
-
-// endIndented ends a reply that was indented as it was written.
-func (x *exchange) endIndented() {
-	if x.indenter != nil {
-		x.indenter = nil
-		_ = x.write([]byte{'\n'}) // as above
-	}
-}
-
-// replyValue sends v as JSON with status 200.
-func (x *exchange) replyValue(v any) error { return x.replyStatus(nethttp.StatusOK, v) }
-
-// replyStatus sends v as JSON.
-func (x *exchange) replyStatus(status int, v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	x.out = append(x.out[:0], b...)
-	return x.replyJSON(status)
-}
-
-// replyEmpty sends a status and headers only.
-func (x *exchange) replyEmpty(status int) error {
-	x.begin(status)
-	x.w.WriteHeaderNow()
-	return nil
-}
-
-// beginStream sends the status 200 and the headers of a response whose body follows in pieces.
-func (x *exchange) beginStream() { _ = x.replyEmpty(nethttp.StatusOK) }
-
-// begin sets the status of a reply. The server's own write deadline, set when
-// the request arrived, serves for what is small and soon; a reply that took
-// its time needs a new one.
-func (x *exchange) begin(status int) {
-	if time.Since(x.start) > x.s.cfg.WriteTimeout/4 {
-		x.extendWriteDeadline()
-	}
-	if x.s.stopping.Err() != nil { // also since the request came
-		x.closeConnAfter()
-	}
-	x.w.WriteHeader(status)
-}
-
-// write sends b in pieces, each of a long reply under its own deadline: one
-// that moves is not cut off, one that the client does not take is.
-func (x *exchange) write(b []byte) error {
-	long := x.gathered > 0 || len(b) > pieceSize
-	for len(b) > 0 {
-		n := min(len(b), pieceSize)
-		if long {
-			x.extendWriteDeadline()
-		}
-		piece := b[:n]
-		if x.indenter != nil {
-			piece = x.indenter.indent(piece)
-		}
-		if _, err := x.w.Write(piece); err != nil {
-			return err
-		}
-		b = b[n:]
-	}
-	return nil
-}
-
-// extendWriteDeadline gives the next write the whole of WriteTimeout.
-func (x *exchange) extendWriteDeadline() {
-	// Not every ResponseWriter has deadlines; those of connections do.
-	_ = nethttp.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(x.s.cfg.WriteTimeout))
-}
-
-// fail answers with the status and text of err.
-func (x *exchange) fail(err error) {
-	x.requestID()
-	if x.r.Method == nethttp.MethodGet {
-		err = x.s.explainAbandoned(err)
-	}
-	p, known := explain(err)
-	if !known {
-		x.log().Error("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
-	} else if p.status >= 500 && x.s.log.IsDebug() {
-		x.log().Debug("request failed", "method", x.r.Method, "path", x.failedPath(), "error", err)
-	}
-	x.resetReply()
-	x.indenter = nil
-	if wantsJSON(x.r.Header) {
-		x.out = appendProblem(x.out, p, false)
-		_ = x.reply(p.status, kindJSON)
-		return
-	}
-	x.out = append(x.out, p.text...)
-	if p.hintInText {
-		x.out = append(x.out, " ("+p.hint+")"...)
-	}
-	x.setHeader("X-Content-Type-Options", "nosniff")
-	_ = x.reply(p.status, kindText)
-}
-
-// failRead sets the headers that describe a failed read, and returns the error for the handler to return.
-func (x *exchange) failRead(info *command.ReadInfo, err error) error {
-	if info.Node != "" {
-		x.readHeaders(info, 0)
-	}
-	if errors.Is(err, command.ErrCompacted) {
-		x.oldestHeader(info)
-	}
-	return x.s.explainAbandoned(err)
-}
-
-// explainAbandoned gives command.ErrStopping for a read that Shutdown has cancelled. It is not for
-// writes, which may have happened.
-func (s *Server) explainAbandoned(err error) error {
-	if s.requests.Err() != nil && errors.Is(err, context.Canceled) {
-		return command.ErrStopping
-	}
-	return err
 }

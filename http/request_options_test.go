@@ -155,7 +155,7 @@ func TestParams_EachHasOneRuleForOtherRoutes(t *testing.T) {
 	for p := range howManyParams {
 		rules := slices.DeleteFunc([]params{paramsAlwaysChecked, paramsCheckedOnReads, paramsCheckedOnWrites, paramsHarmless}, func(s params) bool { return !s.has(p) })
 		if len(rules) != 1 {
-			t.Errorf("%s is in %d of the sets in options.go, want 1", paramNames[p], len(rules))
+			t.Errorf("%s is in %d of the sets in request_options.go, want 1", paramNames[p], len(rules))
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 // param is one query parameter some route reads.
 type param uint8
 
-// The parameters. A route sees only those that it declares; options.go says which of the others it rejects. Names that
+// The parameters. A route sees only those that it declares; request_options.go says which of the others it rejects. Names that
 // are not listed here are ignored.
 const (
 	paramDatacenter param = iota

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // problem is a failure as a client sees it.
@@ -197,14 +198,14 @@ func wantsJSON(h nethttp.Header) bool {
 // status line to carry it.
 func appendProblem(b []byte, p *problem, withStatus bool) []byte {
 	b = append(b, `{"error":`...)
-	b = appendString(b, p.code)
+	b = jsonenc.AppendString(b, p.code)
 	b = append(b, `,"message":`...)
-	b = appendString(b, p.text)
+	b = jsonenc.AppendString(b, p.text)
 	b = append(b, `,"hint":`...)
-	b = appendString(b, p.hint)
+	b = jsonenc.AppendString(b, p.hint)
 	if withStatus {
 		b = append(b, `,"status":`...)
-		b = appendUint(b, uint64(p.status))
+		b = jsonenc.AppendUint(b, uint64(p.status))
 	}
 	return append(b, '}')
 }

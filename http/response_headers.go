@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // headerSetter is a replier that takes fields without a map.
@@ -43,15 +44,15 @@ func (x *exchange) clusterHeader(v command.View) {
 func (x *exchange) readHeaders(info *command.ReadInfo, index uint64) (tag string) {
 	var scratch [80]byte
 	b := append(scratch[:0], '"')
-	b = appendUint(b, index)
+	b = jsonenc.AppendUint(b, index)
 	b = append(b, '"')
 	endIndex := len(b)
-	b = appendUint(b, milliseconds(info.LastContact))
+	b = jsonenc.AppendUint(b, milliseconds(info.LastContact))
 	endContact := len(b)
-	b = appendUint(b, info.Revision)
+	b = jsonenc.AppendUint(b, info.Revision)
 	endApplied := len(b)
 	if info.StalenessKnown {
-		b = appendUint(b, milliseconds(info.Staleness+time.Millisecond-1)) // an upper bound: round up
+		b = jsonenc.AppendUint(b, milliseconds(info.Staleness+time.Millisecond-1)) // an upper bound: round up
 	}
 	all := string(b)
 

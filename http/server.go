@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http/fastconn"
+	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -180,7 +181,7 @@ type Server struct {
 	pageSlots chan struct{}       // holds those who make a page of a long answer
 	answers   *semaphore.Weighted // room for large answers that are kept in memory until they are sent
 	admission admission
-	limiter   connLimiter
+	limiter   *connlimit.Limiter
 	clients   clients
 	tokens    *acl.Resolver // nil without access control
 	// scopesByToken is set once all members keep idempotency keys per token.
@@ -214,7 +215,7 @@ type Server struct {
 // an error of the program.
 func New(cfg Config, n Node) *Server {
 	cfg.fill()
-	s := &Server{cfg: cfg, unguarded: n, status: n, operator: n, log: cfg.Log, limiter: newConnLimiter(), clients: clients{of: map[netip.Addr]*client{}}}
+	s := &Server{cfg: cfg, unguarded: n, status: n, operator: n, log: cfg.Log, limiter: connlimit.New(headerError + ": " + codeTooManyConns), clients: clients{of: map[netip.Addr]*client{}}}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.requests, s.abandon = context.WithCancel(context.Background())
 	s.connections, s.disconnect = context.WithCancel(context.Background())
@@ -286,7 +287,7 @@ func (s *Server) fastConfig(handlers map[string]fastconn.Handler) fastconn.Confi
 		BaseContext: s.requests, ConnContext: withConn, Foreign: otherProtocol,
 		HandOff: func(c net.Conn, read []byte) {
 			if otherProtocol(read) {
-				s.limiter.refuse(c, refusal{nethttp.StatusBadRequest, "this is a port for clients, and speaks plain HTTP: nodes are reached at --raft, and clients with TLS at --https"})
+				s.limiter.Reject(c, connlimit.Rejection{Status: nethttp.StatusBadRequest, Text: "this is a port for clients, and speaks plain HTTP: nodes are reached at --raft, and clients with TLS at --https"})
 				return
 			}
 			select {
@@ -332,16 +333,13 @@ func (l fastListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		admitted, why := conn, (*refusal)(nil)
-		if l.s.limiter.full(conn) {
-			full := l.s.limiter.refusal()
-			why = &full
-		} else {
+		admitted, why := conn, l.s.limiter.Check(conn)
+		if why == nil {
 			admitted, why = l.s.admit(conn)
 		}
 		if why != nil {
 			l.s.metrics.refused.Add(1)
-			l.s.limiter.refuse(conn, *why)
+			l.s.limiter.Reject(conn, *why)
 			continue
 		}
 		l.s.fast.Serve(admitted)

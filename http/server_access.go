@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -80,21 +81,15 @@ type client struct {
 	conns  map[*counted]struct{} // the open ones
 }
 
-// refusal is why a client is turned away.
-type refusal struct {
-	status int
-	text   string
-}
-
 // admit takes charge of a connection, or says why not. The one that it gives tells when it is closed.
-func (s *Server) admit(conn net.Conn) (net.Conn, *refusal) {
+func (s *Server) admit(conn net.Conn) (net.Conn, *connlimit.Rejection) {
 	access := s.cfg.Access()
 	address, local := access.addressOf(conn.RemoteAddr().String())
 	if local {
 		return conn, nil
 	}
 	if !access.admits(address) {
-		return nil, &refusal{nethttp.StatusForbidden, fmt.Sprintf("%s may not use this node: it is in no range of --allow-clients", address)}
+		return nil, &connlimit.Rejection{Status: nethttp.StatusForbidden, Text: fmt.Sprintf("%s may not use this node: it is in no range of --allow-clients", address)}
 	}
 	c := &s.clients
 	c.mu.Lock()
@@ -102,9 +97,9 @@ func (s *Server) admit(conn net.Conn) (net.Conn, *refusal) {
 	one := c.of[address]
 	switch {
 	case access.Connections > 0 && c.open >= access.Connections:
-		return nil, &refusal{nethttp.StatusServiceUnavailable, fmt.Sprintf("too many connections: %d are open, and --max-connections allows no more; ask another node", c.open)}
+		return nil, &connlimit.Rejection{Status: nethttp.StatusServiceUnavailable, Text: fmt.Sprintf("too many connections: %d are open, and --max-connections allows no more; ask another node", c.open)}
 	case access.PerAddress > 0 && one != nil && one.open >= access.PerAddress:
-		return nil, &refusal{nethttp.StatusTooManyRequests, fmt.Sprintf("too many connections of %s: %d are open, and --max-connections-per-address allows no more; close some, or use them again", address, one.open)}
+		return nil, &connlimit.Rejection{Status: nethttp.StatusTooManyRequests, Text: fmt.Sprintf("too many connections of %s: %d are open, and --max-connections-per-address allows no more; close some, or use them again", address, one.open)}
 	}
 	if one == nil {
 		one = &client{}

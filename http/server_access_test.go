@@ -37,7 +37,7 @@ func TestConnectionsAreBoundInAllAndPerAddress(t *testing.T) {
 		t.Helper()
 		c, why := s.admit(from{nil, address})
 		switch {
-		case refusal == "" && why != nil, refusal != "" && (why == nil || !strings.Contains(why.text, refusal)):
+		case refusal == "" && why != nil, refusal != "" && (why == nil || !strings.Contains(why.Text, refusal)):
 			t.Errorf("%s: %+v, want %q", address, why, refusal)
 		case why == nil:
 			open = append(open, c)

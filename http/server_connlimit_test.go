@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/http/internal/connlimit"
 )
 
 // Clients are refused, with a reason, before the last descriptors are gone; who is connected
@@ -18,7 +20,7 @@ func TestClientsAreRefusedBeforeTheLastDescriptors(t *testing.T) {
 	s := New(Config{}, newFakeNode())
 	var limit atomic.Uint64
 	limit.Store(math.MaxUint64)
-	s.limiter.limit = limit.Load
+	s.limiter.Limit = limit.Load
 	spare, err := os.Open(os.DevNull) // the lowest free descriptor: what comes later has a higher one
 	if err != nil {
 		t.Fatal(err)
@@ -59,12 +61,12 @@ func TestClientsAreRefusedBeforeTheLastDescriptors(t *testing.T) {
 		t.Fatalf("at first: status %d", status)
 	}
 	limit.Store(uint64(spare.Fd()))
-	for range 2 * refusals {
+	for range 2 * connlimit.MaxGraceful {
 		if status, why := ask(dial()); status != nethttp.StatusServiceUnavailable || !strings.Contains(why, "too many connections") {
 			t.Errorf("one too many: status %d, %q", status, why)
 		}
 	}
-	if n := s.metrics.refused.Load(); n != 2*refusals {
+	if n := s.metrics.refused.Load(); n != 2*connlimit.MaxGraceful {
 		t.Errorf("%d are counted as refused", n)
 	}
 	if status, _ := ask(first); status != nethttp.StatusOK {
@@ -79,13 +81,5 @@ func TestClientsAreRefusedBeforeTheLastDescriptors(t *testing.T) {
 	}
 	if err := <-served; err != nil {
 		t.Error(err)
-	}
-}
-
-func TestSomeDescriptorsAreAlwaysLeft(t *testing.T) {
-	for limit, want := range map[uint64]uint64{100: 50, 300: 100, 1024: 256, 1 << 20: 1024} {
-		if got := reserved(limit); got != want {
-			t.Errorf("of %d descriptors %d are reserved, want %d", limit, got, want)
-		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 const (
@@ -296,23 +297,23 @@ func (s *Server) readSessions(x *exchange, find func(v command.View, give func(c
 // appendSession writes a session as clients decode it.
 func appendSession(b []byte, s *command.Session) []byte {
 	b = append(b, `{"ID":`...)
-	b = appendString(b, s.ID)
+	b = jsonenc.AppendString(b, s.ID)
 	b = append(b, `,"Name":`...)
-	b = appendString(b, s.Name)
+	b = jsonenc.AppendString(b, s.Name)
 	b = append(b, `,"Node":`...)
-	b = appendString(b, s.Node)
+	b = jsonenc.AppendString(b, s.Node)
 	b = append(b, `,"LockDelay":`...)
-	b = appendUint(b, uint64(s.LockDelay))
+	b = jsonenc.AppendUint(b, uint64(s.LockDelay))
 	b = append(b, `,"Behavior":`...)
-	b = appendString(b, string(s.Behavior))
+	b = jsonenc.AppendString(b, string(s.Behavior))
 	b = append(b, `,"TTL":`...)
-	b = appendString(b, s.TTL)
+	b = jsonenc.AppendString(b, s.TTL)
 	b = append(b, `,"NodeChecks":[`...)
 	for i, check := range s.NodeChecks {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendString(b, check)
+		b = jsonenc.AppendString(b, check)
 	}
 	b = append(b, `],"ServiceChecks":`...)
 	if len(s.ServiceChecks) > 0 {
@@ -321,8 +322,8 @@ func appendSession(b []byte, s *command.Session) []byte {
 		b = append(b, "null"...)
 	}
 	b = append(b, `,"CreateIndex":`...)
-	b = appendUint(b, s.CreateRevision)
+	b = jsonenc.AppendUint(b, s.CreateRevision)
 	b = append(b, `,"ModifyIndex":`...) // a session never changes
-	b = appendUint(b, s.CreateRevision)
+	b = jsonenc.AppendUint(b, s.CreateRevision)
 	return append(b, '}')
 }

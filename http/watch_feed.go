@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/http/internal/jsonenc"
 )
 
 // A feed is GET /v1/changes/PREFIX as a stream of server-sent events. It has a
@@ -361,10 +362,10 @@ func (f *feed) read(b []byte, o command.ReadOptions, fn func([]byte, command.Vie
 // appendFeedID begins an event.
 func appendFeedID(b []byte, at command.Position) []byte {
 	b = append(b, "id: "...)
-	b = appendUint(b, at.Revision)
+	b = jsonenc.AppendUint(b, at.Revision)
 	if !at.IsEnd() {
 		b = append(b, '.')
-		b = appendUint(b, uint64(at.K))
+		b = jsonenc.AppendUint(b, uint64(at.K))
 	}
 	return append(b, '\n')
 }
@@ -385,7 +386,7 @@ func appendFeedChange(b []byte, v command.View, ch *command.Change) ([]byte, err
 // appendFeedEntry shows an entry of the list as the change that made it.
 func appendFeedEntry(b []byte, revision uint64, r *command.Record) []byte {
 	b = append(b, "id: "...)
-	b = appendUint(b, revision)
+	b = jsonenc.AppendUint(b, revision)
 	b = append(b, '@')
 	b = append(b, url.QueryEscape(r.Key)...)
 	b = append(b, "\nevent: put\ndata: "...)
@@ -397,7 +398,7 @@ func appendFeedEntry(b []byte, revision uint64, r *command.Record) []byte {
 func appendFeedSync(b []byte, revision uint64) []byte {
 	b = appendFeedID(b, command.EndOf(revision))
 	b = append(b, "event: sync\ndata: {\"Index\":"...)
-	b = appendUint(b, revision)
+	b = jsonenc.AppendUint(b, revision)
 	return append(b, "}\n\n"...)
 }
 
@@ -406,10 +407,10 @@ func appendFeedSync(b []byte, revision uint64) []byte {
 // index that there is now is told, which may be below that.
 func appendFeedCompacted(b []byte, info *command.ReadInfo, lost bool) []byte {
 	b = append(b, "id:\nevent: compacted\ndata: {\"Oldest\":"...)
-	b = appendUint(b, info.Oldest)
+	b = jsonenc.AppendUint(b, info.Oldest)
 	if lost {
 		b = append(b, ",\"Index\":"...)
-		b = appendUint(b, info.Revision)
+		b = jsonenc.AppendUint(b, info.Revision)
 	}
 	return append(b, "}\n\n"...)
 }

@@ -1,4 +1,4 @@
-package http
+package jsonenc
 
 import (
 	"bytes"
@@ -17,8 +17,8 @@ func FuzzIndent(f *testing.F) {
 			return
 		}
 		cut = min(max(cut, 0), len(b))
-		var in indenter
-		got := append(bytes.Clone(in.indent(b[:cut])), in.indent(b[cut:])...)
+		var in Indenter
+		got := append(bytes.Clone(in.Indent(b[:cut])), in.Indent(b[cut:])...)
 		if !bytes.Equal(got, want.Bytes()) {
 			t.Errorf("%q became\n%s\nwant\n%s", b, got, want.Bytes())
 		}

@@ -1,16 +1,16 @@
-package http
+package jsonenc
 
-// indenter lays JSON out for people as json.Indent does with four spaces, but piece by
-// piece. What it is given must be valid.
-type indenter struct {
+// Indenter formats JSON like json.Indent with four spaces, but accepts its input in pieces. The input
+// must be valid JSON. The zero value is ready to use.
+type Indenter struct {
 	depth         int
-	opened        bool // behind an opening bracket: what is empty stays on its line
-	text, escaped bool // within a string, behind a backslash there
+	opened        bool // after an opening bracket; an empty array or object stays on one line
+	text, escaped bool // inside a string, and after a backslash in it
 	piece         []byte
 }
 
-// indent returns the next piece, valid until the next call.
-func (in *indenter) indent(b []byte) []byte {
+// Indent returns the indented form of the next piece of input. The result is valid until the next call.
+func (in *Indenter) Indent(b []byte) []byte {
 	out := in.piece[:0]
 	for _, c := range b {
 		if in.text {
@@ -51,8 +51,8 @@ func (in *indenter) indent(b []byte) []byte {
 	return out
 }
 
-// line begins a line.
-func (in *indenter) line(out []byte) []byte {
+// line appends a line break and the current indentation.
+func (in *Indenter) line(out []byte) []byte {
 	out = append(out, '\n')
 	for range in.depth {
 		out = append(out, "    "...)

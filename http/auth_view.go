@@ -1,0 +1,180 @@
+package http
+
+import (
+	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/security/acl"
+)
+
+// viewMetadata lists the methods of command.View that guardedView and rootedView pass through
+// unchanged. They reveal no user keys or sessions. Some return cluster settings, which only routes
+// with a stricter rule than ruleData may show to a client.
+//
+// The wrappers embed this list instead of command.View, so a new method of View does not compile until
+// it is either wrapped or added here.
+type viewMetadata interface {
+	Revision() uint64
+	Applied() uint64
+	Lineage() command.Lineage
+	LineageAt(revision uint64) (command.Lineage, error)
+	KVRevision() uint64
+	KVRevisionAt(revision uint64) (uint64, error)
+	OldestRevision() uint64
+	Given(revision uint64) error
+	Restored() uint64
+	Reach(after, n uint64) uint64
+	Cluster() command.Cluster
+	Members() ([]command.Member, error)
+	MembersRevision() uint64
+	SessionsRevision() uint64
+	Setting(name string) (value []byte, revision uint64, err error)
+	Settings(prefix, after string, fn func(command.Setting) bool) error
+	MirrorCursor(id string) ([]byte, error)
+	Remembers(onceKey string) (bool, error)
+	Barred(id string) (bool, error)
+	Close()
+}
+
+// guardedView is a view of what a token may read. Lists leave out the rest; who asks for one thing is refused.
+type guardedView struct {
+	viewMetadata
+	view command.View
+	g    *guard
+}
+
+func (v guardedView) Get(key string) (command.Record, error) {
+	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+		return command.Record{}, err
+	}
+	return v.view.Get(key)
+}
+
+func (v guardedView) GetAt(key string, revision uint64) (command.Record, error) {
+	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+		return command.Record{}, err
+	}
+	return v.view.GetAt(key, revision)
+}
+
+func (v guardedView) KeyHistory(key string, fn func(command.Change) bool) error {
+	if err := v.g.need(acl.Read, acl.Key, key); err != nil {
+		return err
+	}
+	return v.view.KeyHistory(key, fn)
+}
+
+func (v guardedView) ChangeAt(at command.Position) (command.Change, error) {
+	ch, err := v.view.ChangeAt(at)
+	if err == nil {
+		err = v.g.need(acl.Read, acl.Key, ch.Record.Key)
+	}
+	if err != nil {
+		return command.Change{}, err
+	}
+	return ch, nil
+}
+
+// each lists what may be read under a prefix: scan lists all behind a key. Where a key may not be read, it goes on
+// behind all that are judged by the same rule.
+func each[T any](g *guard, prefix, after string, key func(T) string, scan func(after string, fn func(T) bool) error, fn func(T) bool) error {
+	allowed, uniform := g.who().Uniform(acl.Read, acl.Key, prefix)
+	if uniform && allowed {
+		return scan(after, fn)
+	}
+	for more := !uniform; more; {
+		more = false
+		err := scan(after, func(item T) bool {
+			if g.mayRead(key(item)) {
+				return fn(item)
+			}
+			after, more = g.who().Skip(acl.Key, key(item))
+			return false
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func keyOfRecord(rec command.Record) string { return rec.Key }
+
+func (v guardedView) Scan(prefix, after string, fn func(command.Record) bool) error {
+	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error { return v.view.Scan(prefix, after, fn) }, fn)
+}
+
+func (v guardedView) ScanAt(prefix, after string, revision uint64, fn func(command.Record) bool) error {
+	return each(v.g, prefix, after, keyOfRecord, func(after string, fn func(command.Record) bool) error {
+		return v.view.ScanAt(prefix, after, revision, fn)
+	}, fn)
+}
+
+func (v guardedView) ScanChangesAt(prefix, after string, revision uint64, fn func(command.Change) bool) error {
+	return v.view.ScanChangesAt(prefix, after, revision, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
+}
+
+// modifiedKey is what a scan of keys gives.
+type modifiedKey struct {
+	key      string
+	revision uint64
+}
+
+func (v guardedView) ScanKeys(prefix, after string, fn func(string, uint64) bool) error {
+	return each(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
+		return v.view.ScanKeys(prefix, after, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
+	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
+}
+
+func (v guardedView) ScanKeysAt(prefix, after string, revision uint64, fn func(string, uint64) bool) error {
+	return each(v.g, prefix, after, func(k modifiedKey) string { return k.key }, func(after string, fn func(modifiedKey) bool) error {
+		return v.view.ScanKeysAt(prefix, after, revision, func(key string, at uint64) bool { return fn(modifiedKey{key, at}) })
+	}, func(k modifiedKey) bool { return fn(k.key, k.revision) })
+}
+
+func (v guardedView) TreeSize(prefix string) (keys, bytes uint64, err error) {
+	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && allowed {
+		return v.view.TreeSize(prefix)
+	}
+	err = v.Scan(prefix, "", func(rec command.Record) bool {
+		keys++
+		bytes += uint64(len(rec.Key) + len(rec.Value))
+		return true
+	})
+	return keys, bytes, err
+}
+
+func (v guardedView) ChangesAfter(prefix string, after command.Position, to uint64, fn func(command.Change) bool) error {
+	return v.view.ChangesAfter(prefix, after, to, func(ch command.Change) bool { return !v.g.mayRead(ch.Record.Key) || fn(ch) })
+}
+
+// PrefixRevision tells nothing of a folder of which the token may see nothing: not even whether there is one.
+func (v guardedView) PrefixRevision(prefix string) (uint64, error) {
+	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
+		return 0, nil
+	}
+	return v.view.PrefixRevision(prefix)
+}
+
+func (v guardedView) PrefixRevisionAt(prefix string, revision uint64) (uint64, error) {
+	if allowed, uniform := v.g.who().Uniform(acl.Read, acl.Key, prefix); uniform && !allowed {
+		return 0, nil
+	}
+	return v.view.PrefixRevisionAt(prefix, revision)
+}
+
+func (v guardedView) Session(id string) (command.Session, error) {
+	s, err := v.view.Session(id)
+	if err == nil && !(v.g.knowsSession(&s) && v.g.who().May(acl.Read, acl.Session, s.Node)) {
+		return command.Session{}, command.ErrSessionNotFound
+	}
+	return s, err
+}
+
+func (v guardedView) Locks(prefix string, fn func(key, session string) bool) error {
+	return v.view.Locks(prefix, func(key, session string) bool { return !v.g.mayRead(key) || fn(key, session) })
+}
+
+func (v guardedView) Sessions(fn func(command.Session) bool) error {
+	return v.view.Sessions(func(s command.Session) bool {
+		return !v.g.knowsSession(&s) || !v.g.who().May(acl.Read, acl.Session, s.Node) || fn(s)
+	})
+}

@@ -1,0 +1,104 @@
+// Package connlimit rejects client connections before the process runs out of file descriptors.
+//
+// Clients share the descriptors of the process with the disk and with other nodes, and there can be
+// any number of clients. A node without free descriptors cannot start a new log file. So clients are
+// rejected, with a response that says why, while some descriptors are still free. The Go runtime has
+// already raised the limit as far as the system allows.
+package connlimit
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"syscall"
+	"time"
+)
+
+const (
+	// MaxGraceful is the number of rejected connections at a time whose request is read before the
+	// response is sent, so that the client matches the response to its request.
+	MaxGraceful = 16
+	// rejectTimeout limits both the wait for that request and the sending of the response.
+	rejectTimeout = 200 * time.Millisecond
+)
+
+// A Rejection is the response to a connection that is not served.
+type Rejection struct {
+	Status int
+	Text   string
+}
+
+// A Limiter decides whether there are descriptors left for a client, and rejects connections.
+type Limiter struct {
+	// Limit returns how many descriptors may be open when a client connects. Tests may replace it.
+	Limit func() uint64
+
+	codeHeader string
+	graceful   chan struct{} // semaphore of size MaxGraceful
+}
+
+// New returns a Limiter that follows the descriptor limit of the process. codeHeader is a header line,
+// without the line break, that is added to rejections with the status 429 or 503.
+func New(codeHeader string) *Limiter {
+	return &Limiter{Limit: clientLimit, codeHeader: codeHeader + "\r\n", graceful: make(chan struct{}, MaxGraceful)}
+}
+
+// reserved returns how many of limit descriptors are kept from clients.
+func reserved(limit uint64) uint64 { return min(max(limit/4, 100), 1024, limit/2) }
+
+// clientLimit reads the limit of the process on every call, because it can change at run time.
+func clientLimit() uint64 {
+	var l syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
+		return math.MaxUint64
+	}
+	return uint64(l.Cur) - reserved(uint64(l.Cur))
+}
+
+// Check returns a rejection if a newly accepted connection exceeds the limit, and otherwise nil. The
+// system assigns the lowest free descriptor, so its number is a lower bound on how many are open.
+func (l *Limiter) Check(conn net.Conn) *Rejection {
+	sc, ok := conn.(syscall.Conn)
+	if !ok {
+		return nil
+	}
+	raw, err := sc.SyscallConn()
+	var number uintptr
+	if err != nil || raw.Control(func(fd uintptr) { number = fd }) != nil || uint64(number) < l.Limit() {
+		return nil
+	}
+	return &Rejection{http.StatusServiceUnavailable, fmt.Sprintf("too many connections: this node keeps its last file descriptors for its disk and other nodes (%d are open); ask another node, or raise its limit of open files", l.Limit())}
+}
+
+// Reject sends r to the client and closes the connection, possibly in the background.
+func (l *Limiter) Reject(conn net.Conn, r Rejection) {
+	select {
+	case l.graceful <- struct{}{}:
+		go func() { // The deadlines bound this goroutine.
+			defer func() { <-l.graceful }()
+			_ = conn.SetReadDeadline(time.Now().Add(rejectTimeout))
+			_, _ = conn.Read(make([]byte, 4096))
+			l.respond(conn, r)
+			// Closing a connection that has unread data would reset it.
+			if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+				_, _ = io.Copy(io.Discard, conn)
+			}
+			_ = conn.Close()
+		}()
+	default:
+		l.respond(conn, r)
+		_ = conn.Close()
+	}
+}
+
+func (l *Limiter) respond(conn net.Conn, r Rejection) {
+	_ = conn.SetDeadline(time.Now().Add(rejectTimeout))
+	code := ""
+	if r.Status == http.StatusServiceUnavailable || r.Status == http.StatusTooManyRequests {
+		code = l.codeHeader
+	}
+	_, _ = fmt.Fprintf(conn, "HTTP/1.1 %d %s\r\n%sContent-Type: text/plain; charset=utf-8\r\nContent-Length: %d\r\nRetry-After: 1\r\nConnection: close\r\n\r\n%s\n",
+		r.Status, http.StatusText(r.Status), code, len(r.Text)+1, r.Text)
+}
