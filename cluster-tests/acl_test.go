@@ -11,13 +11,14 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 )
 
-// Tokens and policies that are made at one site hold at each, also at one that is cut off; what changes meanwhile counts
-// there once it is back. Here the dialect's own client makes and uses them.
-func TestEachSiteJudgesByTokens(t *testing.T) {
+// Tokens and policies created at one site apply at every site, including a site that is cut off.
+// Changes made during the partition apply there once the site reconnects. The test uses Consul's Go
+// client to create and use the tokens.
+func TestACL_EnforcedAtEverySite(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, threeSites)
 	for _, n := range c.nodes {
-		// What no rule is about is allowed, so that the test itself needs no token.
+		// The default policy is allow, so that the test harness needs no token.
 		n.args = append(n.args, "--acl", "--acl-default", "allow")
 		c.start(n)
 	}
@@ -46,7 +47,7 @@ func TestEachSiteJudgesByTokens(t *testing.T) {
 		c.must(err)
 		return token
 	}
-	// refused reports whether a token may not read a key at a node.
+	// refused returns the error text for a read of key with token, or "" if the read succeeds.
 	refused := func(n *node, token, key string) string {
 		_, _, err := at(n, token).KV().Get(key, &consul.QueryOptions{AllowStale: true})
 		if err == nil {
@@ -55,7 +56,8 @@ func TestEachSiteJudgesByTokens(t *testing.T) {
 		return err.Error()
 	}
 	team, lost := newToken(), newToken()
-	for _, n := range c.nodes { // a token that a copy does not have yet is asked for at the leader
+	// A node that has not replicated a token yet looks it up at the leader.
+	for _, n := range c.nodes {
 		if why := refused(n, team.SecretID, "team/a"); why != "" {
 			t.Errorf("%s: %s", n, why)
 		}
@@ -64,7 +66,7 @@ func TestEachSiteJudgesByTokens(t *testing.T) {
 		}
 	}
 
-	// The tools that are built on the client work with a token, within its rules.
+	// Consul's lock helper works with a token, within the token's rules.
 	lock, err := at(east, team.SecretID).LockKey("team/lock")
 	c.must(err)
 	_, err = lock.Lock(nil)
@@ -74,13 +76,14 @@ func TestEachSiteJudgesByTokens(t *testing.T) {
 		t.Error("a write of another team's key is taken")
 	}
 
-	// A stream sees its own keys only, and ends with its token.
+	// A change stream shows only the keys that its token may read, and closes when the token is
+	// deleted.
 	feed, err := client.New(client.Config{Addresses: []string{east.http}, Token: team.SecretID})
 	c.must(err)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 
-	// History says who it was, also of a write that came by another site.
+	// History records the author of a write, even if another site forwarded the write.
 	past, _, err := feed.History(ctx, "team/lock", client.Span{}, client.Consistent())
 	c.must(err)
 	for _, ch := range past {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The state is mapped with room to grow, which takes address space and no memory.
-func TestAStartWithoutAddressSpaceNamesTheLimit(t *testing.T) {
+// The state file is memory-mapped with room to grow, which needs address space but no memory.
+func TestAgent_ReportsTooLowAddressSpaceLimit(t *testing.T) {
 	t.Parallel()
 	if raceDetector {
 		t.Skip("SKIPPED: the race detector takes far more")

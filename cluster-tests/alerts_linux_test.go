@@ -20,18 +20,20 @@ import (
 
 var alertsFlag = flag.Bool("alerts", false, "run TestAlerts (make alerts-test)")
 
-// alertScene breaks a cluster in which no alert fires.
+// alertScenario breaks a healthy cluster and lists the alerts that must then fire.
 type alertScene struct {
 	name  string
 	fires []string
-	// doctor is what holdfast doctor says then; empty for what it does not look at.
+	// doctor is text that `holdfast doctor` must print. It is empty if doctor does not check for
+	// this problem.
 	doctor string
 	flags  []string
-	// once breaks it, and again is done before each scrape; either may be nil.
+	// once breaks the cluster, and again runs before each scrape. Either may be nil.
 	once, again func(*watched)
 }
 
-// watched is three voters and the learner e1, whose disk fails on request, with certificates from files.
+// monitoredCluster has three voters and the learner e1, whose disk can be made to fail. All nodes
+// load their certificates from files.
 type watched struct {
 	*cluster
 	n1, e1 *node
@@ -136,7 +138,7 @@ func (w *watched) setBackup(to string, flags ...string) {
 	}
 }
 
-// badRelease builds a version that refuses large entries.
+// badRelease builds a binary that fails to store large log entries, and returns its path.
 func (w *watched) badRelease() string {
 	const head = "func (l *asyncLog) StoreLogs(logs []*raft.Log) error {"
 	file, err := filepath.Abs("../node/write_asynclog.go")
@@ -158,7 +160,7 @@ func (w *watched) certify(life time.Duration) {
 	}
 }
 
-// startWatched returns when no alert fires.
+// startMonitored starts a monitoredCluster and waits until no alert fires.
 func startWatched(t *testing.T, flags ...string) (*watched, *recording) {
 	disks, onDisks := withDisks(t, "e1")
 	c := newCluster(t, threeSites[:4], onDisks, withClocks, withFlags(flags...))
@@ -226,7 +228,7 @@ func TestAlerts(t *testing.T) {
 	})
 }
 
-func TestEachAlertHasAScene(t *testing.T) {
+func TestAlertRules_EachHasAScenario(t *testing.T) {
 	rules, err := os.ReadFile(monitoringDir + "rules.yaml")
 	alerts := regexp.MustCompile(`alert: Holdfast(\w+)`).FindAllStringSubmatch(string(rules), -1)
 	if len(alerts) == 0 {

@@ -15,41 +15,41 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// web is shared by all clients; connections are kept.
+// httpClient is shared by all test clients, so that connections are reused.
 var web = &http.Client{Transport: &http.Transport{
 	MaxIdleConnsPerHost: 512,
 	DisableCompression:  true,
 	DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
 }}
 
-// api is the node as clients see it.
+// api returns the node in the form that package workload uses.
 func (n *node) api() *workload.Node {
 	return &workload.Node{Name: n.name, Site: n.site, Voter: !n.learner(), URL: "http://" + n.http, Client: web}
 }
 
-// get fetches a path of a node whole.
+// get sends a GET request to a node and reads the whole response.
 func get(ctx context.Context, n *node, path string) (status int, body []byte, err error) {
 	status, body, _, err = call(ctx, n, http.MethodGet, path, nil)
 	return status, body, err
 }
 
-// call makes one request and reads the answer whole.
+// call sends one request to a node and reads the whole response.
 func call(ctx context.Context, n *node, method, path string, body []byte) (int, []byte, http.Header, error) {
 	a, err := n.api().Ask(ctx, method, path, body)
 	return a.Status, a.Body, a.Header, err
 }
 
-// written is the answer of a PUT or DELETE, as a client judges it.
+// writeResult is the result of a PUT or DELETE, as seen by the client.
 type written struct {
 	outcome  history.Outcome
-	ok       bool   // the body was true
-	revision uint64 // made by it, or at which it was decided
+	ok       bool   // the response body was "true"
+	revision uint64 // created by the write, or at which it was decided
 	status   int
-	text     string // why it was not decided
-	err      error  // the answer breaks the API
+	text     string // why the write was not decided
+	err      error  // set if the response violates the API
 }
 
-// put writes a key; query is "", "cas=N" or the like.
+// put writes a key. The query string may be empty, or for example "cas=N".
 func put(n *node, key, value, query string) written {
 	return write(n, http.MethodPut, workload.Key(key)+"?"+query, []byte(value))
 }
@@ -69,20 +69,20 @@ func write(n *node, method, path string, body []byte) written {
 	return w
 }
 
-// answer is what a read came to.
+// readResult is the result of a read.
 type answer struct {
 	status  int
 	entries []workload.Entry
-	// The headers that say what the answer is worth.
+	// These fields come from the response headers that describe how fresh the data is.
 	applied        uint64
 	staleness      time.Duration
 	stalenessKnown bool
 	freshAsOf      string
-	text           string // body when the status is neither 200 nor 404
+	text           string // the body, if the status is neither 200 nor 404
 }
 
-// read asks for a key, or for what stands under it with "recurse" in query.
-// The error tells that there was no answer, or none that can be understood.
+// read reads a key, or a prefix if query contains "recurse". It returns an error if there was no
+// response or the response cannot be parsed.
 func read(n *node, key, query string) (answer, error) {
 	got, err := n.api().Do(context.Background(), http.MethodGet, workload.Key(key)+"?"+query, nil)
 	a := answer{status: got.Status, freshAsOf: got.Header.Get("X-Holdfast-Fresh-As-Of")}
@@ -100,7 +100,7 @@ func read(n *node, key, query string) (answer, error) {
 	return a, err
 }
 
-// keysUnder lists the keys with a prefix as the node has them.
+// keysUnder lists the keys that have the prefix at node n.
 func keysUnder(n *node, prefix, query string) ([]string, error) {
 	a, err := n.api().Do(context.Background(), http.MethodGet, workload.Key(prefix)+"?keys&"+query, nil)
 	switch {
@@ -121,7 +121,8 @@ type bulkEntry struct {
 	Value string `json:"value"` // base64
 }
 
-// export streams everything under a prefix from a node's bulk endpoint.
+// export streams all records under a prefix from a node's bulk endpoint, and calls each for every
+// record.
 func export(n *node, prefix, query string, each func(key string, value []byte) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -156,7 +157,7 @@ func export(n *node, prefix, query string, each func(key string, value []byte) e
 			return err
 		}
 	}
-	if _, err := in.Token(); err != nil { // cut short?
+	if _, err := in.Token(); err != nil { // the closing bracket, missing if truncated
 		return fmt.Errorf("export from %s: %w", n, err)
 	}
 	return nil

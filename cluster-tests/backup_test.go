@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// startJournal runs holdfast journal until kill is called or the test ends, and returns once it is level.
+// startJournal runs `holdfast journal` until kill is called or the test ends. It returns once the
+// journal has caught up with the cluster.
 func startJournal(c *cluster, n *node, name string, args ...string) (kill func()) {
 	c.t.Helper()
 	cmd := exec.Command(c.bin, append([]string{"journal", "--name", name, "--http-addr", n.api().URL}, args...)...)
@@ -30,7 +31,7 @@ func awaitJournal(c *cluster, n *node, name string) {
 	})
 }
 
-func TestTheWayBackFromAWrongDelete(t *testing.T) {
+func TestBackup_RecoversFromAccidentalDelete(t *testing.T) {
 	t.Parallel()
 	c, fresh := startCluster(t, threeSites[:1]), startCluster(t, threeSites[:1])
 	n, other, dir := c.waitLeader(), fresh.waitLeader(), t.TempDir()
@@ -70,7 +71,8 @@ func TestTheWayBackFromAWrongDelete(t *testing.T) {
 		t.Fatal("the clusters are not as the first one was")
 	}
 
-	// A journal made of the text of another is restored by mistake, which ends history. The backup takes that back.
+	// A journal built from the text dump of another journal is restored by mistake, which discards
+	// the cluster's history. Undo then reverts the restore from the backup.
 	text := run(n, true, "web/c", "journal", "print", vault, "--identity-file", key, "--json", "--prefix", "web/")
 	c.must(os.WriteFile(dir+"/text", []byte("\ufeff"+text+"\r\n"), 0o600))
 	run(n, true, "1 revision", "journal", "write", dir+"/made", dir+"/text")

@@ -25,24 +25,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// refusal is an agent that must not start.
+// rejectedStart is a test case in which the agent must fail to start.
 type refusal struct {
 	name string
-	// args are the agent's flags. dir is an empty directory of the case, in
-	// which the node's data directory would be.
+	// args returns the agent's flags. dir is an empty directory for this case, in which the node's
+	// data directory can be placed.
 	args func(t *testing.T, dir string) []string
-	// says are parts of the one line, in lower case: of its cause and of its
-	// remedy.
+	// says lists lower-case substrings that the error line must contain in its cause or its remedy.
 	says []string
 	// watch names a file or directory that must not change, besides dir.
 	watch string
 }
 
-// TestAgentRefusesBadInput demands of each refusal one line on stderr with
-// cause and remedy, exit status 1, and that nothing on disk was changed.
-func TestAgentRefusesBadInput(t *testing.T) {
+// For each kind of bad input, the agent must print one line with cause and remedy to stderr, exit
+// with status 1, and change nothing on disk.
+func TestAgent_RejectsBadInput(t *testing.T) {
 	t.Parallel()
-	// A cluster to be refused by, and another one.
+	// The agents try to join the first cluster. The second is for the wrong-cluster case.
 	ours := startCluster(t, []spec{voters[0], threeSites[3], threeSites[4]})
 	other := startCluster(t, []spec{{"o1", "home", true, command.RoleVoter}})
 	n1, e1, w1 := ours.nodes[0], ours.nodes[1], ours.nodes[2]
@@ -52,7 +51,7 @@ func TestAgentRefusesBadInput(t *testing.T) {
 	ours.waitLevel(10 * time.Second)
 	ours.stop(w1)
 
-	// fresh are the flags of a sound learner in dir, to be spoiled.
+	// fresh returns valid flags for a new learner in dir, followed by more.
 	fresh := func(t *testing.T, dir string, more ...string) []string {
 		args := []string{"--node", "x1", "--site", "east", "--role", "learner", "--data-dir", filepath.Join(dir, "data"),
 			"--http", freePort(t), "--raft", freePort(t), "--join", n1.raft}
@@ -61,7 +60,8 @@ func TestAgentRefusesBadInput(t *testing.T) {
 	spoil := func(more ...string) func(*testing.T, string) []string {
 		return func(t *testing.T, dir string) []string { return fresh(t, dir, more...) }
 	}
-	// copyOf copies the data of the stopped w1, spoils it, and starts the node on it.
+	// copyOf copies the data directory of the stopped node w1, calls spoil on the copy, and returns
+	// flags that start w1 on the copy.
 	copyOf := func(spoil func(t *testing.T, data string)) func(*testing.T, string) []string {
 		return func(t *testing.T, dir string) []string {
 			data := filepath.Join(dir, "data")
@@ -180,7 +180,8 @@ func TestAgentRefusesBadInput(t *testing.T) {
 		{name: "a copy without its state", args: copyOf(remove("state.db")), says: []string{"state.db", "missing", "empty --data-dir"}},
 		{name: "a copy without its votes", args: copyOf(remove("stable.db")), says: []string{"stable.db", "missing", "empty --data-dir"}},
 		{name: "a copy without its log", args: copyOf(remove("log")), says: []string{"log", "missing", "empty --data-dir"}},
-		// The file keeps room to grow at its end: a part of it may hold all there is.
+		// The end of the state file is unused room for growth, so the cut must be near the start to
+		// lose data.
 		{name: "a copy with the beginning of its state", args: copyOf(cutShort("state.db", 12<<10)), says: []string{"state.db", "empty --data-dir"}},
 		{name: "a copy with half of its identity", args: copyOf(cutShort("identity.json", 100)), says: []string{"identity.json", "damaged"}},
 		{name: "a data directory of a newer release", args: copyOf(makeNewer), says: []string{"newer release", "format is 1000"}},
@@ -191,7 +192,7 @@ func TestAgentRefusesBadInput(t *testing.T) {
 			return removeFlag(replaceFlag(args, "--raft", freePort(t)), "--fault-switch")
 		}},
 
-		// What only the cluster can know.
+		// Errors that only the cluster can detect.
 		{name: "a name that a member has", args: spoil("--node", "e1"), says: []string{"e1", "in use", "--node"}},
 		{name: "a voter at another site than home", args: spoil("--home", "--role", "voter"), says: []string{"home", "--role learner"}},
 		{name: "a learner's data started as a voter of its site", says: []string{"home", "--role learner"}, args: func(t *testing.T, dir string) []string {
@@ -248,13 +249,12 @@ func TestAgentRefusesBadInput(t *testing.T) {
 	}
 }
 
-// replaceFlag gives a flag another value; of a repeated one only that value
-// remains.
+// replaceFlag returns args with all occurrences of flag replaced by a single one with value.
 func replaceFlag(args []string, flag, value string) []string {
 	return append(removeFlag(args, flag), flag, value)
 }
 
-// removeFlag drops a flag and its value, wherever it stands.
+// removeFlag returns args without any occurrence of flag and its value.
 func removeFlag(args []string, flag string) []string {
 	args = slices.Clone(args)
 	for i := slices.Index(args, flag); i >= 0; i = slices.Index(args, flag) {
@@ -263,12 +263,11 @@ func removeFlag(args []string, flag string) []string {
 	return args
 }
 
-// unwritable is the path of a directory that this user, who may be root,
-// cannot make.
+// unwritable returns the path of a directory that the current user cannot create, even as root.
 func unwritable(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() == 0 {
-		return "/proc/holdfast" // the kernel makes files there, nobody else
+		return "/proc/holdfast" // only the kernel creates files there
 	}
 	parent := filepath.Join(t.TempDir(), "locked")
 	if err := os.Mkdir(parent, 0o500); err != nil {
@@ -306,8 +305,8 @@ func makeNewer(t *testing.T, data string) {
 	}
 }
 
-// treeHash describes everything under a path, a line per file: what is there,
-// with which rights and contents. It is empty for no path.
+// treeHash describes the tree under path with one line per file, giving its name, mode, size and
+// hash. It returns "" if path is empty.
 func treeHash(t *testing.T, path string) string {
 	t.Helper()
 	if path == "" {
@@ -343,8 +342,9 @@ func treeHash(t *testing.T, path string) string {
 	return b.String()
 }
 
-// raw sends bytes to a node and returns all that comes back until it closes the
-// connection. ends says that no more will come, though the request is not complete.
+// sendRaw sends request to a node and returns everything that the node sends until it closes the
+// connection. If ends is true, sendRaw half-closes the connection after sending, so that the node
+// sees the end of an incomplete request.
 func raw(t *testing.T, n *node, request string, ends bool) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.http)
@@ -368,9 +368,8 @@ func raw(t *testing.T, n *node, request string, ends bool) string {
 	return string(reply)
 }
 
-// TestRequestsThatMakeNoSenseAreRefusedAndChangeNothing sends a node what no client
-// should: each gets the error that fits, and the revision stays where it is.
-func TestRequestsThatMakeNoSenseAreRefusedAndChangeNothing(t *testing.T) {
+// Each malformed request must get the matching error and leave the revision unchanged.
+func TestHTTP_RejectsMalformedRequests(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, voters[:1])
 	n := c.nodes[0]
@@ -401,7 +400,7 @@ func TestRequestsThatMakeNoSenseAreRefusedAndChangeNothing(t *testing.T) {
 		}
 	}
 	for _, m := range []misfit{
-		// Not HTTP, or not quite.
+		// Invalid HTTP.
 		{"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n", 400, ""},
 		{"PUT /v1/kv/x HTTP/1.1\r\n\r\n", 400, "Host"},
 		{head("PUT /v1/kv/x", "Content-Length: -5"), 400, ""},
@@ -412,14 +411,14 @@ func TestRequestsThatMakeNoSenseAreRefusedAndChangeNothing(t *testing.T) {
 		{head("CONNECT example.org:80"), 404, "Invalid path"},
 		{head("BREW /v1/kv/x"), 405, "method BREW not allowed"},
 		{head("PRI *"), 404, "Invalid path"},
-		// Bodies that are too large are read, so that their sender sees why.
+		// The node drains bodies that are too large, so that the sender receives the error.
 		{body("PUT /v1/kv/x", strings.Repeat("v", large)), 413, "is too large"},
 		{chunked("PUT /v1/kv/x", strings.Repeat("v", large)), 413, "is too large"},
 		{head("PUT /v1/kv/x", "Content-Length: 99999999999999") + "v", 413, "is too large"},
 		{body("PUT /v1/txn", "["+strings.Repeat(" ", large)), 413, "is too large"},
 		{chunked("PUT /v1/txn", "["+strings.Repeat(" ", large)), 413, "is too large"},
 		{body("PUT /v1/bulk/", `{"key":"x","value":"`+strings.Repeat("A", large)), 413, "is too large"},
-		// Bodies that say nothing one could do.
+		// Invalid bodies and parameters.
 		{body("PUT /v1/txn", strings.Repeat("[", 100<<10)), 400, "Failed to parse body"},
 		{body("PUT /v1/txn", `[{"KV":{"Verb":"set","Key":"x","Flags":18446744073709551616}}]`), 400, "Failed to parse body"},
 		{body("PUT /v1/txn", `[{"KV":{"Verb":"set","Key":"x"}},{"KV":{"Verb":"sett","Key":"x"}}]`), 409, "unknown KV operation: sett"},
@@ -445,7 +444,7 @@ func TestRequestsThatMakeNoSenseAreRefusedAndChangeNothing(t *testing.T) {
 		t.Errorf("the state was changed: %+v, was %+v", after, before)
 	}
 
-	// Any byte in a key is kept as it was sent, or refused.
+	// Each byte value in a key is either stored unchanged or rejected.
 	for b := range 256 {
 		key := string([]byte{'k', byte(b), 'k'})
 		reply := raw(t, n, body(fmt.Sprintf("PUT /v1/kv/k%%%02Xk", b), "v"), false)
@@ -459,21 +458,21 @@ func TestRequestsThatMakeNoSenseAreRefusedAndChangeNothing(t *testing.T) {
 	}
 }
 
-// TestClientsThatNeverFinishHoldUpNobody opens a thousand connections, half of which
-// never send the end of their headers and half never the body they declare. The others
-// are served meanwhile, and what the thousand cost is little and comes back.
-func TestClientsThatNeverFinishHoldUpNobody(t *testing.T) {
+// The test opens a thousand connections. Half of them never finish their headers, and the other
+// half never send the body that they declare. Other clients must still be served, and the node must
+// use little memory for the stalled connections and release it afterwards.
+func TestHTTP_StalledClientsDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	const (
 		count = 1000
-		costs = 128 << 20 // of all of them; the bodies declared are half a gigabyte
-		keeps = 96 << 20  // of it stays for what comes next: see limitMemory of cmd/holdfast
+		costs = 128 << 20 // for all connections; they declare bodies of half a gigabyte
+		keeps = 96 << 20  // kept for reuse; see limitMemory in cmd/holdfast
 		slow  = 5 * time.Second
 	)
 	c := startCluster(t, voters[:1])
 	n := c.nodes[0]
 	before := c.memory(n)
-	for range 2 { // the second time on memory that was used
+	for range 2 { // the second round reuses memory
 		var open []net.Conn
 		for i := range count {
 			conn, err := net.Dial("tcp", n.http)
@@ -518,7 +517,8 @@ func TestClientsThatNeverFinishHoldUpNobody(t *testing.T) {
 	}
 }
 
-// memory is what a node's process holds of the system's memory, in bytes.
+// memory returns the number of bytes that a node's process currently holds from the operating
+// system.
 func (c *cluster) memory(n *node) int64 {
 	c.t.Helper()
 	return int64(c.metric(n, "go_memstats_sys_bytes") - c.metric(n, "go_memstats_heap_released_bytes"))

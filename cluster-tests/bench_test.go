@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// holdfast bench drives a real cluster with every kind of request, and none fails.
-func TestBenchDrivesACluster(t *testing.T) {
+// `holdfast bench` sends every kind of request to a real cluster, and no request fails.
+func TestBenchCommand_RunsAgainstACluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	var addresses []string
@@ -30,7 +30,7 @@ func TestBenchDrivesACluster(t *testing.T) {
 			t.Fatalf("%s: %v\n%s%s", name, err, stdout, stderr)
 		}
 		for _, o := range res.Operations {
-			// A learner that is read as it is may not have what has just been written for the first time.
+			// A stale read at a learner may miss a key that has only just been created.
 			if delete(o.Errors, "no such key"); o.Count == 0 || len(o.Errors) > 0 || o.OutcomeUnknown > 0 || o.Milliseconds.Max <= 0 {
 				t.Errorf("%s: %+v", name, o)
 			}

@@ -79,7 +79,7 @@ func (e *loneEtcd) put(key string, value any) (revision uint64, err error) {
 	return e.call("kv/put", map[string]any{"key": []byte(key), "value": fmt.Append(nil, value)})
 }
 
-// writeOthers makes revisions of keys that no mirror follows.
+// writeOthers creates the given number of revisions by writing keys that no mirror follows.
 func (e *loneEtcd) writeOthers(ctx context.Context, revisions int) error {
 	var next atomic.Int64
 	writers, ctx := errgroup.WithContext(ctx)
@@ -142,7 +142,7 @@ func (l *etcdLoad) importArgs(prefix, as string) string {
 	return fmt.Sprintf("import -q --from etcd://%s --from-prefix %s/ --prefix %s/", l.etcd.address, prefix, as)
 }
 
-// awaitValue returns when a key has a value.
+// awaitValue waits up to two minutes until the key has the value in the Holdfast cluster.
 func (l *etcdLoad) awaitValue(key, value string) error {
 	ctx, cancel := context.WithTimeout(l.t.Context(), 2*time.Minute)
 	defer cancel()
@@ -154,8 +154,9 @@ func (l *etcdLoad) awaitValue(key, value string) error {
 	return fmt.Errorf("%s has not become %s", key, value)
 }
 
-// phase writes the other keys' revisions. Meanwhile it writes the busy prefix up to 100 times a second and the quiet one
-// every ten seconds, and checks that both mirrors keep up.
+// phase writes -etcd-revisions revisions of unmirrored keys. Meanwhile it writes to the busy prefix
+// up to 100 times a second and to the quiet prefix every ten seconds, and checks that both mirrors
+// keep up.
 func (l *etcdLoad) phase(name string, meanwhile func()) {
 	var (
 		busyWrites int
@@ -181,7 +182,7 @@ func (l *etcdLoad) phase(name string, meanwhile func()) {
 		repeat(l.t, time.Second, func() error {
 			for _, id := range []string{"quiet", "busy"} {
 				job, err := l.kv.Job(l.t.Context(), id)
-				if err != nil || job.Problem != "" || len(job.Notes) > 0 { // a note would tell of a resync
+				if err != nil || job.Problem != "" || len(job.Notes) > 0 { // a note would indicate a resync
 					return fmt.Errorf("job %s is %+v, %v", id, job.JobProgress, err)
 				}
 				if job.Lag != nil {

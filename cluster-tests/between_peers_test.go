@@ -15,7 +15,8 @@ import (
 
 var migrateFlag = flag.Bool("migrate", false, "run the tests of moving in from real etcd and Consul, and out (make migrate-test)")
 
-// realPeer starts three nodes of another system.
+// realPeer starts a three-node cluster of the named product, such as etcd. It skips the test
+// without -migrate or if the product is not installed.
 func realPeer(t *testing.T, name string) system {
 	if !*migrateFlag {
 		t.Skip("run by make migrate-test")
@@ -32,7 +33,8 @@ func realPeer(t *testing.T, name string) system {
 	return nil
 }
 
-// outAndIn has keys go out to a store and come back under another prefix, by two mirrors, while they change.
+// mirrorOutAndBack mirrors keys to an external store and from there back to another prefix, changes
+// the keys while both mirrors run, and checks that the two prefixes end up equal.
 func outAndIn(c *cluster, store string, flags uint64, meanwhile func()) {
 	kv, ctx := clientOf(c.t, c.nodes...), c.t.Context()
 	write := func(round int) {
@@ -56,8 +58,9 @@ func outAndIn(c *cluster, store string, flags uint64, meanwhile func()) {
 	c.says(0, "compare here/out here/in", "8 equal")
 }
 
-// Holdfast stands in for Consul here, so keys that it does not take cannot go out.
-func TestMovingInAndOutInConsulsDialect(t *testing.T) {
+// A second Holdfast cluster stands in for Consul here, so keys that Holdfast rejects cannot be
+// exported.
+func TestImportExport_UsesConsulAPI(t *testing.T) {
 	t.Parallel()
 	c, other := startCluster(t, voters[:1]), startCluster(t, voters[:1])
 	store := "consul://" + other.nodes[0].http

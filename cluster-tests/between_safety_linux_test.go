@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// answering runs a command with a terminal as its standard input, types a line, and checks that the command succeeds or
-// fails as wanted and prints all parts.
+// runWithTerminal runs a command with a terminal as its standard input and types one line. It
+// checks that the command succeeds or fails as expected and that its output contains all parts.
 func (c *cluster) answering(typed string, succeeds bool, line string, parts ...string) {
 	c.t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// says runs a command at the first node, and checks its exit status and that its output has all parts.
+// expectStatus runs a command line against the first node and returns its standard output. It fails
+// the test unless the command exits with status and its output contains all parts.
 func (c *cluster) says(status int, line string, parts ...string) string {
 	c.t.Helper()
 	out, errs, err := c.run(10*time.Minute, c.nodes[0], strings.Fields(line)...)
@@ -33,8 +34,9 @@ func (c *cluster) fileWith(name, text string) string {
 	return path
 }
 
-// What jobs do is tested in virtual time. This is the command line, over TLS and with a token.
-func TestTheCommandLineSendsComparesAndMirrors(t *testing.T) {
+// The behavior of jobs is tested in virtual time. This test covers the CLI, over TLS and with a
+// token.
+func TestCLI_SendCompareAndMirror(t *testing.T) {
 	t.Parallel()
 	a, b, https := startCluster(t, voters[:1]), newCluster(t, voters[:1]), freePort(t)
 	n, secret := b.nodes[0], b.newSecret()

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Here Holdfast's own Go client and command line work against a three-site cluster.
+// The tests in this file run Holdfast's Go client and CLI against a three-site cluster.
 
-// clientOf asks those nodes.
+// clientOf returns a Go client for the given nodes. It is closed when the test ends.
 func clientOf(t testing.TB, nodes ...*node) *client.Client {
 	t.Helper()
 	var addresses []string
@@ -33,8 +33,8 @@ func clientOf(t testing.TB, nodes ...*node) *client.Client {
 	return c
 }
 
-// Writes with Once succeed, each exactly once, whatever dies.
-func TestWritesWithOnceHappenExactlyOnceWhileLeadersDie(t *testing.T) {
+// Each write with client.Once is applied exactly once, even while leaders are killed.
+func TestClientOnce_AppliesExactlyOnceAcrossFailovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	const writers = 4
@@ -44,8 +44,8 @@ func TestWritesWithOnceHappenExactlyOnceWhileLeadersDie(t *testing.T) {
 		for w := range writers {
 			api := clientOf(t, c.voters()...)
 			wg.Go(func() {
-				// Each write appends to what the one before has left: one that happened
-				// twice, or not, breaks the chain.
+				// Each transaction creates a key that must not exist yet. A write that is applied
+				// twice fails that check, and a lost write shows in the final key count.
 				for i := 1; ctx.Err() == nil; i++ {
 					for {
 						res, _, err := api.Txn(context.Background(), []client.TxnOp{
@@ -85,8 +85,8 @@ func isUnreachable(err error) bool {
 	return errors.As(err, &u)
 }
 
-// Of all that campaign one leads at a time, though leaders of the cluster die.
-func TestOneCampaignerLeadsAtATimeWhileLeadersDie(t *testing.T) {
+// Only one client wins Campaign at a time, even while Raft leaders are killed.
+func TestClientCampaign_ElectsOneLeaderAcrossFailovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	var inside atomic.Int32
@@ -107,7 +107,7 @@ func TestOneCampaignerLeadsAtATimeWhileLeadersDie(t *testing.T) {
 						select {
 						case <-term.Done():
 							return term.Err()
-						case <-time.After(30 * time.Millisecond): // the work of a leader
+						case <-time.After(30 * time.Millisecond): // simulated work
 							return errDone
 						}
 					})
@@ -127,7 +127,7 @@ func TestOneCampaignerLeadsAtATimeWhileLeadersDie(t *testing.T) {
 
 var errDone = errors.New("done")
 
-func TestTheClientFindsTheOtherServersAndTheNearestOfThem(t *testing.T) {
+func TestClientDiscover_FindsOtherServers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	ctx, stop := context.WithCancel(context.Background())
@@ -136,7 +136,7 @@ func TestTheClientFindsTheOtherServersAndTheNearestOfThem(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- api.Discover(ctx) }()
 	c.wait(20*time.Second, "the client knows all servers", func() bool { return len(api.Servers()) == len(c.nodes) })
-	c.kill(c.node("n1")) // the only one it was told of
+	c.kill(c.node("n1")) // the only configured address
 	if !eventually(20*time.Second, func() bool {
 		_, meta, err := api.Get(ctx, "none", client.Stale())
 		return errors.Is(err, command.ErrKeyNotFound) && meta.Node != "n1"
@@ -151,7 +151,7 @@ func TestTheClientFindsTheOtherServersAndTheNearestOfThem(t *testing.T) {
 	c.waitReady(c.node("n1"))
 }
 
-func TestTheCommandLineLocksListsAndCarriesOutTransactions(t *testing.T) {
+func TestCLI_LockTxnAndOperatorCommands(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	e1 := c.node("e1")
@@ -172,7 +172,7 @@ func TestTheCommandLineLocksListsAndCarriesOutTransactions(t *testing.T) {
 	out("of locks/a", "lock", "locks/a", "--", "sh", "-c", "echo fence $HOLDFAST_LOCK_FENCE of $HOLDFAST_LOCK_KEY")
 	fails("ended with status 7", "lock", "locks/a", "--", "sh", "-c", "exit 7")
 	fails("needs a key, --, and a command", "lock", "locks/a", "true")
-	// Held by one, not to be had by another, and lost when its session ends.
+	// A held lock cannot be taken by a second client, and is lost when its session is destroyed.
 	holder := make(chan string, 1)
 	go func() {
 		_, stderr, _ := c.run(60*time.Second, e1, "lock", "locks/b", "--", "sleep", "60")
@@ -221,10 +221,10 @@ func TestTheCommandLineLocksListsAndCarriesOutTransactions(t *testing.T) {
 	out("removed w1", "operator", "remove-peer", "--id", "w1")
 	w1 := c.node("w1")
 	w1.mu.Lock()
-	w1.meant = true // it ends by itself
+	w1.meant = true // a removed node exits by itself
 	w1.mu.Unlock()
 	c.wait(20*time.Second, "the removed member ends", func() bool { return !w1.running() })
-	c.wipe(w1) // it may come back as a new one
+	c.wipe(w1) // so that it can rejoin as a new member
 	c.start(w1)
 	c.waitReady(w1)
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/fakeclock"
 )
 
-// withClocks gives each node a clock of its own, as on a host of its own.
+// withClocks gives each node its own fake clock, as if it ran on its own host.
 func withClocks(c *cluster) { c.clocks = true }
 
-// withClocksIfPossible does it where it can be done.
+// withClocksIfPossible is like withClocks, but does nothing on systems without fake clocks.
 func withClocksIfPossible(c *cluster) { c.clocks = fakeclock.Possible() == nil }
 
-// suspend puts a node's host to sleep: the process stops, and so does what Go measures
-// time by, until resume.
+// suspend simulates a suspended host. The node's process and Go's monotonic clock both stop until
+// resume is called.
 func (c *cluster) suspend(n *node) { c.t.Helper(); c.must(n.suspend()) }
 
 func (n *node) suspend() error {
@@ -74,10 +74,11 @@ func (c *cluster) Suspend(_ context.Context, names ...string) error {
 	return c.frozen(true, names, (*node).suspend)
 }
 
-// Longer than everything that is kept for a time, by default.
+// clockJump is longer than every default retention period and timeout.
 const jump = 2 * time.Hour
 
-// leaderClock makes the leader's wall clock wrong, in all the ways there are.
+// disturbLeaderClock makes the leader's wall clock jump forward, jump back and oscillate, and then
+// corrects it.
 func leaderClock(c *cluster, w *traffic) {
 	clock := c.waitLeader().clock
 	clock.Jump(jump)
@@ -89,8 +90,8 @@ func leaderClock(c *cluster, w *traffic) {
 	clock.Right()
 }
 
-// otherClocks does it with the wall clocks of a copy, and then has all voters' differ by
-// minutes and run at speeds of their own.
+// disturbOtherClocks does the same to a learner's wall clock. It then sets the voters' clocks
+// minutes apart and runs them at different speeds, before it corrects all clocks.
 func otherClocks(c *cluster, w *traffic) {
 	clock, voters := c.node("e1").clock, c.voters()
 	clock.Jump(jump)
@@ -108,7 +109,7 @@ func otherClocks(c *cluster, w *traffic) {
 	}
 }
 
-// serves waits until every node has served clients for a while.
+// awaitServing waits until more writes have been acknowledged and every node has served more reads.
 func (c *cluster) serves(w *traffic) {
 	c.t.Helper()
 	for range map[bool]int{false: 1, true: 50}[*longFlag] {
@@ -119,10 +120,10 @@ func (c *cluster) serves(w *traffic) {
 	}
 }
 
-// suspendedLeader puts the host of the leader to sleep for as long.
+// suspendedLeader suspends the leader's host until another voter leads and has acknowledged writes.
 var suspendedLeader = frozenLeader((*cluster).suspend, 100)
 
-// suspendedLearner suspends a copy, which others ask as it wakes.
+// suspendedLearner suspends a learner's host three times, and has reads waiting each time it wakes.
 func suspendedLearner(c *cluster, w *traffic) {
 	e1 := c.node("e1")
 	for range 3 {
@@ -135,14 +136,14 @@ func suspendedLearner(c *cluster, w *traffic) {
 	}
 }
 
-// Wall clocks may jump and run as they like, and hosts may sleep: nobody is elected for a
-// clock, no read is older than it says, and what is kept for a time is kept for just
-// that time.
+// Wall clocks may jump or run at any speed, and hosts may be suspended. A wrong clock must not
+// cause an election, no read may be staler than it reports, and data with a retention period must
+// be kept for exactly that period.
 func TestWallClocksDecideNothing(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites, withClocks,
 		withFlags("--session-ttl-min", "1s", "--history-changes", "1"),
-		// A busy machine must not make an election either.
+		// The timeouts are long, so that a busy machine does not cause an election either.
 		withFlags("--raft-multiplier", "5", "--slow-disk-limit", "10s", "--disk-stall-limit", "10s"))
 	leader := c.waitLeader()
 	term, first := leader.term(t), put(leader, "first", "x", "")

@@ -32,8 +32,9 @@ var (
 	composeFlag = flag.Bool("compose", false, "run TestCompose (make compose-test)")
 )
 
-// binary is the program under test, built on first use: tests of the judges
-// and of the import map need none. HOLDFAST_BINARY names one that exists.
+// binary returns the path of the holdfast binary under test. It is built on first use, because some
+// tests, such as those of the import map, do not need it. Set HOLDFAST_BINARY to use an existing
+// binary.
 var binary = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv("HOLDFAST_BINARY"); path != "" {
 		return path, nil
@@ -71,9 +72,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// ports hands out TCP ports below the range from which the kernel takes ports
-// for outgoing connections, so that a stopped node finds its own free again. They are of a block
-// that no other test process takes, for as long as it holds the first one.
+// ports hands out TCP ports below the kernel's ephemeral range, so that a stopped node finds its
+// ports still free when it restarts. Each test process takes its ports from its own block, which it
+// reserves by listening on the block's first port.
 var ports struct {
 	sync.Mutex
 	first, next int
@@ -86,7 +87,7 @@ const (
 	portBlocks = 5
 )
 
-// claimPorts takes a block that nobody has.
+// claimPorts reserves a block of ports that no other test process holds.
 func claimPorts() error {
 	for i := range portBlocks {
 		first := firstPort + i*portBlock
@@ -122,14 +123,14 @@ func freePort(t testing.TB) string {
 	return ""
 }
 
-// spec is what a node is started as.
+// spec describes the name, site and role with which a node is started.
 type spec struct {
 	name, site string
 	home       bool
 	role       command.Role
 }
 
-// threeSites is the cluster most scenes use; voters is home alone.
+// threeSites is the cluster that most tests use. voters is its home site alone.
 var (
 	voters = []spec{
 		{"n1", "home", true, command.RoleVoter},
@@ -141,66 +142,67 @@ var (
 		spec{"w1", "west", false, command.RoleLearner})
 )
 
-// cluster is a set of nodes, each a process of its own. Its methods fail the
-// test by themselves. They may be called from several goroutines, but not two
-// of them for one node.
+// cluster is a set of nodes that each run as a separate process. Its methods fail the test on an
+// error, unless they return one. They may be called concurrently, but not for the same node.
 type cluster struct {
 	t      testing.TB
-	dir    string // everything of this cluster: data, logs, fault switches
+	dir    string // holds the data, logs and fault switch sockets
 	bin    string
 	env    []string
-	extra  []string          // further flags of every agent
-	secure []string          // flags with which a node speaks TLS; empty: none does
-	disks  map[string]string // where the data of a node lies, if not in dir
-	lab    *lab              // the network its nodes are hosts of; nil for loopback
-	clocks bool              // each node has a clock of its own
-	// spoiled: it runs with a bug that was found, and need not come to rest.
+	extra  []string          // extra flags for every agent
+	secure []string          // TLS flags for every agent; empty without TLS
+	disks  map[string]string // directories for the data of nodes that do not use dir
+	lab    *lab              // network that the nodes run in; nil for loopback
+	clocks bool              // each node has its own fake clock
+	// skipFinalCheck turns off finalCheck at the end of the test, for example because the cluster
+	// runs with a planted bug and may never converge.
 	spoiled   bool
 	nodes     []*node
-	exhausted map[string]func() error // gives a node its file descriptors back
-	forgets   func(node string)       // if set, is told of a node that may restart with an older state
+	exhausted map[string]func() error // by node name, restores the file descriptor limit
+	forgets   func(node string)       // if set, called for a node that may restart with older state
 
 	mu  sync.Mutex
-	cut map[*node][]string // what the fault switches are set to
+	cut map[*node][]string // current settings of the fault switches
 }
 
-// node is one member and, while it runs, its process.
+// node is one member of a cluster and, while it runs, its process.
 type node struct {
 	spec
 	http, raft string // addresses
-	bin        string // its program; "": that of the cluster
+	bin        string // binary to run; "" means the cluster's
 	data       string
-	log        string // file; all runs of the node append to it
+	log        string // log file; every run of the node appends to it
 	fault      string // path of the fault switch's socket
 	args       []string
 	gone       bool             // removed from the cluster, and not admitted again yet
-	clock      *fakeclock.Clock // nil: that of the machine
+	clock      *fakeclock.Clock // nil means the real clock
 
 	mu      sync.Mutex
 	proc    *os.Process
-	ended   chan struct{} // closed when the process is gone
+	ended   chan struct{} // closed when the process has exited
 	state   *os.ProcessState
-	meant   bool     // the test itself ended the process
-	stopped bool     // SIGSTOP
-	died    []string // how it ended when nobody meant it to
-	// A process that starts on a disk that is ill may refuse to, in one line, until then.
+	meant   bool     // the test caused or expects the exit
+	stopped bool     // paused with SIGSTOP
+	died    []string // exit states that the test did not expect
+	// Until diskFaultUntil, the node's disk is faulty, so its process may exit with a one-line
+	// error instead of starting.
 	illUntil time.Time
 }
 
 func (n *node) String() string { return n.name }
 
-// learner says whether the node may answer from its own copy: a spare may.
+// learner reports whether the node serves reads from its local state, as learners and spares do.
 func (n *node) learner() bool { return n.role != command.RoleVoter }
 
-// option changes a cluster before its nodes are made.
+// option configures a cluster before its nodes are created.
 type option func(*cluster)
 
-// withLogStore runs all nodes on that log store.
+// withLogStore makes all nodes use the given log store.
 func withLogStore(kind string) option {
 	return func(c *cluster) { c.extra = append(c.extra, "--log-store", kind) }
 }
 
-// withBinary runs all nodes from another binary, with more environment.
+// withBinary makes all nodes run the given binary, with additional environment variables.
 func withBinary(path string, env ...string) option {
 	return func(c *cluster) { c.bin, c.env = path, env }
 }
@@ -208,7 +210,7 @@ func withBinary(path string, env ...string) option {
 // newCluster prepares nodes without starting them.
 func newCluster(t testing.TB, specs []spec, opts ...option) *cluster {
 	t.Helper()
-	// The paths of sockets must be short: t.TempDir's are not.
+	// Unix socket paths must be short, and those under t.TempDir are too long.
 	dir, err := os.MkdirTemp(*keepFlag, "hf-")
 	if err != nil {
 		t.Fatal(err)
@@ -249,7 +251,7 @@ func newCluster(t testing.TB, specs []spec, opts ...option) *cluster {
 	return c
 }
 
-// agentArgs is the command line of a node.
+// agentArgs returns the command line of a node.
 func (c *cluster) agentArgs(n *node) []string {
 	args := []string{"agent", "--node", n.name, "--site", n.site, "--role", string(n.role),
 		"--data-dir", n.data, "--http", n.http, "--raft", n.raft, "--fault-switch", n.fault}
@@ -259,7 +261,8 @@ func (c *cluster) agentArgs(n *node) []string {
 	if n.role == command.RoleVoter {
 		args = append(args, "--bootstrap-expect", fmt.Sprint(len(c.voters())))
 	}
-	if n.clock != nil { // which ends when the node executes itself anew, as it would for its timers
+	// To set its timer slack the agent would re-execute itself, which would detach the fake clock.
+	if n.clock != nil {
 		args = append(args, "--timer-slack", "0")
 	}
 	for _, o := range c.nodes {
@@ -270,8 +273,8 @@ func (c *cluster) agentArgs(n *node) []string {
 	return slices.Concat(args, c.extra, c.secure)
 }
 
-// startCluster starts a cluster and waits until every node is ready and all
-// are level. When the test ends it is inspected and taken down.
+// startCluster starts a cluster and waits until all nodes are ready and in sync. When the test
+// ends, the cluster gets a final check and is shut down.
 func startCluster(t testing.TB, specs []spec, opts ...option) *cluster {
 	t.Helper()
 	c := newCluster(t, specs, opts...)
@@ -304,12 +307,12 @@ func (c *cluster) node(name string) *node {
 	return nil
 }
 
-// others are all nodes but those named.
+// others returns all nodes except the given ones.
 func (c *cluster) others(but ...*node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(but, n) })
 }
 
-// must fails the test of an order that failed.
+// must fails the test if err is not nil.
 func (c *cluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
@@ -317,12 +320,12 @@ func (c *cluster) must(err error) {
 	}
 }
 
-// start runs the node's process. While there is a cut, the node is behind it
-// from its first packet: see setCut.
+// start starts the node's process. A current partition applies to the node from its first packet;
+// see setSwitches.
 func (c *cluster) start(n *node) { c.t.Helper(); c.must(c.launch(n)) }
 
-// launch is start. As all orders that do not fail the test by themselves, it may be
-// called by faults that act beside it.
+// launch is like start, but returns an error instead of failing the test. Faults that run in other
+// goroutines may therefore call it, as they may call all methods that return an error.
 func (c *cluster) launch(n *node) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -336,7 +339,7 @@ func (c *cluster) launch(n *node) error {
 	fmt.Fprintf(log, "--- start: %s\n", strings.Join(n.args, " "))
 	program, args := cmp.Or(n.bin, c.bin), n.args
 	if c.lab != nil {
-		program, args = c.lab.command(n.name, program, args) // which becomes the program
+		program, args = c.lab.command(n.name, program, args) // a wrapper that execs the binary
 	}
 	cmd := exec.Command(program, args...)
 	cmd.Stdout, cmd.Stderr = log, log
@@ -353,7 +356,7 @@ func (c *cluster) launch(n *node) error {
 	ended := make(chan struct{})
 	n.proc, n.ended, n.meant, n.stopped, n.state = cmd.Process, ended, false, false, nil
 	go func() {
-		cmd.Wait() // the state says all
+		cmd.Wait() // ProcessState has the result
 		log.Close()
 		n.mu.Lock()
 		n.proc, n.state = nil, cmd.ProcessState
@@ -366,21 +369,21 @@ func (c *cluster) launch(n *node) error {
 	return nil
 }
 
-// refused says whether the process that ended refused to start, as it may on an ill
-// disk; mu is held.
+// failedOnFaultyDisk reports whether the process exited with a one-line error while its disk was
+// faulty, which is allowed. The caller must hold n.mu.
 func (n *node) refused() bool {
 	return time.Now().Before(n.illUntil) && n.state.ExitCode() == 1 && strings.HasPrefix(lastLines(n.log, 1), "holdfast: ")
 }
 
-// running says whether the node's process is there.
+// running reports whether the node has a process.
 func (n *node) running() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.proc != nil
 }
 
-// signal sends sig to the node's process. note, when given, changes the node's
-// marks under its lock; a signal without one is meant to end the process.
+// signal sends sig to the node's process. If note is not nil, signal calls it with n.mu held to
+// update the node's state. If note is nil, the signal is expected to terminate the process.
 func (n *node) signal(sig syscall.Signal, note func()) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -398,7 +401,7 @@ func (n *node) signal(sig syscall.Signal, note func()) error {
 	return nil
 }
 
-// awaitEnd waits until the node's process is gone.
+// awaitExit waits until the node's process has exited.
 func (n *node) awaitEnd(within time.Duration) error {
 	n.mu.Lock()
 	ended := n.ended
@@ -411,8 +414,8 @@ func (n *node) awaitEnd(within time.Duration) error {
 	}
 }
 
-// kill is kill -9 of all named nodes at once, a process crash: what the kernel
-// was given stays.
+// kill sends SIGKILL to all the given nodes at once and waits for them to exit. This is a process
+// crash and not a power loss: unsynced writes survive in the kernel.
 func (c *cluster) kill(nodes ...*node) { c.t.Helper(); c.must(kill(nodes...)) }
 
 func kill(nodes ...*node) error {
@@ -429,7 +432,7 @@ func kill(nodes ...*node) error {
 	return nil
 }
 
-// stop ends the node gracefully.
+// stop shuts the node down gracefully.
 func (c *cluster) stop(n *node) {
 	c.t.Helper()
 	if err := n.stop(); err != nil {
@@ -450,7 +453,7 @@ func (n *node) stop() error {
 	return nil
 }
 
-// pause freezes the process, resume lets it go on, and wakes its host.
+// pause freezes the node's process with SIGSTOP until resume is called.
 func (c *cluster) pause(n *node) { c.t.Helper(); c.must(n.pause()) }
 
 func (n *node) pause() error { return n.signal(syscall.SIGSTOP, func() { n.stopped = true }) }
@@ -467,11 +470,11 @@ func (c *cluster) unpause(n *node) error {
 	c.mu.Lock()
 	cut := c.cut[n]
 	c.mu.Unlock()
-	return n.setSwitch(cut) // it may have missed an order
+	return n.setSwitch(cut) // it may have missed a change while paused
 }
 
-// cutOff silences all traffic over the edge of each named site ("east") or
-// node ("node:n1"), for all nodes, running or started later.
+// cutOff drops all traffic into and out of each named site ("east") or node ("node:n1"). The
+// partition applies to running nodes and to nodes that start later.
 func (c *cluster) cutOff(tokens ...string) {
 	c.t.Helper()
 	cut := map[*node][]string{}
@@ -481,8 +484,8 @@ func (c *cluster) cutOff(tokens ...string) {
 	c.setCut(cut)
 }
 
-// split silences all traffic between the named nodes and all others. On either side
-// everything goes on.
+// split drops all traffic between the given nodes and the other nodes. Traffic within each side
+// still flows.
 func (c *cluster) split(side ...*node) {
 	c.t.Helper()
 	cut := map[*node][]string{}
@@ -498,7 +501,7 @@ func (c *cluster) split(side ...*node) {
 	c.setCut(cut)
 }
 
-// heal joins everything again.
+// heal removes all partitions.
 func (c *cluster) heal() {
 	c.t.Helper()
 	c.setCut(nil)
@@ -506,14 +509,14 @@ func (c *cluster) heal() {
 
 func (c *cluster) setCut(cut map[*node][]string) { c.t.Helper(); c.must(c.throw(cut)) }
 
-// throw sets the fault switches of all nodes.
+// setSwitches sets the fault switches of all nodes.
 func (c *cluster) throw(cut map[*node][]string) error {
 	c.mu.Lock()
 	c.cut = cut
 	c.mu.Unlock()
 	for _, n := range c.nodes {
 		tokens := cut[n]
-		// What a node reads when it starts.
+		// A node reads this file when it starts.
 		if err := os.WriteFile(n.fault+".cut", order(tokens), 0o644); err != nil {
 			return err
 		}
@@ -532,7 +535,7 @@ func (c *cluster) throw(cut map[*node][]string) error {
 	return errors.Join(errs...)
 }
 
-// order is the line that tells a fault switch what is cut.
+// switchRequest returns the JSON line that tells a fault switch which traffic to drop.
 func order(tokens []string) []byte {
 	line, err := json.Marshal(map[string][]string{"cut": append([]string{}, tokens...)})
 	if err != nil {
@@ -541,8 +544,8 @@ func order(tokens []string) []byte {
 	return append(line, '\n')
 }
 
-// setSwitch gives an order to a running node's fault switch and awaits its
-// answer. A process that has just started gets time to open the socket.
+// setSwitch sends a request to a running node's fault switch and waits for the response. It
+// retries, because a process that has just started may not have opened the socket yet.
 func (n *node) setSwitch(tokens []string) error {
 	throw := func() error {
 		conn, err := net.DialTimeout("unix", n.fault, time.Second)
@@ -575,7 +578,8 @@ func (n *node) setSwitch(tokens []string) error {
 	return nil
 }
 
-// eventually tries cond until it holds, for at most within.
+// eventually polls cond until it returns true or the timeout expires, and reports whether it
+// returned true.
 func eventually(within time.Duration, cond func() bool) bool {
 	deadline := time.Now().Add(within)
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
@@ -589,7 +593,7 @@ func eventually(within time.Duration, cond func() bool) bool {
 	}
 }
 
-// wait fails the test when cond does not hold within the time.
+// wait polls cond and fails the test if it does not become true in time.
 func (c *cluster) wait(within time.Duration, what string, cond func() bool) {
 	c.t.Helper()
 	if !eventually(within, cond) {
@@ -597,7 +601,7 @@ func (c *cluster) wait(within time.Duration, what string, cond func() bool) {
 	}
 }
 
-// waitReady waits until the node says that it may serve.
+// waitReady waits until the node reports that it is ready.
 func (c *cluster) waitReady(n *node) {
 	c.t.Helper()
 	c.waitReadyWithin(30*time.Second, n)
@@ -614,7 +618,7 @@ func (c *cluster) waitReadyWithin(within time.Duration, n *node) {
 	})
 }
 
-// ready is what a node says of itself at /readyz.
+// ready queries the node's /readyz, and returns whether the node is ready and the response body.
 func (n *node) ready() (ok bool, why string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -622,7 +626,8 @@ func (n *node) ready() (ok bool, why string) {
 	return err == nil && code == http.StatusOK, string(body)
 }
 
-// metric is a figure of a node; false when it has none of that name.
+// metric returns the value of one of the node's metrics. ok is false if the node does not respond
+// or has no such metric.
 func (n *node) metric(name string) (value string, ok bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -638,7 +643,7 @@ func (n *node) metric(name string) (value string, ok bool) {
 	return "", false
 }
 
-// status asks the node what it is; false when it does not answer.
+// status returns the node's replica status, or false if the node does not respond.
 func (n *node) status() (command.ReplicaStatus, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -654,8 +659,8 @@ func (n *node) statusIn(ctx context.Context) (command.ReplicaStatus, bool) {
 	return s, true
 }
 
-// waitLeader waits until one of the nodes leads and has shown it by a
-// consistent read, and returns it.
+// waitLeader waits until one of the given nodes (by default, any voter) is the leader and has
+// served a consistent read, and returns that node.
 func (c *cluster) waitLeader(among ...*node) *node {
 	c.t.Helper()
 	if len(among) == 0 {
@@ -680,9 +685,9 @@ func (c *cluster) waitLeader(among ...*node) *node {
 	return leader
 }
 
-// waitLevel waits until the nodes (all that run, when none is named) stand at
-// one revision with one lineage, and returns their common status. One revision
-// with two lineages is divergence and fails the test at once.
+// waitInSync waits until the given nodes (by default, all running nodes) have the same revision and
+// lineage, and returns their common status. Two lineages at the same revision mean that the
+// replicas have diverged, which fails the test immediately.
 func (c *cluster) waitLevel(within time.Duration, nodes ...*node) workload.Status {
 	c.t.Helper()
 	if len(nodes) == 0 {
@@ -701,7 +706,7 @@ func (c *cluster) waitLevel(within time.Duration, nodes ...*node) workload.Statu
 	return s
 }
 
-// table shows every node for the output of a failed test.
+// statusTable formats the status of every node for the output of a failed test.
 func (c *cluster) table() string {
 	var b strings.Builder
 	c.mu.Lock()
@@ -727,8 +732,7 @@ func (c *cluster) table() string {
 	return b.String()
 }
 
-// close is the inspection at the end of every scene, and the end of all
-// processes.
+// close runs at the end of every test. It does the final check and then kills all processes.
 func (c *cluster) close() {
 	defer c.endAll()
 	if c.t.Failed() {
@@ -752,12 +756,12 @@ func (c *cluster) close() {
 	}
 }
 
-// inspect heals the cluster, starts what does not run and demands that all
-// nodes come to one revision with one lineage.
+// finalCheck heals all partitions, starts all stopped nodes, and requires all nodes to reach the
+// same revision and lineage.
 func (c *cluster) inspect() {
 	c.t.Helper()
 	if !slices.ContainsFunc(c.nodes, (*node).running) {
-		return // never started: a test of refusals
+		return // never started, as in tests of startup errors
 	}
 	c.heal()
 	for _, n := range c.nodes {
@@ -771,8 +775,8 @@ func (c *cluster) inspect() {
 	c.waitLevel(60 * time.Second)
 }
 
-// endAll kills all processes, looks for panics and keeps what a failed test
-// left.
+// killAll kills all processes and checks their logs for panics. It removes the cluster's directory
+// unless the test has failed.
 func (c *cluster) endAll() {
 	for _, n := range c.nodes {
 		n.mu.Lock()
@@ -801,8 +805,8 @@ func (c *cluster) endAll() {
 	}
 }
 
-// findPanic returns the first line of a log that tells of a crash or of a data
-// race; empty when there is none.
+// findPanic returns the first line of a log that reports a crash or a data race, or "" if there is
+// none.
 func findPanic(log string) string {
 	f, err := os.Open(log)
 	if err != nil {
@@ -830,7 +834,7 @@ func lastLines(file string, n int) string {
 	return string(bytes.Join(lines[max(0, len(lines)-n):], []byte("\n")))
 }
 
-// run executes the binary with a client's command line and returns its output.
+// run runs a CLI command against node n and returns its output.
 func (c *cluster) run(within time.Duration, n *node, args ...string) (stdout, stderr string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
@@ -842,8 +846,9 @@ func (c *cluster) run(within time.Duration, n *node, args ...string) (stdout, st
 	return out.String(), errs.String(), err
 }
 
-// onLogStores runs the i-th of several scenes on the log stores in turn, so that each has
-// its share; with -long on both. (TestJepsen draws the log store of every cluster.)
+// onLogStores runs the i-th scenario of a list as a subtest. Scenarios alternate between the two
+// log stores, so that both are covered; with -long each runs on both. (TestJepsen picks a random
+// log store for each cluster.)
 func onLogStores(t *testing.T, i int, name string, scene func(t *testing.T, o option)) {
 	kinds := []string{"wal", "boltdb"}
 	if !*longFlag {
@@ -854,7 +859,7 @@ func onLogStores(t *testing.T, i int, name string, scene func(t *testing.T, o op
 	}
 }
 
-// wipe removes the data of a node that does not run.
+// wipe removes the data directory of a stopped node.
 func (c *cluster) wipe(n *node) {
 	c.t.Helper()
 	if n.running() {

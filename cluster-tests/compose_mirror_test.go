@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestComposeMirror does what the head of docker-compose.mirror.yml says.
+// TestComposeMirror follows the instructions at the top of docker-compose.mirror.yml.
 func TestComposeMirror(t *testing.T) {
 	if !*composeFlag {
 		t.Skip("run by make compose-test")

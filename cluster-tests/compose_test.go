@@ -17,18 +17,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// composed is the cluster of docker-compose.yml.
+// composeCluster is a cluster that runs in containers under Docker Compose.
 type composed struct {
 	t       testing.TB
 	compose []string // `docker compose` or `docker-compose`, with file and project
 	env     []string
-	prefix  string // of containers and networks
+	prefix  string // of container and network names
 	nodes   []*node
 	blocked []fault.Pair
-	dir     string // takes the logs of a test that failed
+	dir     string // receives the logs of a failed test
 }
 
-// docker runs a command and returns what it printed.
+// run runs a command and returns its combined output.
 func (d *composed) run(command ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
@@ -52,7 +52,7 @@ func (d *composed) must(command ...string) string {
 
 func (d *composed) container(n *node) string { return d.prefix + "-" + n.name }
 
-// wait fails the test, with the containers' state, when cond does not hold in time.
+// wait polls cond and fails the test if it does not become true in time.
 func (d *composed) wait(within time.Duration, what string, cond func() bool) {
 	d.t.Helper()
 	if !eventually(within, cond) {
@@ -60,7 +60,7 @@ func (d *composed) wait(within time.Duration, what string, cond func() bool) {
 	}
 }
 
-// level waits until all nodes stand at one revision with one lineage.
+// waitInSync waits until all nodes have the same revision and lineage.
 func (d *composed) level(within time.Duration) command.ReplicaStatus {
 	d.t.Helper()
 	var all []command.ReplicaStatus
@@ -80,14 +80,14 @@ func (d *composed) level(within time.Duration) command.ReplicaStatus {
 	return all[0]
 }
 
-// newComposed prepares the cluster with the image HOLDFAST_IMAGE. It is taken down when
-// the test ends.
+// newComposed prepares the cluster of docker-compose.yml with the image named by HOLDFAST_IMAGE.
+// The cluster is removed when the test ends.
 func newComposed(t testing.TB) *composed {
 	t.Helper()
 	return composedOf(t, "../docker-compose.yml", "holdfast-ct", threeSites)
 }
 
-// composedOf is newComposed for any file with these nodes.
+// composedOf is like newComposed, for any Compose file that defines the given nodes.
 func composedOf(t testing.TB, file, prefix string, specs []spec) *composed {
 	t.Helper()
 	image := os.Getenv("HOLDFAST_IMAGE")
@@ -115,7 +115,7 @@ func composedOf(t testing.TB, file, prefix string, specs []spec) *composed {
 		d.compose = []string{"docker-compose"}
 	}
 	d.compose = append(d.compose, "-f", file, "-p", d.prefix)
-	d.run(d.down()...) // what an interrupted run left
+	d.run(d.down()...) // clean up after an interrupted run
 	t.Cleanup(d.close)
 	return d
 }
@@ -136,8 +136,8 @@ func (d *composed) up() {
 	}
 }
 
-// close takes everything down and looks for panics in the logs, which stay if the test
-// has failed.
+// close checks the logs for panics and removes the containers. It keeps the logs if the test has
+// failed.
 func (d *composed) close() {
 	for _, n := range d.nodes {
 		logs, err := d.run("docker", "logs", d.container(n))
@@ -164,8 +164,8 @@ func (d *composed) close() {
 	}
 }
 
-// TestCompose brings docker-compose.yml up with the image HOLDFAST_IMAGE,
-// takes the east off the WAN, and joins it again.
+// TestCompose starts docker-compose.yml with the image named by HOLDFAST_IMAGE, disconnects the
+// east site from the WAN, and reconnects it.
 func TestCompose(t *testing.T) {
 	if !*composeFlag {
 		t.Skip("run by make compose-test")
@@ -190,7 +190,7 @@ func TestCompose(t *testing.T) {
 			t.Errorf("read of %s?%s at %s: %+v, %v; want %q", key, query, n, a, err, value)
 		}
 	}
-	for i, n := range d.nodes { // writes through any node, reads at every site
+	for i, n := range d.nodes { // write through each node, read at every node
 		revision := write(n, "from/"+n.name, fmt.Sprint(i))
 		for _, o := range d.nodes {
 			demand(o, "from/"+n.name, fmt.Sprintf("min_index=%d", revision), fmt.Sprint(i))
@@ -209,8 +209,8 @@ func TestCompose(t *testing.T) {
 	if a, err := read(e1, "during/00", ""); err != nil || a.status != http.StatusNotFound || !a.stalenessKnown || a.staleness <= 0 {
 		t.Errorf("e1, cut off, says of a key written since: %+v, %v; want 404 with its staleness", a, err)
 	}
-	// What leaves on a connection from before, of which e1 does not know yet that it is dead,
-	// may or may not have happened. Behind it the answer is certain.
+	// A write that e1 forwards over an old connection, before it notices that the connection is
+	// dead, has an unknown outcome. Later writes are rejected outright.
 	d.wait(30*time.Second, "a write at e1 is refused with 500 No cluster leader", func() bool {
 		w := put(e1, "during/east", "east", "")
 		if w.ok {
@@ -228,9 +228,9 @@ func TestCompose(t *testing.T) {
 	t.Logf("the east is back: all at revision %d, lineage %s", s.Applied, s.Lineage)
 }
 
-// The image is compiled by the release of Go that go.mod asks for, and the
-// prebuilt image needs no other: its stage stands before the compiler's.
-func TestDockerfileFollowsGoMod(t *testing.T) {
+// The image must be compiled with the Go release that go.mod names. The prebuilt stage must come
+// before the compiler's stage, so that building it does not pull the Go image.
+func TestDockerfile_UsesGoVersionOfGoMod(t *testing.T) {
 	dockerfile, err := os.ReadFile("../Dockerfile")
 	if err != nil {
 		t.Fatal(err)

@@ -16,10 +16,10 @@ import (
 	consul "github.com/hashicorp/consul/api"
 )
 
-// Here the client library of the dialect's own project works against a three-site
-// cluster, as the tools that are built on it do.
+// The tests in this file run Consul's Go client, which Consul's tools are built on, against a
+// three-site cluster.
 
-// consulAt is that library's client of one node.
+// consulAt returns a Consul client for one node.
 func consulAt(t testing.TB, n *node) *consul.Client {
 	t.Helper()
 	c, err := consul.NewClient(&consul.Config{Address: n.http})
@@ -29,13 +29,13 @@ func consulAt(t testing.TB, n *node) *consul.Client {
 	return c
 }
 
-// leaderAndCopies are nodes of each kind: the leader, another voter, a learner.
+// nodesByRole returns the leader, a follower and a learner.
 func leaderAndCopies(c *cluster) map[string]*node {
 	leader := c.waitLeader()
 	return map[string]*node{"leader": leader, "follower": without(c.voters(), leader)[0], "learner": c.learners()[0]}
 }
 
-func TestTheConsulClientWorksAtEveryNode(t *testing.T) {
+func TestConsulClient_WorksAtEveryNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	for kind, n := range leaderAndCopies(c) {
@@ -52,7 +52,7 @@ func TestTheConsulClientWorksAtEveryNode(t *testing.T) {
 	t.Run("snapshot", func(t *testing.T) { consulSnapshot(t, c) })
 }
 
-// fresh are the options of a read that sees every write before, at any node.
+// consistentRead makes a read see all earlier writes, at any node.
 var fresh = &consul.QueryOptions{RequireConsistent: true}
 
 func must[T any](t *testing.T) func(v T, meta any, err error) T {
@@ -223,7 +223,7 @@ func consulSessions(t *testing.T, api *consul.Client, dir string) {
 	if e := must[*consul.SessionEntry](t)(s.Info(id, fresh)); e != nil {
 		t.Errorf("%+v", e)
 	}
-	if r, _, err := s.Renew(id, nil); r != nil || err != nil { // how the library tells of a 404
+	if r, _, err := s.Renew(id, nil); r != nil || err != nil { // how Consul's client reports a 404
 		t.Errorf("%+v %v", r, err)
 	}
 }
@@ -374,7 +374,7 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	}
 	put("after", "4")
 	c.waitLevel(30 * time.Second)
-	copy(archive[len(archive)/2:], "damaged") // one bit of a gzip file may change nothing
+	copy(archive[len(archive)/2:], "damaged") // flipping one bit of a gzip file may have no effect
 	if err := api.Snapshot().Restore(nil, bytes.NewReader(archive)); err == nil {
 		t.Error("a damaged archive is restored")
 	}
@@ -383,13 +383,14 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	}
 }
 
-// killing kills the leader again and again until the test of it is done.
+// killLeadersDuring runs while in a goroutine, and meanwhile kills and restarts the leader the
+// given number of times. It then cancels the context of while and waits for it to return.
 func killing(c *cluster, times int, every time.Duration, while func(stop context.Context)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { while(ctx) })
 	for range times {
-		time.Sleep(every) // the load, not a condition: how often leaders die
+		time.Sleep(every) // paces the kills; it waits for no condition
 		leader := c.waitLeader()
 		c.kill(leader)
 		c.waitLeader(without(c.voters(), leader)...)
@@ -400,9 +401,9 @@ func killing(c *cluster, times int, every time.Duration, while func(stop context
 	wg.Wait()
 }
 
-// Two clients of a lock never both hold it, though leaders die; and the lock's
-// index goes up by one with each holder, so that it fences.
-func TestConsulLocksStayExclusiveWhileLeadersDie(t *testing.T) {
+// Two clients never hold a lock at the same time, even while leaders are killed. The lock index
+// increases with each holder, so it works as a fencing token.
+func TestConsulLock_StaysExclusiveAcrossFailovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	const key = "locks/one"
@@ -424,7 +425,7 @@ func TestConsulLocksStayExclusiveWhileLeadersDie(t *testing.T) {
 			}
 			lost, err := lock.Lock(ctx.Done())
 			if err != nil || lost == nil {
-				continue // no leader just then, or the end
+				continue // no leader at the moment, or the test is ending
 			}
 			if inside.Add(1) != 1 {
 				t.Error("two clients hold the lock")
@@ -441,12 +442,12 @@ func TestConsulLocksStayExclusiveWhileLeadersDie(t *testing.T) {
 			select {
 			case <-lost:
 				t.Error("a lock was lost though its session lives")
-			case <-time.After(20 * time.Millisecond): // the work under the lock
+			case <-time.After(20 * time.Millisecond): // simulated work
 			}
 			inside.Add(-1)
 			held.Add(1)
 			for lock.Unlock() != nil && ctx.Err() == nil {
-				time.Sleep(50 * time.Millisecond) // no leader just then
+				time.Sleep(50 * time.Millisecond) // no leader at the moment
 			}
 		}
 	}
@@ -465,7 +466,7 @@ func TestConsulLocksStayExclusiveWhileLeadersDie(t *testing.T) {
 	}
 }
 
-func TestConsulSemaphoresKeepTheirLimitWhileLeadersDie(t *testing.T) {
+func TestConsulSemaphore_KeepsLimitAcrossFailovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	const limit = 2
@@ -491,12 +492,12 @@ func TestConsulSemaphoresKeepTheirLimitWhileLeadersDie(t *testing.T) {
 			select {
 			case <-lost:
 				t.Error("a place was lost though its session lives")
-			case <-time.After(20 * time.Millisecond): // the work under the semaphore
+			case <-time.After(20 * time.Millisecond): // simulated work
 			}
 			inside.Add(-1)
 			held.Add(1)
 			for s.Release() != nil && ctx.Err() == nil {
-				time.Sleep(50 * time.Millisecond) // no leader just then
+				time.Sleep(50 * time.Millisecond) // no leader at the moment
 			}
 		}
 	}
@@ -515,8 +516,9 @@ func TestConsulSemaphoresKeepTheirLimitWhileLeadersDie(t *testing.T) {
 	}
 }
 
-// Watchers of a key see values in order, and the last one, though leaders die.
-func TestConsulWatchersSeeTheLastValueWhileLeadersDie(t *testing.T) {
+// Watchers of a key see its values in order and end with the last value, even while leaders are
+// killed.
+func TestConsulWatch_SeesLastValueAcrossFailovers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	const key = "watched"
@@ -533,7 +535,7 @@ func TestConsulWatchersSeeTheLastValueWhileLeadersDie(t *testing.T) {
 				o := (&consul.QueryOptions{WaitIndex: index, WaitTime: 10 * time.Second, AllowStale: true}).WithContext(watching)
 				p, meta, err := api.KV().Get(key, o)
 				if err != nil {
-					time.Sleep(20 * time.Millisecond) // the node is dead just then
+					time.Sleep(20 * time.Millisecond) // the node is down at the moment
 					continue
 				}
 				index = meta.LastIndex

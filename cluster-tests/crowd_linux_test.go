@@ -21,22 +21,22 @@ import (
 var _ fault.Crowds = (*cluster)(nil)
 
 const (
-	// littleMemory is what a member may take while a crowd is there, code and stacks
-	// included; the folder that a crowd reads has a hundredth of that.
+	// littleMemory is the memory limit of each node during an overload, including code and stacks.
+	// The prefix that the clients read holds about a hundredth of that.
 	littleMemory = 1 << 30
 	crowdKeys    = 5000
 	crowdValue   = 2000
-	// crowdOf is how many clients make each of the requests at once.
+	// crowdOf is the number of clients that send each kind of request concurrently.
 	crowdOf = 8
 )
 
-// crowdRequest is one that is at a limit of the API.
+// crowdRequest is a request that reaches one of the API's limits.
 type crowdRequest struct {
 	method, path string
 	body         []byte
 }
 
-// crowdRequests are requests at each limit that docs/MANUAL.md lists and a client can reach.
+// crowdRequests returns a request for each limit in docs/MANUAL.md that a client can reach.
 func crowdRequests() []crowdRequest {
 	txn := func(ops int, kv map[string]any, last ...map[string]any) []byte {
 		var all []map[string]any
@@ -83,7 +83,7 @@ func (c *cluster) Crowd(ctx context.Context, name string) error {
 	if _, err := n.order(ctx, http.MethodPut, "/v1/bulk/crowd/", folder.Bytes()); err != nil {
 		return fmt.Errorf("%w: %w", fault.ErrMissed, err)
 	}
-	if !raceDetector { // which takes several times as much
+	if !raceDetector { // it multiplies memory use
 		defer c.capMemory(unix.RLIM_INFINITY)
 		if err := c.capMemory(littleMemory); err != nil {
 			return err
@@ -102,12 +102,12 @@ func (c *cluster) Crowd(ctx context.Context, name string) error {
 	clients.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operating)
 	defer cancel()
-	_, _ = n.order(ctx, http.MethodDelete, "/v1/kv/crowd/?recurse", nil) // which the workloads do not need
+	_, _ = n.order(ctx, http.MethodDelete, "/v1/kv/crowd/?recurse", nil) // the workloads do not use these keys
 	return nil
 }
 
-// make makes the request and takes the answer, whatever it is. Who asks for too much is
-// refused, and tries again a moment later.
+// make sends the request and discards the response. After an error or a rejection it pauses
+// briefly, as a client would before it retries.
 func (r crowdRequest) make(ctx context.Context, n *node) {
 	req, err := http.NewRequestWithContext(ctx, r.method, "http://"+n.http+r.path, bytes.NewReader(r.body))
 	if err == nil {
@@ -126,7 +126,7 @@ func (r crowdRequest) make(ctx context.Context, n *node) {
 	}
 }
 
-// capMemory bounds the memory of all processes that run.
+// capMemory limits the memory of all running nodes.
 func (c *cluster) capMemory(bytes uint64) error {
 	var errs []error
 	for _, n := range c.nodes {

@@ -13,8 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// spoil changes a byte of a value at each place where it stands in a node's state
-// file.
+// corruptValue flips a bit in every occurrence of value in the node's state file.
 func (n *node) spoil(t *testing.T, value string) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(n.data, "state.db"), os.O_RDWR, 0)
@@ -43,13 +42,13 @@ func (n *node) spoil(t *testing.T, value string) {
 	}
 }
 
-// Damage of a record on disk is never served. The node takes the record from
-// another one while it runs, also when a write needs it, also as the leader.
-func TestADamagedRecordIsMendedWhileTheClusterServes(t *testing.T) {
+// A node never serves a record that is corrupt on disk. It fetches the record from another node
+// while it keeps running. This also works on the leader, and when a write needs the record.
+func TestCorruptRecord_IsRepairedOnline(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	leader, e1 := c.waitLeader(), c.node("e1")
-	const keys = 300 // on several pages
+	const keys = 300 // enough for several pages
 	value := func(i int) string { return fmt.Sprintf("value %d to be found on disk", i) }
 	for i := range keys {
 		if w := put(leader, fmt.Sprintf("key/%03d", i), value(i), ""); !w.ok {
@@ -73,9 +72,10 @@ func TestADamagedRecordIsMendedWhileTheClusterServes(t *testing.T) {
 		if got := string(a.entries[0].Value); got != value(107) {
 			t.Fatalf("e1 served %q", got)
 		}
-		return c.caughtUp(e1).Kind == command.CopyRange // it may have had it in memory, too, when it was first asked
+		// The first reads may have come from memory, so wait for the repair as well.
+		return c.caughtUp(e1).Kind == command.CopyRange
 	})
-	if s := c.caughtUp(e1); s.Records == 0 || s.Records > keys/2 { // those of its page
+	if s := c.caughtUp(e1); s.Records == 0 || s.Records > keys/2 { // only the records of the corrupt page
 		t.Errorf("e1 was mended by %+v", s)
 	}
 
@@ -91,9 +91,10 @@ func TestADamagedRecordIsMendedWhileTheClusterServes(t *testing.T) {
 	}
 }
 
-// A bit is wrong in an old entry of the leader's log, which it needs only when another voter comes back with an empty
-// disk: that one gets a copy, and writes go on.
-func TestALeaderWithADamagedOldEntryBringsUpAnEmptyVoter(t *testing.T) {
+// An old entry in the leader's log has a flipped bit. The leader needs that entry only when another
+// voter rejoins with an empty disk. That voter then gets a state transfer instead, and writes
+// continue.
+func TestCorruptLogEntry_LeaderFallsBackToStateTransfer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, voters, withLogStore("wal"))
 	leader := c.waitLeader()
@@ -104,7 +105,7 @@ func TestALeaderWithADamagedOldEntryBringsUpAnEmptyVoter(t *testing.T) {
 	}
 	c.waitLevel(30 * time.Second)
 	spoilt := 0
-	eventually(10*time.Second, func() bool { // the state file has the entry
+	eventually(10*time.Second, func() bool { // wait until the state file has the entries
 		data, err := os.ReadFile(filepath.Join(leader.data, "state.db"))
 		return err == nil && bytes.Contains(data, []byte("needle-0199"))
 	})

@@ -15,8 +15,8 @@ import (
 
 var _ fault.Descriptors = (*cluster)(nil)
 
-// An exhausted process may open so many descriptors more than it has, and so many clients want
-// one. The product keeps some of them for itself.
+// Exhaust lets a process open descriptorRoom more file descriptors than it has open, and then
+// connects idleClients clients to it. The node reserves some descriptors for its own use.
 const (
 	descriptorRoom = 130
 	idleClients    = 200

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// TestTheDialectIsExactAtEveryNode sends requests as clients of other languages write
-// them, and holds the answers to the letter where such clients look at the letter.
-func TestTheDialectIsExactAtEveryNode(t *testing.T) {
+// The test sends requests in the form that Consul clients in other languages use, and compares the
+// responses byte for byte where those clients depend on the exact text.
+func TestConsulAPI_ResponsesAreExactAtEveryNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	nodes := leaderAndCopies(c)
@@ -26,8 +26,8 @@ func TestTheDialectIsExactAtEveryNode(t *testing.T) {
 	t.Run("one moment", func(t *testing.T) { oneMoment(t, c.nodes) })
 }
 
-// exchange sends a request, demands an answer, and returns its index. A text that
-// ends in three dots is how the answer begins.
+// exchange sends a request, checks the status and body of the response, and returns its
+// X-Consul-Index. If text ends in "...", the body only has to start with the rest of text.
 func exchange(t *testing.T, n *node, method, path, body string, status int, text string) (index uint64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
@@ -64,7 +64,8 @@ func dialect(t *testing.T, n *node, dir string) {
 		}
 		return made.ID
 	}
-	// entry is the answer for a key that one write made and another may have changed.
+	// entry returns the expected response for a key created at index made and last modified at
+	// index changed.
 	entry := func(lock uint64, key, flags, value string, made, changed uint64, session string) string {
 		if session != "" {
 			session = `,"Session":"` + session + `"`
@@ -73,7 +74,7 @@ func dialect(t *testing.T, n *node, dir string) {
 			lock, dir, key, flags, value, made, changed, session)
 	}
 
-	// Numbers are exact, an empty value is null, a write of what is there is none.
+	// Numbers are exact, an empty value is null, and rewriting the same value changes nothing.
 	made := say("PUT", kv+"k?flags="+most, "", 200, "true")
 	say("GET", kv+"k?consistent", "", 200, entry(0, "k", most, "null", made, made, ""))
 	say("PUT", kv+"k?flags="+most, "", 200, "true")
@@ -84,7 +85,7 @@ func dialect(t *testing.T, n *node, dir string) {
 	say("PUT", "/v1/txn", `[{"kv":{"verb":"cas","key":"`+dir+`k","value":"eA==","flags":`+most+`,"index":`+strconv.FormatUint(made, 10)+`},"node":null}]`,
 		409, `{"Results":null,"Errors":[{"OpIndex":0,"What":"failed to set key \"`+dir+`k\", index is stale"}]}`)
 
-	// Locks are told in the words that lock clients compare, whoever decides.
+	// Lock errors use the exact texts that lock clients match, no matter which node produces them.
 	say("PUT", kv+"l?acquire=nobody", "x", 500, `invalid session "nobody"`)
 	say("PUT", "/v1/session/renew/nobody", "", 404, "Session id 'nobody' not found")
 	say("PUT", "/v1/session/create", `{"TTL":"9s"}`, 500, "Invalid Session TTL...")
@@ -100,10 +101,11 @@ func dialect(t *testing.T, n *node, dir string) {
 	say("GET", kv+"l?consistent", "", 200, entry(1, "l", "7", `"eA=="`, made, changed, one))
 	changed = say("PUT", "/v1/session/destroy/"+one, "", 200, "true")
 	say("GET", kv+"l?consistent", "", 200, entry(1, "l", "7", `"eA=="`, made, changed, ""))
-	say("PUT", kv+"l?acquire="+two, "x", 200, "false") // for the lock-delay
+	say("PUT", kv+"l?acquire="+two, "x", 200, "false") // because of the lock-delay
 	say("PUT", "/v1/session/destroy/"+two, "", 200, "true")
 
-	// The index of a prefix goes up with every delete under it, also of all above it.
+	// The index of a prefix increases with every delete under it, including a recursive delete of a
+	// parent prefix.
 	say("PUT", kv+"p/a/1", "x", 200, "true")
 	say("PUT", kv+"p/b/1", "x", 200, "true")
 	var last uint64
@@ -126,8 +128,8 @@ func dialect(t *testing.T, n *node, dir string) {
 	}
 }
 
-// oneMoment has every node write one key many times at once, so that writes share log
-// entries: each has an index of its own, and of all that may create a key one does.
+// concurrentWrites writes one key many times at once through every node, so that writes share log
+// entries. Each write must get its own index, and exactly one of the cas=0 writes must succeed.
 func oneMoment(t *testing.T, nodes []*node) {
 	const each = 40
 	var (

@@ -18,9 +18,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
-// withDisks puts the data of each named node on a disk of its own that fails, hangs or
-// is slow on request. The disks are healed before the test's processes are ended: what
-// hangs in the kernel cannot be killed.
+// withDisks puts the data of each named node on its own faultfs disk, which can be made to fail,
+// hang or slow down. A test must release hanging disks before its processes are killed, because a
+// process that is blocked in the kernel cannot be killed.
 func withDisks(t testing.TB, names ...string) (map[string]*faultfs.FS, option) {
 	t.Helper()
 	disks := map[string]*faultfs.FS{}
@@ -35,14 +35,13 @@ func withDisks(t testing.TB, names ...string) (map[string]*faultfs.FS, option) {
 	}
 }
 
-// sick plans a fault from the next operation on.
+// failDisk injects f into all further operations on the disk.
 func sick(disk *faultfs.FS, f faultfs.Fault) {
 	f.At, f.Forever = disk.Ops()+1, true
 	disk.Fail(f)
 }
 
-// acknowledged writes at a node until a write is acknowledged, and returns how long
-// after began that was.
+// awaitAck retries a write at node n until it is acknowledged, and returns the time since began.
 func (c *cluster) acknowledged(n *node, key string, began time.Time, within time.Duration) time.Duration {
 	c.t.Helper()
 	c.wait(within, "a write at "+n.name+" is acknowledged", func() bool {
@@ -51,7 +50,7 @@ func (c *cluster) acknowledged(n *node, key string, began time.Time, within time
 	return time.Since(began)
 }
 
-// sees waits until a node shows another one in a state on /v1/sites.
+// awaitMemberState waits until /v1/sites on node at shows the node whom in the given state.
 func (c *cluster) sees(at, whom *node, state string) {
 	c.t.Helper()
 	c.wait(10*time.Second, fmt.Sprintf("%s shows %s as %s", at, whom, state), func() bool {
@@ -60,10 +59,10 @@ func (c *cluster) sees(at, whom *node, state string) {
 	})
 }
 
-// A leader whose disk hangs is replaced, though its heartbeats would go on. Its own
-// clients reach the new leader through it. When the disk answers again it is a healthy
-// follower, by itself.
-func TestALeaderWhoseDiskHangsIsReplaced(t *testing.T) {
+// A leader whose disk hangs is replaced, even though it could still send heartbeats. It forwards
+// its clients' requests to the new leader. When the disk recovers, the node becomes a healthy
+// follower without intervention.
+func TestHangingDisk_LeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	disks, onDisks := withDisks(t, "n1", "n2", "n3")
 	c := startCluster(t, voters, onDisks)
@@ -103,9 +102,9 @@ func TestALeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 	}
 }
 
-// A leader with a slow disk hands over to a voter with a better one, and that settles
-// it.
-func TestALeaderWithASlowDiskHandsOver(t *testing.T) {
+// A leader with a slow disk transfers leadership to a voter with a faster disk, and leadership then
+// stays there.
+func TestSlowDisk_LeaderTransfersLeadership(t *testing.T) {
 	disks, onDisks := withDisks(t, "n1", "n2", "n3")
 	c := startCluster(t, voters, onDisks, withFlags("--slow-disk-limit", "40ms"))
 	leader := c.waitLeader()
@@ -131,9 +130,9 @@ func TestALeaderWithASlowDiskHandsOver(t *testing.T) {
 	disks[leader.name].Heal()
 }
 
-// A write that fails ends the node's part in Raft at once, and every node says so. It
-// goes on serving stale reads.
-func TestANodeWhoseDiskFailsSaysSoEverywhere(t *testing.T) {
+// After a failed disk write, a node immediately stops taking part in Raft, and every node reports
+// it as failed. The node still serves stale reads.
+func TestFailedDisk_IsReportedByEveryNode(t *testing.T) {
 	t.Parallel()
 	disks, onDisks := withDisks(t, "n1", "n2", "n3")
 	c := startCluster(t, voters, onDisks)
@@ -163,7 +162,7 @@ func TestANodeWhoseDiskFailsSaysSoEverywhere(t *testing.T) {
 	c.kill(leader)
 }
 
-// smallDisk mounts a file system of a few megabytes.
+// smallDisk mounts a tmpfs of the given size and returns its path. It skips the test without root.
 func smallDisk(t testing.TB, size string) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "hf-disk-")
@@ -183,8 +182,8 @@ func smallDisk(t testing.TB, size string) string {
 	return dir
 }
 
-// fill takes space on a disk until so many bytes are left, and returns what gives it
-// back.
+// fill allocates space on a disk until only left bytes are free. The returned function frees the
+// space again.
 func fill(t testing.TB, disk string, left uint64) (free func()) {
 	t.Helper()
 	f, err := os.CreateTemp(disk, "filler")
@@ -212,10 +211,10 @@ func fill(t testing.TB, disk string, left uint64) (free func()) {
 	}
 }
 
-// A leader whose disk is full hands over to a voter that has space. When all are full,
-// what adds data is refused, and deletes and reads go on; with space again everything
-// does, by itself.
-func TestAFullDiskRefusesOnlyWhatAddsData(t *testing.T) {
+// A leader whose disk is full transfers leadership to a voter that has space. When all disks are
+// full, writes that add data are rejected, while deletes and reads still work. Writes resume
+// automatically once there is space.
+func TestFullDisk_RejectsOnlyWritesThatAddData(t *testing.T) {
 	t.Parallel()
 	small := map[string]string{}
 	for _, n := range voters {
@@ -280,8 +279,9 @@ func TestAFullDiskRefusesOnlyWhatAddsData(t *testing.T) {
 	}
 }
 
-// A follower without any space lags, and catches up by itself when there is some.
-func TestAFollowerWhoseDiskIsFullCatchesUpByItself(t *testing.T) {
+// A follower with a completely full disk falls behind, and catches up automatically once there is
+// space.
+func TestFullDisk_FollowerCatchesUpWhenSpaceReturns(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, "96m")
 	c := startCluster(t, voters, func(c *cluster) { c.disks = map[string]string{"n3": disk} }, withFlags("--disk-reserve", "16MiB"))
@@ -323,8 +323,8 @@ func TestAFollowerWhoseDiskIsFullCatchesUpByItself(t *testing.T) {
 	c.waitLevel(20 * time.Second)
 	c.wait(10*time.Second, "the ballast is made again", func() bool { _, err := os.Stat(ballast); return err == nil })
 
-	// Without a byte it starts by what the ballast held, and with nothing left to give up
-	// it says so.
+	// On a completely full disk, the node starts by deleting its ballast file. If the ballast is
+	// already gone, the node exits with a clear error.
 	give := fill(t, disk, 0)
 	c.kill(n3)
 	c.start(n3)
@@ -341,9 +341,9 @@ func TestAFollowerWhoseDiskIsFullCatchesUpByItself(t *testing.T) {
 	c.start(n3)
 }
 
-// A write that finds no space though there seemed to be some ends the node's part in
-// Raft only until it can write again.
-func TestANodeThatFoundNoSpaceStartsAgainByItself(t *testing.T) {
+// If a write fails with ENOSPC although the disk seemed to have space, the node leaves Raft only
+// until it can write again.
+func TestFullDisk_NodeRecoversFromENOSPC(t *testing.T) {
 	t.Parallel()
 	disks, onDisks := withDisks(t, "n1", "n2", "n3")
 	c := startCluster(t, voters, onDisks)
@@ -365,9 +365,9 @@ func TestANodeThatFoundNoSpaceStartsAgainByItself(t *testing.T) {
 	c.waitLevel(10 * time.Second)
 }
 
-// A node whose disk fails goes on from its standby directory, as a new member of the
-// same name, votes again, and stays there over a restart.
-func TestANodeGoesOverToItsStandbyDirectory(t *testing.T) {
+// A node whose disk fails switches to its standby directory and rejoins as a new member with the
+// same name. It becomes a voter again, and keeps using that directory after a restart.
+func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
 	t.Parallel()
 	disks, onDisks := withDisks(t, "n1", "n2", "n3")
 	c := newCluster(t, voters, onDisks)
@@ -409,7 +409,8 @@ func TestANodeGoesOverToItsStandbyDirectory(t *testing.T) {
 			t.Errorf("after a restart %s is %s, was %s", leader, id, is)
 		}
 	}
-	for _, n := range c.nodes { // one is left whose disk may fail before it starts
+	// The remaining node tests a disk that has already failed at startup.
+	for _, n := range c.nodes {
 		if !moved[n] {
 			was := c.id(n)
 			c.kill(n)
@@ -421,9 +422,9 @@ func TestANodeGoesOverToItsStandbyDirectory(t *testing.T) {
 	}
 }
 
-// A start on a disk that fails, at whatever moment, ends with a line that says so and what to do, or
-// the node goes on without taking part.
-func TestAStartOnADiskThatFailsEndsWithALineThatSaysSo(t *testing.T) {
+// If the disk fails at any point during startup, the node either exits with one line that gives
+// cause and remedy, or keeps running in the failed state.
+func TestFailedDisk_StartupReportsTheError(t *testing.T) {
 	t.Parallel()
 	ended := 0
 	for op := 1; op <= 121; op += 8 {
@@ -452,21 +453,21 @@ func TestAStartOnADiskThatFailsEndsWithALineThatSaysSo(t *testing.T) {
 	}
 }
 
-// id is the server id a node says it has, "" when it does not answer.
+// id returns the server ID that a node reports for itself, or "" if the node does not respond.
 func (c *cluster) id(n *node) string {
 	s, _ := c.server(n, n.name)
 	return s.ID
 }
 
-// votes reports whether a node is a voter, as it says itself.
+// votes reports whether a node considers itself a voter.
 func (c *cluster) votes(n *node) bool {
 	s, _ := c.server(n, n.name)
 	return s.Voter
 }
 
-// Whatever the leaders' disks do, one after the other, nothing that was acknowledged is
-// lost, and no read goes back.
-func TestNoStateOfADiskLosesAnAcknowledgedWrite(t *testing.T) {
+// The disks of successive leaders hang, fill up and fail. No acknowledged write may be lost, and no
+// read may go back in time.
+func TestFailedDisk_LosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
 	disks, onDisks := withDisks(t, "n1", "n2", "n3")
 	for _, disk := range disks {

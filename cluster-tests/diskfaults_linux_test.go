@@ -26,17 +26,17 @@ var (
 	diskSeeds = flag.Int("disk-seeds", 1, "TestDiskFaults: how often each scene runs, each time with the next seed")
 )
 
-// disks makes a cluster a fault.Disks: each node's data lies on a volume of its own.
+// disks implements fault.Disks for a cluster by putting each node's data on its own faultfs volume.
 type disks struct {
 	c *cluster
-	// volumes is the test that the volumes belong to: they outlive the cluster.
+	// volumes is the test that owns the volumes. It must outlive the cluster.
 	volumes testing.TB
 	byName  map[string]*faultfs.FS
 }
 
 var _ fault.Disks = (*disks)(nil)
 
-// onDisks puts every node of a cluster on a disk of its own.
+// onDisks returns an option that puts every node of a cluster on its own disk.
 func onDisks(volumes testing.TB, specs []spec) (*disks, option) {
 	d := &disks{volumes: volumes, byName: map[string]*faultfs.FS{}}
 	return d, func(c *cluster) {
@@ -72,7 +72,7 @@ func (d *disks) OwnDisks() bool { return true }
 // LosePower implements fault.Power.
 func (d *disks) LosePower(_ context.Context, seed uint64, names ...string) error {
 	for _, name := range names {
-		d.byName[name].Release() // what hangs in the kernel cannot be killed
+		d.byName[name].Release() // a process that is blocked in the kernel cannot be killed
 	}
 	var nodes []*node
 	for _, name := range names {
@@ -83,7 +83,7 @@ func (d *disks) LosePower(_ context.Context, seed uint64, names ...string) error
 	d.c.kill(nodes...)
 	for i, name := range names {
 		if seed != 0 {
-			seed += uint64(i) // each disk makes a choice of its own
+			seed += uint64(i) // so that each disk loses different data
 		}
 		old := d.byName[name]
 		d.byName[name] = old.Crash(-1, seed)
@@ -98,9 +98,9 @@ func (d *disks) LosePower(_ context.Context, seed uint64, names ...string) error
 // Folder implements fault.Disks.
 func (d *disks) Folder(name string) string { return d.c.node(name).data }
 
-// onSickDisks is a cluster under load whose disks a scene makes ill. What must hold in all of them:
-// no value is served that was not written, nothing acknowledged is lost, nobody
-// diverges, and a node that does not start says in one line what to do.
+// diskCluster is a cluster under load, into whose disks a scenario injects faults. In every
+// scenario, nodes must serve only values that were written, no acknowledged write may be lost, no
+// replica may diverge, and a node that cannot start must print a one-line remedy.
 type onSickDisks struct {
 	*cluster
 	*disks
@@ -109,7 +109,8 @@ type onSickDisks struct {
 	seed uint64
 }
 
-// strike carries out what may fail for no reason of the product's.
+// injected logs an injected fault. If the injection itself failed with err, it fails the test
+// instead.
 func (s *onSickDisks) strike(what string, err error) {
 	s.t.Helper()
 	if err != nil {
@@ -118,18 +119,18 @@ func (s *onSickDisks) strike(what string, err error) {
 	s.t.Log(what)
 }
 
-// anyOf chooses one of the nodes.
+// anyOf returns a random one of the nodes.
 func (s *onSickDisks) anyOf(nodes []*node) *node { return nodes[s.r.IntN(len(nodes))] }
 
-// losePower takes the power from nodes and gives it back.
+// losePower cuts the power of the nodes and then restarts them.
 func (s *onSickDisks) losePower(nodes ...*node) {
 	s.t.Helper()
 	s.powerOff(s.chance(), nodes...)
 	s.powerOn(nodes...)
 }
 
-// chance is the seed of what a loss of power leaves: one time in four nothing but what
-// was synced.
+// powerLossSeed returns the seed that decides which unsynced data survives a power loss. One time
+// in four it returns 0, which keeps only synced data.
 func (s *onSickDisks) chance() uint64 {
 	if s.r.IntN(4) == 0 {
 		return 0
@@ -147,7 +148,8 @@ func (s *onSickDisks) powerOff(seed uint64, nodes ...*node) {
 	s.wentBack(nodes...)
 }
 
-// wentBack notes that nodes, which do not run, may serve less than before when they do.
+// noteStateLoss records in the history that the stopped nodes may serve an older state after they
+// restart.
 func (s *onSickDisks) wentBack(nodes ...*node) {
 	for _, n := range nodes {
 		s.w.env.History.Forgets(n.name)
@@ -164,15 +166,16 @@ func (s *onSickDisks) powerOn(nodes ...*node) {
 	}
 }
 
-// comesBack starts a node whose data was harmed. It must become ready by itself, or end
-// with a line that says what to do; that is then done. It says whether it refused.
+// restartCorrupted starts a node whose data was corrupted. The node must either become ready by
+// itself or fail with a remedy, which restartCorrupted then applies. It reports whether the node
+// failed.
 func (s *onSickDisks) comesBack(n *node) (refused bool) {
 	s.t.Helper()
 	s.start(n)
 	return s.settles(n)
 }
 
-// settles is comesBack for a node that was started.
+// awaitReadyOrFailed is like restartCorrupted, for a node that has already been started.
 func (s *onSickDisks) settles(n *node) (refused bool) {
 	s.t.Helper()
 	s.wait(40*time.Second, n.name+" is ready, or takes no part", func() bool {
@@ -188,7 +191,7 @@ func (s *onSickDisks) settles(n *node) (refused bool) {
 	return refused
 }
 
-// takesNoPart says that a node has ended, or serves what it has and nothing else.
+// hasFailed reports whether a node has exited, or has left Raft and only serves its local state.
 func (s *onSickDisks) takesNoPart(n *node) bool {
 	if !n.running() {
 		return true
@@ -197,10 +200,11 @@ func (s *onSickDisks) takesNoPart(n *node) bool {
 		return false
 	}
 	ok, why := n.ready()
-	return !ok && why != "" && why != "node is stopping" // then it has ended in a moment
+	return !ok && why != "" && why != "node is stopping" // a stopping node is about to exit
 }
 
-// entersAnew looks at why a node takes no part, and does what the manual says then.
+// applyRemedy checks the reason that a failed node gives, and then does what the manual prescribes:
+// it restarts the node with an empty data directory.
 func (s *onSickDisks) entersAnew(n *node) {
 	s.t.Helper()
 	if n.running() {
@@ -222,7 +226,7 @@ func (s *onSickDisks) entersAnew(n *node) {
 	s.empty(n)
 }
 
-// empty has a node come back with an empty disk.
+// restartEmpty wipes a stopped node's data and waits until the node has rejoined.
 func (s *onSickDisks) empty(n *node) {
 	s.t.Helper()
 	s.strike(n.name+" comes back empty", fault.Wipe(n.data))
@@ -233,7 +237,7 @@ func (s *onSickDisks) empty(n *node) {
 	}
 }
 
-// harms are the ways to change a part of a data directory.
+// corruptions are the ways to corrupt a part of a data directory.
 var harms = []struct {
 	name string
 	do   func(dir string, p fault.Part, r *rand.Rand) (string, error)
@@ -242,10 +246,10 @@ var harms = []struct {
 	{"a cut-off end", fault.Truncate},
 }
 
-// diskFault is a scene, and the promise it holds the product to.
+// diskFault is a disk fault scenario and the guarantee that it tests.
 type diskFault struct {
 	name, promise string
-	always        bool // also without -long
+	always        bool // run even without -long
 	act           func(s *onSickDisks)
 }
 
@@ -263,7 +267,7 @@ var diskFaults = []diskFault{
 				s.wait(20*time.Second, n.name+" meets it", func() bool { return s.byName[n.name].Met() != "" })
 			}
 			s.strike("cured", s.Cure(s.t.Context(), n.name))
-			switch s.r.IntN(4) { // else it is left to itself
+			switch s.r.IntN(4) { // in the other cases the node must recover without a restart
 			case 0:
 				s.powerOff(s.chance(), n)
 				s.start(n)
@@ -328,7 +332,7 @@ var diskFaults = []diskFault{
 	}},
 	{"a harmed record under a running node", "no wrong value is served, and it is mended from a peer", true, func(s *onSickDisks) {
 		const keys = 40
-		// No value is part of another, which would be harmed with it.
+		// No value is a substring of another, or corrupting one would corrupt both.
 		value := func(i int) string { return fmt.Sprintf("%02d is kept here: %s", i, strings.Repeat(fmt.Sprint(i), 60)) }
 		key := func(i int) string { return fmt.Sprintf("kept/%02d", i) }
 		for i := range keys {
@@ -373,7 +377,8 @@ var diskFaults = []diskFault{
 		former := s.id(n)
 		s.kill(n)
 		s.strike(n.name+" is rolled back", fault.RollBack(n.data, old))
-		s.wentBack(n) // a copy serves what it has until it is told
+		// A replica serves its old state until a peer notifies it of the rollback.
+		s.wentBack(n)
 		s.start(n)
 		s.wait(30*time.Second, n.name+" is another member", func() bool { id := s.id(n); return id != "" && id != former })
 		s.waitReady(n)
@@ -399,12 +404,14 @@ var diskFaults = []diskFault{
 			leader := s.waitLeader()
 			others := without(s.voters(), leader)
 			switch round % 2 {
-			case 0: // the leader, right after an acknowledged write
+			// The leader loses power right after an acknowledged write.
+			case 0:
 				s.pause(others[0])
 				s.w.awaitWrites(20)
 				s.powerOff(s.chance(), leader)
 				s.resume(others[0])
-			default: // a follower, and the other one has missed the latest writes
+			// A follower loses power while the other follower lacks the latest writes.
+			default:
 				s.split(others[0])
 				s.w.awaitWrites(20)
 				s.powerOff(s.chance(), others[1])
@@ -421,9 +428,9 @@ var diskFaults = []diskFault{
 	}},
 }
 
-// flipKept flips bits of a byte of a value wherever it stands in a node's state file, and
-// reports whether it does. Pages that are free may have it, too, and those in use may be free a
-// moment later.
+// flipValue flips bits in one byte of every occurrence of value in a node's state file, and reports
+// whether it found any. It changes all occurrences because free pages may hold the value too, and a
+// page that is in use may be freed a moment later.
 func (s *onSickDisks) flipKept(n *node, value string, at int, bits byte) (found bool) {
 	s.t.Helper()
 	name := filepath.Join(n.data, "state.db")
@@ -442,7 +449,7 @@ func (s *onSickDisks) flipKept(n *node, value string, at int, bits byte) (found 
 	}
 }
 
-// waitSeen waits until a voter shows that it has been told how far a node is by now.
+// waitSeen waits until the leader has learned n's current revision.
 func (s *onSickDisks) waitSeen(n *node) {
 	s.t.Helper()
 	now, ok := n.status()
@@ -455,8 +462,9 @@ func (s *onSickDisks) waitSeen(n *node) {
 	})
 }
 
-// meetsAll has a voter lead until each other one has a write of its: so all know of its
-// present start, which those who have not met it since could not.
+// leadUntilSeen makes voter n the leader until every other voter has replicated one of its writes.
+// All voters then know about n's latest start, which a voter cannot know unless it has been in
+// contact with n since.
 func (s *onSickDisks) meetsAll(n *node) {
 	s.t.Helper()
 	s.waitHealthy(n)
@@ -466,7 +474,7 @@ func (s *onSickDisks) meetsAll(n *node) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
 		defer cancel()
-		_, _, _, _ = call(ctx, n, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+n.name, nil) // a busy machine may have to be asked again
+		_, _, _, _ = call(ctx, n, http.MethodPost, "/v1/operator/raft/transfer-leader?id="+n.name, nil) // may need retries on a busy machine
 		return false
 	})
 	s.w.awaitWrites(50)
@@ -482,9 +490,10 @@ func (s *onSickDisks) meetsAll(n *node) {
 	}
 }
 
-// onTwo has a write acknowledged by the leader and one other voter alone, strikes that
-// one, and brings it back together with the third. They must not lead without the write.
-// When the leader is back as well, the node comes back or refuses.
+// faultOneOfTwo gets writes acknowledged by only the leader and one follower, kills both, and calls
+// strike on the follower. It then restarts that follower so that it can reach only the third voter.
+// These two must not elect a leader that lacks the writes. Once the old leader is back too, the
+// follower must either recover or fail with a remedy.
 func (s *onSickDisks) onTwo(strike func(*node)) {
 	s.t.Helper()
 	s.onTwoWith(without(s.voters(), s.waitLeader())[s.r.IntN(2)], strike)
@@ -501,7 +510,8 @@ func (s *onSickDisks) onTwoWith(n *node, strike func(*node)) (refused bool) {
 	third := without(s.voters(), leader, n)[0]
 	s.split(third)
 	s.w.awaitWrites(200)
-	s.w.stop() // what is acknowledged from here on would be known to be committed by the leader alone
+	// Stop writing, because only the leader would know that the last writes were committed.
+	s.w.stop()
 	s.waitLevel(10*time.Second, leader, n)
 	s.kill(leader, n)
 	strike(n)
@@ -513,18 +523,20 @@ func (s *onSickDisks) onTwoWith(n *node, strike func(*node)) (refused bool) {
 	})
 	s.start(leader)
 	s.waitReady(leader)
-	s.waitReady(third) // with what it missed, of which n may only now find that it is harmed
+	// The third voter fetches the entries that it missed. Only then may n notice that its copy of
+	// them is corrupt.
+	s.waitReady(third)
 	return s.settles(n)
 }
 
-// diskSites is the cluster of these scenes.
+// diskSites is the cluster that the disk fault scenarios use.
 var diskSites = append(slices.Clone(voters), spec{"e1", "east", false, "learner"})
 
-// TestDiskFaults runs all scenes with -long, else those that found most; with
-// -disk-seeds each that often, with one seed after the other.
+// TestDiskFaults runs the scenarios that have found the most bugs, or all scenarios with -long.
+// With -disk-seeds N, each scenario runs N times with consecutive seeds.
 func TestDiskFaults(t *testing.T) {
 	t.Parallel()
-	faultfs.Mount(t) // or skip
+	faultfs.Mount(t) // skips the test if faultfs is unavailable
 	seed := *diskSeed
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())
@@ -550,24 +562,25 @@ func (f diskFault) run(volumes, t *testing.T, seed uint64, opts ...option) {
 	s.w.judge()
 }
 
-// startOnDisks starts a cluster whose disks can be made ill, and the load on it.
+// startOnDisks starts a cluster on faultfs disks and puts it under load.
 func startOnDisks(volumes, t *testing.T, seed uint64, opts ...option) *onSickDisks {
 	t.Helper()
 	d, placed := onDisks(volumes, diskSites)
 	s := &onSickDisks{disks: d, seed: seed, r: rand.New(rand.NewPCG(seed, 0))}
 	t.Logf("seed %d", seed)
 	s.cluster = startCluster(t, diskSites, append(opts, placed, withFlags("--disk-stall-limit", "300ms"))...)
-	t.Cleanup(func() { _ = d.Cure(context.Background()) }) // what hangs in the kernel cannot be killed
+	t.Cleanup(func() { _ = d.Cure(context.Background()) }) // a process blocked in the kernel cannot be killed
 	s.w = s.load()
 	s.w.awaitWrites(100)
 	return s
 }
 
-// plantedDiskBug is a plantedBug that shows on disks only. A cluster that has met it is
-// beyond repair, and is not inspected.
+// plantedDiskBug is like plantedBug, for bugs that only disk faults expose. A cluster that has hit
+// such a bug cannot recover, so it gets no final check.
 type plantedDiskBug struct {
 	name, breaks string
-	// disturb returns how the bug was seen, nil where the judges of the traffic must see it.
+	// disturb triggers the bug and returns the evidence. It returns nil if the workloads' checkers
+	// must find the bug instead.
 	disturb func(s *onSickDisks) (found error)
 }
 
@@ -578,7 +591,7 @@ var plantedDiskBugs = []plantedDiskBug{
 		for _, n := range s.nodes {
 			s.start(n)
 		}
-		// Voters that had noted how far the others were see the loss before any client does.
+		// Voters that have recorded their peers' progress detect the loss before any client does.
 		var found error
 		s.wait(30*time.Second, "a voter leads, or is refused", func() bool {
 			return slices.ContainsFunc(s.voters(), func(n *node) bool {
@@ -617,7 +630,7 @@ var plantedDiskBugs = []plantedDiskBug{
 		s.wait(10*time.Second, "a value is kept", func() bool { return put(s.voters()[0], "kept", value, "").ok })
 		n := s.node("e1")
 		var found error
-		s.wait(20*time.Second, "the altered value is served", func() bool { // once memory holds it no longer
+		s.wait(20*time.Second, "the altered value is served", func() bool { // once the value is no longer in memory
 			s.flipKept(n, value, 100, 4)
 			a, err := read(n, "kept", "stale")
 			if err == nil && len(a.entries) == 1 && string(a.entries[0].Value) != value {
@@ -629,9 +642,9 @@ var plantedDiskBugs = []plantedDiskBug{
 	}},
 }
 
-func TestPlantedBugsOfDisksAreFound(t *testing.T) {
+func TestPlantedDiskBugs_AreDetected(t *testing.T) {
 	t.Parallel()
-	faultfs.Mount(t) // or skip
+	faultfs.Mount(t) // skips the test if faultfs is unavailable
 	bin, err := buildPlanted()
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// History and the Raft log have their default retention here, which alone would keep the values for ever.
+// History and the Raft log have their default retention here, which would otherwise keep the
+// deleted values indefinitely.
 func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
 	value := strings.Repeat("x", 100<<10)
 	for _, logStore := range []string{"wal", "boltdb"} {
@@ -44,8 +45,8 @@ func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
 	}
 }
 
-// keepFull fills the cluster's disks until left bytes are free. It takes whatever the log gives back
-// too, so that only deleting keys can help.
+// keepFull fills the cluster's disks until only left bytes are free. It also takes any space that
+// log truncation frees, so that only deleting keys can help.
 func keepFull(t *testing.T, c *cluster, n *node, left uint64) {
 	t.Helper()
 	var refusedSince time.Time
@@ -62,8 +63,8 @@ func keepFull(t *testing.T, c *cluster, n *node, left uint64) {
 	})
 }
 
-// Deleting a long key with a short value takes more space at first than the key did. Deletes must not
-// outrun the compaction that frees it, or not even that compaction could be committed.
+// Deleting a long key with a short value at first uses more space than the key did. Deletes must
+// not outrun the compaction that frees this space, or the compaction itself could not be committed.
 func TestFullDisk_ManySmallDeletesDoNotUseUpTheReserve(t *testing.T) {
 	const clients, keys, keysPerPrefix = 8, 20_000, 100
 	t.Parallel()
@@ -107,7 +108,7 @@ func TestFullDisk_ManySmallDeletesDoNotUseUpTheReserve(t *testing.T) {
 	c.wait(30*time.Second, "puts work again", func() bool { return put(n, "again", "v", "").ok })
 }
 
-// The end of a session writes each value that it has locked again.
+// Destroying a session rewrites every value that the session has locked.
 func TestFullDisk_SessionsDoNotUseUpTheReserve(t *testing.T) {
 	const sessions, keysEach = 40, 8
 	t.Parallel()

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Firewalls and cables between voters. A voter that loses the leader deposes nobody: the leader
-// itself transfers leadership to the voter that reaches both.
+// The test breaks the link between the leader and one follower. That follower must not depose the
+// leader. Instead, the leader transfers leadership to the voter that can reach both.
 func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
 	l := newLab(t, voters)
 	c := startCluster(t, voters, inLab(l))
@@ -45,15 +45,16 @@ func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
 	l.mend()
 }
 
-func TestLostPacketsElectNobodyAndALostCableDoes(t *testing.T) {
+func TestFailover_TriggeredByLinkLossButNotPacketLoss(t *testing.T) {
 	l := newLab(t, voters)
 	c := startCluster(t, voters, inLab(l))
 	length := 5 * time.Second
 	if *longFlag {
 		length = 5 * time.Minute
 	}
-	// TCP sends a packet that was lost twice again after 600 ms. Now and then that happens towards both
-	// followers at once, and the leader rightly steps down. Any other election is a fault.
+	// TCP retransmits a packet that was lost twice after 600 ms. Occasionally this happens on the
+	// links to both followers at once, and the leader correctly steps down. Any other election is a
+	// bug.
 	for try := 1; ; try++ {
 		leader := c.waitLeader()
 		stepDowns := func() int { return strings.Count(lastLines(leader.log, math.MaxInt), "failed to contact quorum") }
@@ -85,9 +86,9 @@ func TestLostPacketsElectNobodyAndALostCableDoes(t *testing.T) {
 	l.unplug(leader, false)
 }
 
-// Learners at the end of long, lossy lines neither disturb the voters nor hold up
-// their own clients when the leader dies.
-func TestFarLearnersDoNotDisturbAFailover(t *testing.T) {
+// Learners behind lossy, high-latency links do not disturb the voters, and their clients' writes
+// resume quickly when the leader dies.
+func TestFailover_UnaffectedByDistantLearners(t *testing.T) {
 	l := newLab(t, threeSites)
 	l.join("home", "east", 200*time.Millisecond, 10)
 	l.join("home", "west", 200*time.Millisecond, 10)

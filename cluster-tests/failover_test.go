@@ -10,11 +10,11 @@ import (
 
 var longFlag = flag.Bool("long", false, "let scenes that show that nothing happens go on for minutes, and others run on both log stores")
 
-// bearable is the longest time without an acknowledged write that no fault of the
-// leader may exceed here: far above what it takes on a machine of its own.
+// maxWriteGap is the longest time without an acknowledged write that a leader failure may cause in
+// these tests. It is far longer than a failover takes on an idle machine.
 const bearable = 2 * time.Second
 
-func TestALeaderThatIsKilledOrSilentIsReplacedSoon(t *testing.T) {
+func TestFailover_ReplacesKilledOrPausedLeaderQuickly(t *testing.T) {
 	s := &ownSystem{cluster: startCluster(t, voters)}
 	for _, how := range []string{"killed", "paused", "killed", "paused"} {
 		gap, failed := leaderGoes(t, s, how)
@@ -25,9 +25,9 @@ func TestALeaderThatIsKilledOrSilentIsReplacedSoon(t *testing.T) {
 	}
 }
 
-// The new process takes the leader's port before anybody has seen that it was free,
-// or after: either way its predecessor leads no more.
-func TestALeaderThatIsRestartedAtOnceIsReplacedSoon(t *testing.T) {
+// The restarted process may bind the leader's port before or after the followers notice that the
+// port was closed. In both cases they must detect that the old leader is gone.
+func TestFailover_ReplacesRestartedLeaderQuickly(t *testing.T) {
 	s := &ownSystem{cluster: startCluster(t, voters)}
 	for range 2 {
 		leader := s.nodes[s.leader()]
@@ -51,8 +51,8 @@ func TestALeaderThatIsRestartedAtOnceIsReplacedSoon(t *testing.T) {
 	}
 }
 
-// longestGap is the longest time between two acknowledgements from just before a
-// moment on.
+// longestGap returns the longest interval between consecutive acknowledgements that ends after at.
+// It sorts acks.
 func longestGap(acks []time.Time, at time.Time) (gap time.Duration) {
 	slices.SortFunc(acks, time.Time.Compare)
 	for i, ack := range acks[1:] {
@@ -63,7 +63,7 @@ func longestGap(acks []time.Time, at time.Time) (gap time.Duration) {
 	return gap
 }
 
-// terms is the highest term that a node is in.
+// terms returns the highest Raft term among the nodes.
 func (c *cluster) terms(nodes ...*node) (term int) {
 	c.t.Helper()
 	for _, n := range nodes {
@@ -72,8 +72,8 @@ func (c *cluster) terms(nodes ...*node) (term int) {
 	return term
 }
 
-// noElection does something to the cluster, and fails the test when an election is
-// held within the time given, which is longer with -long.
+// noElection calls do, and fails the test if an election happens within the duration short, or
+// within long if -long is set.
 func (c *cluster) noElection(why string, short, long time.Duration, do func()) {
 	c.t.Helper()
 	leader, term := c.waitLeader(), c.terms(c.voters()...)
@@ -93,9 +93,9 @@ func (c *cluster) noElection(why string, short, long time.Duration, do func()) {
 	}
 }
 
-// Everything on this machine at once: the nodes, their clients, and programs that want
-// the processors for themselves.
-func TestABusyMachineElectsNobody(t *testing.T) {
+// The nodes and a heavy client load compete for this machine's CPUs, which must not cause an
+// election.
+func TestFailover_NotTriggeredByBusyMachine(t *testing.T) {
 	c := startCluster(t, threeSites)
 	var over atomic.Bool
 	load := make(chan error)

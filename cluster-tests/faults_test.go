@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// scene is a disturbance of a three-site cluster under load. When it returns,
-// the cluster is healed, judged and compared.
+// scenario injects faults into a three-site cluster under load. After disturb returns, the cluster
+// is healed, its replicas are compared, and the clients' history is checked.
 type scene struct {
 	promise string
 	disturb func(c *cluster, w *traffic)
@@ -145,13 +145,13 @@ var scenes = []scene{
 	}},
 }
 
-// without are nodes but those named.
+// without returns a copy of nodes that omits the nodes in but.
 func without(nodes []*node, but ...*node) []*node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return slices.Contains(but, n) })
 }
 
-// demandAlone asks a node without a path to a leader for what it must refuse
-// and for what it must still give.
+// checkIsolated checks a node that cannot reach a leader. The node must reject writes and reads
+// that need fresh data, and must still serve stale reads and the topology.
 func demandAlone(c *cluster, n *node) {
 	c.t.Helper()
 	type request struct {
@@ -186,7 +186,7 @@ func demandAlone(c *cluster, n *node) {
 	wg.Wait()
 }
 
-func TestThreeSitesUnderLoad(t *testing.T) {
+func TestThreeSites_SurviveFaultsUnderLoad(t *testing.T) {
 	t.Parallel()
 	for i, s := range scenes {
 		onLogStores(t, i, s.promise, func(t *testing.T, logStore option) {
@@ -201,9 +201,8 @@ func TestThreeSitesUnderLoad(t *testing.T) {
 	}
 }
 
-// A log store can be changed from one start to the next: the log is carried
-// over, and no vote or entry is forgotten.
-func TestLogStoreChangesAcrossARestart(t *testing.T) {
+// A node can switch log stores across a restart. The log is migrated, and no vote or entry is lost.
+func TestLogStore_CanBeSwitchedAcrossRestart(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites, withLogStore("wal"))
 	w := c.load()
@@ -220,9 +219,9 @@ func TestLogStoreChangesAcrossARestart(t *testing.T) {
 	w.judge()
 }
 
-// A learner whose disk was lost comes back with an empty directory and gets a
-// full copy.
-func TestLearnerWithEmptyDiskJoinsAnew(t *testing.T) {
+// A learner that has lost its disk rejoins with an empty data directory and receives the full
+// state.
+func TestLearner_RejoinsWithEmptyDisk(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	w := c.load()
@@ -238,7 +237,7 @@ func TestLearnerWithEmptyDiskJoinsAnew(t *testing.T) {
 	if s, ok := e1.status(); !ok || s.Mode != string(command.RoleLearner) {
 		t.Errorf("e1 came back as %q", s.Mode)
 	}
-	// The new copy is at least as new as the leader was when it joined, so the
-	// judges hold its reads against those of the lost one, too.
+	// The new replica is at least as recent as the leader was when the learner rejoined, so the
+	// checkers can also compare its reads with those of the lost replica.
 	w.judge()
 }

@@ -24,11 +24,12 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// feedEvent is an event of a feed, its data as it was sent.
+// feedEvent is a server-sent event of a change feed, with its data unparsed.
 type feedEvent struct{ id, name, data string }
 
-// feedAt reads a feed at one node from behind an event on, "0" for all, until
-// take returns false or the stream ends.
+// feedAt reads the change feed of a prefix at one node and passes each event to take, until take
+// returns false or the stream ends. It starts after the event with ID after; "0" means from the
+// beginning.
 func feedAt(ctx context.Context, n *node, prefix, after string, take func(feedEvent) bool) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/v1/changes/"+prefix, nil)
 	if err != nil {
@@ -66,10 +67,10 @@ func feedAt(ctx context.Context, n *node, prefix, after string, take func(feedEv
 	return errors.Join(lines.Err(), errors.New("the stream ended"))
 }
 
-// lastKey, under each prefix that is followed, is written last.
+// lastKey is written last under each watched prefix, to mark the end of the feed.
 const lastKey = "zz/last"
 
-// wholeFeed is all of a feed at one node, up to the last key.
+// wholeFeed returns all events of a feed at one node, up to lastKey.
 func wholeFeed(t *testing.T, n *node, prefix string) (all []feedEvent) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -83,9 +84,9 @@ func wholeFeed(t *testing.T, n *node, prefix string) (all []feedEvent) {
 	return all
 }
 
-// Who follows a prefix gets each change of it exactly once and in order, whatever
-// node he asks, however often he comes back, and whatever dies meanwhile.
-func TestFeedsLoseAndRepeatNothing(t *testing.T) {
+// A subscriber to a prefix gets each change exactly once and in order, no matter which nodes it
+// connects to, how often it reconnects, and which nodes fail meanwhile.
+func TestFeed_DeliversEachChangeOnceUnderFaults(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -123,7 +124,7 @@ func TestFeedsLoseAndRepeatNothing(t *testing.T) {
 		c.wait(60*time.Second, "writes are acknowledged", func() bool { return acknowledged.Load() >= target })
 	}
 
-	// Some change the node after a few events, at random or because it died.
+	// Some subscribers switch to a random node after a few events, or when their node dies.
 	got := make([][]feedEvent, 3*len(prefixes))
 	var connections atomic.Int64
 	for i := range got {
@@ -142,7 +143,7 @@ func TestFeedsLoseAndRepeatNothing(t *testing.T) {
 			}
 		})
 	}
-	// Others leave that to the client, and begin with what there is.
+	// Other subscribers leave reconnecting to the Go client, and start with the current state.
 	kept := make([]map[string]string, len(prefixes))
 	for i, prefix := range prefixes {
 		var addresses []string
@@ -205,7 +206,8 @@ func TestFeedsLoseAndRepeatNothing(t *testing.T) {
 		}
 	}
 	n := c.waitLeader()
-	for _, prefix := range append(prefixes[1:], "") { // that of all keys ends at the last
+	// The empty prefix comes last.
+	for _, prefix := range append(prefixes[1:], "") {
 		if w := put(n, prefix+lastKey, "x", ""); !w.ok {
 			t.Fatalf("%+v", w)
 		}
@@ -219,7 +221,7 @@ func TestFeedsLoseAndRepeatNothing(t *testing.T) {
 	}
 
 	for i, prefix := range prefixes {
-		// The one of all keys sees the last keys of the others first.
+		// The feed of all keys sees the last keys of the other prefixes first.
 		all := wholeFeed(t, c.nodes[0], prefix)
 		for _, n := range c.nodes[1:] {
 			if there := wholeFeed(t, n, prefix); !slices.Equal(there, all) {
@@ -254,9 +256,9 @@ func TestFeedsLoseAndRepeatNothing(t *testing.T) {
 	t.Logf("%d connections, %d writes acknowledged", connections.Load(), acknowledged.Load())
 }
 
-// A follower that was away for longer than history is kept learns so, on every
-// node, instead of being given less than everything.
-func TestAFollowerThatFellOutOfHistoryIsTold(t *testing.T) {
+// A subscriber that resumes from a position that history no longer holds gets an error on every
+// node, instead of an incomplete feed.
+func TestFeed_ReportsCompactedPosition(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites, func(c *cluster) { c.extra = append(c.extra, dropHistory...) })
 	leader := c.waitLeader()
@@ -265,7 +267,7 @@ func TestAFollowerThatFellOutOfHistoryIsTold(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 	var many bytes.Buffer
-	for i := range 3000 { // more than is kept
+	for i := range 3000 { // more than history retains
 		fmt.Fprintf(&many, "{\"key\":\"key/%d\",\"value\":\"\"}\n", i)
 	}
 	if status, body, _, err := call(t.Context(), leader, http.MethodPut, "/v1/bulk/", many.Bytes()); err != nil || status != http.StatusOK {

@@ -25,13 +25,14 @@ type greyHosts struct {
 	lab        *lab
 	encrypted  bool
 	generation int
-	// unsupported is why the kernel cannot do it; nil if it can.
+	// unsupported is the reason why the kernel cannot inject grey faults, or nil if it can.
 	unsupported error
 }
 
 var _ fault.GreyLinks = (*greyHosts)(nil)
 
-// newGreyHosts must be called before the nodes start, so that it sees each connection begin.
+// newGreyHosts installs the base firewall rules. It must be called before the nodes start, so that
+// the rules see the start of every connection.
 func newGreyHosts(l *lab, encrypted bool) *greyHosts {
 	rules := "add chain inet lab kinds { type filter hook input priority 2; }\n" +
 		"add chain inet lab grey { type filter hook input priority 3; }\n" +
@@ -87,7 +88,7 @@ func (g *greyHosts) SetGrey(_ context.Context, pairs []fault.Pair, grey fault.Gr
 			add(p.To, p.From, "limit rate over %d bytes/second burst 1500 bytes drop", grey.Rate)
 		}
 	}
-	// All hosts change at once, so that the fault has one start to measure from.
+	// All hosts change at once, so that the fault has a single start time to measure from.
 	var changing sync.WaitGroup
 	errs := make([]error, len(g.lab.hosts))
 	for i, name := range slices.Sorted(maps.Keys(g.lab.hosts)) {

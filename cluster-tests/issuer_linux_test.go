@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// newIssuer is an authority outside the cluster. It gives a certificate as cert-manager does: the files of a Secret.
+// newIssuer creates a CA outside the cluster and returns a function that issues certificates. Like
+// cert-manager, the function returns the files of a Kubernetes Secret, by name.
 func (c *cluster) newIssuer(life time.Duration) func(uri string, hosts ...string) map[string]string {
 	encode := func(kind string, der []byte) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
@@ -44,7 +45,7 @@ func (c *cluster) newIssuer(life time.Duration) func(uri string, hosts ...string
 	}
 }
 
-// writeFile writes one below the cluster's directory, and returns its path.
+// writeFile writes a file under the cluster's directory and returns its path.
 func (c *cluster) writeFile(name, content string) string {
 	path := filepath.Join(c.dir, name)
 	c.must(os.MkdirAll(filepath.Dir(path), 0o755))

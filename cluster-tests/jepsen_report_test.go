@@ -16,26 +16,27 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// tally is what all rounds of TestJepsen came to.
+// jepsenReport accumulates the results of all rounds of TestJepsen.
 type tally struct {
 	mu        sync.Mutex
 	began     time.Time
 	rounds    int
-	workloads []string // in their order
+	workloads []string // in order of first appearance
 	faults    map[string]*faultTally
-	without   map[string]int // operations under no fault, by workload
-	anomalies map[string]int // by workload, then by kind
+	without   map[string]int // operations that overlapped no fault, by workload
+	anomalies map[string]int // by "workload: kind"
 	lost      map[string]int
 	outcomes  map[history.Outcome]int
-	lacking   map[string][]string // by runtime and reason: faults
+	lacking   map[string][]string // skipped faults, by "runtime: reason"
 }
 
-// faultTally is the row of a fault.
+// faultStats is the report's row for one fault.
 type faultTally struct {
 	Injected map[string]int // by runtime
-	Missed   int            // times the moment did not come
+	Missed   int            // times that the fault's precondition was not met
 	Failed   int
-	// Operations that were under way while it acted, and anomalies of those, by workload.
+	// Operations and Anomalies count, by workload, the operations that overlapped the fault and the
+	// anomalies that involve those operations.
 	Operations map[string]int
 	Anomalies  map[string]int
 }
@@ -47,7 +48,7 @@ func newTally() *tally {
 	}
 }
 
-// row is a fault's; mu is held.
+// row returns the row of a fault, creating it if needed. The caller must hold y.mu.
 func (y *tally) row(name string) *faultTally {
 	if y.faults[name] == nil {
 		y.faults[name] = &faultTally{Injected: map[string]int{}, Operations: map[string]int{}, Anomalies: map[string]int{}}
@@ -55,7 +56,7 @@ func (y *tally) row(name string) *faultTally {
 	return y.faults[name]
 }
 
-// lacks notes a fault that cannot act on a runtime or a cluster.
+// recordSkipped records that a fault cannot be injected on a runtime or into a cluster.
 func (y *tally) lacks(runtime string, f fault.Fault, why error) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -65,7 +66,7 @@ func (y *tally) lacks(runtime string, f fault.Fault, why error) {
 	}
 }
 
-// struck notes a fault that has acted.
+// recordFault records an attempt to inject a fault.
 func (y *tally) struck(runtime string, f fault.Record) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -81,7 +82,7 @@ func (y *tally) struck(runtime string, f fault.Record) {
 	}
 }
 
-// judged notes a round.
+// recordRound records the operations and anomalies of a finished round.
 func (y *tally) judged(all []workload.Workload, h *history.History, found []workload.Anomaly) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -123,7 +124,7 @@ func (y *tally) judged(all []workload.Workload, h *history.History, found []work
 	}
 }
 
-// String is the report as markdown.
+// String formats the report as Markdown.
 func (y *tally) String() string {
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -175,7 +176,7 @@ func (y *tally) String() string {
 	return b.String()
 }
 
-// write writes the report for people and for programs.
+// write writes the report to path.md and path.json.
 func (y *tally) write(path string) error {
 	if err := os.WriteFile(path+".md", []byte(y.String()), 0o644); err != nil {
 		return err

@@ -32,10 +32,10 @@ var (
 	reportFlag    = flag.String("report", "", "TestJepsen: write the report to `file`.md and file.json")
 )
 
-// TestJepsen puts clusters under faults while clients of all workloads are at work, and
-// has each workload judge what its clients saw. A round is one cluster under a schedule
-// of faults drawn from a seed. When a round fails, everything that is known of it stays
-// in one folder, and the output says how to repeat it.
+// TestJepsen injects faults into clusters while the clients of all workloads run, and then has each
+// workload check the history of its clients. A round is one cluster with a fault schedule generated
+// from a seed. A failed round leaves its logs, data and history in one directory, and prints the
+// command that repeats it.
 func TestJepsen(t *testing.T) {
 	t.Parallel()
 	faults, err := fault.Named(*faultsFlag)
@@ -62,7 +62,7 @@ func TestJepsen(t *testing.T) {
 			for _, r := range rt.rounds(seed, rt.possible(faults, tally), loads) {
 				r.tally = tally
 				t.Run(fmt.Sprintf("%s/%d", rt.name, r.seed), func(disks *testing.T) {
-					disks.Run("cluster", func(t *testing.T) { r.run(t, disks) }) // disks outlive it
+					disks.Run("cluster", func(t *testing.T) { r.run(t, disks) }) // the disks must outlive the cluster
 				})
 				seed = r.seed + 1
 			}
@@ -70,7 +70,8 @@ func TestJepsen(t *testing.T) {
 	}
 }
 
-// runtimesAsked are those of the flag that can be had. Of the others a line is printed.
+// runtimesAsked returns the runtimes that -runtime selects and that are available here. An
+// unavailable runtime fails the test if the flag names it, and is otherwise reported as skipped.
 func runtimesAsked(t *testing.T) []platform {
 	t.Helper()
 	var asked []platform
@@ -97,14 +98,16 @@ func runtimesAsked(t *testing.T) []platform {
 	return asked
 }
 
-// handful is about how long the faults of one round act.
+// roundLength is the approximate total duration of the faults in one round.
 const handful = 20 * time.Second
 
-// greyHandful replaces handful when the whole matrix of grey faults runs, to start fewer clusters.
+// greyRoundLength replaces roundLength when the whole matrix of grey faults runs, so that fewer
+// clusters are started.
 const greyHandful = time.Minute
 
-// possible returns the faults without the grey ones if the runtime cannot inject those, so that no
-// cluster is started for them in vain, and reports them as skipped.
+// possible returns the faults that the runtime can inject. If the runtime does not support grey
+// faults, possible removes them and reports them as skipped, so that no cluster is started for
+// them.
 func (p platform) possible(faults []fault.Fault, y *tally) []fault.Fault {
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
 		skipped := fault.IsGrey(f) && !p.grey
@@ -115,8 +118,8 @@ func (p platform) possible(faults []fault.Fault, y *tally) []fault.Fault {
 	})
 }
 
-// rounds are those of one pass over a runtime. A workload that can only run alone has a
-// round of its own where each fault is to act, and else every eighth or so.
+// rounds returns the rounds of one pass over a runtime. With -rounds 0, each workload that must run
+// alone gets a round of its own. Otherwise about one round in eight picks its workloads at random.
 func (p platform) rounds(seed uint64, faults []fault.Fault, loads [][]string) []round {
 	dealt := hands(seed, faults)
 	if p.most > 0 && *jepsenRounds == 0 {
@@ -138,15 +141,17 @@ func (p platform) rounds(seed uint64, faults []fault.Fault, loads [][]string) []
 	return all
 }
 
-// hands are the faults of each round. When they are not named, or each is to act, they
-// are dealt out in an order by chance, those apart that want a cluster of another kind.
+// faultsPerRound returns the faults of each round. If -faults names the faults and -rounds is
+// positive, every round gets all of them. Otherwise the faults are shuffled and split into rounds,
+// and faults that need a different kind of cluster go into separate rounds.
 func hands(seed uint64, faults []fault.Fault) [][]fault.Fault {
 	if *faultsFlag != "" && *jepsenRounds > 0 {
 		return slices.Repeat([][]fault.Fault{faults}, *jepsenRounds)
 	}
 	rng := rand.New(rand.NewPCG(seed, 2))
 	if *jepsenRounds > 0 {
-		// The limits on progress are in real time, and a few rounds run beside other tests.
+		// Grey faults are left out: their progress limits are in real time, and a short run shares
+		// the machine with other tests.
 		faults = slices.DeleteFunc(slices.Clone(faults), fault.IsGrey)
 	}
 	var all [][]fault.Fault
@@ -199,7 +204,7 @@ type round struct {
 	tally     *tally
 }
 
-// draw makes up the cluster.
+// generateSetup derives the cluster's configuration from the round's seed.
 func (r round) draw() setup {
 	rng := rand.New(rand.NewPCG(r.seed, 1))
 	if r.runtime.fixed != nil {
@@ -222,7 +227,8 @@ func (r round) draw() setup {
 	}
 	needsLog := slices.ContainsFunc(r.faults, func(f fault.Fault) bool { return f.NeedsLog })
 	if rng.IntN(4) == 0 && !needsLog || brings(fault.FullCopy) {
-		// Who was away needs a copy soon. The other log store keeps whole files.
+		// Keep the log short, so that a node that was down soon needs a state transfer. This needs
+		// boltdb, because the WAL store only drops whole files.
 		s.logStore, s.flags = "boltdb", append(s.flags, "--log-retention", "64KiB")
 	}
 	if rng.IntN(4) == 0 || brings(fault.Compaction) {
@@ -237,7 +243,7 @@ func (r round) draw() setup {
 
 var spares = []spec{{"s1", "home", true, command.RoleSpare}}
 
-// command is what repeats the round.
+// command returns the command line that repeats the round.
 func (r round) command() string {
 	args := []string{"go test ./cluster-tests -run '^TestJepsen$' -count 1 -v -timeout 1h", "-runtime " + r.runtime.name, fmt.Sprint("-seed ", r.seed), "-rounds 1"}
 	if *durationFlag > 0 {
@@ -254,8 +260,8 @@ func (r round) command() string {
 	return strings.Join(args, " ")
 }
 
-// workloads are the names of those of the flag: first those that run beside each other,
-// then each that can only run alone.
+// workloads returns the names of the workloads that -workloads selects, in groups. The first group
+// holds all that can run together, and each further group holds one that must run alone.
 func workloads(t *testing.T) [][]string {
 	t.Helper()
 	asked := strings.Split(*workloadsFlag, ",")
@@ -282,12 +288,12 @@ func workloads(t *testing.T) [][]string {
 	return all
 }
 
-// Times of a round beside the faults'.
+// Timing of a round, apart from its faults.
 const (
-	think    = 25 * time.Millisecond // of a client, on average
-	calm     = time.Second           // clients work before the first fault and after the last
-	recovery = 90 * time.Second      // until all are level again
-	last     = time.Minute           // for the last reads
+	think    = 25 * time.Millisecond // average pause of a client between operations
+	calm     = time.Second           // load before the first fault and after the last
+	recovery = 90 * time.Second      // for all nodes to get in sync again
+	last     = time.Minute           // for the final reads
 )
 
 func (r round) run(t, disks *testing.T) {
@@ -299,9 +305,10 @@ func (r round) run(t, disks *testing.T) {
 	var run *workload.Run
 	var found []workload.Anomaly
 	h := history.New()
-	t.Cleanup(func() { // after the cluster's, which may find more
+	// This runs after the cluster's cleanup, which may find further failures.
+	t.Cleanup(func() {
 		if t.Failed() && s != nil {
-			if found == nil && run != nil { // it did not come so far
+			if found == nil && run != nil { // the round failed before the check
 				found = run.Check()
 			}
 			r.keep(t, s.directory(), drawn, h, found)
@@ -343,7 +350,8 @@ func (r round) run(t, disks *testing.T) {
 	workload.Rest(ctx, calm)
 	run.Stop()
 	s.recover(recovery)
-	if rewinds { // all nodes have come out equal, and little more is promised
+	// After a rollback the nodes must be equal, but little else is guaranteed.
+	if rewinds {
 		run.Rewound()
 	}
 	ending, cancel := context.WithTimeout(ctx, last)
@@ -355,7 +363,7 @@ func (r round) run(t, disks *testing.T) {
 	for _, skipped := range monitor.Skipped {
 		if slices.ContainsFunc(faults, func(f fault.Fault) bool { return !fault.IsGrey(f) }) {
 			fmt.Printf("SKIPPED: %v\n", skipped)
-		} else { // nothing but the network was broken, and it is healed
+		} else { // only the network was broken, and it has been healed
 			t.Error(skipped)
 		}
 	}
@@ -366,7 +374,7 @@ func (r round) run(t, disks *testing.T) {
 	t.Logf("%v: %d operations of %d workloads, %d faults, %d anomalies in %v", drawn, len(h.Ops("")), len(all), len(h.Faults()), len(found), time.Since(began).Round(time.Second))
 }
 
-// plan is when which fault acts.
+// plan returns the schedule of the round's faults.
 func (r round) plan(faults []fault.Fault) []fault.Step {
 	if *durationFlag > 0 {
 		return fault.Plan(r.seed, faults, *durationFlag)
@@ -374,7 +382,7 @@ func (r round) plan(faults []fault.Fault) []fault.Step {
 	return fault.Plan(r.seed, faults, 24*time.Hour)[:len(faults)]
 }
 
-// on says whom a fault acted on and how.
+// describeFault describes which nodes a fault affected and how, including any error.
 func on(f fault.Record) string {
 	if f.Err != nil {
 		return strings.TrimPrefix(fmt.Sprintf("%s; %v", f.What, f.Err), "; ")
@@ -382,7 +390,7 @@ func on(f fault.Record) string {
 	return f.What
 }
 
-// keep writes down what is known of a failed round.
+// keep writes the history, a timeline and a README for a failed round into dir.
 func (r round) keep(t *testing.T, dir string, drawn setup, h *history.History, found []workload.Anomaly) {
 	t.Helper()
 	marks := make([]history.Mark, len(found))

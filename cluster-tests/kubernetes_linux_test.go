@@ -22,7 +22,7 @@ import (
 
 var kubernetesFlag = flag.Bool("kubernetes", false, "run TestKubernetes (make kubernetes-test)")
 
-// manifest has what kubelet reads of a StatefulSet, a ConfigMap or a Certificate.
+// manifest holds the fields of a StatefulSet, ConfigMap or Certificate that the fake kubelet reads.
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name, Namespace string }
@@ -66,11 +66,12 @@ type podSpec struct {
 	}
 }
 
-// kubelet runs the pods of manifests as processes, with their own arguments, variables and volumes. Each start has a new
-// address of the loopback range, and /etc/hosts stands for the headless service.
+// kubelet is a fake kubelet that runs the pods of manifests as processes, with their arguments,
+// environment variables and volumes. A pod gets a new loopback address on each start, and
+// /etc/hosts stands in for the headless service.
 type kubelet struct {
 	*cluster
-	data      map[string]map[string]string // of Secrets and ConfigMaps
+	data      map[string]map[string]string // contents of Secrets and ConfigMaps
 	sets      map[*node]manifest
 	addresses int
 }
@@ -164,9 +165,12 @@ func (k *kubelet) mountVolumes(n *node) {
 	}
 }
 
-// live does to the pods what Kubernetes does in the course of time.
+// runLifecycle puts the pods through a rolling upgrade, a lost host, lost volumes, and a restart of
+// all pods with new addresses.
 func (k *kubelet) live() {
-	k.spoiled = true // pods have no fault switch, which the last inspection needs; each step ends with one of its own
+	// The final check needs fault switches, which pods do not have. Each step ends with its own
+	// check.
+	k.spoiled = true
 	var written []string
 	after := func(step string) {
 		k.t.Helper()
@@ -224,7 +228,9 @@ func TestKubernetes(t *testing.T) {
 	if !*kubernetesFlag {
 		t.Skip("needs -kubernetes, and root")
 	}
-	if os.Getenv("HOLDFAST_OWN_NAMESPACES") == "" { // for the network and /etc/hosts
+	// Re-execute the test in its own network and mount namespaces, so that it can change
+	// /etc/hosts.
+	if os.Getenv("HOLDFAST_OWN_NAMESPACES") == "" {
 		bin, err := binary()
 		again := exec.Command("unshare", "--mount", "--net", "sh", "-ec", `ip link set lo up; exec "$0" -test.run ^TestKubernetes$ -test.v -kubernetes`, os.Args[0])
 		again.Env, again.Stdout, again.Stderr = append(os.Environ(), "HOLDFAST_OWN_NAMESPACES=1", "HOLDFAST_BINARY="+bin), os.Stdout, os.Stderr

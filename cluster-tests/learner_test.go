@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// A learner that crashes and starts again while it is cut off has all it had,
-// serves it, and does not claim to know how old it is.
-func TestLearnerRestartedWhileCutOffServesWhatItHad(t *testing.T) {
+// A learner that restarts while it is cut off still has all its data and serves it, but reports its
+// staleness as unknown.
+func TestLearner_ServesItsDataAfterRestartWhileCutOff(t *testing.T) {
 	t.Parallel()
 	for i, how := range []string{"crash", "graceful stop"} {
 		onLogStores(t, i, how, func(t *testing.T, logStore option) {
@@ -30,7 +30,7 @@ func TestLearnerRestartedWhileCutOffServesWhatItHad(t *testing.T) {
 			} else {
 				c.stop(e1)
 			}
-			for seq := range 50 { // what it must not show yet
+			for seq := range 50 { // writes that e1 must not see yet
 				if w := put(n1, fmt.Sprintf("journal/during/%d", seq), fmt.Sprint(seq), ""); !w.ok {
 					t.Fatalf("put at home during the cut: %+v", w)
 				}
@@ -80,8 +80,8 @@ func TestLearnerRestartedWhileCutOffServesWhatItHad(t *testing.T) {
 	}
 }
 
-// A write through one node can be read at any other by its revision.
-func TestOwnWritesAreReadAtEverySite(t *testing.T) {
+// A write through one node can be read at any other node by passing its revision as min_index.
+func TestMinIndex_ReadsOwnWritesAtEverySite(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	for i := range 100 {
@@ -104,16 +104,16 @@ func TestOwnWritesAreReadAtEverySite(t *testing.T) {
 	}
 }
 
-// Learners never lead and never vote, whatever happens to the voters.
-func TestLearnersNeverLead(t *testing.T) {
+// Learners never become leader or vote, even if all voters are down.
+func TestLearner_NeverBecomesLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	w := c.load()
 	defer w.stop()
 	w.awaitWrites(100)
 	c.kill(c.voters()...)
-	// Without any voter the learners are alone for longer than many elections
-	// would take; what they say of themselves must not change.
+	// The learners stay without voters for many election timeouts, and must keep reporting that
+	// they are learners.
 	until := time.Now().Add(5 * time.Second)
 	for time.Now().Before(until) {
 		for _, n := range c.learners() {

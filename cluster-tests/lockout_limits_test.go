@@ -38,7 +38,8 @@ func TestJoinToken_RevocationInvalidatesCertificatesOfNonMembers(t *testing.T) {
 	c, operator, secret := startWithSecret(t)
 	text := operator("join-token", "--site", "east", "--tls-secret-file", secret)
 	member := c.expectAdmitted(c.startRemote("e1", nil, joinWith(text)...))
-	// These obtain certificates without becoming members, as they would from a node that has missed the revocation.
+	// These hosts obtain certificates without becoming members, as they could from a node that has
+	// missed the revocation.
 	outsider := c.expectRejected(c.startRemote("x1", nil, append(joinWith(text), "--datacenter", "other")...), "datacenter")
 	renewed := c.expectRejected(c.startRemote("x1", outsider, "--tls", "auto", "--datacenter", "other"), "datacenter")
 	operator("join-token", "revoke", text)

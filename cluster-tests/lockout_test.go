@@ -114,7 +114,7 @@ func TestRunbook_AHostWasStolen(t *testing.T) {
 	}
 	token := newToken()
 	stolen, neighbor := c.expectAdmitted(c.startRemote("e1", nil, token...)), c.expectAdmitted(c.startRemote("e2", nil, token...))
-	// These two obtain certificates before the lockout, without becoming members.
+	// These two hosts obtain certificates before the lockout, without becoming members.
 	renewed := c.expectRejected(c.startRemote("e1", stolen, "--tls", "auto"), "in use")
 	renamed := c.expectRejected(c.startRemote("x1", nil, append(token, "--datacenter", "other")...), "datacenter")
 

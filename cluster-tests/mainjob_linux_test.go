@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// The Debian package index goes through the learner w1, while one leader after the other gets a
-// grey fault and the east is a satellite link away. The import must go on under each fault.
+// The test imports the Debian package index through the learner w1, while successive leaders get a
+// grey fault and the east site has the latency of a satellite link. The import must make progress
+// under each fault.
 func TestImport_ContinuesUnderGreyFaults(t *testing.T) {
 	records, file := debianPackages(t)
 	t.Parallel()

@@ -21,9 +21,9 @@ type packageRecord struct {
 	value []byte // the record's text
 }
 
-// debianPackages is the package index of this machine, and the file of lines
-// that `kv import` reads, made by the tool that the README names. The test is
-// skipped when there is no index.
+// debianPackages returns the records of this machine's package index, and a file with the same
+// records for `kv import`. It converts them with debian-ndjson, as the README does. It skips the
+// test if there is no index.
 func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	t.Helper()
 	apt, err := exec.LookPath("apt-cache")
@@ -38,7 +38,7 @@ func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	if err != nil {
 		t.Fatalf("apt-cache dumpavail: %v", err)
 	}
-	if testing.Short() { // a quarter, up to the end of a record
+	if testing.Short() { // use a quarter, cut at the end of a record
 		dump = dump[:bytes.LastIndex(dump[:len(dump)/4], []byte("\n\n"))+1]
 	}
 	convert := exec.Command(tool)
@@ -47,7 +47,7 @@ func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	if err != nil {
 		t.Fatalf("debian-ndjson: %v", err)
 	}
-	at := map[string]int{} // of records with equal key the last one counts
+	at := map[string]int{} // index by key; the last record with a key wins
 	for line := range bytes.Lines(lines) {
 		var r struct {
 			Key   string
@@ -73,15 +73,16 @@ func debianPackages(t *testing.T) (records []packageRecord, file string) {
 	return records, file
 }
 
-// The Debian package index goes through a learner's HTTP port into the
-// cluster, while the leader is killed and the east is cut off; afterwards every
-// record is at every site.
-func TestPackageIndexThroughALearnerUnderFaults(t *testing.T) {
-	records, file := debianPackages(t) // alone: its large copies hold up the clients of other tests
+// The test imports the Debian package index through a learner while the leader is killed and the
+// east site is cut off. Afterwards every site must have every record.
+func TestImport_SurvivesLeaderKillAndPartition(t *testing.T) {
+	// This runs before t.Parallel, because its large memory copies would delay the clients of other
+	// tests.
+	records, file := debianPackages(t)
 	t.Parallel()
 	for _, c := range []struct{ logStore, through string }{
-		{"wal", "w1"},    // the importer's site stays joined; east has to catch up
-		{"boltdb", "e1"}, // the importer's own site is cut off in mid-import
+		{"wal", "w1"},    // the importer's site stays connected; east must catch up
+		{"boltdb", "e1"}, // the importer's own site is cut off during the import
 	} {
 		t.Run(c.logStore+" through "+c.through, func(t *testing.T) {
 			if testing.Short() && c.logStore != "wal" {
@@ -144,7 +145,8 @@ func (job *packageImport) log(event string) {
 	job.t.Logf("%v: %s", time.Since(job.began).Round(time.Millisecond), event)
 }
 
-// reach returns when a voter has the record that stands so far down the file, or the import has ended.
+// reach waits until a voter has the record at the given fraction of the file, or until the import
+// has finished.
 func (job *packageImport) reach(part float64) {
 	job.t.Helper()
 	key := job.records[int(part*float64(len(job.records)-1))].key
@@ -159,7 +161,8 @@ func (job *packageImport) reach(part float64) {
 	})
 }
 
-// await is like reach, but the import must still be running, so that the next fault meets it.
+// await is like reach, but fails the test if the import has finished, because the next fault must
+// hit a running import.
 func (job *packageImport) await(part float64) {
 	job.t.Helper()
 	if job.reach(part); len(job.ended) > 0 {
@@ -186,8 +189,8 @@ func (job *packageImport) finish() {
 	}
 }
 
-// compareRecords demands that a node has exactly the records, read as a whole
-// and, some of them, one by one.
+// compareRecords checks that a node has exactly the given records. It exports all of them, and also
+// reads a sample individually.
 func compareRecords(t *testing.T, n *node, records []packageRecord) {
 	t.Helper()
 	want := make(map[string][]byte, len(records))

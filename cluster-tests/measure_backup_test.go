@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 )
 
-// TestMeasureBackup measures what journals cost and how fast they restore: make bench-backup.
+// TestMeasureBackup measures how much a journal slows writes down and how fast it restores. Run it
+// with make bench-backup.
 func TestMeasureBackup(t *testing.T) {
 	measured(t, "make bench-backup")
 	t.Run("writes", measureJournaledWrites)
@@ -31,7 +32,8 @@ func clientOfLeader(c *cluster) *client.Client {
 	return api
 }
 
-// putFor returns how many puts a second some writers make, and the median of their milliseconds.
+// putFor runs concurrent writers for the duration d, and returns their total rate and their median
+// latency in milliseconds.
 func putFor(t *testing.T, api *client.Client, writers int, d time.Duration, opts ...client.WriteOption) (perSecond, ms float64) {
 	took, began := make([][]float64, writers), time.Now()
 	var writing sync.WaitGroup
@@ -71,7 +73,7 @@ func measureJournaledWrites(t *testing.T) {
 	fmt.Printf("After 10 s of %.0f writes a second the journal has all within %v.\n", rate, time.Since(ended).Round(time.Millisecond))
 }
 
-// measureRestore restores values that do not compress, all from segments.
+// measureRestore measures a restore of incompressible values that all come from journal segments.
 func measureRestore(t *testing.T, keys, size int) {
 	c, dir := startCluster(t, threeSites[:1]), t.TempDir()
 	kill := startJournal(c, c.waitLeader(), "j", "--to", dir+"/journal")

@@ -67,7 +67,7 @@ func TestMeasureSend(t *testing.T) {
 	}
 }
 
-// processorTime is what all nodes have used so far, in seconds.
+// processorTime returns the total CPU time that all nodes have used so far, in seconds.
 func processorTime(clusters ...*cluster) (sum float64) {
 	for _, c := range clusters {
 		for _, n := range c.nodes {

@@ -15,19 +15,19 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// TestMeasureFeed prints what streams of changes cost, and how soon they tell: make
+// TestMeasureFeed measures the cost and the delivery latency of change streams. Run it with make
 // bench-feed.
 func TestMeasureFeed(t *testing.T) {
 	measured(t, "make bench-feed")
 	eachReport(t, map[string]func(*testing.T, *report){"idle": measureIdleFeeds, "busy": measureBusyFeeds})
 }
 
-// feedRequest opens a stream.
+// feedRequest returns the HTTP request that opens a change stream.
 func feedRequest(prefix string) []byte {
 	return fmt.Appendf(nil, "GET /v1/changes/%s?stream HTTP/1.1\r\nHost: h\r\n\r\n", prefix)
 }
 
-// measureIdleFeeds is the memory of a node per stream on which nothing happens.
+// measureIdleFeeds measures a node's memory per idle stream.
 func measureIdleFeeds(t *testing.T, r *report) {
 	r.columns("streams", "KiB each at first", "KiB each at rest", "processor ms per s")
 	c, n := startVoters(t, loneVoter)
@@ -35,14 +35,14 @@ func measureIdleFeeds(t *testing.T, r *report) {
 	r.row(idleWatchers, first, rest, used)
 }
 
-// seenChange is a revision and when somebody knew of it.
+// seenChange is a revision and the time at which a client learned of it.
 type seenChange struct {
 	index uint64
 	at    time.Time
 }
 
-// measureBusyFeeds is the time from the moment a write is acknowledged to the
-// moment each stream of its prefix has told it.
+// measureBusyFeeds measures the time from the acknowledgement of a write until each stream on its
+// prefix has delivered it.
 func measureBusyFeeds(t *testing.T, r *report) {
 	r.columns("streams", "at", "writes per s", "told", "p50", "p99", "most", "processor ms per s and node")
 	for _, at := range []string{"all voters", "the leader"} {
@@ -135,7 +135,8 @@ func measureBusyFeeds(t *testing.T, r *report) {
 	}
 }
 
-// readIDs reads a stream until it has told a number of changes.
+// readIDs reads a stream until it has delivered the given number of changes, and appends them to
+// told.
 func readIDs(conn net.Conn, changes int, told *[]seenChange) error {
 	if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		return err
@@ -150,7 +151,7 @@ func readIDs(conn net.Conn, changes int, told *[]seenChange) error {
 		}
 		rest = append(rest, b[:n]...)
 		for {
-			// Only the ids of changes have a dot before their line ends.
+			// Only the IDs of change events contain a dot.
 			_, after, ok := bytes.Cut(rest, []byte("id: "))
 			id, _, whole := bytes.Cut(after, []byte("\n"))
 			if !ok || !whole {

@@ -10,27 +10,27 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// growth is how cost grew along some dimensions.
+// growth holds the results of TestMeasureGrowth: how cost grows along each dimension.
 type growth struct {
 	Method     string
 	Dimensions []*grownDim
 }
 
-// grownDim is what came of the loads while one thing grew.
+// dimResult holds the results of all loads along one dimension.
 type grownDim struct {
 	Name, Note string
 	Loads      []string
 	Points     []*grownPoint // ascending
-	Troubles   []string      // what could not be measured, and requests that failed
+	Troubles   []string      // points that could not be measured, and failed requests
 }
 
-// grownPoint has the figures of each load.
+// pointResult holds the results of each load at one point of a dimension.
 type grownPoint struct {
 	measurement
-	X float64 // how much of what grew there was
+	X float64 // value of the dimension at this point
 }
 
-// growthMetrics are the columns of a table, as far as there are figures.
+// growthMetrics are the columns of a table. Columns without data are omitted.
 var growthMetrics = []metric{
 	{"throughput", "per second", true, true},
 	{"megabytes", "MB/s", true, true},
@@ -42,10 +42,10 @@ var growthMetrics = []metric{
 	{"told-p99", "delay p99 ms", false, true},
 }
 
-// atRest is the series of what a cluster without a load does.
+// atRest names the series that is measured without any load.
 const atRest = "at rest"
 
-// dimension finds or makes the one that is measured.
+// dimension returns the result for d, creating it if needed.
 func (g *growth) dimension(d *growthDim) *grownDim {
 	for _, known := range g.Dimensions {
 		if known.Name == d.name {
@@ -60,7 +60,7 @@ func (g *growth) dimension(d *growthDim) *grownDim {
 	return made
 }
 
-// point finds or makes a point. They come in ascending order.
+// point returns the named point, creating it if needed. Points must be created in ascending order.
 func (d *grownDim) point(name string, x float64) *grownPoint {
 	for _, known := range d.Points {
 		if known.Name == name {
@@ -76,7 +76,7 @@ func (d *grownDim) trouble(format string, args ...any) {
 	d.Troubles = append(d.Troubles, fmt.Sprintf(format, args...))
 }
 
-// metrics are those of which there is a figure.
+// metrics returns the metrics that have at least one value.
 func (d *grownDim) metrics() (some []metric) {
 	for _, m := range growthMetrics {
 		if slices.ContainsFunc(d.Points, func(p *grownPoint) bool {
@@ -90,7 +90,7 @@ func (d *grownDim) metrics() (some []metric) {
 
 func (d *grownDim) file() string { return "growth-" + d.Name + ".svg" }
 
-// markdown is a table and a picture of each dimension.
+// markdown formats a table and an image link for each dimension.
 func (g *growth) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s.\n", g.Method)
@@ -105,7 +105,7 @@ func (g *growth) markdown() string {
 			for i, p := range d.Points {
 				name := load
 				if i > 0 {
-					name = "" // as above
+					name = "" // same as the row above
 				}
 				fmt.Fprintf(&b, "| %s | %s |", name, p.Name)
 				for _, m := range metrics {
@@ -138,7 +138,7 @@ func (g *growth) markdown() string {
 
 func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
-// picture draws a panel for each metric.
+// picture draws an SVG with one panel for each metric.
 func (d *grownDim) picture() []byte {
 	var all []panel
 	for _, m := range d.metrics() {
@@ -162,7 +162,7 @@ func (d *grownDim) picture() []byte {
 	return panels(fmt.Sprintf("How cost grows with %s (logarithmic axes)", d.Name), d.Loads, all)
 }
 
-// publication is the growth as readers get it.
+// publication returns the results in publishable form.
 func (g *growth) publication() publication {
 	p := publication{name: "growth", text: g.markdown(), figures: g, pictures: map[string][]byte{}}
 	for _, d := range g.Dimensions {
@@ -173,8 +173,8 @@ func (g *growth) publication() publication {
 	return p
 }
 
-// grownTwice is a dimension with two loads, of which the second has no figures at its second point, and
-// one of which nothing could be measured.
+// sampleGrowth returns made-up results with two dimensions. The first has two loads, and the second
+// load has no values at the second point. The second dimension has no values at all.
 func grownTwice(t *testing.T) *growth {
 	g := &growth{Method: "how"}
 	turn := &growthTurn{t: t, dim: &growthDim{name: "values", note: "A note.", loads: writesAndReads[:2]}}
@@ -189,7 +189,7 @@ func grownTwice(t *testing.T) *growth {
 			Server:     bench.CPU{MicrosecondsPerOperation: &each},
 		}
 	}
-	for _, perSecond := range []float64{1000, 3000, 2000} { // rounds: median 2000
+	for _, perSecond := range []float64{1000, 3000, 2000} { // three rounds with the median 2000
 		p := turn.result.point("1 KiB", 1<<10)
 		turn.keep(p, one, "values 1 KiB, "+one, put(perSecond, map[string]int64{"503 busy": 2}))
 		turn.keep(p, two, "values 1 KiB, "+two, put(10*perSecond, nil))
@@ -203,7 +203,7 @@ func grownTwice(t *testing.T) *growth {
 	return g
 }
 
-func TestGrowthHasARowForEachLoadAndPoint(t *testing.T) {
+func TestGrowthReport_HasARowForEachLoadAndPoint(t *testing.T) {
 	g := grownTwice(t)
 	text := g.markdown()
 	for _, want := range []string{
@@ -232,12 +232,13 @@ func TestGrowthHasARowForEachLoadAndPoint(t *testing.T) {
 			circles++
 		}
 	}
-	if circles != 5*3-1 { // throughput, MB/s, p50, p99, processor: three figures each but for one
+	// There are five metrics with three values each, and one value is missing.
+	if circles != 5*3-1 {
 		t.Errorf("%d spots", circles)
 	}
 }
 
-func TestGrowthKeepsWhatWatchersWereTold(t *testing.T) {
+func TestGrowthReport_IncludesWatcherResults(t *testing.T) {
 	g := &growth{Method: "how"}
 	turn := &growthTurn{t: t, dim: &growthDim{name: "watchers", loads: watchedWrites[:1]}}
 	turn.result = g.dimension(turn.dim)
@@ -265,7 +266,7 @@ func TestGrowthKeepsWhatWatchersWereTold(t *testing.T) {
 	}
 }
 
-func TestGrowthDimensionsChangeOneThing(t *testing.T) {
+func TestGrowthDims_EachChangesOneParameter(t *testing.T) {
 	for _, d := range growthDims {
 		if !slices.IsSorted(d.points) {
 			t.Errorf("%s: %v does not grow", d.name, d.points)
@@ -286,7 +287,7 @@ func TestGrowthDimensionsChangeOneThing(t *testing.T) {
 	}
 }
 
-func TestHearingRemembersTheFirstFailure(t *testing.T) {
+func TestFailureRecorder_KeepsTheFirstFailure(t *testing.T) {
 	failing := &silent{TB: t}
 	h := &hearing{TB: failing}
 	if h.first() != "" {
@@ -299,7 +300,7 @@ func TestHearingRemembersTheFirstFailure(t *testing.T) {
 	}
 }
 
-// silent counts failures instead of failing.
+// failureCounter is a testing.TB that counts failures instead of failing the test.
 type silent struct {
 	testing.TB
 	times int

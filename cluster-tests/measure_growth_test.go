@@ -26,10 +26,10 @@ var (
 	growthChosen = flag.String("growth-dims", "", "TestMeasureGrowth: measure only points, such as `keys 10000`, that match this regexp")
 )
 
-// setting is what a load of TestMeasureGrowth meets, and how much of it there is.
+// setting holds the parameters of the cluster and the load at one point of TestMeasureGrowth.
 type setting struct{ keys, value, connections, learners, watchers int }
 
-// growthBase is what stays as it is while one thing grows.
+// growthBase holds the values that the other parameters keep while one parameter grows.
 var growthBase = setting{keys: measureKeys, value: measureValue, connections: 64, learners: 2}
 
 // growthLoad is a load that is put on the cluster at each point of a dimension.
@@ -37,8 +37,8 @@ type growthLoad struct {
 	name string
 	op   bench.Op
 	at   place
-	by   bench.WatchBy // how watchers are told
-	rate float64       // per second; 0: as many as are answered
+	by   bench.WatchBy // how watchers are notified
+	rate float64       // requests per second; 0 for a closed loop
 }
 
 var (
@@ -55,18 +55,19 @@ var (
 	}
 )
 
-// mostFill bounds what large values take in all: each node writes them twice.
+// mostFill limits the total size of the data set when values are large, because each node writes it
+// twice.
 const mostFill = 64 << 20
 
-// growthDim is one thing that grows.
+// growthDim is a parameter that TestMeasureGrowth varies.
 type growthDim struct {
 	name, note string
 	points     []int
-	point      func(int) string // how readers see it
+	point      func(int) string // formats a point for the report
 	set        func(s *setting, to int)
 	loads      []growthLoad
-	fresh      bool // each point has a new cluster
-	zipf       bool // keys are not equally popular
+	fresh      bool // each point gets a new cluster
+	zipf       bool // key popularity follows a Zipf distribution
 }
 
 func plain(n int) string { return grouped(fmt.Sprint(n)) }
@@ -107,10 +108,10 @@ func byteCount(n int) string {
 	return fmt.Sprint(n>>10, " KiB")
 }
 
-// TestMeasureGrowth measures one load after the other while one thing grows and everything else stays as
-// it is, and writes what came of it: make bench-growth.
+// TestMeasureGrowth measures each load while one parameter grows and all others stay fixed, and
+// publishes the results. Run it with make bench-growth.
 //
-// A point that cannot be measured is named in the result, with the reason, and so are requests that failed.
+// The results list failed requests, and points that could not be measured along with the reason.
 func TestMeasureGrowth(t *testing.T) {
 	measured(t, "make bench-growth")
 	chosen, err := regexp.Compile(*growthChosen)
@@ -147,14 +148,14 @@ type growthTurn struct {
 	c      *cluster
 	dim    *growthDim
 	seed   uint64
-	filled int // keys that are there
+	filled int // number of keys written so far
 	result *grownDim
 }
 
 // growOn measures points, in ascending order, on a new cluster.
 func growOn(t *testing.T, d *growthDim, points []int, seed uint64, result *grownDim) {
 	heard := &hearing{TB: t}
-	measuring := 0 // index of the point
+	measuring := 0 // index of the current point
 	defer func() {
 		if why := heard.first(); why != "" {
 			for _, n := range points[measuring:] {
@@ -176,7 +177,7 @@ func growOn(t *testing.T, d *growthDim, points []int, seed uint64, result *grown
 	}
 }
 
-// withLearners are three voters, and learners at two sites.
+// withLearners returns three voters and the given number of learners, spread over two sites.
 func withLearners(learners int) []spec {
 	all := slices.Clone(voters)
 	for i := range learners {
@@ -185,14 +186,14 @@ func withLearners(learners int) []spec {
 	return all
 }
 
-// growthPatience is how long nodes may take until they are ready, and level: 40 new
-// ones have everything to fetch at once.
+// growthTimeout is how long nodes may take to become ready and to catch up. It is long because 40
+// new nodes may fetch the whole state at once.
 const growthPatience = 4 * time.Minute
 
-// point brings the cluster to what the setting says, and measures all loads there.
+// point adds the nodes and keys that the setting requires, and then measures all loads.
 func (g *growthTurn) point(n int, s setting) {
 	name, began := g.dim.point(n), time.Now()
-	// New nodes join before there is more to be copied, and all at once.
+	// New nodes join all at once, and before more keys are added, so that they have less to fetch.
 	for _, m := range g.c.nodes[:len(g.c.voters())+s.learners] {
 		if !m.running() {
 			g.c.start(m)
@@ -217,14 +218,14 @@ func (g *growthTurn) point(n int, s setting) {
 	}
 	p := g.result.point(name, float64(n))
 	p.add(atRest, "idle", used)
-	// Writes are last: what they leave to be done is waited for before the next point.
+	// Writes come last, because they leave background work. The next point waits for it to finish.
 	for _, l := range slices.Backward(g.dim.loads) {
 		g.load(p, l, s, nodes)
 	}
 }
 
-// rest waits until the nodes have written down, and dropped, what came before. It returns the processor time that
-// they use all together, in milliseconds per second; false when they go on working.
+// rest waits until the nodes have finished flushing and compacting after earlier loads. It returns
+// their total CPU use in milliseconds per second, and false if they are still busy after a minute.
 func (g *growthTurn) rest(nodes []*node) (used float64, rests bool) {
 	const look = time.Second
 	total := func() (sum time.Duration) {
@@ -235,7 +236,7 @@ func (g *growthTurn) rest(nodes []*node) (used float64, rests bool) {
 	}
 	before, at := total(), time.Now()
 	rests = eventually(time.Minute, func() bool {
-		time.Sleep(look) // what is measured is not disturbed by looking
+		time.Sleep(look) // sample rarely, so as not to disturb the measurement
 		after, now := total(), time.Now()
 		used = millis(after-before) / now.Sub(at).Seconds()
 		before, at = after, now
@@ -244,8 +245,8 @@ func (g *growthTurn) rest(nodes []*node) (used float64, rests bool) {
 	return used, rests
 }
 
-// A cluster at rest may use so many milliseconds of a processor per second, and so many more for each node: twice what
-// nodes were seen to use for their signs of life on a machine with much else to do.
+// An idle cluster may use idleCPUBase milliseconds of CPU time per second, plus idleCPUPerNode for
+// each node. This is twice what nodes were seen to use for heartbeats on a busy machine.
 const (
 	restful     = 100
 	restfulEach = 50
@@ -255,7 +256,7 @@ func (g *growthTurn) running() []*node {
 	return slices.DeleteFunc(slices.Clone(g.c.nodes), func(n *node) bool { return !n.running() })
 }
 
-// load measures one load at a point, once all nodes are level.
+// load waits until all nodes are in sync, and then measures one load at a point.
 func (g *growthTurn) load(p *grownPoint, l growthLoad, s setting, nodes []*node) {
 	g.c.waitLevel(growthPatience, nodes...)
 	leader := g.c.waitLeader()
@@ -287,7 +288,7 @@ func (g *growthTurn) load(p *grownPoint, l growthLoad, s setting, nodes []*node)
 	}
 }
 
-// keep takes the figures of a result over.
+// keep records the values and the failures of a benchmark result at point p.
 func (g *growthTurn) keep(p *grownPoint, load, what string, res *bench.Result) {
 	failed := int64(0)
 	for _, o := range res.Operations {
@@ -337,14 +338,14 @@ func (g *growthTurn) keep(p *grownPoint, load, what string, res *bench.Result) {
 	p.add(load, "told-p99", told.Milliseconds.P99)
 }
 
-// watchedOp is what package bench calls what watchers were told.
+// watchedOp is the operation name that package bench uses for notifications of watchers.
 const watchedOp = "watch"
 
-// growthPrefix is what keys begin with.
+// growthPrefix is the prefix of all benchmark keys.
 const growthPrefix = "bench/"
 
-// growthPairs are the keys of package bench from one number on up to another, with values that do not compress better
-// than its.
+// growthPairs yields the keys of package bench with numbers in [from, to). Their values compress no
+// better than the values that package bench writes.
 func growthPairs(from, to, size int) func(yield func(client.Pair, error) bool) {
 	raw := make([]byte, (size+1<<18)*3/4+3)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -362,7 +363,7 @@ func growthPairs(from, to, size int) func(yield func(client.Pair, error) bool) {
 	}
 }
 
-// hearing is a test that remembers what made it fail.
+// failureRecorder is a testing.TB that remembers the message of its first failure.
 type hearing struct {
 	testing.TB
 	mu   sync.Mutex
@@ -375,7 +376,7 @@ func (h *hearing) hear(s string) {
 	h.said = cmp.Or(h.said, s)
 }
 
-// first is the first line of the first failure; empty when there is none.
+// first returns the first line of the first failure, or "" if there was none.
 func (h *hearing) first() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

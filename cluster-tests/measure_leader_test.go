@@ -15,13 +15,13 @@ import (
 
 var roundsFlag = flag.Int("measure-leader-rounds", 10, "how often TestMeasureLeader takes the leader away in each way")
 
-// TestMeasureLeader prints for how long no write is acknowledged when the leader
-// is killed, paused, or asked to hand over: make bench-leader. The peers that can be
-// had go through the same on the same machine, in turns, with their defaults.
+// TestMeasureLeader measures how long no write is acknowledged when the leader is killed, paused,
+// or asked to transfer leadership. Run it with make bench-leader. The other products that are
+// installed take turns at the same test on the same machine, with their default settings.
 //
-// The load is open: at each node that is left a write begins every 5 ms, whatever
-// became of those before, so that a gap is the system's and not that of a client
-// which waits for an answer that never comes.
+// The load is open-loop: a write starts every 5 ms at each remaining node, regardless of earlier
+// writes. A gap is therefore caused by the system, and not by a client that waits for a response
+// that never comes.
 func TestMeasureLeader(t *testing.T) {
 	measured(t, "make bench-leader")
 	all, absent := products(voters)
@@ -51,9 +51,9 @@ func TestMeasureLeader(t *testing.T) {
 	}
 }
 
-// leaderGoes measures one round: the longest time between two acknowledgements
-// from just before the leader went, and how many writes failed. Writes at the
-// leader itself count only when it hands over.
+// measureLeaderLoss disrupts the leader once. It returns the longest interval between two
+// acknowledgements from just before the disruption, and the number of failed writes. The leader
+// itself gets writes only if the disruption is a leadership transfer.
 func leaderGoes(t *testing.T, s system, how string) (gap time.Duration, failed int) {
 	leader := s.leader()
 	var nodes []int
@@ -72,7 +72,7 @@ func leaderGoes(t *testing.T, s system, how string) (gap time.Duration, failed i
 	return longestGap(acks, at), failed
 }
 
-// load writes at some nodes until it is ended.
+// load writes to some nodes until end is called.
 type load struct {
 	target bench.Target
 	client *http.Client
@@ -122,7 +122,7 @@ func (l *load) write(r *http.Request) {
 	l.acks = append(l.acks, time.Now())
 }
 
-// await waits for n acknowledgements, awaitAfter for n after a moment.
+// await waits until there are n acknowledgements.
 func (l *load) await(t *testing.T, n int) { l.awaitAfter(t, time.Time{}, n) }
 
 func (l *load) awaitAfter(t *testing.T, at time.Time, n int) {
@@ -140,7 +140,7 @@ func (l *load) awaitAfter(t *testing.T, at time.Time, n int) {
 	}
 }
 
-// end waits for what is under way.
+// end stops the load, waits for writes in flight, and returns the results.
 func (l *load) end() (acks []time.Time, failed int) {
 	close(l.stop)
 	l.wg.Wait()

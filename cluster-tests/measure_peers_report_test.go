@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// comparison is what systems came to beside each other.
+// comparison holds the results of several systems side by side.
 type comparison struct {
 	Method   string
-	Systems  []compared     // ours first
-	Absent   []string       // systems that could not be had
-	Failures []string       // requests that were not carried out
-	Rows     []*measurement // loads, and what else is measured
+	Systems  []compared     // Holdfast first
+	Absent   []string       // systems that are not installed
+	Failures []string       // failed requests
+	Rows     []*measurement // loads and other measurements
 }
 
 type compared struct{ Name, Version string }
@@ -28,13 +28,13 @@ var metrics = []metric{
 	{interruption, "After kill -9, ms", false, false},
 }
 
-// interruption is the metric of what is no load.
+// interruption is the metric of the rows that measure downtime instead of a load.
 const interruption = "interruption"
 
-// file is the name of the metric's picture.
+// file returns the file name of the metric's chart.
 func (m metric) file() string { return "peers-" + m.name + ".svg" }
 
-// add keeps a figure of one round.
+// add records a value from one round.
 func (c *comparison) add(row, system, metric string, figure float64) {
 	for _, r := range c.Rows {
 		if r.Name == row {
@@ -47,7 +47,8 @@ func (c *comparison) add(row, system, metric string, figure float64) {
 	c.Rows = append(c.Rows, r)
 }
 
-// toBest is our figure divided by that of the peer that is best; false when there is no such pair.
+// toBest returns Holdfast's value divided by the best value of the other systems, or false if there
+// is no such ratio.
 func (c *comparison) toBest(r *measurement, m metric) (float64, bool) {
 	best, found := 0.0, false
 	for _, s := range c.Systems {
@@ -63,7 +64,7 @@ func (c *comparison) toBest(r *measurement, m metric) (float64, bool) {
 	return ours / best, true
 }
 
-// with are the rows in which some system has a figure.
+// with returns the rows in which at least one system has a value for m.
 func (c *comparison) with(m metric) (rows []*measurement) {
 	for _, r := range c.Rows {
 		for _, s := range c.Systems {
@@ -76,7 +77,7 @@ func (c *comparison) with(m metric) (rows []*measurement) {
 	return rows
 }
 
-// markdown is a table, and references to the pictures.
+// markdown formats the tables and the links to the charts.
 func (c *comparison) markdown() string {
 	var b strings.Builder
 	var names []string
@@ -118,7 +119,7 @@ func (c *comparison) markdown() string {
 	return b.String()
 }
 
-// table has a row for each that has a figure, and a column for each metric.
+// table writes a table with a column for each metric. It omits rows without values.
 func (c *comparison) table(b *strings.Builder, of []metric) {
 	b.WriteString("\n| |")
 	for _, m := range of {
@@ -146,7 +147,7 @@ func (c *comparison) table(b *strings.Builder, of []metric) {
 	}
 }
 
-// publication is the comparison as readers get it.
+// publication returns the comparison in publishable form.
 func (c *comparison) publication() publication {
 	p := publication{name: "peers", text: c.markdown(), figures: c, pictures: map[string][]byte{}}
 	for _, m := range metrics {
@@ -157,16 +158,16 @@ func (c *comparison) publication() publication {
 	return p
 }
 
-// The look of bars, in pixels.
+// Dimensions of bar charts, in pixels.
 const (
 	labelWidth  = 290
-	figureWidth = 70 // right of a bar
+	figureWidth = 70 // for the number to the right of a bar
 	barHeight   = 14
 	groupGap    = 12
 )
 
-// picture draws a metric as SVG: a group of bars for each row. The longest bar of a group fills
-// it, since rows are too far apart for one scale.
+// picture draws a metric as an SVG bar chart, with a group of bars for each row. Each group has its
+// own scale, because the rows differ too much to share one.
 func (c *comparison) picture(m metric) []byte {
 	type bar struct {
 		system int
@@ -211,7 +212,8 @@ func (c *comparison) picture(m metric) []byte {
 	return p.end()
 }
 
-// compareTwo is a comparison with one peer that is faster, and one that has no figure for the second row.
+// sampleComparison returns a made-up comparison with two other systems. One is faster than
+// Holdfast, and neither has a value in the second row.
 func compareTwo() *comparison {
 	c := &comparison{Method: "how", Systems: []compared{{ownName, ""}, {"fast", "v1"}, {"a<b", ""}}, Absent: []string{"gone: why"}}
 	for _, f := range []float64{1000, 3000, 2000} { // median 2000
@@ -226,7 +228,7 @@ func compareTwo() *comparison {
 	return c
 }
 
-func TestComparisonHasMediansAndRatiosToTheBestPeer(t *testing.T) {
+func TestComparison_ShowsMediansAndRatiosToBestPeer(t *testing.T) {
 	c := compareTwo()
 	c.Failures = []string{"fast failed"}
 	text := c.markdown()
@@ -234,9 +236,9 @@ func TestComparisonHasMediansAndRatiosToTheBestPeer(t *testing.T) {
 		"Holdfast, fast v1, a<b. how.\nLeft out: gone: why.\n",
 		"Each cell: Holdfast · fast · a<b; in brackets Holdfast to the best peer.\n",
 		"| | Operations per second | 99th percentile of latency, ms |\n|---|--:|--:|\n",
-		"| writes | 2,000 · 4,000 · 1,000 (0.50) | 3.00 · 12.0 · 6.00 (0.50) |\n", // the best peer is the fastest, and has the least latency
-		"| reads at a learner | 12,345,678 |  |\n",                                // nobody to be compared with
-		"](peers-throughput.svg)\n", "](peers-p99.svg)\n",                         // pictures of what there is
+		"| writes | 2,000 · 4,000 · 1,000 (0.50) | 3.00 · 12.0 · 6.00 (0.50) |\n", // best means highest throughput or lowest latency
+		"| reads at a learner | 12,345,678 |  |\n",                                // no other system to compare with
+		"](peers-throughput.svg)\n", "](peers-p99.svg)\n",                         // only metrics with values have charts
 		"in no figure:\n\n- fast failed\n",
 	} {
 		if !strings.Contains(text, want) {
@@ -256,7 +258,7 @@ func TestComparisonHasMediansAndRatiosToTheBestPeer(t *testing.T) {
 	}
 }
 
-func TestPictureHasABarForEachFigure(t *testing.T) {
+func TestComparison_DrawsABarForEachValue(t *testing.T) {
 	var bars, tops []float64
 	var words []string
 	for _, d := range readPicture(t, compareTwo().picture(metrics[0])) {

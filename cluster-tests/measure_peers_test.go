@@ -23,31 +23,30 @@ var (
 	peersLoads   = flag.String("peers-loads", "", "TestMeasurePeers: measure only loads whose names match this `regexp`")
 )
 
-// peersWarmUp is how long a new cluster has writes before anything is measured. Processes that
-// have just begun get their memory from the system page by page, which for
-// single writes costs as much again as half of all the rest.
+// peersWarmUp is how long a new cluster receives writes before any measurement. New processes fault
+// their memory in page by page, which adds about 50% to the cost of a single write.
 const peersWarmUp = 8 * time.Second
 
-// place is the part of a cluster that a load is sent to.
+// place is the kind of node that a load is sent to.
 type place string
 
 const (
 	leaderPlace   place = "the leader"
 	followerPlace place = "a follower"
-	learnerPlace  place = "a learner" // of a peer, a follower
+	learnerPlace  place = "a learner" // a follower in other products
 )
 
-// way is how a load reaches a system.
+// way is the kind of client that sends a load.
 type way string
 
 const (
-	byHTTP   way = "HTTP"   // a connection for each request under way
-	byClient way = "client" // one Go client for all
+	byHTTP   way = "HTTP"   // one connection for each request in flight
+	byClient way = "client" // one shared Go client
 	byTLS    way = "TLS"    // the same, with TLS to the nodes and between them
 )
 
-// etcdClient names etcd's figures through its Go client. They stand in the rows of HTTP as well,
-// since it is the stronger peer there, too.
+// etcdClient names the results of etcd through its Go client. They also appear in the HTTP rows,
+// because they are the stronger competitor there too.
 const etcdClient = "etcd by gRPC"
 
 // peersLoad is one load of TestMeasurePeers.
@@ -57,7 +56,7 @@ type peersLoad struct {
 	at       place
 	underWay int
 	ways     []way
-	value    int // bytes; 0 for measureValue
+	value    int // value size in bytes; 0 means measureValue
 }
 
 var (
@@ -78,23 +77,23 @@ var (
 	}
 )
 
-// row names the load by a way.
+// row returns the name of the table row for this load when it is sent by w.
 func (l peersLoad) row(w way) string {
 	return fmt.Sprintf("%s: %s, %s, %d", w, l.what, l.at, l.underWay)
 }
 
-// What happens after kill -9 is a row each, too.
+// Names of the rows that measure recovery after kill -9.
 const (
 	leaderKilled   = "the leader is killed: longest time without an acknowledged write"
 	followerKilled = "a killed follower is started: time until it answers a linearizable read"
 )
 
-// TestMeasurePeers puts the same loads on Holdfast and on its peers, and writes
-// what came of it beside each other: make bench-peers.
+// TestMeasurePeers puts the same loads on Holdfast and on the other products, and publishes the
+// results side by side. Run it with make bench-peers.
 //
-// Each round gives each system its turn, in a new cluster that has the machine to itself, so that
-// what else changes on the machine meets all alike. Holdfast has a learner beside its
-// three voters, whose work counts as its own.
+// In each round the systems take turns, each with a new cluster that has the machine to itself, so
+// that changes in the machine's performance affect all systems alike. Holdfast runs a learner in
+// addition to its three voters, and the learner's CPU time is counted.
 func TestMeasurePeers(t *testing.T) {
 	measured(t, "make bench-peers")
 	chosen, err := regexp.Compile(*peersLoads)
@@ -155,7 +154,7 @@ type peersTurn struct {
 	result *comparison
 }
 
-// warmUp writes all keys, and goes on writing for peersWarmUp.
+// warmUp writes all keys, and then keeps writing for peersWarmUp.
 func (p *peersTurn) warmUp() {
 	fill := p.config(bench.Put, p.system.leader(), 64)
 	fill.Fill, fill.WarmUp, fill.Count = true, peersWarmUp, 1
@@ -166,7 +165,7 @@ func (p *peersTurn) run(ways []way) {
 	p.warmUp()
 	for _, l := range peersLoadsAll {
 		if l.value > 0 && slices.Contains(ways, byHTTP) {
-			p.interruptions() // before there are large values to replay
+			p.interruptions() // before the log has large values to replay
 		}
 		for _, w := range ways {
 			if slices.Contains(l.ways, w) && p.chosen.MatchString(l.row(w)) {
@@ -176,7 +175,7 @@ func (p *peersTurn) run(ways []way) {
 	}
 }
 
-// interruptions measures what kill -9 costs.
+// interruptions measures the downtime after kill -9 of the leader and of a follower.
 func (p *peersTurn) interruptions() {
 	if p.chosen.MatchString(leaderKilled) {
 		gap, _ := leaderGoes(p.t, p.system, "killed")
@@ -187,7 +186,7 @@ func (p *peersTurn) interruptions() {
 	}
 }
 
-// nodeAt is a node at a place, once all nodes are level.
+// nodeAt waits until all nodes are in sync, and returns the index of a node of the given kind.
 func (p *peersTurn) nodeAt(at place) int {
 	switch leader := p.system.leader(); {
 	case at == leaderPlace:
@@ -199,7 +198,8 @@ func (p *peersTurn) nodeAt(at place) int {
 	}
 }
 
-// config is a load on one node, of which all nodes' processor time is measured.
+// config returns the configuration of a load that goes to one node and measures the CPU time of all
+// nodes.
 func (p *peersTurn) config(op bench.Op, node, connections int) bench.Config {
 	all := p.system.addresses()
 	return bench.Config{
@@ -218,7 +218,7 @@ func (p *peersTurn) bench(cfg bench.Config) *bench.Result {
 	return res
 }
 
-// configOf is config for a load.
+// configOf returns the configuration of load l at a node.
 func (p *peersTurn) configOf(l peersLoad, node int) bench.Config {
 	cfg := p.config(l.op, node, l.underWay)
 	if l.value > 0 {
@@ -227,7 +227,7 @@ func (p *peersTurn) configOf(l peersLoad, node int) bench.Config {
 	return cfg
 }
 
-// benchCommand is the program that puts a load on an address.
+// benchCommand returns the `holdfast bench` command that sends a load to address.
 func (s *ownSystem) benchCommand(cfg bench.Config, op bench.Op, address string, w way) *exec.Cmd {
 	cmd := exec.Command(s.bin, "bench", fmt.Sprint("--client=", w != byHTTP), "--json", "--http-addr", address, "--cpu-of", strings.Join(cfg.CPUOf, ","),
 		"--connections", fmt.Sprint(cfg.Connections), "--mix", op.String(), "--keys", fmt.Sprint(cfg.Keys), "--prefix", cfg.Prefix, "--value-size", fmt.Sprint(cfg.ValueSize),
@@ -265,7 +265,7 @@ func (p *peersTurn) load(l peersLoad, w way) {
 	}
 }
 
-// benchIn runs a load in a process of its own.
+// benchIn runs a load in a separate process.
 func (p *peersTurn) benchIn(cmd *exec.Cmd, cfg bench.Config) *bench.Result {
 	cmd.SysProcAttr = dieWithParent()
 	res, err := bench.RunIn(cmd, cfg)
@@ -275,7 +275,7 @@ func (p *peersTurn) benchIn(cmd *exec.Cmd, cfg bench.Config) *bench.Result {
 	return res
 }
 
-// note keeps what came of a load on a system.
+// note records the result of a load on a system.
 func (p *peersTurn) note(row, system string, res *bench.Result) {
 	p.t.Helper()
 	o := res.Operations[0]
@@ -299,8 +299,8 @@ func (p *peersTurn) note(row, system string, res *bench.Result) {
 	}
 }
 
-// restart is how long a follower that was killed takes from the start of its process to the
-// first answer to a linearizable read that is sent to it.
+// restart kills a follower and restarts it. It returns the time from the start of the process until
+// the follower first serves a linearizable read.
 func (p *peersTurn) restart() time.Duration {
 	follower := (p.system.leader() + 1) % 3
 	p.system.take(follower, 0, "killed")
@@ -313,7 +313,7 @@ func (p *peersTurn) restart() time.Duration {
 		if err == nil && res.Operations[0].Count == 1 {
 			return time.Since(began)
 		}
-		time.Sleep(time.Millisecond) // what is measured is not asked without a pause
+		time.Sleep(time.Millisecond) // so that polling does not slow the node down
 	}
 	p.t.Fatalf("%s: a killed follower does not come back", p.name)
 	return 0

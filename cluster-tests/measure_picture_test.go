@@ -11,22 +11,22 @@ import (
 	"testing"
 )
 
-// The look of a picture, in pixels.
+// Dimensions of a picture, in pixels.
 const (
 	pictureWidth = 800
 	headHeight   = 64 // title and legend
 	legendEach   = 110
 )
 
-// colours are those of the series of a picture in their order.
+// colors holds the color of each series in a picture, in order.
 var colours = []string{"#1f6feb", "#d29922", "#8b949e", "#bf4b8a"}
 
 func colour(series int) string { return colours[series%len(colours)] }
 
-// picture is an SVG under way.
+// picture is an SVG image that is being built.
 type picture struct{ b bytes.Buffer }
 
-// newPicture begins one with its title.
+// newPicture starts a picture with the given height and title.
 func newPicture(height int, title string) *picture {
 	p := &picture{}
 	fmt.Fprintf(&p.b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="11">`+"\n", pictureWidth, height)
@@ -35,17 +35,17 @@ func newPicture(height int, title string) *picture {
 	return p
 }
 
-// text is put down with further attributes.
+// text draws s at (x, y), with optional SVG attributes.
 func (p *picture) text(x, y float64, s string, attributes ...string) {
 	fmt.Fprintf(&p.b, `<text x="%.1f" y="%.1f" %s>`, x, y, strings.Join(attributes, " "))
-	_ = xml.EscapeText(&p.b, []byte(s)) // to a buffer: no error
+	_ = xml.EscapeText(&p.b, []byte(s)) // writing to a buffer cannot fail
 	p.b.WriteString("</text>\n")
 }
 
-// faint is the look of what explains.
+// faint is the style of secondary text.
 const faint = `fill="#57606a"`
 
-// legend names the series, from x on, so far from each other.
+// legend draws the names of the series, starting at x and spaced each pixels apart.
 func (p *picture) legend(x, each float64, series []string) {
 	for i, s := range series {
 		fmt.Fprintf(&p.b, `<rect x="%.1f" y="34" width="10" height="10" fill="%s"/>`+"\n", x+each*float64(i), colour(i))
@@ -58,31 +58,31 @@ func (p *picture) end() []byte {
 	return p.b.Bytes()
 }
 
-// spot is a figure in a line; false when there is none.
+// spot is a data point of a line. ok is false if the value is missing.
 type spot struct {
 	y  float64
 	ok bool
 }
 
-// panel is a chart of lines with logarithmic axes, on which what grows in proportion is straight.
+// panel is a line chart with logarithmic axes, on which proportional growth is a straight line.
 type panel struct {
 	title string
-	ticks []string  // names of the places on the x axis
+	ticks []string  // labels on the x axis
 	x     []float64 // their values, in ascending order; the first may be 0
-	lines [][]spot  // of each series, as many as there are ticks
+	lines [][]spot  // one per series, each with one spot per tick
 }
 
-// The look of a panel, in pixels. Two stand beside each other.
+// Dimensions of a panel, in pixels. A picture has two panels per row.
 const (
 	panelWidth  = pictureWidth / 2
 	panelHeight = 210
-	panelLeft   = 62 // of the lines: names of the grid
-	panelRight  = 32 // half of the name of the last tick
-	panelTop    = 26 // title
-	panelBottom = 34 // names of the ticks
+	panelLeft   = 62 // margin for the labels of the y axis
+	panelRight  = 32 // margin for half of the last x label
+	panelTop    = 26 // margin for the title
+	panelBottom = 34 // margin for the labels of the x axis
 )
 
-// panels puts charts of the same series into one picture.
+// panels draws several charts of the same series in one picture.
 func panels(title string, series []string, all []panel) []byte {
 	p := newPicture(headHeight+panelHeight*((len(all)+1)/2), title)
 	p.legend(10, (pictureWidth-10)/float64(max(len(series), 3)), series)
@@ -92,8 +92,8 @@ func panels(title string, series []string, all []panel) []byte {
 	return p.end()
 }
 
-// places are where the ticks are between 0 and 1. A 0 is as far from the next tick as those
-// that are nearest to each other.
+// places returns the position of each tick on the x axis, from 0 to 1. The value 0 has no
+// logarithm, so its distance to the next tick is the smallest distance between any other ticks.
 func (c panel) places() []float64 {
 	x := slices.Clone(c.x)
 	if len(x) > 1 && x[0] == 0 {
@@ -116,8 +116,8 @@ func (c panel) places() []float64 {
 	return at
 }
 
-// grid is where lines of figures are: 1, 2 and 5 of each power of ten, from below the least to above the most
-// of what is drawn; powers alone when that would be too many.
+// grid returns the y values of the grid lines: 1, 2 and 5 times each power of ten, enclosing all
+// data. If that gives too many lines, it returns only the powers of ten.
 func (c panel) grid() []float64 {
 	least, most := math.Inf(1), 0.0
 	for _, l := range c.lines {
@@ -127,7 +127,7 @@ func (c panel) grid() []float64 {
 			}
 		}
 	}
-	if most == 0 { // nothing, or zeros
+	if most == 0 { // no values, or only zeros
 		return []float64{1, 10}
 	}
 	var all []float64
@@ -151,7 +151,7 @@ func (c panel) grid() []float64 {
 	return all
 }
 
-// mostGrid is how many lines with names a panel has room for.
+// mostGrid is the number of labeled grid lines that fit in a panel.
 const mostGrid = 8
 
 func (c panel) draw(p *picture, left, top float64) {
@@ -159,7 +159,7 @@ func (c panel) draw(p *picture, left, top float64) {
 	width, height := float64(panelWidth-panelLeft-panelRight), float64(panelHeight-panelTop-panelBottom)
 	low, high := grid[0], grid[len(grid)-1]
 	xOf := func(i int) float64 { return left + panelLeft + places[i]*width }
-	yOf := func(f float64) float64 { // what no logarithm has is at the bottom
+	yOf := func(f float64) float64 { // zero is drawn at the bottom
 		return top + panelTop + height*(1-math.Log(max(f, low)/low)/math.Log(high/low))
 	}
 	p.text(left+10, top+14, c.title, `font-weight="bold"`)
@@ -194,13 +194,13 @@ func (c panel) draw(p *picture, left, top float64) {
 	}
 }
 
-// drawn is an element of a picture, or a text.
+// drawn is a parsed SVG element with its text.
 type drawn struct {
 	name, text string
 	attributes map[string]string
 }
 
-// number is an attribute that is one.
+// number returns the value of a numeric attribute, or NaN.
 func (d drawn) number(attribute string) (f float64) {
 	if _, err := fmt.Sscan(d.attributes[attribute], &f); err != nil {
 		return math.NaN()
@@ -208,7 +208,7 @@ func (d drawn) number(attribute string) (f float64) {
 	return f
 }
 
-// readPicture returns what is drawn, in order.
+// readPicture parses an SVG image and returns its elements in order.
 func readPicture(t *testing.T, svg []byte) (all []drawn) {
 	t.Helper()
 	d := xml.NewDecoder(bytes.NewReader(svg))
@@ -233,9 +233,9 @@ func readPicture(t *testing.T, svg []byte) (all []drawn) {
 	}
 }
 
-func TestPanelsHaveASpotForEachFigureOnLogarithmicAxes(t *testing.T) {
+func TestPanels_PlotEachValueOnLogarithmicAxes(t *testing.T) {
 	c := panel{title: "a<b", ticks: []string{"none", "1", "10", "1,000"}, x: []float64{0, 1, 10, 1000}, lines: [][]spot{
-		{{10, true}, {100, true}, {1000, true}, {10, true}}, // the range of all figures: three lines of the grid each way
+		{{10, true}, {100, true}, {1000, true}, {10, true}}, // these values span the whole y range
 		{{100, true}, {}, {100, true}, {0, true}},
 	}}
 	var x, y []float64
@@ -250,7 +250,7 @@ func TestPanelsHaveASpotForEachFigureOnLogarithmicAxes(t *testing.T) {
 			words = append(words, d.text)
 		}
 	}
-	const step = (panelWidth - panelLeft - panelRight) / 4.0 // four powers of ten, with that between 0 and 1
+	const step = (panelWidth - panelLeft - panelRight) / 4.0 // four decades, counting 0 to 1 as one
 	for i, want := range []float64{0, 1, 2, 4, 0, 2, 4} {
 		if got := (x[i] - panelLeft) / step; math.Abs(got-want) > 0.01 {
 			t.Errorf("spot %d is %.2f powers of ten from the left, want %v", i, got, want)
@@ -273,7 +273,7 @@ func TestPanelsHaveASpotForEachFigureOnLogarithmicAxes(t *testing.T) {
 	}
 }
 
-func TestGridEnclosesTheFigures(t *testing.T) {
+func TestPanelGrid_EnclosesAllValues(t *testing.T) {
 	for _, c := range []struct {
 		figures []float64
 		want    string

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// Who has spent a sample of the processors' time. These are the columns of the table.
+// The categories to which a CPU sample is attributed. They are the columns of the table.
 const (
 	inKernel = iota
 	inIdle
@@ -31,8 +31,9 @@ const (
 
 const profileTime = 6 * time.Second
 
-// TestMeasureProfile shows where the processors' time goes under the loads of TestMeasurePeers, and what
-// the disk takes by itself: make bench-profile. It needs perf, and the right to watch the whole machine.
+// TestMeasureProfile shows where CPU time goes under the loads of TestMeasurePeers, and measures
+// the raw write rate of the disk. Run it with make bench-profile. It needs perf and permission to
+// profile the whole machine.
 func TestMeasureProfile(t *testing.T) {
 	measured(t, "make bench-profile")
 	if out, err := exec.Command("perf", "record", "-a", "-e", "cpu-clock", "-o", filepath.Join(t.TempDir(), "try"), "true").CombinedOutput(); err != nil {
@@ -72,10 +73,12 @@ func TestMeasureProfile(t *testing.T) {
 	publication{name: "profile", text: table.String()}.publish(t)
 }
 
-// profileLoad gives the operations per second of a load, and the share of the processors' time of each spender.
+// profileLoad runs a load under perf, and returns its operations per second and each category's
+// share of the CPU time.
 func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, shares [spenders]float64) {
 	cfg := p.configOf(l, p.nodeAt(l.at))
-	cfg.WarmUp, cfg.Duration, cfg.Seed = 0, profileTime, uint64(time.Now().UnixNano()) // or it would write what is there
+	// Use a new seed, or the load would rewrite the values that are already stored.
+	cfg.WarmUp, cfg.Duration, cfg.Seed = 0, profileTime, uint64(time.Now().UnixNano())
 	data := filepath.Join(p.t.TempDir(), "perf.data")
 	load := s.benchCommand(cfg, l.op, cfg.Addresses[0], w)
 	res := p.benchIn(exec.Command("perf", append([]string{"record", "-q", "-a", "-g", "-F", "499", "-e", "cpu-clock", "-o", data, "--"}, load.Args...)...), cfg)
@@ -101,8 +104,9 @@ var (
 	libraryFrame   = regexp.MustCompile(`^(go\.etcd\.io/bbolt|github\.com/hashicorp/raft)`)
 )
 
-// spenderOf judges a sample of perf script: a process id, and a line for each frame from the innermost. What Go's
-// runtime and library do for a caller, such as to allocate or copy, counts as the caller's.
+// categoryOf classifies a sample of `perf script`, which consists of a process ID and one line per
+// stack frame, innermost first. Work that Go's runtime and standard library do for a caller, such
+// as allocating or copying, is attributed to the caller.
 func spenderOf(sample string, nodes map[int]bool) int {
 	process, frames, _ := strings.Cut(strings.TrimSpace(sample), "\n")
 	pid, _ := strconv.Atoi(strings.TrimSpace(process))
@@ -117,7 +121,7 @@ func spenderOf(sample string, nodes map[int]bool) int {
 	spender := inRuntime
 	for frame := range strings.Lines(frames) {
 		switch _, symbol, _ := strings.Cut(strings.TrimSpace(frame), " "); {
-		case strings.HasSuffix(symbol, "Syscall6"): // where the kernel returns
+		case strings.HasSuffix(symbol, "Syscall6"): // the return from a system call
 			return inKernel
 		case checksumFrame.MatchString(symbol):
 			return inChecksums
@@ -126,13 +130,14 @@ func spenderOf(sample string, nodes map[int]bool) int {
 		case strings.HasPrefix(symbol, "github.com/holdfast-db/"):
 			return inOwnCode
 		case !runtimeFrame.MatchString(symbol):
-			spender = inOwnCode // unless a frame further out says otherwise
+			spender = inOwnCode // unless an outer frame decides otherwise
 		}
 	}
 	return spender
 }
 
-// syncedWriteRate is how many bytes a second each of so many files takes, all at once, synced after each MiB.
+// syncedWriteRate writes to several files concurrently, syncing each after every MiB, and returns
+// the bytes per second per file.
 func syncedWriteRate(t *testing.T, files int) float64 {
 	piece, dir := make([]byte, 1<<20), t.TempDir()
 	_, _ = rand.Read(piece)
@@ -157,7 +162,7 @@ func syncedWriteRate(t *testing.T, files int) float64 {
 	return float64(written.Load()) / float64(files) / time.Since(began).Seconds()
 }
 
-func TestASampleIsChargedToItsInnermostSpender(t *testing.T) {
+func TestCategoryOf_UsesInnermostMatchingFrame(t *testing.T) {
 	const own, bolt = "\n\t4a github.com/holdfast-db/holdfast/store.f", "\n\t4b go.etcd.io/bbolt.g"
 	for sample, want := range map[string]int{
 		"  0\n\tffffffff81 default_idle":                inIdle,

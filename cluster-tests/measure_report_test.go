@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// measured skips what measures, unless it was asked for, which target does.
+// requireMeasureFlag skips the test unless -measure is set. target is the make command that runs
+// the test.
 func measured(t *testing.T, target string) {
 	t.Helper()
 	if !*measureFlag {
@@ -22,7 +23,7 @@ func measured(t *testing.T, target string) {
 	}
 }
 
-// eachReport runs parts that have a report of their own.
+// eachReport runs each part as a subtest with its own report.
 func eachReport(t *testing.T, parts map[string]func(*testing.T, *report)) {
 	for name, run := range parts {
 		t.Run(name, func(t *testing.T) {
@@ -33,10 +34,10 @@ func eachReport(t *testing.T, parts map[string]func(*testing.T, *report)) {
 	}
 }
 
-// report is a table that is printed when its part ends.
+// report is a table that is printed when its subtest ends.
 type report struct {
 	t    *testing.T
-	data string // what is written; empty: as the store's parts write it
+	data string // describes the data; empty means that of TestMeasureStore
 	head []string
 	rows [][]string
 }
@@ -78,7 +79,8 @@ func (r *report) print() {
 	fmt.Println(b.String())
 }
 
-// loadAverage tells a reader of the figures what else the machine was doing.
+// loadAverage returns the machine's load average, which shows readers of a report how busy the
+// machine was.
 func loadAverage() string {
 	b, err := os.ReadFile("/proc/loadavg")
 	if err != nil {

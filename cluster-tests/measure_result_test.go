@@ -19,14 +19,14 @@ var (
 	measureDocs = flag.String("measure-docs", "", "TestMeasurePeers, TestMeasureGrowth: write the pictures to this `folder`, and the tables into its PERFORMANCE.md")
 )
 
-// metric is a figure of which tables and pictures are made.
+// metric is a measured quantity that appears in tables and charts.
 type metric struct {
 	name, title string
-	higher      bool // is better
-	picture     bool // it is shown as one, too
+	higher      bool // higher values are better
+	picture     bool // the metric also gets a chart
 }
 
-// better says which way a metric is to be read.
+// better returns a caption that says whether higher or lower values are better.
 func (m metric) better() string {
 	if m.higher {
 		return "more is better"
@@ -34,14 +34,15 @@ func (m metric) better() string {
 	return "less is better"
 }
 
-// measurement is something that was measured, once or more often, of several alike.
+// measurement is one row of results, with values from one or more rounds for each series.
 type measurement struct {
 	Name string
-	// Of has the figures of each round by series, such as a system or a load, and metric.
+	// Of holds the value of each round, indexed by series (such as a system or a load) and then by
+	// metric.
 	Of map[string]map[string][]float64
 }
 
-// add keeps a figure of one round.
+// add records a value from one round.
 func (r *measurement) add(series, metric string, figure float64) {
 	if r.Of == nil {
 		r.Of = map[string]map[string][]float64{}
@@ -52,7 +53,7 @@ func (r *measurement) add(series, metric string, figure float64) {
 	r.Of[series][metric] = append(r.Of[series][metric], figure)
 }
 
-// figure is a median; false when there is none.
+// figure returns the median over all rounds, or false if there are no values.
 func (r *measurement) figure(series string, m metric) (float64, bool) {
 	all := r.Of[series][m.name]
 	if len(all) == 0 {
@@ -61,7 +62,7 @@ func (r *measurement) figure(series string, m metric) (float64, bool) {
 	return median(all), true
 }
 
-// failures describes the requests of an operation that were not carried out, kind by kind.
+// failures describes the failed requests of an operation, with one line for each kind of error.
 func failures(of string, o bench.Operation) (all []string) {
 	sum := o.Count
 	for _, n := range o.Errors {
@@ -73,7 +74,8 @@ func failures(of string, o bench.Operation) (all []string) {
 	return all
 }
 
-// shown is a figure with three digits or all in front of the point; empty when there is none.
+// formatValue formats f with about three significant digits, but keeps all digits before the
+// decimal point. It returns "" if ok is false.
 func shown(f float64, ok bool) string {
 	switch {
 	case !ok:
@@ -86,7 +88,7 @@ func shown(f float64, ok bool) string {
 	return grouped(fmt.Sprintf("%.0f", f))
 }
 
-// grouped puts commas between the thousands of a whole number.
+// grouped inserts thousands separators into an integer.
 func grouped(digits string) string {
 	for i := len(digits) - 3; i > 0; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]
@@ -94,16 +96,16 @@ func grouped(digits string) string {
 	return digits
 }
 
-// publication is what a measurement leaves for readers.
+// publication is the output of a measurement: text, raw data and charts.
 type publication struct {
-	name     string // of its files; bench-NAME is the target that makes it
-	text     string // Markdown, which shows the pictures
-	figures  any    // all of them
+	name     string // base name of the files; make bench-NAME produces it
+	text     string // Markdown, with links to the pictures
+	figures  any    // raw data, written as JSON
 	pictures map[string][]byte
 }
 
-// publish prints the text, and writes everything where the flags say. A result of a test that failed
-// is none for the manual.
+// publish prints the text, and writes the files that -measure-out and -measure-docs ask for. It
+// does not update the docs if the test has failed.
 func (p publication) publish(t *testing.T) {
 	t.Helper()
 	fmt.Print("\n", p.text)
@@ -119,7 +121,7 @@ func (p publication) publish(t *testing.T) {
 	}
 }
 
-// write puts all of it into a folder.
+// write writes the raw data, the text and the pictures into a directory.
 func (p publication) write(folder string) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
@@ -146,8 +148,8 @@ func (p publication) writePictures(folder string) error {
 	return nil
 }
 
-// document puts the pictures into the manual's folder, and the text into its page, in place of what
-// is between the marks there.
+// document writes the pictures into the docs directory, and replaces the text between the
+// publication's markers in PERFORMANCE.md.
 func (p publication) document(folder string) error {
 	page := filepath.Join(folder, "PERFORMANCE.md")
 	b, err := os.ReadFile(page)
@@ -171,7 +173,7 @@ func (p publication) beginMark() string {
 
 const endMark = "<!-- to here -->\n"
 
-func TestResultIsPutBetweenItsMarks(t *testing.T) {
+func TestPublication_ReplacesTextBetweenMarkers(t *testing.T) {
 	folder := t.TempDir()
 	page := filepath.Join(folder, "PERFORMANCE.md")
 	one, other := publication{name: "one", pictures: map[string][]byte{"one.svg": []byte("drawn")}}, publication{name: "other"}
@@ -202,7 +204,7 @@ func TestResultIsPutBetweenItsMarks(t *testing.T) {
 			t.Errorf("%q was changed to %q", unmarked, got)
 		}
 	}
-	// The page that the targets write to with DOCS=docs.
+	// The real page, which the make targets update with DOCS=docs, must have the markers.
 	b, err := os.ReadFile("../docs/PERFORMANCE.md")
 	if err != nil {
 		t.Fatal(err)
@@ -217,7 +219,7 @@ func TestResultIsPutBetweenItsMarks(t *testing.T) {
 	}
 }
 
-func TestResultIsWrittenWhole(t *testing.T) {
+func TestPublication_WritesAllFiles(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "new")
 	p := publication{name: "x", text: "text\n", figures: &measurement{Name: "m"}, pictures: map[string][]byte{"x.svg": []byte("drawn")}}
 	if err := p.write(folder); err != nil {

@@ -13,9 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// TestMeasureSecurity measures what TLS and tokens cost: make bench-security. The differences are
-// smaller than the machine's drift, so the clusters run side by side, take short turns in an order
-// by chance, and each turn is compared with the plain cluster's of the same round.
+// TestMeasureSecurity measures the cost of TLS and ACL tokens. Run it with make bench-security.
+//
+// The differences are smaller than the drift in the machine's performance. The clusters therefore
+// run side by side and take short turns in random order, and each turn is compared with the plain
+// cluster's turn in the same round.
 func TestMeasureSecurity(t *testing.T) {
 	measured(t, "make bench-security")
 	const rounds, turn = 31, 400 * time.Millisecond
@@ -27,7 +29,8 @@ func TestMeasureSecurity(t *testing.T) {
 	encrypted := atLeader(withTLS)
 	encrypted.Addresses, encrypted.TLS = []string{withTLS.https[withTLS.leader()]}, &tls.Config{InsecureSkipVerify: true}
 	withRules := func(rules int) bench.Config {
-		// The default lets the test see who leads. A rule decides each request of the load.
+		// The default policy lets the test find the leader without a token. Each request of the
+		// load still matches a rule.
 		cfg := atLeader(&ownSystem{cluster: startCluster(t, voters, func(c *cluster) { c.extra = []string{"--acl", "--acl-default", "allow"} })})
 		cfg.Token = tokenWithRules(t, cfg.Addresses[0], rules)
 		return cfg
@@ -65,7 +68,8 @@ func TestMeasureSecurity(t *testing.T) {
 	}
 }
 
-// tokenWithRules makes a cluster's first token, and with it one that may write the keys of a load.
+// tokenWithRules bootstraps ACLs and returns a token that may write the benchmark keys. The token's
+// policy has the given number of rules.
 func tokenWithRules(t *testing.T, address string, rules int) string {
 	var token struct{ SecretID string }
 	put := func(path, body string) {

@@ -38,19 +38,19 @@ const (
 	storeConnections = 64
 )
 
-// growthSizes are those of the growth table, as far as they are not above the
-// largest of -measure-keys.
+// growthSizes are the key counts in the growth table. Counts above the largest value of
+// -measure-keys are skipped.
 var growthSizes = []int{100_000, 300_000, 1_000_000, 2_000_000, 5_000_000}
 
-// Limits of history that are never reached, and such that nearly every change
-// that is overwritten is dropped soon.
+// keepHistory sets history limits that are never reached. dropHistory sets limits under which
+// nearly every overwritten version is dropped soon.
 var (
 	keepHistory = []string{"--history-age", "1000h", "--history-changes", "1000000000", "--history-bytes", "1024GiB"}
 	dropHistory = []string{"--history-age", "1s", "--history-changes", "1000"}
 )
 
-// TestMeasureStore prints what the state costs in time, memory and disk as it
-// grows, as tables in Markdown: make bench-store. Each part is a subtest.
+// TestMeasureStore measures the time, memory and disk space that the state costs as it grows, and
+// prints Markdown tables. Each part is a subtest. Run it with make bench-store.
 func TestMeasureStore(t *testing.T) {
 	measured(t, "make bench-store")
 	var sizes []int
@@ -88,13 +88,14 @@ func TestMeasureStore(t *testing.T) {
 	}
 }
 
-// withFlags gives all nodes further flags.
+// withFlags passes additional flags to all nodes.
 func withFlags(flags ...string) option {
 	return func(c *cluster) { c.extra = append(c.extra, flags...) }
 }
 
-// shortLog keeps so little log that who was away needs the state itself. The
-// default log store keeps whole files of 64 MiB, whatever it is told.
+// shortLog retains so little of the Raft log that a node that was down needs a state transfer. It
+// selects boltdb because the default log store keeps whole files of 64 MiB regardless of the
+// retention.
 var shortLog = []string{"--log-retention", "64KiB", "--log-store", "boltdb"}
 
 var (
@@ -103,8 +104,7 @@ var (
 	andLearner = func(s []spec) []spec { return append(slices.Clone(s), eastOne) }
 )
 
-// startVoters starts the voters of a cluster, whose learners stay out, and
-// returns the leader.
+// startVoters starts only the voters of a cluster, and returns the cluster and its leader.
 func startVoters(t *testing.T, specs []spec, opts ...option) (*cluster, *node) {
 	t.Helper()
 	c := newCluster(t, specs, opts...)
@@ -114,7 +114,7 @@ func startVoters(t *testing.T, specs []spec, opts ...option) (*cluster, *node) {
 	return c, c.waitLeader()
 }
 
-// again stops a node that works alone and starts it with further flags.
+// restartWith restarts the only voter of a cluster with additional flags.
 func (c *cluster) again(n *node, flags ...string) {
 	c.t.Helper()
 	c.stop(n)
@@ -123,11 +123,11 @@ func (c *cluster) again(n *node, flags ...string) {
 	c.waitLeader(n)
 }
 
-// storeKey is the i-th key: a thousand prefixes, which take keys in turn.
+// storeKey returns the i-th key. Consecutive keys cycle through a thousand prefixes.
 func storeKey(i int) string { return fmt.Sprintf("app/%03d/setting/%07d", i%1000, i) }
 
-// appendStoreValue appends what a key is set to: the key, so that an answer can
-// be judged, and a number, so that each write changes something.
+// appendStoreValue appends the value for the i-th key to b. The value contains the key, so that
+// responses can be checked, and a version, so that every write changes the value.
 func appendStoreValue(b []byte, i int, version uint64) []byte {
 	start := len(b)
 	b = fmt.Appendf(b, "%s#%020d#", storeKey(i), version)
@@ -140,7 +140,7 @@ func appendStoreValue(b []byte, i int, version uint64) []byte {
 // versions numbers all writes of this process.
 var versions atomic.Uint64
 
-// fill sets all keys below the number and returns how long it took.
+// fill writes the keys numbered 0 to keys-1, and returns how long that took.
 func (c *cluster) fill(n *node, keys int) time.Duration {
 	c.t.Helper()
 	began := time.Now()
@@ -150,8 +150,8 @@ func (c *cluster) fill(n *node, keys int) time.Duration {
 	return time.Since(began)
 }
 
-// upload sets count keys, of which key names the i-th, as fast as it goes, through
-// the node while it leads.
+// upload imports count keys through node n as fast as possible. The function key returns the number
+// of the i-th key to write.
 func (c *cluster) upload(ctx context.Context, n *node, count int, key func(i int) int) error {
 	return c.importPairs(ctx, n, func(yield func(client.Pair, error) bool) {
 		for i := range count {
@@ -163,7 +163,7 @@ func (c *cluster) upload(ctx context.Context, n *node, count int, key func(i int
 	})
 }
 
-// importPairs writes in bulk, through the node while it leads.
+// importPairs imports pairs in bulk through node n, with the other voters as fallbacks.
 func (c *cluster) importPairs(ctx context.Context, n *node, pairs iter.Seq2[client.Pair, error]) error {
 	addresses := []string{n.http}
 	for _, v := range without(c.voters(), n) {
@@ -174,13 +174,13 @@ func (c *cluster) importPairs(ctx context.Context, n *node, pairs iter.Seq2[clie
 		return err
 	}
 	defer to.Close()
-	// Large batches: between two there is a pause for the client's own work.
+	// Use large batches, because the cluster is idle while the client prepares the next one.
 	options := client.ImportOptions{BatchBytes: 32 << 20, BatchRecords: 100_000}
 	_, err = to.Import(ctx, pairs, options)
 	return err
 }
 
-// overwrite makes requests that set keys drawn at random from all below keys.
+// overwrite returns a request generator that writes random keys with numbers below keys.
 func overwrite(keys int) func(connection, i int) []byte {
 	return func(int, int) []byte { return overwriteKey(rand.IntN(keys)) }
 }
@@ -191,12 +191,12 @@ func overwriteKey(i int) []byte {
 	return appendStoreValue(b, i, versions.Add(1))
 }
 
-// readAny makes requests that get keys drawn at random from all below keys.
+// readAny returns a request generator that reads random keys with numbers below keys.
 func readAny(keys int) func(connection, i int) []byte {
 	return func(int, int) []byte { return getRequest(storeKey(rand.IntN(keys)), "stale") }
 }
 
-// exactly ends the load after that many requests.
+// exactly limits a request generator to count requests in total.
 func exactly(count int, request func(connection, i int) []byte) func(connection, i int) []byte {
 	var made atomic.Int64
 	return func(connection, i int) []byte {
@@ -207,7 +207,7 @@ func exactly(count int, request func(connection, i int) []byte) func(connection,
 	}
 }
 
-// mustDrive is drive for as long as -measure-load says.
+// mustDrive calls drive for the duration of -measure-load, and fails the test on an error.
 func mustDrive(t *testing.T, connections int, n *node, request func(connection, i int) []byte) figures {
 	t.Helper()
 	f, err := drive(*measureLoad, connections, []*node{n}, request)
@@ -217,9 +217,9 @@ func mustDrive(t *testing.T, connections int, n *node, request func(connection, 
 	return f
 }
 
-// firstRead starts a node that has all keys below the number and returns the
-// time from the start of its process to its first answer from its own state.
-// Four readers go on a little longer: never may a key be reported missing.
+// firstRead starts a node that holds the given number of keys, and returns the time from the start
+// of its process until it first serves a read from its local state. Four readers continue a little
+// longer, to check that no key is ever reported missing.
 func (c *cluster) firstRead(n *node, keys int) time.Duration {
 	c.t.Helper()
 	const beyond = 300 * time.Millisecond
@@ -237,7 +237,7 @@ func (c *cluster) firstRead(n *node, keys int) time.Duration {
 				status, value, err := get(ctx, n, workload.Key(key)+"?stale&raw")
 				switch since := time.Since(began); {
 				case err != nil || status == http.StatusServiceUnavailable:
-					time.Sleep(time.Millisecond) // not there yet
+					time.Sleep(time.Millisecond) // not serving yet
 				case status != http.StatusOK || !bytes.HasPrefix(value, []byte(key+"#")):
 					text := fmt.Sprintf("%v after its start %s answered %d %.80q for %s", since, n, status, value, key)
 					wrong.CompareAndSwap(nil, &text)
@@ -276,12 +276,12 @@ func measureRestart(t *testing.T, r *report, keys int) {
 		}
 		r.row(keys, node, killed, median(took), slices.Min(took), slices.Max(took))
 	}
-	// underWrites runs fn while keys drawn at random are overwritten at the voter:
-	// by 64 connections, or in bulk, which leaves the most to be applied again.
+	// underWrites calls fn while random keys are overwritten at the voter, either by 64 connections
+	// or in bulk. Bulk writes leave the most log to replay after a crash.
 	underWrites := func(bulk bool, fn func()) {
 		ctx, cancel := context.WithCancel(context.Background())
 		var writes sync.WaitGroup
-		writes.Go(func() { // errors: fn may kill the voter
+		writes.Go(func() { // errors are ignored, because fn may kill the voter
 			if bulk {
 				_ = c.upload(ctx, n1, math.MaxInt, func(int) int { return rand.IntN(keys) })
 				return
@@ -333,8 +333,8 @@ func measureRestart(t *testing.T, r *report, keys int) {
 	c.heal()
 }
 
-// memory watches the anonymous memory of a process: its heap and stacks,
-// without the mapped state file.
+// memory tracks the anonymous memory of a process, which includes its heap and stacks but not the
+// mapped state file.
 type memory struct {
 	pid        int
 	mu         sync.Mutex
@@ -383,8 +383,8 @@ func (m *memory) sample() int64 {
 	return m.last
 }
 
-// phase returns the most and the last since the phase before, and begins
-// another.
+// phase returns the peak memory since the previous call and the latest sample, and starts a new
+// phase.
 func (m *memory) phase() (most, last mebibytes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -412,7 +412,7 @@ func measureMemory(t *testing.T, r *report, keys int) {
 	row("at rest", 0, 0)
 	f = mustDrive(t, storeConnections, n1, readAny(keys))
 	row("reads", f.rate, f.p99)
-	// The most that can change at once, spread over all of the file.
+	// The worst case: as many changes as possible at once, spread over the whole file.
 	const burst = 500_000
 	began := time.Now()
 	if err := c.upload(context.Background(), n1, burst, func(int) int { return rand.IntN(keys) }); err != nil {
@@ -433,8 +433,8 @@ func measureMemory(t *testing.T, r *report, keys int) {
 
 func measureClusterMemory(t *testing.T, r *report, keys int) {
 	r.columns("keys", "phase", "node", "most MiB", "last MiB")
-	// With the default log store. Four nodes and the load share the processors:
-	// the leader shall stay all the same.
+	// Use the short retention, but with the default log store. Four nodes and the load share the
+	// CPUs, so the Raft timeouts are raised to keep the leader stable.
 	c, leader := startVoters(t, andLearner(voters), withFlags(append(shortLog[:2:2], "--raft-multiplier", "5")...))
 	follower := without(c.voters(), leader)[0]
 	lm, fm := c.watchMemory(leader), c.watchMemory(follower)
@@ -452,7 +452,7 @@ func measureClusterMemory(t *testing.T, r *report, keys int) {
 	e1 := c.node("e1")
 	c.shedLog(leader)
 	var writes sync.WaitGroup
-	writes.Go(func() { // ends by itself
+	writes.Go(func() { // stops after -measure-load
 		if _, err := drive(*measureLoad, storeConnections, []*node{leader}, overwrite(keys)); err != nil {
 			t.Error(err)
 		}
@@ -469,8 +469,8 @@ func measureClusterMemory(t *testing.T, r *report, keys int) {
 	row("a learner takes a full copy under overwrites", "learner", em)
 }
 
-// levelAfterStart starts a node and returns the time from the start of its
-// process until it holds what the leader held at that moment.
+// timeToCatchUp starts a node, and returns the time from the start of its process until it has
+// applied everything that the leader had at that point.
 func (c *cluster) levelAfterStart(n, leader *node) time.Duration {
 	c.t.Helper()
 	goal, ok := leader.status()
@@ -490,8 +490,8 @@ func (c *cluster) levelAfterStart(n, leader *node) time.Duration {
 	}
 }
 
-// processorTime is what a node's process has used so far. Unlike the time that
-// passes, it does not depend on what else the machine does.
+// processorTime returns the CPU time that a node's process has used so far. Unlike elapsed time, it
+// does not depend on other load on the machine.
 func (c *cluster) processorTime(n *node) time.Duration {
 	c.t.Helper()
 	n.mu.Lock()
@@ -503,8 +503,8 @@ func (c *cluster) processorTime(n *node) time.Duration {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	// After the name, which may hold anything: state is field 3, the user's and
-	// the kernel's share are fields 14 and 15, in ticks of 10 ms.
+	// Skip the process name, which may contain any character. The state that follows is field 3.
+	// User and system time are fields 14 and 15, in ticks of 10 ms.
 	var ticks int
 	for _, f := range bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])[11:13] {
 		v, err := strconv.Atoi(string(f))
@@ -555,10 +555,11 @@ func measureCatchUp(t *testing.T, r *report, keys int) {
 	}
 }
 
-// logical is the size in bytes of that many keys and their values.
+// logical returns the total size in bytes of the given number of keys and their values.
 func logical(keys int) float64 { return float64(keys) * float64(len(storeKey(0))+storeValue) }
 
-// freshCopy wipes the learner, starts it, and returns how it got level.
+// freshCopy wipes and starts the learner e, and checks that it catches up by a full state transfer.
+// It returns the details of the transfer and the time to catch up.
 func (c *cluster) freshCopy(e, leader *node) (command.CatchUp, time.Duration) {
 	c.t.Helper()
 	c.wipe(e)
@@ -570,7 +571,7 @@ func (c *cluster) freshCopy(e, leader *node) (command.CatchUp, time.Duration) {
 	return s, took
 }
 
-// caughtUp waits until a node says how it got level.
+// lastCatchUp waits until a node reports how it last caught up, and returns that report.
 func (c *cluster) caughtUp(n *node) (how command.CatchUp) {
 	c.t.Helper()
 	c.wait(30*time.Second, fmt.Sprintf("%s says how it got level", n), func() bool {
@@ -596,7 +597,7 @@ func measureCopy(t *testing.T, r *report, keys int) {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// stateFile is the size of a node's state file, 0 when it is being replaced.
+// stateFile returns the size of a node's state file, or 0 while the file is being replaced.
 func stateFile(n *node) mebibytes {
 	info, err := os.Stat(filepath.Join(n.data, "state.db"))
 	if err != nil {
@@ -605,11 +606,11 @@ func stateFile(n *node) mebibytes {
 	return mebibytes(info.Size())
 }
 
-// compacted is what Raft logs when it drops the front of its log.
+// compacted matches the message that hashicorp/raft logs when it truncates the start of its log.
 var compacted = regexp.MustCompile(`compacting logs: .*to=(\d+)`)
 
-// shedLog makes a node that keeps a short log drop all that it holds now: what
-// is kept is counted in entries, so it takes entries to push the others out.
+// truncateLog makes a node with a short log retention drop all its current entries. Retention is
+// counted in entries, so it writes new entries to push the old ones out.
 func (c *cluster) shedLog(n *node) {
 	c.t.Helper()
 	s, ok := n.status()
@@ -643,7 +644,7 @@ func measureDelta(t *testing.T, r *report, keys int) {
 	c.freshCopy(e1, n1)
 	for range *measureRounds {
 		c.stop(e1)
-		// One per cent of the keys, each once.
+		// Change one percent of the keys, each once.
 		var next atomic.Int64
 		changed := keys / 100
 		request := exactly(changed, func(int, int) []byte { return overwriteKey(int(next.Add(1)) * 97 % keys) })
@@ -661,9 +662,8 @@ func measureDelta(t *testing.T, r *report, keys int) {
 	}
 }
 
-// measureCompaction compares writes with history being dropped all the time
-// against writes with none dropped: two clusters of one voter, of which one
-// works and the other is stopped, in turn.
+// measureCompaction compares writes under constant history compaction with writes under none. It
+// alternates between two single-voter clusters, and pauses the one that is not being measured.
 func measureCompaction(t *testing.T, r *report, keys int) {
 	r.columns("keys", "connections", "history", "per second", "p50", "p99", "p99.9", "longest", "file MiB")
 	keeping, k1 := startVoters(t, loneVoter, withFlags(keepHistory...))
@@ -695,8 +695,8 @@ func measureCompaction(t *testing.T, r *report, keys int) {
 	}
 }
 
-// measureRewrite compares writes while the file is rewritten, after most keys
-// were deleted, with writes before.
+// measureRewrite deletes most keys, and compares writes during the resulting rewrite of the state
+// file with writes before it.
 func measureRewrite(t *testing.T, r *report, keys int) {
 	r.columns("keys", "phase", "per second", "p50", "p99", "p99.9", "longest", "file MiB")
 	c, n1 := startVoters(t, loneVoter, withFlags(dropHistory...))
@@ -704,7 +704,7 @@ func measureRewrite(t *testing.T, r *report, keys int) {
 	row := func(phase string, f figures) {
 		r.row(keys, phase, f.rate, f.p50, f.p99, f.p999, f.most, stateFile(n1))
 	}
-	const left = 100 // of a thousand prefixes
+	const left = 100 // prefixes kept, out of a thousand
 	few := func(int, int) []byte { return overwriteKey(rand.IntN(keys/1000)*1000 + rand.IntN(left)) }
 	row("all keys", mustDrive(t, storeConnections, n1, few))
 	for p := left; p < 1000; p++ {
@@ -712,8 +712,8 @@ func measureRewrite(t *testing.T, r *report, keys int) {
 			t.Fatalf("%+v", w)
 		}
 	}
-	// The records that are superfluous now are dropped bit by bit, beside the writes;
-	// the file is rewritten once half of it is free.
+	// The obsolete records are dropped gradually while the writes continue. The file is rewritten
+	// once half of it is free.
 	for round, came := 0, false; ; round++ {
 		before := stateFile(n1)
 		f := mustDrive(t, storeConnections, n1, few)
@@ -735,7 +735,7 @@ func measureRewrite(t *testing.T, r *report, keys int) {
 	}
 }
 
-// measureGrowth shows what each further key costs.
+// measureGrowth measures throughput, restart time, memory and file size for one number of keys.
 func measureGrowth(t *testing.T, r *report, keys int) {
 	r.columns("keys", "bulk load /s", "overwrites /s", "p99", "gets /s", "p99", "first read after kill -9",
 		"at rest MiB", "under overwrites MiB", "file MiB", "full copy MB/s")
@@ -763,8 +763,8 @@ func measureGrowth(t *testing.T, r *report, keys int) {
 		rest, most, size, logical(keys)/1e6/copied.Seconds)
 }
 
-// A load of a fixed number of requests ends with the last of them.
-func TestDriveEndsWhenRequestsRunOut(t *testing.T) {
+// A load with a fixed number of requests stops after the last one.
+func TestDrive_StopsWhenRequestsRunOut(t *testing.T) {
 	var served atomic.Int64
 	n := &node{http: answering(t, func() { served.Add(1) })}
 	_, err := drive(time.Hour, 8, []*node{n}, exactly(1000, func(int, int) []byte { return getRequest("k", "stale") }))
@@ -777,7 +777,8 @@ func TestDriveEndsWhenRequestsRunOut(t *testing.T) {
 	}
 }
 
-// answering serves 200 to each request after calling seen; 500 without it.
+// startStubServer starts an HTTP server and returns its address. The server calls seen and responds
+// with 200 to each request, or responds with 500 if seen is nil.
 func answering(t *testing.T, seen func()) string {
 	t.Helper()
 	addr := freePort(t)

@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// measureSwitchovers is how many leaders hand over.
+// measureSwitchovers is the number of leadership transfers to measure.
 const measureSwitchovers = 30
 
-// TestMeasureSwitchover prints how long requests are held back while leadership is
-// handed over on purpose: make bench-switchover.
+// TestMeasureSwitchover measures how long requests are delayed during a planned leadership
+// transfer. Run it with make bench-switchover.
 func TestMeasureSwitchover(t *testing.T) {
 	measured(t, "make bench-switchover")
 	r := &report{t: t}
@@ -34,7 +34,7 @@ func TestMeasureSwitchover(t *testing.T) {
 		target, third := follow[i%2], follow[1-i%2]
 		p.awaitAnswers(c, 50)
 		from := time.Now()
-		for _, o := range p.all { // what the load alone costs in a time as long
+		for _, o := range p.all { // baseline: a similar interval without a transfer
 			if o.errand < waitsForWrites {
 				at := place{"anywhere, without a transfer", o.errand}
 				held[at] = append(held[at], o.gap(from.Add(-20*time.Millisecond), from.Add(-10*time.Millisecond)))
@@ -65,8 +65,8 @@ func TestMeasureSwitchover(t *testing.T) {
 	r.row("whoever is asked", "the transfer itself", median(calls), calls[len(calls)*9/10], calls[len(calls)-1])
 }
 
-// transfer has the leader hand over to a voter, asked at some node, and demands that
-// the voter leads when that has answered.
+// transfer asks the node through to transfer leadership to the voter to, and fails the test unless
+// the request succeeds.
 func (c *cluster) transfer(through, to *node) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)

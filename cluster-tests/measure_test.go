@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// What is measured, and for how long.
+// Sizes and durations of the measurements.
 const (
 	measureRuns   = 5
 	measureTime   = 4 * time.Second
@@ -27,10 +27,10 @@ const (
 	measureKeys   = 10_000
 )
 
-// dialTimeout is how long a client of what is measured waits for a connection.
+// dialTimeout is the connection timeout of benchmark clients.
 const dialTimeout = 2 * time.Second
 
-// putRequest is the bytes of a PUT; getRequest those of a GET.
+// putRequest returns the raw HTTP request that writes a key.
 func putRequest(key string, value []byte) []byte {
 	return append(fmt.Appendf(nil, "PUT /v1/kv/%s HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n", key, len(value)), value...)
 }
@@ -41,17 +41,18 @@ func getRequest(key, query string) []byte {
 
 func measureKey(i int) string { return fmt.Sprintf("bench/%05d", i%measureKeys) }
 
-// figures are what a run came to.
+// loadStats holds the throughput and latencies of one run.
 type figures struct {
-	rate                 float64 // per second
+	rate                 float64 // requests per second
 	p50, p99, p999, most time.Duration
 }
 
-// drive keeps connections busy for the time given, spread evenly over the nodes,
-// and returns what was answered, all but that of a moment to warm up. request
-// makes the i-th request of a connection, or returns nil to end it; once all have
-// ended or one has failed, the run is over. A run that ends so soon that it only
-// warmed up has no figures.
+// drive sends requests over the given number of connections, spread evenly over the nodes. It warms
+// up briefly, and then measures for the duration length.
+//
+// request returns the i-th request of a connection, or nil to stop that connection. The run ends
+// early when all connections have stopped or one has failed. A run that ends during the warm-up
+// returns zero statistics.
 func drive(length time.Duration, connections int, nodes []*node, request func(connection, i int) []byte) (figures, error) {
 	var measuring, over atomic.Bool
 	took := make([][]time.Duration, connections)
@@ -123,14 +124,14 @@ func drive(length time.Duration, connections int, nodes []*node, request func(co
 	}, nil
 }
 
-// median of a few numbers.
+// median returns the median of s, which must not be empty.
 func median[T int | float64 | time.Duration](s []T) T {
 	s = slices.Sorted(slices.Values(s))
 	return s[len(s)/2]
 }
 
-// TestMeasure prints throughput and latency of a cluster of three
-// voters, each a process, on this machine: make bench.
+// TestMeasure measures the throughput and latency of a cluster of three voters that run as
+// processes on this machine. Run it with make bench.
 func TestMeasure(t *testing.T) {
 	measured(t, "make bench")
 	var out strings.Builder
@@ -154,8 +155,8 @@ func measureThroughput(t *testing.T, logStore string, table io.Writer) {
 	byDefault := make([][]byte, measureKeys)
 	for i := range measureKeys {
 		key := measureKey(i)
-		// Values differ from key to key and, by the count below, from write to
-		// write: an equal value would change nothing and be no write at all.
+		// The write function below puts a counter into each value, because rewriting the same value
+		// would change nothing and would not measure a real write.
 		puts[i] = putRequest(key, value)
 		stale[i], consistently[i], byDefault[i] = getRequest(key, "stale"), getRequest(key, "consistent"), getRequest(key, "")
 	}
@@ -169,7 +170,7 @@ func measureThroughput(t *testing.T, logStore string, table io.Writer) {
 	pick := func(from [][]byte) func(int, int) []byte {
 		return func(connection, i int) []byte { return from[(connection*7919+i*31)%measureKeys] }
 	}
-	if _, err := drive(measureTime, 8, []*node{leader}, func(connection, i int) []byte { // every key exists
+	if _, err := drive(measureTime, 8, []*node{leader}, func(connection, i int) []byte { // create every key
 		n := count.Add(1)
 		r := bytes.Clone(puts[n%measureKeys])
 		copy(r[len(r)-20:], fmt.Sprintf("%020d", n))

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 )
 
-// TestMeasureTransactions prints the rate of transactions of ten operations, and how
-// long a lock takes from who gives it back to who waits for it: make bench.
+// TestMeasureTransactions measures the rate of transactions with ten operations, and the time from
+// the release of a lock until a waiting client acquires it. It runs only with -measure.
 func TestMeasureTransactions(t *testing.T) {
 	measured(t, "make bench")
 	c := startCluster(t, threeSites)
@@ -57,7 +57,7 @@ func TestMeasureTransactions(t *testing.T) {
 	fmt.Fprint(os.Stdout, "\n", out.String(), "\n")
 }
 
-// txnRequest is the bytes of a transaction of ten operations.
+// txnRequest returns the raw HTTP request for a transaction with ten operations.
 func txnRequest(n uint64, verb func(i int) string) []byte {
 	value := bytes.Repeat([]byte("0123456789abcdef"), measureValue/16)
 	copy(value, fmt.Sprintf("%020d", n))
@@ -78,7 +78,8 @@ func txnRequest(n uint64, verb func(i int) string) []byte {
 	return append(fmt.Appendf(nil, "PUT /v1/txn HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n", body.Len()), body.Bytes()...)
 }
 
-// measureHandOver hands a lock to and fro between clients of two nodes.
+// measureHandOver passes a lock back and forth between clients of two nodes, and returns the sorted
+// durations of the handovers.
 func measureHandOver(t *testing.T, c *cluster, times int) []time.Duration {
 	ctx := context.Background()
 	apis := []*client.Client{clientOf(t, c.node("n1")), clientOf(t, c.node("n2"))}
@@ -98,7 +99,8 @@ func measureHandOver(t *testing.T, c *cluster, times int) []time.Duration {
 			l, err := apis[(i+1)%2].Lock(ctx, "measured-lock", client.LockOptions{})
 			next <- got{l, time.Now(), err}
 		}()
-		// The other one waits when its session is there and its first try has failed.
+		// Give the other client time to create its session, fail its first attempt, and start
+		// waiting.
 		time.Sleep(20 * time.Millisecond)
 		began := time.Now()
 		if err := held.Unlock(ctx); err != nil {

@@ -19,31 +19,31 @@ import (
 
 const (
 	idleWatchers   = 10_000
-	idleEvery      = 4 * time.Millisecond // one comes
+	idleEvery      = 4 * time.Millisecond // interval between new watchers
 	busyWatchers   = 100
 	busyWrites     = 500 // per second
-	busyKeys       = 100 // under the prefix that is watched
+	busyKeys       = 100 // under the watched prefix
 	busyWriters    = 8
 	busyTime       = 10 * time.Second
-	settleWatchers = 45 * time.Second // for collections of garbage, and its return to the system
+	settleWatchers = 45 * time.Second // for the GC to run and return memory to the system
 )
 
-// TestMeasureWatch prints what waiting clients cost, and how soon they are woken:
-// make bench-watch.
+// TestMeasureWatch measures the cost of blocking queries and how fast they return after a write.
+// Run it with make bench-watch.
 func TestMeasureWatch(t *testing.T) {
 	measured(t, "make bench-watch")
 	eachReport(t, map[string]func(*testing.T, *report){"idle": measureIdleWatchers, "busy": measureBusyWatchers})
 }
 
-// measureIdleWatchers is the memory of a node per connection on which a blocking
-// query waits, and what the node does meanwhile.
+// measureIdleWatchers measures a node's memory per idle blocking query, and its CPU use while the
+// queries wait.
 func measureIdleWatchers(t *testing.T, r *report) {
 	r.columns("waiting", "watched", "KiB each at first", "KiB each at rest", "processor ms per s")
 	for watched, query := range map[string]string{"a key": "", "a prefix": "recurse&"} {
 		t.Run(watched, func(t *testing.T) {
 			c, n := startVoters(t, loneVoter)
 			index := uint64(0)
-			for i := range idleWatchers / 100 { // the others wait for what is not there yet
+			for i := range idleWatchers / 100 { // the other watchers wait for keys that do not exist
 				w := put(n, fmt.Sprintf("idle/%05d/k", i), "x", "")
 				if !w.ok {
 					t.Fatalf("%+v", w)
@@ -61,9 +61,9 @@ func measureIdleWatchers(t *testing.T, r *report) {
 	}
 }
 
-// idle has idleWatchers clients send a node the request that is theirs, and wait. It
-// returns the memory that each takes at first and at rest, in KiB, and the processor
-// time of the node at rest, in ms per s.
+// idle opens idleWatchers connections to a node and sends one request on each. It returns the
+// memory per connection in KiB, both right away and after the node has settled, and the node's CPU
+// use while idle, in milliseconds per second.
 func (c *cluster) idle(n *node, request func(i int) []byte) (first, rest string, used float64) {
 	c.t.Helper()
 	time.Sleep(settleWatchers / 3)
@@ -88,13 +88,15 @@ func (c *cluster) idle(n *node, request func(i int) []byte) (first, rest string,
 	return first, each(), millis(c.processorTime(n)-began) / settleWatchers.Seconds()
 }
 
-// requestsInFlight is how many requests a node is answering, this one included.
+// requestsInFlight returns the number of requests that a node is serving, including the request for
+// this metric.
 func (c *cluster) requestsInFlight(n *node) int {
 	c.t.Helper()
 	return int(c.metric(n, "holdfast_http_requests_in_flight"))
 }
 
-// metric is a figure of a node's /metrics that stands alone under its name.
+// metric returns the value of one of a node's metrics that has no labels. It fails the test if the
+// metric is missing.
 func (c *cluster) metric(n *node, name string) (value float64) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
@@ -110,8 +112,8 @@ func (c *cluster) metric(n *node, name string) (value float64) {
 	return value
 }
 
-// measureBusyWatchers is the time from the moment a write is sent to the moment at
-// which each watcher of the prefix knows of it, or of a later one.
+// measureBusyWatchers measures the time from sending a write until each watcher of the prefix has
+// seen that write or a later one.
 func measureBusyWatchers(t *testing.T, r *report) {
 	r.columns("watchers", "writes per s", "watched", "mode", "replies per s", "p50", "p99", "most")
 	for _, query := range []struct{ watched, mode string }{{"recurse", ""}, {"recurse", "stale"}, {"keys", ""}} {
@@ -196,7 +198,7 @@ func measureBusyWatchers(t *testing.T, r *report) {
 						next++
 					}
 					if next == len(replied) {
-						break // it ended before the last writes
+						break // the watcher stopped before the last writes
 					}
 					delays = append(delays, replied[next].at.Sub(w.at))
 				}

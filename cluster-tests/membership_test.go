@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// server is what the node that is asked says of a member; false when it knows
-// none of that name.
+// server returns the entry for the named member in /v1/sites on the node asked. It returns false if
+// that node does not respond or knows no such member.
 func (c *cluster) server(asked *node, name string) (command.Server, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -34,7 +34,7 @@ func (c *cluster) server(asked *node, name string) (command.Server, bool) {
 	return command.Server{}, false
 }
 
-// waitVoters waits until exactly these vote, and gives their names.
+// waitVoters waits until the node asked reports exactly the named members as voters.
 func (c *cluster) waitVoters(asked *node, names ...string) {
 	c.t.Helper()
 	slices.Sort(names)
@@ -50,7 +50,7 @@ func (c *cluster) waitVoters(asked *node, names ...string) {
 	})
 }
 
-// pilot changes the setting of autopilot by the command line.
+// setAutopilot changes the autopilot configuration through the CLI.
 func (c *cluster) pilot(args ...string) {
 	c.t.Helper()
 	if _, stderr, err := c.run(20*time.Second, c.node("n1"), append([]string{"operator", "autopilot", "set-config"}, args...)...); err != nil {
@@ -58,9 +58,9 @@ func (c *cluster) pilot(args ...string) {
 	}
 }
 
-// With a spare a cluster of three survives the loss of two voters, one after the other. When
-// they are back they vote again, and the spare does not.
-func TestASpareStandsInForADeadVoter(t *testing.T) {
+// With a spare, a cluster of three voters survives the loss of two voters, one after the other.
+// When the two return, they become voters again and the spare is demoted.
+func TestSpare_ReplacesDeadVoter(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, append(slices.Clone(voters), spec{"s1", "home", true, command.RoleSpare}, spec{"e1", "east", false, command.RoleLearner}))
 	w := c.load()
@@ -86,16 +86,16 @@ func TestASpareStandsInForADeadVoter(t *testing.T) {
 	w.judge()
 }
 
-// The same identity at another address, then another identity under the same name; and a
-// learner that was removed while it was away.
-func TestMembersMoveComeBackEmptyAndComeBackFromOblivion(t *testing.T) {
+// A voter first returns with the same ID at a new address, and then with a new ID under the same
+// name. A learner returns after it was removed during its absence.
+func TestMembers_RejoinAfterMoveWipeAndRemoval(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	leader := c.waitLeader()
 	n, e1, w1 := without(c.voters(), leader)[0], c.node("e1"), c.node("w1")
 	before, _ := c.server(leader, n.name)
 
-	// It moves to another address, which is a name and no number.
+	// The voter moves to a new address, given as a host name instead of an IP address.
 	c.kill(n, e1)
 	c.pilot("--cleanup-dead-servers", "--learner-cleanup-time", "1s")
 	n.raft = freePort(t)
@@ -113,7 +113,7 @@ func TestMembersMoveComeBackEmptyAndComeBackFromOblivion(t *testing.T) {
 	})
 	c.waitLevel(20*time.Second, leader, n)
 
-	// Its disk is lost.
+	// The voter loses its disk.
 	c.kill(n)
 	c.wipe(n)
 	c.start(n)
@@ -129,7 +129,7 @@ func TestMembersMoveComeBackEmptyAndComeBackFromOblivion(t *testing.T) {
 		t.Errorf("put: %+v", w)
 	}
 
-	// The learner that was away.
+	// The learner that was down has been removed, and rejoins.
 	c.wait(20*time.Second, "e1 is removed", func() bool { _, ok := c.server(n, "e1"); return !ok })
 	c.start(e1)
 	c.wait(20*time.Second, "e1 is a member again", func() bool { _, ok := c.server(n, "e1"); return ok })

@@ -8,10 +8,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 )
 
-// formerMetrics break Prometheus' rules for names, and stay beside those that keep them.
+// formerMetrics maps old metric names that violate Prometheus's naming rules to their replacements.
+// An old name is allowed as long as its replacement is exported too.
 var formerMetrics = map[string]string{"holdfast_tls_certificate_days_left": "holdfast_tls_certificate_expires_timestamp_seconds"}
 
-func TestMetricsAreNamedByPrometheusRules(t *testing.T) {
+func TestMetrics_FollowPrometheusNamingRules(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, []spec{voters[0], threeSites[3]}, withTLSOn)
 	var text []byte

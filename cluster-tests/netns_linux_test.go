@@ -21,40 +21,41 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 )
 
-// lab is a network for one cluster: each node is a host of its own, a network
-// namespace; the hosts of a site share a bridge; and the bridges are joined by lines,
-// which may be long and lossy. Any two hosts may be kept apart by the firewall. A second
-// network, on which nothing ever goes wrong, leads from the test to every host: clients
-// come that way, so that what they see is the nodes' doing.
+// lab is a virtual network for one cluster. Each node runs on its own host, which is a network
+// namespace. The hosts of a site share a bridge, and the bridges are connected by links that can
+// have latency and packet loss. Firewall rules can separate any two hosts. A second network, which
+// never has faults, connects the test to every host. Clients use that network, so any failure that
+// they see is caused by the nodes.
 //
 //	n1 ───┐
-//	n2 ───┼─ bridge home ─ line ─ bridge east ─── e1
+//	n2 ───┼─ bridge home ─ link ─ bridge east ─── e1
 //	n3 ───┘
 //	test ─── bridge of the clients ─── n1, n2, n3, e1
 //
-// It needs root, and the programs ip and nft.
+// A lab needs root and the programs ip and nft.
 type lab struct {
 	t      testing.TB
-	name   string // begins the names of everything the kernel is asked for
-	prefix string // of the nodes' addresses among each other: three bytes and a dot
-	client string // of the addresses at which clients reach them
-	hub    string // the namespace of the bridges
+	name   string // prefix of all namespace and device names
+	prefix string // of the addresses between nodes, such as "10.100.7."
+	client string // prefix of the addresses that clients connect to
+	hub    string // the namespace that holds the bridges
 	hosts  map[string]*host
 	sites  []string
 	lines  []*line
 }
 
-// host is one namespace. Its name is that of the node that runs on it.
+// host is the network namespace in which one node runs.
 type host struct {
 	namespace string
 	addr      string
 	reached   string // address for clients
-	port      string // the device at the bridge's end of its cable
-	cut       string // rules of nft that block sets
-	grey      string // rules of nft that greyHosts.SetGrey sets
+	port      string // the bridge's end of the host's veth pair
+	cut       string // nftables rules set by block
+	grey      string // nftables rules set by greyHosts.SetGrey
 }
 
-// newLab makes the network for nodes, or skips the test where it cannot be had.
+// newLab creates the network for the given nodes. It skips the test if the system does not allow
+// that.
 func newLab(t testing.TB, nodes []spec) *lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -93,13 +94,13 @@ func newLab(t testing.TB, nodes []spec) *lab {
 	return l
 }
 
-// bridge is the bridge of a site, by a name short enough for the kernel.
+// bridge returns the name of a site's bridge, which is short enough for a device name.
 func (l *lab) bridge(site string) string { return fmt.Sprint("br", slices.Index(l.sites, site)) }
 
 // clientBridge is the bridge of the clients' network.
 const clientBridge = "brc"
 
-// plug leads a cable from a bridge to a namespace, "" for that of the test.
+// plug connects a bridge to a namespace with a veth pair. The namespace "" is the test's own.
 func (l *lab) plug(bridge, port, namespace, device, addr string) {
 	l.t.Helper()
 	l.run("ip", "link", "add", port, "netns", l.hub, "type", "veth", "peer", "name", l.name+"x")
@@ -133,7 +134,7 @@ func (l *lab) in(h *host, command ...string) {
 	l.run(append([]string{"ip", "netns", "exec", h.namespace}, command...)...)
 }
 
-// remove takes the network away; what runs on it has ended.
+// remove deletes the network. All processes in it must have exited.
 func (l *lab) remove() {
 	for _, line := range l.lines {
 		line.cut()
@@ -148,18 +149,17 @@ func (l *lab) remove() {
 // inLab runs a cluster's nodes on the hosts of the lab.
 func inLab(l *lab) option { return func(c *cluster) { c.lab = l } }
 
-// filter has a host judge what comes in from others by a rule of nft, beside the rules
-// it has.
+// filter adds an nftables rule on node at for the packets that arrive from node from.
 func (l *lab) filter(at, from *node, rule string) {
 	l.t.Helper()
 	h := l.hosts[at.name]
 	l.in(h, "nft", fmt.Sprintf("add rule inet lab in ip saddr %s %s", l.hosts[from.name].addr, rule))
 }
 
-// drop loses all that goes from one node to another: the sender is not told.
+// drop silently drops all packets from one node to another.
 func (l *lab) drop(from, to *node) { l.t.Helper(); l.filter(to, from, "drop") }
 
-// refuse keeps two nodes apart as a firewall does that answers with a reset.
+// reject separates two nodes like a firewall that responds with TCP resets.
 func (l *lab) refuse(a, b *node) {
 	l.t.Helper()
 	for _, pair := range [][2]*node{{a, b}, {b, a}} {
@@ -167,13 +167,13 @@ func (l *lab) refuse(a, b *node) {
 	}
 }
 
-// lose loses that many of a hundred packets from one node to another.
+// lose drops the given percentage of the packets from one node to another.
 func (l *lab) lose(from, to *node, percent int) {
 	l.t.Helper()
 	l.filter(to, from, fmt.Sprintf("numgen random mod 100 < %d drop", percent))
 }
 
-// mend takes all rules back.
+// clearFilters removes all rules that filter has added.
 func (l *lab) mend() {
 	l.t.Helper()
 	for _, h := range l.hosts {
@@ -181,8 +181,8 @@ func (l *lab) mend() {
 	}
 }
 
-// block loses what goes along the pairs, in place of what was blocked before, beside
-// all other rules.
+// block drops all packets along the given pairs. It replaces the pairs of the previous call, and
+// leaves other rules alone.
 func (l *lab) block(pairs []fault.Pair) error {
 	rules := map[string]string{}
 	for _, p := range pairs {
@@ -208,7 +208,7 @@ func (l *lab) block(pairs []fault.Pair) error {
 	return errors.Join(all...)
 }
 
-// unplug takes a node's cable out, or puts it in again.
+// unplug takes a node's network link down if out is true, and brings it up otherwise.
 func (l *lab) unplug(n *node, out bool) {
 	l.t.Helper()
 	state := "up"
@@ -218,24 +218,24 @@ func (l *lab) unplug(n *node, out bool) {
 	l.inHub("ip", "link", "set", l.hosts[n.name].port, state)
 }
 
-// line joins two bridges. The kernel's own tool for that, netem, is not built into
-// every kernel, so the frames go through this process: out of a tap at one end and,
-// later, into one at the other.
+// link connects the bridges of two sites and emulates a WAN. Not every kernel includes netem, so
+// the frames pass through this process, which reads them from a tap device at one end and writes
+// them to a tap device at the other end after a delay.
 type line struct {
-	site    string // at its second end
+	site    string // the site at the far end
 	ends    [2]*os.File
-	base    fault.Line // what it is when nothing is wrong with it
+	base    fault.Line // the link's quality without faults
 	quality atomic.Pointer[fault.Line]
 	running sync.WaitGroup
 	over    chan struct{}
 }
 
-// queue is how much a line with a rate holds of what waits to go: half a second of a
-// slow one, and then frames are lost, as on any line.
+// linkQueueBytes is the buffer size of a rate-limited link, which is about half a second of traffic
+// on a slow link. Frames that do not fit are dropped, as on a real link.
 const queue = 32 << 10
 
-// join joins two sites by a line with that round trip, which loses so many frames of
-// a thousand.
+// join connects two sites by a link with the given round-trip time. The link drops lossy out of
+// every thousand frames.
 func (l *lab) join(a, b string, roundTrip time.Duration, lossy int) {
 	l.t.Helper()
 	w := &line{site: b, base: fault.Line{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{})}
@@ -255,7 +255,7 @@ func (l *lab) join(a, b string, roundTrip time.Duration, lossy int) {
 	}
 }
 
-// set makes the line worse by q.
+// set sets the link's quality to q, with the base delay and loss added.
 func (w *line) set(q fault.Line) {
 	q.Delay, q.Loss = q.Delay+w.base.Delay, q.Loss+w.base.Loss
 	w.quality.Store(&q)
@@ -269,16 +269,16 @@ func (w *line) cut() {
 	w.running.Wait()
 }
 
-// frame is one on its way.
+// frame is an Ethernet frame in transit.
 type frame struct {
 	due  time.Time
 	data []byte
 }
 
-// carry takes frames from one end to the other: in order, but for those that are to be
-// overtaken.
+// carry forwards frames from one end of the link to the other. It keeps their order, except for
+// frames that it reorders on purpose.
 func (w *line) carry(from, to *os.File) {
-	inOrder, late := make(chan frame, 10_000), make(chan frame, 1_000) // more are lost
+	inOrder, late := make(chan frame, 10_000), make(chan frame, 1_000) // further frames are dropped
 	for _, way := range []chan frame{inOrder, late} {
 		w.running.Go(func() {
 			for {
@@ -292,7 +292,7 @@ func (w *line) carry(from, to *os.File) {
 			}
 		})
 	}
-	var free time.Time // when the line has carried what it has taken
+	var free time.Time // when the link will have sent all queued frames
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)
@@ -343,8 +343,8 @@ func (w *line) carry(from, to *os.File) {
 	}
 }
 
-// spoil flips a bit in two places of what a frame carries over TCP over IPv4: one is set and
-// one is cleared at the same place in its 16 bits, which TCP's checksum does not tell.
+// corruptPayload flips two bits in the payload of a TCP/IPv4 frame. It sets one bit and clears
+// another at the same position in two 16-bit words, which the TCP checksum cannot detect.
 func spoil(frame []byte) {
 	const ethernet, tcp = 14, 6
 	if len(frame) < ethernet+20 || frame[12] != 8 || frame[13] != 0 || frame[ethernet+9] != tcp {
@@ -385,7 +385,7 @@ func inNamespace[T any](namespace string, open func() (T, error)) (opened T, err
 	return opened, err
 }
 
-// tapIn makes a tap in a namespace. The device ends with the file.
+// tapIn creates a tap device in a namespace. Closing the file removes the device.
 func tapIn(namespace, device string) (*os.File, error) {
 	return inNamespace(namespace, func() (*os.File, error) {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
@@ -404,13 +404,13 @@ func tapIn(namespace, device string) (*os.File, error) {
 	})
 }
 
-// addresses are where a node of the lab listens for clients, and for other nodes.
+// addresses returns the addresses on which a node listens for clients and for other nodes.
 func (l *lab) addresses(name string) (http, raft string) {
 	h := l.hosts[name]
 	return net.JoinHostPort(h.reached, "8500"), net.JoinHostPort(h.addr, "8300")
 }
 
-// command is the command line that runs a program on a node's host.
+// command returns the command line that runs a program on a node's host.
 func (l *lab) command(name string, program string, args []string) (string, []string) {
 	return "ip", append([]string{"netns", "exec", l.hosts[name].namespace, program}, args...)
 }

@@ -2,7 +2,7 @@
 
 package clustertests
 
-// lab is there on Linux only.
+// lab is a stub, because network namespaces exist only on Linux.
 type lab struct{}
 
 func (*lab) addresses(name string) (http, raft string) {

@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// patients are clients of which no request may fail, whoever leads: at each node
-// one that writes, one that reads by default, one that reads consistently, one
-// that waits for what the first writes and one that waits for what nobody writes.
-// Each has one request under way, on a connection of its own.
+// probes is a set of clients whose requests must never fail, even when the leader changes. Each
+// node gets one client of each probeKind: a writer, a default reader, a consistent reader, a
+// blocking query on the writer's key, and a blocking query on a key that is never written. Each
+// client has its own connection and one request in flight.
 type patients struct {
 	t    testing.TB
 	over atomic.Bool
@@ -23,10 +23,11 @@ type patients struct {
 	all  []*patient
 
 	mu     sync.Mutex
-	stalls []span // guarded by mu; when this process did not run
+	stalls []span // guarded by mu; periods in which this process did not run
 }
 
-// noteStalls records when this process stands still, which is no time that a node has taken.
+// noteStalls records the periods in which the test process itself is stalled, so that they are not
+// counted as latency of a node.
 func (p *patients) noteStalls() {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -40,7 +41,8 @@ func (p *patients) noteStalls() {
 	}
 }
 
-// without is the time of s outside of other spans, which do not overlap each other.
+// without returns the duration of s minus its overlap with others, which must not overlap each
+// other.
 func (s span) without(others []span) time.Duration {
 	left := s.took()
 	for _, o := range others {
@@ -49,7 +51,7 @@ func (s span) without(others []span) time.Duration {
 	return left
 }
 
-// errand is what a patient asks for.
+// probeKind is the kind of request that a probe sends.
 type errand uint8
 
 const (
@@ -64,14 +66,14 @@ func (e errand) String() string {
 	return [...]string{"writes", "default reads", "consistent reads", "queries for what changes", "queries for what does not"}[e]
 }
 
-// vainWait is how long a query for what nobody writes waits.
+// idleQueryWait is the wait time of the blocking query on the key that is never written.
 const vainWait = 2 * time.Second
 
 type patient struct {
 	node   *node
 	errand errand
-	// away says that the node is about to stop: who finds its connection closed
-	// then has not been failed.
+	// away is set while the node is being restarted on purpose. A closed connection is then not a
+	// failure.
 	away atomic.Bool
 
 	mu       sync.Mutex
@@ -79,12 +81,12 @@ type patient struct {
 	failed   []string // guarded by mu
 }
 
-// span is the time of one request.
+// span is a period of time, usually that of one request.
 type span struct{ began, ended time.Time }
 
 func (s span) took() time.Duration { return s.ended.Sub(s.began) }
 
-// patients starts them at those nodes.
+// startProbes starts probes at the given nodes.
 func (c *cluster) patients(nodes ...*node) *patients {
 	c.t.Helper()
 	p := &patients{t: c.t}
@@ -135,8 +137,8 @@ func (p *patient) work(over *atomic.Bool) {
 	}
 }
 
-// lost notes a failure, unless the node is about to stop and the request had not
-// begun before.
+// lost records a failure. While the node is being restarted, it records the failure only if mine is
+// true, which means that the node should have served the request anyway.
 func (p *patient) lost(what string, mine bool) {
 	if !mine && p.away.Load() {
 		return
@@ -161,12 +163,12 @@ func (p *patient) request(i int, index uint64) []byte {
 	return getRequest("patient/nobody", fmt.Sprintf("index=%d&wait=%v", index, vainWait))
 }
 
-// at are the patients at a node.
+// at returns the probes of a node.
 func (p *patients) at(n *node) []*patient {
 	return slices.DeleteFunc(slices.Clone(p.all), func(o *patient) bool { return o.node != n })
 }
 
-// leave has the patients at a node expect its end; comeBack ends that.
+// leave tells the probes of a node to expect its shutdown, until comeBack is called.
 func (p *patients) leave(n *node)    { p.setAway(n, true) }
 func (p *patients) comeBack(n *node) { p.setAway(n, false) }
 
@@ -176,7 +178,8 @@ func (p *patients) setAway(n *node, away bool) {
 	}
 }
 
-// awaitAnswers waits until each patient that is not away has that many more answers.
+// awaitResponses waits until each active probe has received the given number of further responses.
+// It ignores the queries that only time out.
 func (p *patients) awaitAnswers(c *cluster, more int) {
 	c.t.Helper()
 	count := func(o *patient) int { o.mu.Lock(); defer o.mu.Unlock(); return len(o.answered) }
@@ -191,7 +194,7 @@ func (p *patients) awaitAnswers(c *cluster, more int) {
 	}
 }
 
-// stop ends them and reports what failed.
+// stop stops the probes and reports their failures as test errors.
 func (p *patients) stop() {
 	p.t.Helper()
 	p.over.Store(true)
@@ -203,8 +206,8 @@ func (p *patients) stop() {
 	}
 }
 
-// longest is the longest request of an errand that was under way at some moment of
-// from..to; 0 for none. Stalls do not count.
+// longest returns the duration of the slowest request that overlapped the period from..to, not
+// counting stalls. It returns 0 if there was none.
 func (p *patient) longest(from, to time.Time, stalls ...span) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,8 +220,7 @@ func (p *patient) longest(from, to time.Time, stalls ...span) time.Duration {
 	return most
 }
 
-// gap is the longest time between two answers that follow each other, of which the
-// first came before to and the second after from.
+// gap returns the longest interval between consecutive responses that overlaps the period from..to.
 func (p *patient) gap(from, to time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

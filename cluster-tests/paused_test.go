@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// client speaks to one node.
+// client returns a Go client that uses only this node.
 func (n *node) client(t testing.TB) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Config{Addresses: []string{n.http}})
@@ -25,7 +25,7 @@ func (n *node) client(t testing.TB) *client.Client {
 	return c
 }
 
-// term is Raft's at a node.
+// term returns the node's Raft term.
 func (n *node) term(t testing.TB) string {
 	t.Helper()
 	self, _, err := n.client(t).Self(t.Context())
@@ -35,7 +35,7 @@ func (n *node) term(t testing.TB) string {
 	return self.Stats["raft"]["term"]
 }
 
-// row is how the leader sees a learner, asked of any node.
+// replicaOf returns the leader's view of the named learner, fetched through the node asked.
 func row(t testing.TB, asked *node, name string) command.Replica {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -54,9 +54,9 @@ func row(t testing.TB, asked *node, name string) command.Replica {
 	return command.Replica{}
 }
 
-// A paused learner serves what x, leaves the voters alone, and is level soon after
-// it is resumed.
-func TestPausedLearnerKeepsStillOverACrash(t *testing.T) {
+// A learner whose replication is paused keeps serving stale reads, stays paused across a crash,
+// does not disturb the voters, and catches up soon after it is resumed.
+func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	e1, w1 := c.node("e1"), c.node("w1")
@@ -129,7 +129,7 @@ func size(t testing.TB, path string) int64 {
 	return fi.Size()
 }
 
-// since is what a file has beyond a size it had.
+// fileSince returns the contents of a file from the offset had to its end.
 func since(t testing.TB, path string, had int64) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -139,9 +139,10 @@ func since(t testing.TB, path string, had int64) string {
 	return string(b[min(had, int64(len(b))):])
 }
 
-// A slow line: a learner behind one is fed at the rate that is set, and a value that
-// takes seconds arrives, while the leader goes on hearing from it and home writes on.
-func TestLargeValueReachesALearnerThatIsFedSlowly(t *testing.T) {
+// The leader replicates to a learner no faster than --wan-rate. A value that takes seconds to send
+// still arrives. Meanwhile the learner stays in contact, and writes at the home site are not
+// delayed.
+func TestLearner_ReceivesLargeValueUnderRateLimit(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites, func(c *cluster) { c.extra = append(c.extra, "--wan-rate", "128KiB", "--max-value", "1MiB") })
 	n1, e1 := c.node("n1"), c.node("e1")

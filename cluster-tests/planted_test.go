@@ -18,27 +18,29 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// plantedBug is a fault built into the binary on purpose, to show that this
-// package finds it in a running cluster and not only in made-up histories.
+// plantedBug is a bug that is built into the binary on purpose, to show that the checkers detect it
+// in a running cluster and not only in hand-written histories.
 type plantedBug struct {
 	name    string   // value of HOLDFAST_PLANTED, see package planted
 	breaks  string   // what the bug does
-	with    []option // beside the binary
+	with    []option // further options for the cluster
 	disturb func(c *cluster, w *traffic)
-	// more makes the workload that must find it, when that is not of the ordinary traffic.
+	// more creates the workload that must detect the bug, if the default traffic does not include
+	// it.
 	more func() workload.Workload
-	// judge and kinds are a workload and the anomalies of which it must find one. With
-	// no judge the nodes must be found to hold different things.
+	// checker names the workload that must report an anomaly of one of the given kinds. If checker
+	// is empty, the replicas must diverge instead.
 	judge string
 	kinds []string
-	// simulated: the same judge has to find it in virtual time (cluster-tests/sim), which
-	// is much cheaper. On processes it is searched for with -long.
+	// simulated means that the same checker must detect the bug in virtual time
+	// (cluster-tests/sim), which is much cheaper. Such a bug is tested on real processes only with
+	// -long.
 	simulated bool
 }
 
-// patience is how often a disturbance is repeated until the bug is found, in one cluster
-// after the other: what happens at the moment of a fault is a matter of luck, and some
-// judges can only judge a cluster that is level and rests.
+// plantedRounds is the number of times that a disturbance is repeated in each successive cluster,
+// until the bug is detected. Several clusters are needed because hitting a bug depends on timing,
+// and some checkers work only once the cluster is idle and in sync.
 var patience = []int{4, 8, 16, 32}
 
 var plantedBugs = []plantedBug{
@@ -258,7 +260,7 @@ var plantedBugs = []plantedBug{
 	},
 }
 
-// leadershipTaken has another voter lead.
+// transferUnderLoad transfers leadership to another voter while writes continue.
 func leadershipTaken(c *cluster, w *traffic) {
 	leader := c.waitLeader()
 	w.awaitWrites(100)
@@ -266,7 +268,8 @@ func leadershipTaken(c *cluster, w *traffic) {
 	w.awaitWrites(200)
 }
 
-// leaderCutOff has the leader go on for itself for a while.
+// leaderCutOff isolates the leader until a new leader has acknowledged writes, and then heals the
+// partition.
 func leaderCutOff(c *cluster, w *traffic) {
 	leader := c.waitLeader()
 	c.split(leader)
@@ -276,12 +279,12 @@ func leaderCutOff(c *cluster, w *traffic) {
 	w.awaitReads(leader, 50)
 }
 
-// shortSessions lets clients have sessions that end soon.
+// shortSessions allows session TTLs as short as one second.
 var shortSessions = []string{"--session-ttl-min", "1s"}
 
-// A bug that stands in the code is in the table of docs/TESTING.md and in that of a test
-// which must find it; and both name no bug that there is not.
-func TestEachPlantedBugIsListedAndSearchedFor(t *testing.T) {
+// The planted bugs in the code must be exactly those in the table in docs/TESTING.md, and some test
+// must look for each of them.
+func TestPlantedBugs_AreDocumentedAndTested(t *testing.T) {
 	asked := regexp.MustCompile(`planted\.Bug\("([a-z-]+)"\)`)
 	listed := regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\|")
 	inCode, inTests := map[string]bool{}, ""
@@ -320,7 +323,7 @@ func TestEachPlantedBugIsListedAndSearchedFor(t *testing.T) {
 	}
 }
 
-// buildPlanted builds the program with the bugs of package plant.
+// buildPlanted builds the binary with the bugs of package plant.
 var buildPlanted = sync.OnceValues(func() (string, error) {
 	overlay, err := exec.Command("go", "run", "./plant").Output()
 	if err != nil {
@@ -329,7 +332,7 @@ var buildPlanted = sync.OnceValues(func() (string, error) {
 	return build("holdfast-planted", "-overlay", strings.TrimSpace(string(overlay)))
 })
 
-func TestPlantedBugsAreFound(t *testing.T) {
+func TestPlantedBugs_AreDetected(t *testing.T) {
 	t.Parallel()
 	bin, err := buildPlanted()
 	if err != nil {
@@ -353,7 +356,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	}
 }
 
-// foundWithin says whether the bug is found in a new cluster that is disturbed so often.
+// foundWithin starts a new cluster with the bug, and reports whether the bug is detected within the
+// given number of disturbances.
 func (b *plantedBug) foundWithin(t *testing.T, bin string, rounds int) bool {
 	c := startCluster(t, threeSites, append(b.with, withBinary(bin, "HOLDFAST_PLANTED="+b.name))...)
 	var more []workload.Workload
@@ -379,8 +383,7 @@ func (b *plantedBug) foundWithin(t *testing.T, bin string, rounds int) bool {
 	return false
 }
 
-// found says whether the bug was condemned. If so, the cluster is not worth an
-// inspection.
+// found reports whether the bug has been detected. If so, it turns off the cluster's final check.
 func (b *plantedBug) found(c *cluster, all []workload.Anomaly) bool {
 	what := ""
 	if b.judge == "" {

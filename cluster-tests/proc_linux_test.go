@@ -6,13 +6,13 @@ import (
 	"syscall"
 )
 
-// dieWithParent makes the kernel kill a node when the test process ends, also
-// when that is itself killed, so that no test leaves strays behind.
+// dieWithParent makes the kernel kill a node when the test process exits or is killed, so that no
+// test leaves processes behind.
 func dieWithParent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// lasting runs functions on one thread that never ends.
+// permanentThread returns a channel whose functions run on one OS thread that never exits.
 var lasting = sync.OnceValue(func() chan<- func() {
 	work := make(chan func())
 	go func() {
@@ -24,8 +24,8 @@ var lasting = sync.OnceValue(func() chan<- func() {
 	return work
 })
 
-// spawn starts a process that is to die with its parent: Linux takes the end of the thread
-// that started it for that.
+// spawn calls start on permanentThread. It is for processes that use dieWithParent, because Linux
+// kills such a process as soon as the thread that started it exits.
 func spawn(start func() error) error {
 	result := make(chan error)
 	lasting() <- func() { result <- start() }

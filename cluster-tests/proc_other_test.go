@@ -4,8 +4,8 @@ package clustertests
 
 import "syscall"
 
-// dieWithParent is known to Linux only; elsewhere a killed test may leave
-// nodes running.
+// dieWithParent works only on Linux. On other systems, a test that is killed may leave nodes
+// running.
 func dieWithParent() *syscall.SysProcAttr { return nil }
 
 func spawn(start func() error) error { return start() }

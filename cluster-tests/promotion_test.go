@@ -19,7 +19,7 @@ import (
 // fourRemote is threeSites with a second learner at east.
 var fourRemote = append(slices.Clone(threeSites), spec{"e2", "east", false, command.RoleLearner})
 
-// promote makes a site the home by the command line, as an operator would.
+// promote makes a site the home site through the CLI, as an operator would.
 func (c *cluster) promote(at *node, site string) command.PromotionPlan {
 	c.t.Helper()
 	var plan command.PromotionPlan
@@ -39,8 +39,8 @@ func (c *cluster) promote(at *node, site string) command.PromotionPlan {
 	return plan
 }
 
-// startAs starts a node that does not run in another role, with a member of the
-// cluster to find it by.
+// startAs starts a stopped node with a new role. The node finds the cluster through the member
+// join.
 func (c *cluster) startAs(n *node, role command.Role, home bool, join *node) {
 	c.t.Helper()
 	n.args = []string{"agent", "--node", n.name, "--site", n.site, "--role", string(role), "--join", join.raft,
@@ -52,7 +52,7 @@ func (c *cluster) startAs(n *node, role command.Role, home bool, join *node) {
 	c.start(n)
 }
 
-// rejoin runs holdfast rejoin for a node that does not run.
+// rejoin runs `holdfast rejoin` for a stopped node and returns its report.
 func (c *cluster) rejoin(n, at *node) (r struct {
 	Changes, Keys, First, Last, Common, Revision uint64
 	File                                         string
@@ -68,7 +68,7 @@ func (c *cluster) rejoin(n, at *node) (r struct {
 	return r
 }
 
-// votes reports whether a node is a voter, as another one has it.
+// votes reports whether n is a voter according to the node as.
 func votes(n, as *node) bool {
 	var v struct {
 		Servers []struct {
@@ -88,9 +88,9 @@ func votes(n, as *node) bool {
 	return false
 }
 
-// The home site is cut off and goes on; east becomes home. At the first contact the old
-// home is fenced, and what it wrote alone is set aside before its nodes come back.
-func TestASiteBecomesHomeAndTheOldOneIsFencedAndComesBack(t *testing.T) {
+// The home site is cut off and keeps accepting writes, while east is promoted. On first contact the
+// old home site is fenced. The writes that only it has are saved to a file before its nodes rejoin.
+func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, fourRemote, withTLSOn)
 	n1, e1, e2, w1 := c.node("n1"), c.node("e1"), c.node("e2"), c.node("w1")
@@ -115,7 +115,7 @@ func TestASiteBecomesHomeAndTheOldOneIsFencedAndComesBack(t *testing.T) {
 		}
 	}
 	c.waitLevel(10*time.Second, c.node("n1"), c.node("n2"), c.node("n3"))
-	plan := c.promote(w1, "east") // by way of another site
+	plan := c.promote(w1, "east") // through a node at a third site
 	if plan.HomeSite != "home" || plan.Epoch != 2 || len(plan.Unreachable) != 3 {
 		t.Errorf("the plan was %+v", plan)
 	}
@@ -156,8 +156,8 @@ func TestASiteBecomesHomeAndTheOldOneIsFencedAndComesBack(t *testing.T) {
 	}
 	c.waitLevel(30 * time.Second)
 
-	// The other node of the site becomes a voter, and the seed stays one when it is
-	// started as before.
+	// The site's other node becomes a voter. The seed remains a voter when it restarts with its old
+	// flags.
 	other := e2
 	if seed == e2 {
 		other = e1
@@ -183,7 +183,8 @@ func TestASiteBecomesHomeAndTheOldOneIsFencedAndComesBack(t *testing.T) {
 	}
 }
 
-// asideLine is a line of a file of changes that were set aside.
+// divergentChange is a line of the file in which `holdfast rejoin` saves the changes that the new
+// home site does not have.
 type asideLine struct {
 	Revision uint64
 	Op, Key  string
@@ -207,8 +208,9 @@ func asideLines(t *testing.T, path string) (lines []asideLine) {
 	return lines
 }
 
-// The home site is destroyed. West has more than east, which becomes home all the same.
-func TestALostHomeIsReplacedWithTheDataThatGoesFurthest(t *testing.T) {
+// The home site is destroyed and east is promoted. West has more recent data, which east must take
+// over.
+func TestPromoteSite_UsesTheMostRecentReplica(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	n1, e1, w1 := c.node("n1"), c.node("e1"), c.node("w1")
@@ -233,7 +235,7 @@ func TestALostHomeIsReplacedWithTheDataThatGoesFurthest(t *testing.T) {
 	if keys, err := keysUnder(e1, "west/", "consistent"); err != nil || len(keys) != 30 {
 		t.Errorf("the new home has %d keys that only west had, %v", len(keys), err)
 	}
-	// What comes back with nothing of its own needs no rejoin, but another role.
+	// Old voters without divergent writes do not need `holdfast rejoin`, only a new role.
 	for _, name := range []string{"n1", "n2", "n3"} {
 		c.startAs(c.node(name), command.RoleLearner, false, e1)
 	}

@@ -12,16 +12,17 @@ import (
 
 const monitoringDir = "../deploy/helm/holdfast/monitoring/"
 
-// recording is what Prometheus would have scraped of a cluster. promtool plays it in its own time: a scrape a minute,
-// and then the last one for longer than any alert waits.
+// recording holds what Prometheus would have scraped from a cluster. promtool replays it in
+// simulated time with one scrape per minute, and then repeats the last scrape for longer than any
+// alert waits before it fires.
 type recording struct {
 	c       *cluster
-	scrapes []map[string]float64 // by series; moments count from the scrape's own
+	scrapes []map[string]float64 // by series; timestamps are relative to the scrape
 }
 
 const heldMinutes = 65
 
-// isMoment reports whether a series holds a time of the clock.
+// isTimestamp reports whether the values of a series are Unix timestamps.
 func isMoment(series string) bool {
 	return strings.Contains(series, "_time_seconds{") || strings.Contains(series, "_timestamp_seconds{")
 }
@@ -53,7 +54,7 @@ func (r *recording) scrape() {
 	r.scrapes = append(r.scrapes, values)
 }
 
-// samples is a series in promtool's notation.
+// samples returns the values of a series in promtool's notation.
 func (r *recording) samples(series string) string {
 	step := 0
 	if isMoment(series) {
@@ -72,7 +73,8 @@ func (r *recording) samples(series string) string {
 	return strings.Join(samples, " ")
 }
 
-// findsNothing has promtool run the rules over the recording, and says what the queries find at its end.
+// checkEmpty has promtool evaluate the alert rules over the recording. It returns an error if any
+// of the queries has a result at the end of the recording.
 func (r *recording) findsNothing(queries ...string) error {
 	type object = map[string]any
 	var input, tests []object
@@ -97,7 +99,8 @@ func (r *recording) findsNothing(queries ...string) error {
 	return nil
 }
 
-// until does something and scrapes, again and again, until the queries find nothing.
+// until repeatedly calls do and scrapes the nodes, until none of the queries has a result. It fails
+// the test after three minutes.
 func (r *recording) until(do func(), queries ...string) {
 	r.c.t.Helper()
 	var err error

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// backUp copies the disk of a node as an operator does: stopped, and started again. What it
-// returns puts that back, while the node does not run.
+// backUp stops a node, copies its data directory and restarts it, as an operator would. The
+// returned function restores the copy, and must be called while the node is stopped.
 func (c *cluster) backUp(n *node) (putBack func()) {
 	c.t.Helper()
 	saved := filepath.Join(c.t.TempDir(), n.name)
@@ -26,7 +26,7 @@ func (c *cluster) backUp(n *node) (putBack func()) {
 	return func() { c.t.Helper(); c.must(fault.RollBack(n.data, saved)) }
 }
 
-// write puts so many values, and returns the revision of the last one.
+// write writes key the given number of times, and returns the revision of the last write.
 func (c *cluster) write(key string, values int) (last uint64) {
 	c.t.Helper()
 	for i := range values {
@@ -39,9 +39,9 @@ func (c *cluster) write(key string, values int) (last uint64) {
 	return last
 }
 
-// A voter whose disk is put back enters as a new member and votes again, and nobody does
-// anything about it.
-func TestAVoterWhoseDiskIsPutBackIsRenewed(t *testing.T) {
+// A voter whose disk is rolled back rejoins as a new member and becomes a voter again, without
+// operator action.
+func TestDiskRollback_VoterRejoinsAsNewMember(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	n := c.node("n2")
@@ -58,10 +58,11 @@ func TestAVoterWhoseDiskIsPutBackIsRenewed(t *testing.T) {
 	}
 }
 
-// All disks are put back to backups that were taken one after the other: whoever was saved
-// later remembers more of the others than they do. What the manual says then is tried, and
-// whoever followed the cluster hears that it is another one.
-func TestAClusterWhoseDisksWerePutBackApartIsBuiltAnew(t *testing.T) {
+// All disks are rolled back to backups that were taken at different times. The nodes with later
+// backups therefore remember more progress of the other nodes than those nodes have. The test
+// follows the manual's procedure for this case, and checks that watchers learn that the cluster was
+// rebuilt.
+func TestDiskRollback_OfAllNodesRequiresRebuild(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, voters)
 	var putBack []func()

@@ -2,5 +2,6 @@
 
 package clustertests
 
-// raceDetector is on in the tests, so the nodes are built with it too.
+// raceDetector reports whether the tests run with the race detector. If so, the nodes are built
+// with it too.
 const raceDetector = true

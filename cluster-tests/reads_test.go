@@ -11,13 +11,14 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// What makes a leader believe that it still is one while others write.
+// Scenarios in which a node may still believe that it is the leader while another leader accepts
+// writes.
 var (
 	pausedLeader = scene{"leader paused for longer than its lease: when it wakes it answers nothing stale to those who wait for it", frozenLeader((*cluster).pause, 200)}
 
 	leaderAndLearner = scene{"leader paused and cut off together with a learner: neither answers anything stale to those who wait", func(c *cluster, w *traffic) {
-		// The learner answers the leader's heartbeats, which the library takes for the
-		// answer of a voter when it is asked to verify who leads.
+		// The learner responds to the old leader's heartbeats, and VerifyLeader in hashicorp/raft
+		// counts that response as if it came from a voter.
 		leader, e1 := c.waitLeader(), c.node("e1")
 		c.split(leader, e1)
 		c.pause(leader)
@@ -25,7 +26,7 @@ var (
 		w.awaitWrites(200)
 		there, beside := w.crowd(leader), w.crowd(e1)
 		w.awaitWrites(50)
-		// It wakes to a cut that still stands, and is asked at once.
+		// The old leader resumes while it is still partitioned, with reads already waiting.
 		c.resume(leader)
 		w.awaitWrites(200)
 		c.heal()
@@ -60,8 +61,8 @@ var (
 	}}
 )
 
-// frozenLeader freezes the leader for so long that another takes its place and some
-// writes are acknowledged, and has it asked before it wakes.
+// frozenLeader returns a disturbance that freezes the leader until another leader has acknowledged
+// the given number of writes. It sends reads to the frozen node before resuming it.
 func frozenLeader(freeze func(*cluster, *node), writes int64) func(*cluster, *traffic) {
 	return func(c *cluster, w *traffic) {
 		leader := c.waitLeader()
@@ -76,11 +77,11 @@ func frozenLeader(freeze func(*cluster, *node), writes int64) func(*cluster, *tr
 	}
 }
 
-// crowdSize is how many reads come at once.
+// burstSize is the number of concurrent reads in a burst.
 const crowdSize = 24
 
-// crowd sends many reads to one node at once, consistent ones and, to a voter, default
-// ones. What it returns waits until all are answered.
+// readBurst sends many concurrent reads to one node: consistent reads and, if the node is a voter,
+// default reads. The returned function waits for all responses.
 func (t *traffic) crowd(n *node) (answered func()) {
 	reads := make([]workload.Read, crowdSize)
 	for i := range reads {
@@ -92,7 +93,7 @@ func (t *traffic) crowd(n *node) (answered func()) {
 	return t.register.Crowd(context.Background(), t.env, t.node(n), reads...)
 }
 
-func TestNoConsistentReadIsStaleWhoeverBelievesToLead(t *testing.T) {
+func TestConsistentReads_NeverStaleAcrossLeaderChanges(t *testing.T) {
 	t.Parallel()
 	for _, s := range []scene{leaderAndLearner, leadershipHanded} {
 		t.Run(s.promise, func(t *testing.T) {
@@ -106,8 +107,8 @@ func TestNoConsistentReadIsStaleWhoeverBelievesToLead(t *testing.T) {
 	}
 }
 
-// stopsOfCopies pauses a copy, and the leader that it asks, while questions are on
-// their way.
+// pauseLearnerAndLeader repeatedly pauses a learner, and every other time the leader too, while the
+// learner's read index requests are in flight.
 func stopsOfCopies(c *cluster, w *traffic) {
 	e1 := c.node("e1")
 	var over atomic.Bool
@@ -126,7 +127,8 @@ func stopsOfCopies(c *cluster, w *traffic) {
 		if i%2 == 1 {
 			c.pause(leader)
 		}
-		time.Sleep(time.Duration(300+300*i) * time.Millisecond) // of their lives, not of the test's
+		// The pause is part of the fault. It does not wait for a condition.
+		time.Sleep(time.Duration(300+300*i) * time.Millisecond)
 		w.awaitWrites(30)
 		reads := w.localCrowd(e1)
 		c.resume(e1)
@@ -138,7 +140,8 @@ func stopsOfCopies(c *cluster, w *traffic) {
 	}
 }
 
-// localCrowd sends many local reads to one node at once, some of them bounded.
+// staleReadBurst sends many concurrent stale reads to one node, some of them with max_stale. The
+// returned function waits for all responses.
 func (t *traffic) localCrowd(n *node) (answered func()) {
 	reads := make([]workload.Read, crowdSize)
 	for i := range reads {
@@ -150,9 +153,9 @@ func (t *traffic) localCrowd(n *node) (answered func()) {
 	return t.register.Crowd(context.Background(), t.env, t.node(n), reads...)
 }
 
-// What copies say of their age is judged wherever there is load; here they are stopped,
-// cut off and asked for bounded answers on purpose.
-func TestNoCopyIsOlderThanItSaysOrIsAskedToBe(t *testing.T) {
+// Every test under load checks the staleness that replicas report. This test targets it by pausing
+// and partitioning a learner while clients read with max_stale.
+func TestStaleReads_RespectReportedAndRequestedStaleness(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	w := c.load()

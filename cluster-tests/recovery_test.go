@@ -14,7 +14,8 @@ import (
 
 // The recovery tests follow docs/RECOVERY.md step by step.
 
-// expect runs a command at a node, and fails the test unless it ends as expected and prints want. It returns standard output.
+// expect runs a CLI command against a node and returns its standard output. It fails the test
+// unless the command succeeds or fails as ok says and prints want.
 func (c *cluster) expect(n *node, ok bool, want string, args ...string) string {
 	c.t.Helper()
 	out, errs, err := c.run(2*time.Minute, n, args...)
@@ -24,7 +25,7 @@ func (c *cluster) expect(n *node, ok bool, want string, args ...string) string {
 	return strings.TrimSpace(out)
 }
 
-// expectSoon repeats a command until it ends as expected and prints want.
+// expectSoon is like expect, but retries the command for up to a minute.
 func (c *cluster) expectSoon(n *node, ok bool, want string, args ...string) {
 	c.t.Helper()
 	if !eventually(time.Minute, func() bool {
@@ -39,7 +40,7 @@ func (c *cluster) expectSoon(n *node, ok bool, want string, args ...string) {
 type securedCluster struct {
 	*cluster
 	voter *node
-	https []string // the flags that reach the voter
+	https []string // CLI flags for reaching the voter over HTTPS
 }
 
 func startSecuredCluster(t *testing.T) securedCluster {
@@ -54,7 +55,7 @@ func startSecuredCluster(t *testing.T) securedCluster {
 	for _, n := range c.nodes {
 		c.waitReady(n)
 	}
-	c.spoiled = true // the final inspection has no token
+	c.spoiled = true // the final check has no token
 	return securedCluster{c, c.nodes[0], []string{"--http-addr", "https://" + https, "--ca-file", ca}}
 }
 
@@ -103,7 +104,8 @@ func TestRecovery_RebuildsALostClusterWithTLSAndACLs(t *testing.T) {
 	bases, _ := filepath.Glob(dir + "/new/*.base.age")
 	c.as(admin, true, "saved 1 key", "restore", "--from", bases[0], "--identity-file", key, "-o", dir+"/base.snap")
 
-	// The learner writes the backup, and its certificate does not allow it to change settings. Losses are noticed all the same.
+	// The learner writes the backup, and its certificate does not allow it to change settings. The
+	// loss of the backup's files must be reported anyway.
 	c.must(os.RemoveAll(dir + "/new"))
 	c.as(admin, true, "", "kv", "put", "app/size", "13")
 	c.expectSoon(c.voter, false, "can no longer be restored", "backup", "status", "--token", admin)

@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// composeRuntime runs the cluster of docker-compose.yml, always the same three sites.
-// Docker kills, stops and freezes the containers; cuts are made by firewalls inside their
-// network namespaces, which takes root on the host.
+// composeRuntime runs the three-site cluster of docker-compose.yml. Docker kills, stops and pauses
+// the containers. Partitions use firewall rules inside the containers' network namespaces, which
+// requires root on the host.
 var composeRuntime = platform{
 	name:  "compose",
 	most:  6,
@@ -67,14 +67,16 @@ func (d *composed) node(name string) *node {
 	return d.nodes[slices.IndexFunc(d.nodes, func(n *node) bool { return n.name == name })]
 }
 
-// Block implements fault.Target. A container that starts has a new namespace: see Start.
+// Block implements fault.Target. A restarted container has a new namespace, so Start sets the rules
+// again.
 func (d *composed) Block(_ context.Context, pairs []fault.Pair) error {
 	d.blocked = pairs
 	return d.fence(d.names()...)
 }
 
-// fence sets the firewalls of containers that run. A node has one address on each of
-// its networks, and uses whichever Docker resolves.
+// setFirewalls installs the firewall rules in the named containers that are running. The rules
+// cover all addresses of a node, because it has one on each of its networks and uses whichever
+// Docker resolves.
 func (d *composed) fence(names ...string) error {
 	addresses := map[string][]string{}
 	for _, n := range d.nodes {
@@ -114,7 +116,7 @@ func (d *composed) names() []string {
 	return names
 }
 
-// each does something for all names at once.
+// each calls do for all names concurrently, and returns the first error.
 func (d *composed) each(names []string, do func(name string) error) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(names))
@@ -147,8 +149,8 @@ func (d *composed) Stop(_ context.Context, name string) error {
 	return err
 }
 
-// Start implements fault.Target. The firewall is set as soon as the container has a
-// namespace, some milliseconds after its process began.
+// Start implements fault.Target. It sets the firewall as soon as the container has a namespace,
+// which is a few milliseconds after its process has started.
 func (d *composed) Start(_ context.Context, names ...string) error {
 	err := d.each(names, func(name string) error {
 		_, err := d.run("docker", "start", d.prefix+"-"+name)
@@ -190,6 +192,6 @@ func (d *composed) recover(within time.Duration) {
 	d.level(within)
 }
 
-func (d *composed) watch(func(string)) {} // it loses no power
+func (d *composed) watch(func(string)) {} // containers never lose state
 
 func (d *composed) directory() string { return d.dir }

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 )
 
-// netnsRuntime runs each node on a host of its own: see lab.
+// netnsRuntime runs each node in its own network namespace; see lab.
 var netnsRuntime = platform{
 	name: "netns",
 	grey: true,
@@ -43,7 +43,7 @@ var netnsRuntime = platform{
 	},
 }
 
-// diskHosts are hosts that have disks.
+// diskHosts adds faultfs disks to hosts.
 type diskHosts struct {
 	*hosts
 	*disks
@@ -57,7 +57,8 @@ func (h *diskHosts) Sicken(ctx context.Context, name string, ill fault.Illness) 
 
 // Cure implements fault.Disks.
 func (h *diskHosts) Cure(ctx context.Context, names ...string) error {
-	h.ill(time.Now().Add(time.Second), names...) // who met the illness is about to end
+	// A node that has hit the fault may still be about to exit.
+	h.ill(time.Now().Add(time.Second), names...)
 	return h.disks.Cure(ctx, names...)
 }
 
@@ -78,8 +79,8 @@ func (h *diskHosts) LosePower(ctx context.Context, seed uint64, names ...string)
 	return err
 }
 
-// hosts is a cluster whose nodes are hosts of a lab: cuts are made by firewalls, and
-// sites are joined by lines.
+// hosts is a cluster that runs in a lab. Partitions use firewall rules, and sites are connected by
+// emulated links.
 type hosts struct {
 	*cluster
 	*greyHosts

@@ -11,48 +11,50 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// rig is a running cluster as TestJepsen uses it, whatever it runs on. Its methods
-// but those of fault.Target fail the test by themselves.
+// testbed is a running cluster as TestJepsen uses it, on any runtime. Except for those of
+// fault.Target, its methods fail the test on an error.
 type rig interface {
 	fault.Target
-	// clients are its nodes as workloads see them.
+	// clients returns the nodes in the form that workloads use.
 	clients() []*workload.Node
-	// recover waits until all nodes are ready and stand at one revision with one
-	// lineage. Nothing is broken any more when it is called.
+	// recover waits until all nodes are ready and have the same revision and lineage. All faults
+	// must have been healed before the call.
 	recover(within time.Duration)
-	// watch sets a function to call when a node loses power or its disk is rolled back.
+	// setOnStateLoss sets a function to call when a node loses power or its disk is rolled back.
 	watch(forgets func(node string))
-	// directory holds its logs and data, and stays if the test fails.
+	// directory returns the directory with the cluster's logs and data, which is kept if the test
+	// fails.
 	directory() string
 }
 
-// platform is a way to run clusters.
+// platform is a runtime: a way to run clusters.
 type platform struct {
 	name string
-	// most bounds the rounds in which all faults are to act, where a round takes long;
-	// 0 for no bound.
+	// maxRounds limits the number of rounds with -rounds 0, for runtimes on which rounds are slow.
+	// Zero means no limit.
 	most int
-	// grey reports whether it can inject grey faults.
+	// grey reports whether the runtime can inject grey faults.
 	grey bool
-	// lacks says why it cannot be had here; "" when it can.
+	// unavailable returns the reason why the runtime cannot be used on this machine, or "" if it
+	// can.
 	lacks func() string
-	// fixed is the one cluster it runs; nil where any may be drawn.
+	// fixed is the only setup that the runtime supports, or nil if it supports any.
 	fixed *setup
-	// start starts a cluster that ends with the test t: inspected, and without a trace
-	// unless the test has failed. Disks of its own, if it has some, last as long as the
-	// test disks.
+	// start starts a cluster. When the test t ends, the cluster is checked and stopped, and its
+	// files are removed unless t has failed. Any faultfs disks stay mounted until the test disks
+	// ends.
 	start func(t, disks testing.TB, s setup) rig
 }
 
-// setup is what a cluster of TestJepsen is made of, drawn from a seed.
+// setup is the configuration of a TestJepsen cluster, generated from a seed.
 type setup struct {
 	nodes    []spec
 	logStore string
-	flags    []string // of every agent
-	tls      bool     // nodes speak TLS
-	disks    bool     // each node has a disk of its own, where the runtime has some
-	// trips are the round trips between home and the other sites, where the runtime
-	// has lines.
+	flags    []string // for every agent
+	tls      bool     // nodes use TLS
+	disks    bool     // each node has a faultfs disk, if the runtime supports that
+	// trips holds the round-trip time between the home site and each other site. It applies only to
+	// runtimes with emulated links.
 	trips map[string]time.Duration
 }
 
@@ -68,7 +70,7 @@ func (s setup) String() string {
 	return strings.Join(about, ", ")
 }
 
-// hasSpare says whether a member stands in for dead voters.
+// hasSpare reports whether the cluster has a spare.
 func (s setup) hasSpare() bool {
 	return slices.ContainsFunc(membersOf(nodesOf(s.nodes)), func(m fault.Member) bool { return m.Spare })
 }
@@ -81,11 +83,11 @@ func nodesOf(specs []spec) []*node {
 	return nodes
 }
 
-// runtimes are all there are on this system.
+// runtimes lists all runtimes, in order of preference.
 var runtimes = []platform{netnsRuntime, loopbackRuntime, composeRuntime}
 
-// loopbackRuntime runs nodes as processes that share the loopback interface, cut off from
-// each other by the product's own fault switch. It needs nothing.
+// loopbackRuntime runs nodes as processes on the loopback interface, and partitions them with
+// Holdfast's own fault switch. It is always available.
 var loopbackRuntime = platform{
 	name:  "loopback",
 	lacks: func() string { return "" },

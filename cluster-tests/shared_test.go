@@ -15,15 +15,16 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// sharingTransport sends a workload's requests to one node the way the Go client does.
+// sharingTransport sends a workload's requests to one node over multiplexed connections, as the Go
+// client does.
 type sharingTransport struct {
 	pool   *multiplex.Pool
-	shared *atomic.Int64 // answers that came over a shared connection
+	shared *atomic.Int64 // number of responses that came over a shared connection
 }
 
 func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ask := multiplex.Request{Method: r.Method, Target: r.URL.RequestURI(), Fields: multiplex.FieldsOf(r.Header)}
-	if !multiplex.Suits(ask.Target) { // perhaps a stream, which is not to be read whole
+	if !multiplex.Suits(ask.Target) { // may be a stream, which cannot be buffered
 		return web.Transport.RoundTrip(r)
 	}
 	if r.ContentLength > 0 {
@@ -53,7 +54,8 @@ func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return a.Response(), nil
 }
 
-// shareConnections has the clients of each node share connections, and fails the test if none did.
+// shareConnections makes the clients of each node use multiplexed connections. It fails the test at
+// the end if no response came over one.
 func shareConnections(t *testing.T, nodes []*workload.Node) {
 	var shared atomic.Int64
 	for _, n := range nodes {

@@ -75,7 +75,7 @@ func TestSitePolicy_CoversEveryWayToChangeSomething(t *testing.T) {
 	c.expect(east, true, "", "lock", "east/lock", "--", "true")
 	c.expect(east, true, "", "kv", "put", "east/a", "1")
 	c.expect(home, true, "via e1 at east", "kv", "history", "east/a")
-	c.expect(home, true, "", "send", "prod/", "--to", "here/copy/") // which the learner leaves to the voter
+	c.expect(home, true, "", "send", "prod/", "--to", "here/copy/") // the voter runs this job, not the learner
 	c.expect(home, false, "never restricted", "sites", "set", home.site, "--read-only")
 	c.expect(home, true, "", "jobs", "end", "m")
 	c.expect(home, true, "", "snapshot", "restore", snapshot)

@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// archived puts so many keys in and archives them.
+// importAndSnapshot imports the given number of keys and saves a snapshot. It returns the path of
+// the snapshot file and the export of all keys.
 func archived(t *testing.T, c *cluster, n *node, keys int) (file, digest string) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -41,7 +42,7 @@ func archived(t *testing.T, c *cluster, n *node, keys int) (file, digest string)
 	return file, exported(t, c, n)
 }
 
-// exported is all that a node holds, as it exports it.
+// exported returns the output of `kv export` for all keys at a node.
 func exported(t *testing.T, c *cluster, n *node) string {
 	t.Helper()
 	out, errs, err := c.run(time.Minute, n, "kv", "export", "--consistent")
@@ -51,16 +52,16 @@ func exported(t *testing.T, c *cluster, n *node) string {
 	return out
 }
 
-// Processes that are killed while an archive is put in place have afterwards what it
-// holds, or what was there before, and all the same.
-func TestNodesKilledDuringARestoreComeOutEqual(t *testing.T) {
+// Nodes are killed while a snapshot is being restored. The restore must still complete, and all
+// nodes must end up with exactly the snapshot's data.
+func TestSnapshotRestore_SurvivesKilledNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	c.waitLeader()
 	e1 := c.node("e1")
 	c.waitLevel(10 * time.Second)
 	keys := 20_000
-	if raceDetector { // which makes the restore of these last as long
+	if raceDetector { // it slows the restore down about tenfold
 		keys /= 10
 	}
 	file, want := archived(t, c, e1, keys)
@@ -77,7 +78,7 @@ func TestNodesKilledDuringARestoreComeOutEqual(t *testing.T) {
 			}
 			done <- err
 		}()
-		time.Sleep(time.Duration(r.IntN(1500)) * time.Millisecond) // anywhere in it
+		time.Sleep(time.Duration(r.IntN(1500)) * time.Millisecond) // to a random point of the restore
 		victims := []*node{c.voters()[round], c.node("w1")}
 		c.kill(victims...)
 		for _, n := range victims {
@@ -95,7 +96,7 @@ func TestNodesKilledDuringARestoreComeOutEqual(t *testing.T) {
 	}
 }
 
-func TestALearnerThatIsCutOffCanBeArchived(t *testing.T) {
+func TestSnapshotSave_WorksOnCutOffLearner(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
 	leader, e1 := c.waitLeader(), c.node("e1")

@@ -18,15 +18,17 @@ import (
 	"testing"
 )
 
-var surfaceFlag = flag.String("surface", "", "have TestWhatProgramsRelyOnStays print the surface of the sources in that directory, built as $HOLDFAST_BINARY")
+var surfaceFlag = flag.String("surface", "", "have TestPublicSurface_KeepsReleasedNames print the surface of the sources in that directory, built as $HOLDFAST_BINARY")
 
-// releasedSurface is what programs written against the first release rely on. It was
-// printed by that release: go test -run TestWhatProgramsRelyOnStays -v ./cluster-tests -surface DIR
+// releasedSurface is the file that lists the public interface of the first release. To print such a
+// list, run:
+//
+//	go test -run TestPublicSurface_KeepsReleasedNames -v ./cluster-tests -surface DIR
 const releasedSurface = "testdata/released-surface.txt"
 
-// A program that was written against the first release works with this one: no flag,
-// route, parameter, metric or exported name of the client is gone.
-func TestWhatProgramsRelyOnStays(t *testing.T) {
+// Programs written against the first release must keep working, so no flag, route, parameter,
+// metric or exported name of the client may disappear.
+func TestPublicSurface_KeepsReleasedNames(t *testing.T) {
 	root := ".."
 	if *surfaceFlag != "" {
 		root = *surfaceFlag
@@ -55,7 +57,7 @@ func TestWhatProgramsRelyOnStays(t *testing.T) {
 	}
 }
 
-// surface lists what programs can rely on, in order.
+// surface returns a sorted list of all names in the public interface.
 func surface(t *testing.T, root, bin string) []string {
 	t.Helper()
 	all := slices.Concat(routes(t, filepath.Join(root, "docs/openapi.json")), metricNames(t, filepath.Join(root, "docs/OPERATIONS.md")),
@@ -64,7 +66,7 @@ func surface(t *testing.T, root, bin string) []string {
 	return slices.Compact(all)
 }
 
-// routes are the methods, their parameters and the fields of bodies that the API names.
+// routes returns the routes, parameters and body fields in an OpenAPI file.
 func routes(t *testing.T, file string) (names []string) {
 	var api struct {
 		Paths map[string]map[string]struct {
@@ -100,7 +102,7 @@ func routes(t *testing.T, file string) (names []string) {
 
 var metricName = regexp.MustCompile("`(holdfast_[a-z0-9_]+)`")
 
-// metricNames are those that docs/OPERATIONS.md lists.
+// metricNames returns the metrics that docs/OPERATIONS.md lists.
 func metricNames(t *testing.T, manual string) (names []string) {
 	b, err := os.ReadFile(manual)
 	if err != nil {
@@ -117,7 +119,8 @@ var (
 	helpFlag    = regexp.MustCompile(`(?m)^ +(?:-[a-zA-Z], )?--([a-z0-9-]+)( [a-zA-Z]+)?  `)
 )
 
-// commandFlags are the commands of the program and their flags, as help tells them.
+// commandFlags returns a command, its subcommands and their flags, parsed from the output of
+// --help.
 func commandFlags(t *testing.T, bin string, command ...string) (names []string) {
 	out, err := exec.Command(bin, append(slices.Clone(command), "--help")...).Output()
 	if err != nil {
@@ -140,7 +143,7 @@ func commandFlags(t *testing.T, bin string, command ...string) (names []string) 
 	return names
 }
 
-// exportedNames are the exported declarations of a package, each in one line.
+// exportedNames returns the exported declarations of a package, each as one line.
 func exportedNames(t *testing.T, dir string) (names []string) {
 	sources, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {

@@ -14,11 +14,12 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// longestHeld is more than a request may be held back by a change of leader that
-// was meant. It is some milliseconds on an idle machine.
+// maxRequestDelay is the longest that a planned leader change may delay a request. On an idle
+// machine the delay is a few milliseconds.
 const longestHeld = time.Second
 
-// judgeHeld demands that no request that was not to wait took longer than that.
+// checkLatency checks that no request in the period from..to took longer than maxRequestDelay. It
+// ignores blocking queries.
 func (p *patients) judgeHeld(from, to time.Time) {
 	p.t.Helper()
 	p.mu.Lock()
@@ -39,7 +40,7 @@ func (p *patients) judgeHeld(from, to time.Time) {
 	p.t.Logf("the slowest request took %v", most.Round(time.Millisecond))
 }
 
-func TestNoRequestFailsWhileLeadershipGoesFromVoterToVoter(t *testing.T) {
+func TestLeadershipTransfer_FailsNoRequest(t *testing.T) {
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]))
 	p := c.patients(c.nodes...)
 	p.awaitAnswers(c, 10)
@@ -56,7 +57,8 @@ func TestNoRequestFailsWhileLeadershipGoesFromVoterToVoter(t *testing.T) {
 	p.stop()
 }
 
-// waitHealthy waits until the leader calls all members healthy, as a node is told.
+// waitHealthy waits until autopilot, queried through the given node, reports all members as
+// healthy.
 func (c *cluster) waitHealthy(asked *node) {
 	c.t.Helper()
 	c.wait(30*time.Second, "all members are healthy", func() bool {
@@ -67,9 +69,9 @@ func (c *cluster) waitHealthy(asked *node) {
 	})
 }
 
-// Whoever asks the other nodes notices nothing when one after the other is started
-// anew, and who asks the one that stops gets the answers it waits for.
-func TestNoRequestFailsWhileAllNodesAreRestartedOneAfterTheOther(t *testing.T) {
+// During a rolling restart, clients of the other nodes notice nothing, and a stopping node still
+// responds to its requests in flight.
+func TestRollingRestart_FailsNoRequest(t *testing.T) {
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]))
 	p := c.patients(c.nodes...)
 	api := clientOf(t, c.nodes...)
@@ -77,7 +79,8 @@ func TestNoRequestFailsWhileAllNodesAreRestartedOneAfterTheOther(t *testing.T) {
 	defer cancel()
 	var wg sync.WaitGroup
 	var slowest atomic.Int64
-	wg.Go(func() { // a client that knows all nodes and is told of no restart
+	// This client knows all nodes and is not warned of the restarts.
+	wg.Go(func() {
 		for i := 0; ctx.Err() == nil; i++ {
 			began := time.Now()
 			if _, _, err := api.Put(context.Background(), "rolling", fmt.Appendf(nil, "%d", i), client.Once()); err != nil {
@@ -94,7 +97,7 @@ func TestNoRequestFailsWhileAllNodesAreRestartedOneAfterTheOther(t *testing.T) {
 		p.awaitAnswers(c, 20)
 		n := left[0]
 		if leader := c.waitLeader(); slices.Contains(left, leader) {
-			n = leader // the harder way
+			n = leader // restarting the leader is the harder case
 		}
 		left = without(left, n)
 		p.leave(n)

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// The test takes systemd's part for the first of three voters, which has no cluster yet.
-func TestANodeReportsToSystemdAndReloads(t *testing.T) {
+// The test acts as systemd for the first of three voters, which cannot form a cluster alone.
+func TestAgent_NotifiesSystemdAndReloadsConfig(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, voters)
 	socket, config := filepath.Join(c.dir, "notify"), filepath.Join(c.dir, "holdfast.yaml")

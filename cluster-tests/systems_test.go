@@ -22,21 +22,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// system is a cluster with three voters, Holdfast or one of its peers, of which
-// measurements are made. It runs with its defaults, each node a process of its own,
-// until the test ends.
+// system is a cluster of three voters under measurement, of either Holdfast or another product. It
+// runs with default settings and one process per node until the test ends.
 type system interface {
 	target() bench.Target
-	// addresses are where the nodes take requests, the voters first.
+	// addresses returns the client addresses of the nodes, voters first.
 	addresses() []string
-	// leader is the voter that leads, once all nodes are well and level.
+	// leader waits until all nodes are healthy and in sync, and returns the index of the leader.
 	leader() int
-	// put is a write at a node.
+	// put returns the request that writes a key at a node.
 	put(node int, key, value string) *http.Request
 	// canHandOver says whether the leader can be asked to let another voter lead.
 	canHandOver() bool
-	// take kills or pauses a voter, or asks the leader to hand over to another one;
-	// give brings it back.
+	// disrupt kills or pauses a voter, or asks it to transfer leadership to the voter to, depending
+	// on how. restore restarts or resumes the voter.
 	take(voter, to int, how string)
 	give(voter int, how string)
 }
@@ -45,14 +44,15 @@ type system interface {
 type product struct {
 	name, version string // version may be empty
 	start         func(t *testing.T) system
-	// startTLS starts it with TLS between the nodes and for its Go client; nil if that is not measured.
+	// startTLS starts the system with TLS between the nodes and for its Go client. It is nil if the
+	// product is not measured with TLS.
 	startTLS func(t *testing.T) system
 }
 
 const ownName = "Holdfast"
 
-// products are Holdfast with the nodes given, and the peers whose binaries are in
-// bin/peers or in the PATH. absent says which are not, and why.
+// products returns Holdfast with the given nodes, and the other products whose binaries are in
+// bin/peers or in the PATH. absent has a message for each product that was not found.
 func products(specs []spec) (found []product, absent []string) {
 	found = append(found, product{name: ownName, start: func(t *testing.T) system { return &ownSystem{cluster: startCluster(t, specs)} }, startTLS: func(t *testing.T) system { return newOwnWithTLS(t, specs) }})
 	for _, p := range []struct {
@@ -84,10 +84,10 @@ func products(specs []spec) (found []product, absent []string) {
 	return found, absent
 }
 
-// ownSystem is Holdfast.
+// ownSystem implements system for Holdfast.
 type ownSystem struct {
 	*cluster
-	https []string // where each node serves clients with TLS; nil without
+	https []string // HTTPS URL of each node; nil without TLS
 }
 
 func newOwnWithTLS(t *testing.T, specs []spec) system {
@@ -145,21 +145,21 @@ func (s *ownSystem) give(voter int, how string) {
 	}
 }
 
-// peers are three processes of another product; what sets one product apart from
-// the others embeds it.
+// peers manages three processes of another product. The type for each product embeds it.
 type peers struct {
 	t       *testing.T
 	binary  string
 	dir     string
 	args    [3][]string
 	clients [3]string // host:port that requests are sent to
-	ids     [3]string // as a request to hand over names them; known once there was a leader
+	ids     [3]string // member IDs for leadership transfers; set by settled
 	procs   [3]*exec.Cmd
 }
 
-// newPeers makes room for three nodes, whose args are to be set before run.
+// newPeers prepares a directory and ports for three nodes. The caller must set args before it calls
+// run.
 func newPeers(t *testing.T, binary string) *peers {
-	dir, err := os.MkdirTemp(*keepFlag, "hf-peers-") // beside the data of our own clusters
+	dir, err := os.MkdirTemp(*keepFlag, "hf-peers-") // on the same disk as Holdfast's data
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +186,7 @@ func (p *peers) start(i int) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	defer log.Close() // the process has it, too
+	defer log.Close() // the child has its own descriptor
 	cmd := exec.Command(p.binary, p.args[i]...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, dieWithParent()
 	if err := spawn(cmd.Start); err != nil {
@@ -200,7 +200,7 @@ func (p *peers) close() {
 		if cmd == nil {
 			continue
 		}
-		_ = cmd.Process.Kill() // unless it has ended
+		_ = cmd.Process.Kill() // fails if it has already exited
 		_ = cmd.Wait()
 		if p.t.Failed() {
 			p.t.Logf("end of %s:\n%s", p.log(i), lastLines(p.log(i), 12))
@@ -224,7 +224,7 @@ func (p *peers) take(voter, _ int, how string) {
 func (p *peers) give(voter int, how string) {
 	switch how {
 	case "killed":
-		_ = p.procs[voter].Wait() // it says that it was killed
+		_ = p.procs[voter].Wait() // the error only says that it was killed
 		p.start(voter)
 	case "paused":
 		p.signal(voter, syscall.SIGCONT)
@@ -241,15 +241,16 @@ func (p *peers) request(method string, node int, path, body string) *http.Reques
 	return request(p.t, method, "http://"+p.clients[node]+path, body)
 }
 
-// member is what a node says of itself.
+// member is the status that a node reports about itself.
 type member struct {
 	id      string
 	leads   bool
 	applied uint64 // Raft index
 }
 
-// settled asks all nodes until one of them leads and all have applied as much, and
-// returns who leads. A node that knows no leader has an error.
+// settled polls all nodes with ask until exactly one is the leader and all have the same applied
+// index, and returns the index of the leader. ask must return an error for a node that knows no
+// leader.
 func (p *peers) settled(ask func(node int) (member, error)) int {
 	var all [3]member
 	var leader int
@@ -276,7 +277,8 @@ func (p *peers) settled(ask func(node int) (member, error)) int {
 	return leader
 }
 
-// etcd is used by its HTTP gateway, and by its Go client.
+// etcd implements system for etcd, which is measured through both its HTTP gateway and its Go
+// client.
 type etcd struct {
 	*peers
 	grpc [3]string // URLs
@@ -284,7 +286,8 @@ type etcd struct {
 
 func newEtcd(t *testing.T, binary string) system { return startEtcd(t, binary, "http") }
 
-// startEtcd gives gRPC a port of its own, as etcd advises: one that it shares with HTTP is slower.
+// startEtcd starts three etcd nodes. It gives gRPC its own port, as etcd's documentation advises,
+// because a port shared with HTTP is slower.
 func startEtcd(t *testing.T, binary, scheme string) system {
 	e := etcd{peers: newPeers(t, binary)}
 	var raft [3]string
@@ -390,7 +393,7 @@ func (r rqlite) put(node int, key, value string) *http.Request {
 
 func (rqlite) canHandOver() bool { return false }
 
-// consulServers is Consul, without agents beside its servers.
+// consulServers implements system for three Consul servers, without client agents.
 type consulServers struct{ *peers }
 
 func newConsul(t *testing.T, binary string) system {
@@ -402,7 +405,7 @@ func newConsul(t *testing.T, binary string) system {
 			"-data-dir", c.data(i), "-log-level", "error",
 			"-hcl", fmt.Sprintf("ports { http = %s, server = %s, serf_lan = %s, serf_wan = -1, dns = -1, grpc = -1, grpc_tls = -1 }",
 				port(client), port(freePort(t)), port(serf[i])),
-			// By default it takes 200 connections from one address.
+			// By default Consul accepts only 200 connections from one address.
 			"-hcl", "limits { http_max_conns_per_client = 1000 }",
 			"-hcl", "disable_update_check = true",
 		}
@@ -454,11 +457,11 @@ func (c consulServers) take(voter, to int, how string) {
 
 var errNoLeader = errors.New("it knows no leader")
 
-// port is that of host:port.
+// port returns the port of a host:port address.
 func port(address string) string {
 	_, p, err := net.SplitHostPort(address)
 	if err != nil {
-		panic(err) // freePort made it
+		panic(err) // addresses from freePort are valid
 	}
 	return p
 }
@@ -471,7 +474,8 @@ func request(t testing.TB, method, url, body string) *http.Request {
 	return r
 }
 
-// trade sends a request and decodes its answer. With t an error ends the test.
+// doJSON sends a request and decodes the JSON response into into, unless that is nil. If t is not
+// nil, an error fails the test.
 func trade(t testing.TB, r *http.Request, into any) error {
 	resp, err := (&http.Client{Timeout: 10 * time.Second}).Do(r)
 	if err == nil {

@@ -24,8 +24,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A cluster of processes is a fault.Target, with all abilities that need no network of
-// its own: see also runtime_test.go.
+// A cluster of processes implements fault.Target and all optional interfaces that do not need a
+// virtual network. See also jepsen_runtime_test.go.
 var _ interface {
 	fault.Target
 	fault.Moments
@@ -36,10 +36,10 @@ var _ interface {
 	fault.Backups
 } = (*cluster)(nil)
 
-// glance is how long a fault waits for a node that may be frozen to say what it is.
+// statusTimeout is how long a fault waits for a response from a node that may be paused.
 const glance = 300 * time.Millisecond
 
-// operating is how long an operator's order may take that waits for the cluster.
+// operatorTimeout is the timeout for an operator request that has to wait for the cluster.
 const operating = 15 * time.Second
 
 func (c *cluster) named(names ...string) []*node {
@@ -57,7 +57,7 @@ func membersOf(nodes []*node) []fault.Member {
 	return members
 }
 
-// clientsOf are nodes as the clients of a workload see them.
+// clientsOf returns the nodes in the form that workloads use.
 func clientsOf(nodes []*node) []*workload.Node {
 	all := make([]*workload.Node, len(nodes))
 	for i, n := range nodes {
@@ -66,8 +66,9 @@ func clientsOf(nodes []*node) []*workload.Node {
 	return all
 }
 
-// Leader implements fault.Target: of those that say that they lead, the one that has
-// applied most, since one that was frozen or cut off may not know yet that it is deposed.
+// Leader implements fault.Target. If several nodes claim to be the leader, it returns the one with
+// the highest applied index, because a node that was paused or cut off may not know yet that it has
+// been deposed.
 func (c *cluster) Leader(ctx context.Context) (string, bool) { return leaderOf(ctx, c.nodes) }
 
 func leaderOf(ctx context.Context, nodes []*node) (string, bool) {
@@ -102,8 +103,8 @@ func (c *cluster) Ready(_ context.Context, name string) bool {
 	return ok
 }
 
-// Block implements fault.Target by the product's fault switches: each end of a pair is
-// told its side of it.
+// Block implements fault.Target with the nodes' fault switches. Both ends of each pair drop its
+// traffic.
 func (c *cluster) Block(_ context.Context, pairs []fault.Pair) error {
 	cut := map[*node][]string{}
 	for _, p := range pairs {
@@ -128,7 +129,7 @@ func (c *cluster) Stop(_ context.Context, name string) error {
 	return n.stop()
 }
 
-// Start implements fault.Target. Who was removed has to be admitted.
+// Start implements fault.Target. It skips removed nodes, which must be admitted instead.
 func (c *cluster) Start(_ context.Context, names ...string) error {
 	for _, n := range c.named(names...) {
 		if n.running() || n.gone {
@@ -151,7 +152,8 @@ func (c *cluster) Resume(_ context.Context, names ...string) error {
 	return c.frozen(false, names, c.unpause)
 }
 
-// frozen brings the named nodes that run to that state by order, all at once.
+// setPaused concurrently calls order on each named node that is running and is not yet paused or
+// resumed as want requires.
 func (c *cluster) frozen(want bool, names []string, order func(*node) error) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(names))
@@ -167,7 +169,8 @@ func (c *cluster) frozen(want bool, names []string, order func(*node) error) err
 	return errors.Join(errs...)
 }
 
-// order makes a request of the API and demands the status 200.
+// request sends an API request and returns the response body. Any status other than 200 is an
+// error.
 func (n *node) order(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, operating)
 	defer cancel()
@@ -178,7 +181,8 @@ func (n *node) order(ctx context.Context, method, path string, body []byte) ([]b
 	return answer, err
 }
 
-// ask finds a node that answers, the leader if there is one.
+// anyNode returns the leader if there is one, and otherwise any ready node. It never returns a node
+// named in but.
 func (c *cluster) ask(ctx context.Context, but ...string) (*node, error) {
 	if name, ok := c.Leader(ctx); ok && !slices.Contains(but, name) {
 		return c.named(name)[0], nil
@@ -191,7 +195,8 @@ func (c *cluster) ask(ctx context.Context, but ...string) (*node, error) {
 	return nil, fmt.Errorf("%w: no node answers", fault.ErrMissed)
 }
 
-// identity is the id of a member as another knows it; the name where it does not.
+// identity returns the server ID of the named member according to the node asked, or the name if
+// that node does not know the member.
 func (c *cluster) identity(asked *node, name string) string {
 	if s, ok := c.server(asked, name); ok {
 		return s.ID
@@ -250,12 +255,12 @@ func (c *cluster) Found(ctx context.Context) error {
 	return c.Start(ctx, names...)
 }
 
-// whole says whether all voters but one run, vote, and answer: then the disk of that one
-// may be lost, or itself removed, and the cluster goes on. Two in a row that have not
-// come back in between are more than any cluster of three bears.
+// checkOtherVoters returns an error unless all voters except but are ready and have a vote. Only
+// then can the cluster survive wiping or removing that node. A cluster of three cannot survive
+// losing a second voter before the first is back.
 func (c *cluster) whole(ctx context.Context, but string) error {
 	if n := c.named(but)[0]; n.role != command.RoleVoter || n.gone {
-		return nil // nobody counts on its vote
+		return nil // the quorum does not depend on it
 	}
 	asked, err := c.ask(ctx, but)
 	if err != nil {
@@ -283,7 +288,7 @@ func (c *cluster) Remove(ctx context.Context, name string) error {
 		return err
 	}
 	n.mu.Lock()
-	n.meant = true // it ends when it learns of it
+	n.meant = true // it exits when it learns of its removal
 	n.mu.Unlock()
 	_, err = asked.order(ctx, http.MethodDelete, "/v1/operator/raft/peer?id="+url.QueryEscape(c.identity(asked, name)), nil)
 	if err != nil && !eventually(operating, func() bool { _, ok := c.server(asked, name); return !ok }) {
@@ -326,7 +331,7 @@ func (c *cluster) Backup(_ context.Context, name string) error {
 // PutBack implements fault.Backups.
 func (c *cluster) PutBack(_ context.Context, name string) error {
 	if c.forgets != nil {
-		c.forgets(name) // the node serves its old state until a peer tells it
+		c.forgets(name) // it serves its old state until a peer reports the rollback
 	}
 	data := c.named(name)[0].data
 	if err := fault.RollBack(data, c.backupOf(name)); err != nil {
@@ -338,7 +343,7 @@ func (c *cluster) PutBack(_ context.Context, name string) error {
 	}))
 }
 
-// Move implements fault.Memberships: the port changes, on the same host.
+// Move implements fault.Memberships. It restarts the node with a new Raft port on the same host.
 func (c *cluster) Move(ctx context.Context, name string) error {
 	n := c.named(name)[0]
 	if err := c.Stop(ctx, name); err != nil {
@@ -358,7 +363,7 @@ func (c *cluster) Move(ctx context.Context, name string) error {
 	} else {
 		n.raft = net.JoinHostPort(host, strconv.Itoa(number+1))
 	}
-	for _, o := range c.nodes { // those that start later, and itself
+	for _, o := range c.nodes { // update the flags of all nodes, including n
 		for i, arg := range o.args {
 			if arg == was {
 				o.args[i] = n.raft
@@ -380,15 +385,16 @@ func (c *cluster) OtherLogStore(_ context.Context, name string) error {
 	return nil
 }
 
-// bulk is how many values of half a megabyte a member must lack for a delta, or the
-// state hold for a full copy that takes a while: a delta at a start is sent for 8 MiB and
-// more. Clusters whose copies are to be hit send them no faster than copyRate.
+// bulk is the number of half-megabyte values that bulkUp writes. That is enough for a starting node
+// to get an incremental state transfer, which needs a lag of at least 8 MiB, and for a full
+// transfer to take a while. copyRate limits the transfer rate, so that a fault can hit a transfer
+// in progress.
 const (
 	bulk     = 24
 	copyRate = "12MiB"
 )
 
-// bulkUp writes that much under keys that nobody else uses.
+// bulkUp writes bulk large values under keys that no workload uses.
 func (c *cluster) bulkUp(ctx context.Context) error {
 	asked, err := c.ask(ctx)
 	if err != nil {
@@ -396,7 +402,7 @@ func (c *cluster) bulkUp(ctx context.Context) error {
 	}
 	value := make([]byte, 500<<10)
 	for i := range bulk {
-		rand.Read(value) // so that it does not shrink on its way
+		rand.Read(value) // random data does not compress in transit
 		if w := put(asked, fmt.Sprint("bulk/", i), string(value), ""); w.outcome != history.Decided {
 			return fmt.Errorf("%w: %+v", fault.ErrMissed, w)
 		}
@@ -439,7 +445,7 @@ func (c *cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 			if err == nil || ctx.Err() != nil {
 				return err
 			}
-			// Nobody began at once, so it took the log.
+			// No transfer started in time, so the node caught up from the log. Try again.
 		}
 	case fault.Compaction:
 		const oldest = "holdfast_store_oldest_revision"
@@ -457,14 +463,15 @@ func (c *cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 				return fmt.Errorf("%w: %w", fault.ErrMissed, err)
 			}
 			return nil
-		case <-time.After(3 * time.Millisecond): // it has been asked for, and has hardly begun
+		case <-time.After(3 * time.Millisecond): // the transfer has only just started
 			return nil
 		}
 	}
 	return fmt.Errorf("%w: nobody knows the moment %s", fault.ErrMissed, m)
 }
 
-// see waits for a moment.
+// awaitCondition polls under until it returns true. It returns fault.ErrMissed if ctx expires
+// first.
 func (c *cluster) see(ctx context.Context, what string, under func() bool) error {
 	for ctx.Err() == nil {
 		if under() {
@@ -475,8 +482,8 @@ func (c *cluster) see(ctx context.Context, what string, under func() bool) error
 	return fmt.Errorf("%w: %s was not seen", fault.ErrMissed, what)
 }
 
-// shortened says whether the leader's log does not reach back to its first entry, so that
-// a member that begins anew needs a copy.
+// logTruncated reports whether the leader's log has lost its first entries, so that a new member
+// needs a state transfer.
 func (c *cluster) shortened(ctx context.Context) bool {
 	asked, err := c.ask(ctx)
 	if err != nil {
@@ -487,7 +494,7 @@ func (c *cluster) shortened(ctx context.Context) bool {
 	return err == nil && json.Unmarshal(body, &rows) == nil && slices.ContainsFunc(rows, func(r command.Replica) bool { return r.Log.First > 1 })
 }
 
-// sending says whether another node is sending a copy.
+// sending reports whether any node other than to is sending a state transfer.
 func (c *cluster) sending(to *node) bool {
 	return slices.ContainsFunc(c.others(to), func(n *node) bool {
 		if !n.running() {

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
-// operator runs the program's command and returns what it prints.
+// operator runs `holdfast operator` with args and returns its output.
 func (c *cluster) operator(args ...string) string {
 	c.t.Helper()
 	out, err := exec.Command(c.bin, append([]string{"operator"}, args...)...).CombinedOutput()
@@ -32,7 +32,8 @@ func (c *cluster) operator(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// withTLS are the flags with which a node has TLS: those that may vote have the cluster's secret, and others a token.
+// withTLS returns the TLS flags for a node. Nodes that may vote get the cluster's secret, and other
+// nodes get a join token.
 func (c *cluster) withTLS(n *node, secretFile string) []string {
 	if n.role.MayVote() {
 		return []string{"--tls", "auto", "--tls-secret-file", secretFile}
@@ -40,7 +41,7 @@ func (c *cluster) withTLS(n *node, secretFile string) []string {
 	return []string{"--tls", "auto", "--join-token", c.operator("join-token", "--site", n.site, "--tls-secret-file", secretFile)}
 }
 
-// soon fails the test unless something is so within a while.
+// soon fails the test unless is returns true within 30 seconds.
 func (c *cluster) soon(what string, is func() bool) {
 	c.t.Helper()
 	if !eventually(30*time.Second, is) {
@@ -48,7 +49,7 @@ func (c *cluster) soon(what string, is func() bool) {
 	}
 }
 
-// withTLSOn has all nodes speak TLS, each with the cluster's secret.
+// withTLSOn enables TLS on all nodes and gives each the cluster's secret.
 func withTLSOn(c *cluster) {
 	c.secure = []string{"--tls", "auto"}
 	c.env = append(c.env, "HOLDFAST_TLS_SECRET=the secret of a cluster under test")
@@ -63,9 +64,9 @@ func (c *cluster) newSecret() (file string) {
 	return file
 }
 
-// A running cluster goes over to TLS node by node, and back, and no request fails. Once all nodes have it, those
-// without are refused, and both sides say why.
-func TestARunningClusterGoesOverToTLSAndBack(t *testing.T) {
+// A running cluster switches to TLS node by node, and back again, without a failed request. Once
+// all nodes use TLS, a node without it is rejected, and both sides report the reason.
+func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]))
 	secret := c.newSecret()
@@ -82,7 +83,8 @@ func TestARunningClusterGoesOverToTLSAndBack(t *testing.T) {
 	}
 	leader := c.waitLeader()
 	order := append(c.others(leader), leader)
-	// Learners first, as in any rolling restart: nobody can give them a certificate yet.
+	// Learners restart first, as in any rolling restart. At that point no voter can issue them a
+	// certificate yet.
 	slices.SortStableFunc(order, func(a, b *node) int { return strings.Compare(string(a.role), string(b.role)) })
 	from := time.Now()
 	for _, n := range order {
@@ -138,9 +140,9 @@ func TestARunningClusterGoesOverToTLSAndBack(t *testing.T) {
 	c.waitLevel(30 * time.Second)
 }
 
-// A cluster that begins with TLS: a learner enters with a token alone, has no more rights than a learner, and the
-// encrypted port serves clients that trust the cluster's authority.
-func TestAClusterWithTLSFromItsBeginning(t *testing.T) {
+// In a cluster that uses TLS from the start, a learner joins with only a join token and gets only a
+// learner's permissions. The HTTPS port serves clients that trust the cluster's CA.
+func TestTLS_EnabledFromFirstStart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, append(slices.Clone(voters), threeSites[3]))
 	secret := c.newSecret()
@@ -184,7 +186,7 @@ func TestAClusterWithTLSFromItsBeginning(t *testing.T) {
 	})
 	c.soon("TLS is required", func() bool { return strings.Contains(c.operator("tls", "--http-addr", e1.http), command.TLSRequired) })
 
-	// After a start the learner needs no token any more.
+	// After its first start, the learner no longer needs the token.
 	c.stop(e1)
 	e1.args = append(c.agentArgs(e1), "--tls", "auto")
 	c.start(e1)
@@ -197,8 +199,9 @@ func TestAClusterWithTLSFromItsBeginning(t *testing.T) {
 	c.waitLevel(30 * time.Second)
 }
 
-// When the home site is lost, a site whose learner has the secret becomes home, and one without says what it lacks.
-func TestOnlyASiteWithTheSecretBecomesHome(t *testing.T) {
+// When the home site is lost, a site whose learner has the TLS secret can be promoted. Promoting a
+// site without the secret fails with an error that names the missing flag.
+func TestPromoteSite_RequiresTLSSecret(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, threeSites)
 	secret := c.newSecret()
@@ -229,12 +232,13 @@ func TestOnlyASiteWithTheSecretBecomesHome(t *testing.T) {
 		a, err := read(east, "b", "stale")
 		return err == nil && len(a.entries) == 1
 	})
-	c.nodes = []*node{east, west} // the others would have to rejoin
+	c.nodes = []*node{east, west} // the old voters would have to rejoin
 	west.role = command.RoleVoter
 }
 
-// A node may have no plain port at all: clients on its host use a socket, and others show a certificate.
-func TestANodeWithoutAPlainPort(t *testing.T) {
+// A node can run without any plaintext port. Local clients use a Unix socket, and remote clients
+// present a certificate.
+func TestTLS_NodeRunsWithoutPlaintextPort(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, voters[:1])
 	n, secret, socket, https := c.nodes[0], c.newSecret(), filepath.Join(c.dir, "client.sock"), freePort(t)
@@ -264,7 +268,7 @@ func TestANodeWithoutAPlainPort(t *testing.T) {
 			t.Errorf("%v\n%s", err, lastLines(n.log, 5))
 		}
 	}()
-	c.nodes = nil // nothing of it is reached as other clusters are
+	c.nodes = nil // the harness cannot reach this node over plain HTTP
 
 	holdfast := func(args ...string) (string, error) {
 		out, err := exec.Command(c.bin, args...).CombinedOutput()
@@ -302,7 +306,7 @@ func TestANodeWithoutAPlainPort(t *testing.T) {
 	if out, err := holdfast("kv", "get", "a", "--http-addr", "https://"+https, "--ca-file", ca, "--client-cert", crt, "--client-key", keyFile); err != nil || out != "1" {
 		t.Errorf("with a certificate: %v: %s", err, out)
 	}
-	// A connection stays encrypted however many requests it has.
+	// A connection stays encrypted across many requests.
 	res, err := bench.RunIn(exec.Command(c.bin, "bench", "--json", "--connections", "1", "--keys", "1", "--mix", "stale", "--count", "200", "--warm-up", "0s",
 		"--http-addr", "https://"+https, "--ca-file", ca, "--client-cert", crt, "--client-key", keyFile), bench.Config{})
 	if err != nil || res.Operations[0].Count != 200 || len(failures("", res.Operations[0])) > 0 {
@@ -312,7 +316,7 @@ func TestANodeWithoutAPlainPort(t *testing.T) {
 		t.Errorf("without a certificate: %s", out)
 	}
 
-	// The certificate stands for a token that has its name.
+	// A client certificate authenticates as the token that names it.
 	self := func() string {
 		t.Helper()
 		out, err := holdfast("acl", "token", "read", "self", "--http-addr", "https://"+https, "--ca-file", ca, "--client-cert", crt, "--client-key", keyFile)
@@ -344,8 +348,9 @@ func TestANodeWithoutAPlainPort(t *testing.T) {
 	}
 }
 
-// When an authority is taken out, a learner no longer trusts it, and a node that has no other loses its connections.
-func TestAnAuthorityThatIsTakenOutCountsNoMore(t *testing.T) {
+// When a CA is removed from the secret file, learners stop trusting it too, and a node that has
+// only that CA loses its connections.
+func TestCARotation_RemovedCAIsNoLongerTrusted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, threeSites)
 	secret, forgotten := c.newSecret(), filepath.Join(c.dir, "forgotten")

@@ -14,11 +14,11 @@ import (
 	"time"
 )
 
-// collector takes spans by OTLP.
+// collector is a fake OTLP collector that stores the spans that it receives.
 type collector struct {
 	t     *testing.T
 	mu    sync.Mutex
-	spans map[string]exportedSpan // guarded by mu; by id
+	spans map[string]exportedSpan // guarded by mu; by span ID
 }
 
 type exportedSpan struct{ TraceID, SpanID, ParentSpanID, Name string }
@@ -37,7 +37,7 @@ func (c *collector) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return // the node has ended
+		return // the node has exited
 	}
 	if json.Unmarshal(body, &export) != nil || r.URL.Path != "/v1/traces" || r.Header.Get("Authorization") != "Bearer x" || strings.Contains(string(body), "private") {
 		c.t.Errorf("export to %s with %v: %s", r.URL, r.Header, body)
@@ -46,7 +46,7 @@ func (c *collector) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	defer c.mu.Unlock()
 	for _, s := range export.ResourceSpans[0].ScopeSpans[0].Spans {
 		for _, a := range export.ResourceSpans[0].Resource.Attributes {
-			if a.Key == "service.instance.id" && s.Name != "commit" { // whoever leads
+			if a.Key == "service.instance.id" && s.Name != "commit" { // any voter may be the leader
 				s.Name += " at " + a.Value.StringValue
 			}
 		}
@@ -54,7 +54,7 @@ func (c *collector) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// paths has the way to each span, from the client's on.
+// paths returns, for each span, the chain of span names that leads to it from the client's span.
 func (c *collector) paths() (paths []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,7 +68,7 @@ func (c *collector) paths() (paths []string) {
 	return paths
 }
 
-func TestATraceFollowsAWriteOverAllNodes(t *testing.T) {
+func TestTracing_FollowsWriteAcrossAllNodes(t *testing.T) {
 	t.Parallel()
 	spans := &collector{t: t, spans: map[string]exportedSpan{}}
 	server := httptest.NewServer(spans)
@@ -87,7 +87,7 @@ func TestATraceFollowsAWriteOverAllNodes(t *testing.T) {
 		return res.Header.Get("X-Request-Id")
 	}
 	write("damaged")
-	write("00-" + strings.Repeat("1", 32) + "-" + clientSpan + "-00") // the client does not want it traced
+	write("00-" + strings.Repeat("1", 32) + "-" + clientSpan + "-00") // the "not sampled" flag
 
 	var id string
 	for _, n := range c.nodes {

@@ -11,22 +11,22 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 )
 
-// traffic is what scenes run under: registers and journals, on all nodes of a cluster,
-// and what else a scene is about.
+// traffic is the load under which scenarios run. It consists of the register and journal workloads
+// on all nodes, and any further workloads that a scenario adds.
 type traffic struct {
 	c        *cluster
 	env      *workload.Env
 	register *workload.Register
 	run      *workload.Run
 
-	acknowledged atomic.Int64 // writes
+	acknowledged atomic.Int64 // number of acknowledged writes
 
 	mu     sync.Mutex
-	served map[string]int      // reads answered by node
-	lost   map[string][]string // node -> writes that were not decided
+	served map[string]int      // number of reads served, by node
+	lost   map[string][]string // writes that were rejected or have an unknown outcome, by node
 }
 
-// load starts the clients, those of more workloads too.
+// load starts the register and journal workloads, and the workloads in more.
 func (c *cluster) load(more ...workload.Workload) *traffic {
 	c.t.Helper()
 	t := &traffic{c: c, register: workload.NewRegister(), served: map[string]int{}, lost: map[string][]string{}}
@@ -41,9 +41,10 @@ func (c *cluster) load(more ...workload.Workload) *traffic {
 	return t
 }
 
-// seenByClients is the cluster as workloads see it.
+// seenByClients returns the environment in which workloads run against this cluster.
 func (c *cluster) seenByClients(recorded *history.History) *workload.Env {
-	// They think, or a cluster would take all processors from those that run beside it.
+	// Clients pause between operations, or one cluster would take all CPU time from the tests that
+	// run in parallel.
 	e := &workload.Env{History: recorded, Seed: uint64(time.Now().UnixNano()), Clients: 6, Think: 4 * time.Millisecond}
 	for _, n := range c.nodes {
 		e.Nodes = append(e.Nodes, n.api())
@@ -51,7 +52,7 @@ func (c *cluster) seenByClients(recorded *history.History) *workload.Env {
 	return e
 }
 
-// count keeps the tallies of registers and journals.
+// count updates the counters for an operation of the register or journal workload.
 func (t *traffic) count(o history.Op) {
 	if o.Workload != "register" && o.Workload != "journal" {
 		return
@@ -71,14 +72,14 @@ func (t *traffic) count(o history.Op) {
 	}
 }
 
-// awaitWrites waits until that many more writes are acknowledged.
+// awaitWrites waits until the given number of further writes have been acknowledged.
 func (t *traffic) awaitWrites(more int64) {
 	t.c.t.Helper()
 	target := t.acknowledged.Load() + more
 	t.c.wait(30*time.Second, fmt.Sprintf("%d more writes are acknowledged", more), func() bool { return t.acknowledged.Load() >= target })
 }
 
-// awaitReads waits until a node has answered that many more reads.
+// awaitReads waits until a node has served the given number of further reads.
 func (t *traffic) awaitReads(n *node, more int) {
 	t.c.t.Helper()
 	count := func() int {
@@ -90,7 +91,7 @@ func (t *traffic) awaitReads(n *node, more int) {
 	t.c.wait(30*time.Second, fmt.Sprintf("%d more reads are answered by %s", more, n), func() bool { return count() >= target })
 }
 
-// node is a node as the clients see it.
+// node returns the workloads' handle for n.
 func (t *traffic) node(n *node) *workload.Node {
 	for _, known := range t.env.Nodes {
 		if known.Name == n.name {
@@ -100,7 +101,7 @@ func (t *traffic) node(n *node) *workload.Node {
 	panic(n.name + " is not under load")
 }
 
-// leave has clients leave a node alone, and waits until none waits for it.
+// leave stops clients from using a node, and waits until they have no requests in flight there.
 func (t *traffic) leave(n *node) {
 	t.c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), workload.Patience)
@@ -110,11 +111,11 @@ func (t *traffic) leave(n *node) {
 	}
 }
 
-// stop ends the clients and waits for them.
+// stop stops the clients and waits for them to exit.
 func (t *traffic) stop() { t.run.Stop() }
 
-// judge stops the clients, brings the cluster back to full strength and holds
-// everything against what the clients saw.
+// check stops the clients, heals the cluster, compares the replicas, and runs the workloads'
+// checkers on the recorded history.
 func (t *traffic) judge() {
 	t.c.t.Helper()
 	t.stop()

@@ -18,13 +18,13 @@ import (
 // firstRelease is the commit of the first release.
 const firstRelease = "cfe687c"
 
-// released is the program of the first release, made of the history of this checkout.
+// released builds the binary of the first release from the Git history, and returns its path.
 var released = sync.OnceValues(func() (string, error) { return buildRelease(firstRelease) })
 
 // secondRelease is the commit of the release that introduced ACLs.
 const secondRelease = "ca15011"
 
-// buildRelease builds the program of an earlier commit.
+// buildRelease builds the binary of an earlier commit, and returns its path.
 func buildRelease(commit string) (string, error) {
 	sources, program := filepath.Join(buildDir, commit), filepath.Join(buildDir, "holdfast-"+commit)
 	for _, command := range []string{
@@ -40,7 +40,8 @@ func buildRelease(commit string) (string, error) {
 	return program, nil
 }
 
-// upgrade starts a node anew with this release, or with the first again.
+// upgrade restarts a node with the given binary, which may be newer or older, and waits until the
+// cluster is healthy.
 func (c *cluster) upgrade(n *node, program string) {
 	c.t.Helper()
 	c.stop(n)
@@ -50,9 +51,10 @@ func (c *cluster) upgrade(n *node, program string) {
 	c.waitHealthy(n)
 }
 
-// A running cluster of the first release is upgraded node by node, the leader last, and one
-// step back is possible meanwhile. Nobody who asks another node notices, and nothing is lost.
-func TestARunningClusterIsUpgradedNodeByNode(t *testing.T) {
+// A running cluster of the first release is upgraded node by node, with the leader last, and single
+// nodes are downgraded along the way. Clients of the other nodes notice nothing, and no data is
+// lost.
+func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	if out, err := exec.Command("git", "cat-file", "-e", firstRelease+"^{commit}").CombinedOutput(); err != nil {
 		t.Skipf("this checkout has no history back to the first release, %s: %v %s", firstRelease, err, out)
@@ -81,11 +83,11 @@ func TestARunningClusterIsUpgradedNodeByNode(t *testing.T) {
 	from := time.Now()
 	leader := c.waitLeader()
 	for i, n := range append(c.others(leader), leader) {
-		if n == leader { // the last one of the old release may start again as it is
+		if n == leader { // the last old node can still restart with the old release
 			restart(n, old)
 		}
 		restart(n, now)
-		if i == 1 || n == leader { // one step back, also from a cluster that is all new
+		if i == 1 || n == leader { // a downgrade works, even after all nodes are upgraded
 			restart(n, old)
 			restart(n, now)
 		}
@@ -114,7 +116,7 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newCluster(t, append(slices.Clone(voters), threeSites[3]))
-	c.spoiled = true // the final inspection has no token
+	c.spoiled = true // the final check has no token
 	for _, n := range c.nodes {
 		n.bin, n.args = old, append(n.args, "--acl")
 		c.start(n)
@@ -133,7 +135,7 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 		c.expect(c.nodes[0], true, "", "send", step+"/", "--to", "here/copy/"+step+"/")
 	}
 	east := c.nodes[3]
-	once := func() string { // returns the index of a write that is to happen only once
+	once := func() string { // sends an idempotent write; returns its status and index
 		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, east.api().URL+"/v1/kv/once", nil)
 		req.Header = http.Header{"X-Consul-Token": {admin.SecretID}, "Idempotency-Key": {"first"}}
 		res, err := http.DefaultClient.Do(req)
@@ -156,11 +158,11 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 	if again := once(); again != first {
 		t.Errorf("a write from before the upgrade is repeated: %s, then %s", first, again)
 	}
-	c.expectSoon(c.nodes[0], true, "", "operator", "autopilot", "health") // which no diverged replica is
+	c.expectSoon(c.nodes[0], true, "", "operator", "autopilot", "health") // fails if a replica has diverged
 }
 
-// Each sample is a data directory that a voter of the release with that state format has left, and answers.json: the bodies
-// and indexes with which it responded to some requests.
+// Each sample holds a data directory written by a voter of the release with that state format. It
+// also holds answers.json, with the bodies and indexes that the voter returned for some requests.
 func TestUpgrade_OpensTheDataOfEachRelease(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"format-3", "format-4"} {

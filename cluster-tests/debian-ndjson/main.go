@@ -1,10 +1,9 @@
-// Command debian-ndjson turns the package index of a Debian machine, as
-// `apt-cache dumpavail` prints it, into lines for `holdfast kv import`: key
-// debian/<package>/<version>, value the record's text. It reads standard input
-// and writes standard output.
+// Command debian-ndjson converts the Debian package index, as printed by `apt-cache dumpavail`,
+// into input for `holdfast kv import`. Each record gets the key debian/<package>/<version>, and its
+// text becomes the value. The command reads standard input and writes standard output.
 //
-// It is a data set that every Debian machine has: some 60,000 records of half a
-// kilobyte to a few.
+// The index is a data set that every Debian machine has, with about 60,000 records of half a
+// kilobyte to a few kilobytes each.
 package main
 
 import (
@@ -30,9 +29,8 @@ type record struct {
 	Value []byte `json:"value"` // base64 in JSON
 }
 
-// convert writes one line per record that has a name and a version, in the
-// order of the index. Of records with equal key the last one counts when they
-// are imported, as they are written in order.
+// convert writes one line for each record that has a name and a version, in the order of the index.
+// If records share a key, the last one wins on import, because records are imported in order.
 func convert(in io.Reader, out io.Writer) error {
 	w := bufio.NewWriterSize(out, 1<<20)
 	enc := json.NewEncoder(w)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestEachRecordWithNameAndVersionBecomesALine(t *testing.T) {
+func TestConvert_WritesALinePerRecordWithNameAndVersion(t *testing.T) {
 	in := "Package: a\nVersion: 1:2~3+b\nDescription: x\n more\n\n\nPackage: b\nVersion: 1\n\nNothing: here\n\nPackage: a\nVersion: 1:2~3+b\nArchitecture: other"
 	var out bytes.Buffer
 	if err := convert(strings.NewReader(in), &out); err != nil {

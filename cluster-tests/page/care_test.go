@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Jobs in which the page could change more than the person means to.
+// The tasks in this file cover cases in which the web UI could change more than the user intends.
 
 func lineEnds(c cluster) {
 	c.put("ends/k", "a\r\nb\nc\rd\ne\r\nf")
@@ -57,7 +57,7 @@ func exportComesBack(c cluster) {
 
 func mirrored(c cluster) {
 	c.put("owner/k", "theirs", "tenant/copy/own/k", "ours")
-	eventually(c.t, func() error { // a lost answer leaves the job made
+	eventually(c.t, func() error { // the job may exist even if the response was lost
 		_, refusal := c.try("POST", "jobs", `{"ID": "copy", "Kind": "mirror", "From": {"Prefix": "owner/"}, "To": [{"Prefix": "tenant/copy/"}], "Except": ["own/"]}`, "")
 		if _, err := c.try("GET", "jobs/copy", "", ""); err != nil {
 			return errors.Join(refusal, err)
@@ -67,7 +67,7 @@ func mirrored(c cluster) {
 	c.has("tenant/copy/k", "theirs")
 	root := "tenant/"
 	if c.token != "" {
-		c, root = c.rootedAt(root), "" // which may not list mirrors
+		c, root = c.rootedAt(root), "" // a rooted token may not list mirrors
 	}
 	p := c.editor().opens("keys/"+root+"copy/").sees("read-only mirror").misses("New key", "Delete")
 	p.opens("key/" + root + "copy/k").sees("read-only mirror").misses("Edit value")
@@ -75,12 +75,12 @@ func mirrored(c cluster) {
 	p.opens("keys/"+root).clicks("Select "+root+"copy/").sees("New key", "Copy…").misses("Delete")
 }
 
-func TestMirroredWithoutTokens(t *testing.T) {
+func TestMirror_IsReadOnlyWithoutACLs(t *testing.T) {
 	heavy(t)
 	mirrored(startCluster(t).at("e1"))
 }
 
-// rootedAt makes a token that sees only a folder, and goes on with that.
+// rootedAt creates a token whose root is the given prefix, and returns a copy of c that uses it.
 func (c cluster) rootedAt(root string) cluster {
 	var made struct{ SecretID string }
 	c.decode(&made, "PUT", "acl/token", fmt.Sprintf(`{"Root": %q, "Policies": [{"Name": "global-management"}]}`, root))

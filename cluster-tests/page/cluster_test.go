@@ -16,29 +16,29 @@ import (
 	"testing"
 )
 
-// nodes are in the order of their ports.
+// nodes lists the node names in the order of their ports.
 var nodes = []string{"n1", "n2", "n3", "e1", "w1"}
 
 func address(node string) string {
 	return fmt.Sprint("http://127.0.0.1:", *port+slices.Index(nodes, node))
 }
 
-// cluster is a running `holdfast dev`, as one test uses it with one token.
+// cluster is a handle on a running `holdfast dev` cluster, for use by one test with one token.
 type cluster struct {
 	t                   *testing.T
 	dir                 string
-	node, token, reason string // of its requests
+	node, token, reason string // used for its requests
 }
 
 func startCluster(t *testing.T, flags ...string) cluster {
-	dir, err := os.MkdirTemp("", "dev") // short enough for sockets
+	dir, err := os.MkdirTemp("", "dev") // a path short enough for Unix sockets
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	c := cluster{t: t, dir: dir, node: "n1"}
 	c.background(append([]string{"dev", "--dir", dir, "--http-port", fmt.Sprint(*port), "--raft-port", fmt.Sprint(*port + 10)}, flags...)...)
 	for _, node := range nodes {
 		eventually(t, func() error {
-			secret, _ := os.ReadFile(filepath.Join(dir, "acl-token")) // there is none without --acl
+			secret, _ := os.ReadFile(filepath.Join(dir, "acl-token")) // missing without --acl
 			c.token = strings.TrimSpace(string(secret))
 			_, unready := c.at(node).try("GET", "../readyz", "", "")
 			_, err := c.at(node).try("GET", "kv/none?consistent", "", "")
@@ -52,10 +52,11 @@ func (c cluster) in(t *testing.T) cluster       { c.t = t; return c }
 func (c cluster) at(node string) cluster        { c.node = node; return c }
 func (c cluster) because(reason string) cluster { c.reason = reason; return c }
 
-// as makes a token with rules, and goes on with that.
+// as creates a token with the given rules, and returns a copy of c that uses it.
 func (c cluster) as(name, rules string) cluster {
 	var made struct{ ID, SecretID string }
-	eventually(c.t, func() error { // with a new name each time: a policy has no idempotency key
+	// Each attempt uses a new name, because creating a policy takes no idempotency key.
+	eventually(c.t, func() error {
 		answer, err := c.try("PUT", "acl/policy", fmt.Sprintf(`{"Name": %q, "Rules": %q}`, rand.Text(), rules), "")
 		return errors.Join(err, json.Unmarshal([]byte(answer), &made))
 	})
@@ -74,7 +75,7 @@ func (c cluster) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// background runs the program until the test ends.
+// background runs a holdfast command until the test ends.
 func (c cluster) background(args ...string) {
 	var out bytes.Buffer
 	cmd := c.command(args...)
@@ -88,7 +89,7 @@ func (c cluster) background(args ...string) {
 	})
 }
 
-// run runs the program to its end.
+// run runs a holdfast command and waits for it to finish.
 func (c cluster) run(args ...string) {
 	c.t.Helper()
 	if out, err := c.command(args...).CombinedOutput(); err != nil {
@@ -96,10 +97,10 @@ func (c cluster) run(args ...string) {
 	}
 }
 
-// dev gives an order, such as to cut a site off.
+// dev runs a subcommand of `holdfast dev`, such as "cut" for a site.
 func (c cluster) dev(order, what string) { c.run("dev", order, what, "--dir", c.dir) }
 
-// missing stands for the answer about a key that does not exist.
+// missing is the value that try returns for a key that does not exist.
 const missing = "(missing)"
 
 func (c cluster) try(method, path, body, once string) (string, error) {
@@ -125,7 +126,7 @@ func (c cluster) try(method, path, body, once string) (string, error) {
 	return string(answer), err
 }
 
-// ask repeats a request until it succeeds.
+// ask retries a request until it succeeds, and returns the response body.
 func (c cluster) ask(method, path, body string) (answer string) {
 	c.t.Helper()
 	once := ""
@@ -144,7 +145,7 @@ func (c cluster) decode(into any, method, path, body string) {
 	check(c.t, json.Unmarshal([]byte(c.ask(method, path, body)), into))
 }
 
-// put takes keys and values in turn.
+// put writes keys. Its arguments alternate between keys and values.
 func (c cluster) put(pairs ...string) {
 	c.t.Helper()
 	for pair := range slices.Chunk(pairs, 2) {
@@ -152,7 +153,7 @@ func (c cluster) put(pairs ...string) {
 	}
 }
 
-// fill writes n keys whose names have their number in a format.
+// fill writes n keys, whose names are format applied to the numbers 0 to n-1.
 func (c cluster) fill(format string, n int) {
 	var records strings.Builder
 	for i := range n {
@@ -161,7 +162,8 @@ func (c cluster) fill(format string, n int) {
 	c.ask("PUT", "bulk/", records.String())
 }
 
-// has waits until keys have values, given in turn.
+// has waits until the keys have the expected values. Its arguments alternate between keys and
+// values.
 func (c cluster) has(pairs ...string) {
 	c.t.Helper()
 	for pair := range slices.Chunk(pairs, 2) {
@@ -174,7 +176,7 @@ func (c cluster) has(pairs ...string) {
 	}
 }
 
-// answers checks that a read has a text.
+// answers checks that the response to a consistent read of path contains text.
 func (c cluster) answers(path, text string) {
 	c.t.Helper()
 	if got := c.ask("GET", path+"&consistent", ""); !strings.Contains(got, text) {
@@ -182,7 +184,7 @@ func (c cluster) answers(path, text string) {
 	}
 }
 
-// member waits for one in a state, and gives its name.
+// member waits until a member of the first site is in the given state, and returns its name.
 func (c cluster) member(state string) (name string) {
 	eventually(c.t, func() error {
 		var sites []struct {

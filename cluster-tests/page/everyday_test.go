@@ -17,8 +17,8 @@ import (
 
 const reason = "Reason, kept in the history (optional)"
 
-// The jobs share a cluster, each in a folder of its own, and are done at a learner.
-func TestEverydayWork(t *testing.T) {
+// The tasks share one cluster, each under its own prefix, and use the web UI of a learner.
+func TestWebUI_EverydayTasks(t *testing.T) {
 	c := startCluster(t, "--acl").at("e1")
 	for name, job := range map[string]func(cluster){
 		"edit": edit, "two people": twoPeople, "kinds and files": kindsAndFiles, "rearrange": rearrange, "past": past,
@@ -48,7 +48,8 @@ func edit(c cluster) {
 	p.sees("4 keys", "U+00A0").finds(`document.querySelector("main .space")`)
 	p.clicks(markup).sees("Why " + markup).finds(`!document.querySelector("main img")`)
 
-	// Against the length of the longest common subsequence, for all short texts of two letters.
+	// Check the diff against the longest common subsequence, for all short strings over two
+	// letters.
 	p.until(`import("./kit/diff.js").then(({ compare }) => {
 		const common = (a, b) => a && b ? (a[0] === b[0] ? 1 + common(a.slice(1), b.slice(1)) : Math.max(common(a.slice(1), b), common(a, b.slice(1)))) : 0;
 		const texts = Array.from({ length: 63 }, (_, i) => (i + 1).toString(2).slice(1));
@@ -67,7 +68,7 @@ func twoPeople(c cluster) {
 	releaser.sees("has changed since you began").clicks("Review and save", "Save").sees("on-call wrote it", "What you began with first", "+ by on-call", "+ by releaser")
 	c.has("two/k", "by on-call")
 
-	c.put("two/k", "third") // while releaser thinks
+	c.put("two/k", "third") // while the releaser's dialog is open
 	releaser.clicks("Overwrite with mine").sees("+ third").clicks("Merge by hand").sees("Their change")
 	releaser.types("Value", "third, by releaser").clicks("Review and save", "Save")
 	onCall.sees("third, by releaser").clicks("Delete…").sees("Delete 1 key")
@@ -131,7 +132,7 @@ func past(c cluster) {
 	p := c.editor().opens("history/past/k").sees("on-call 127.0.0.1 ticket 42", "− two", versions[0].Time.In(local).Format(time.TimeOnly))
 	p.clicks(fmt.Sprint("Compare from revision ", versions[2].Index)).sees("− one", "+ three")
 
-	moment := time.Now().Truncate(time.Second).Add(time.Second) // the form has whole seconds
+	moment := time.Now().Truncate(time.Second).Add(time.Second) // the form accepts only whole seconds
 	p.finds(fmt.Sprint("Date.now() > ", moment.Add(time.Second).UnixMilli()))
 	p.clicks(fmt.Sprint("Put back revision ", versions[2].Index), "Save")
 	c.has("past/k", "one")

@@ -14,9 +14,9 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// A proxy has the leader killed while it holds the write, and then loses the answer: the page must find
-// that its write has happened, and not take it for somebody else's.
-func TestTheLeaderIsKilledWhileSaving(t *testing.T) {
+// A proxy kills the leader while it forwards the write, and then discards the response. The web UI
+// must find out that its write was applied, and must not mistake it for another user's change.
+func TestSave_SurvivesLeaderKill(t *testing.T) {
 	heavy(t)
 	c := startCluster(t).at("e1")
 	c.put("k", "old")
@@ -41,7 +41,7 @@ func TestTheLeaderIsKilledWhileSaving(t *testing.T) {
 	p.opens("sites/").sees(leader+" does not answer", "If one more voter fails")
 }
 
-func TestASiteIsCutOff(t *testing.T) {
+func TestWebUI_WorksAtCutOffSite(t *testing.T) {
 	heavy(t)
 	c := startCluster(t, "--acl")
 	c.put("app/k", "older", "app/k?acquire="+c.session("holder"), "old")
@@ -64,7 +64,7 @@ func TestASiteIsCutOff(t *testing.T) {
 	p.sees("What you see may be out of date")
 }
 
-func TestTheOperatorsOrders(t *testing.T) {
+func TestClusterView_OperatorActions(t *testing.T) {
 	heavy(t)
 	c := startCluster(t).at("e1")
 	p := c.editor().opens("sites/").sees("All is well", "at most")
@@ -84,7 +84,7 @@ func TestTheOperatorsOrders(t *testing.T) {
 	p.sees("created after")
 }
 
-func TestAMillionKeysInAFolder(t *testing.T) {
+func TestFolderView_HandlesAMillionKeys(t *testing.T) {
 	heavy(t)
 	c := startCluster(t)
 	c.fill("big/%07d", 1_000_000)

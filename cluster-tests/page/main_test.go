@@ -21,8 +21,8 @@ var (
 )
 
 var (
-	program string          // holdfast, as built for these tests
-	browser context.Context // in which each person has a profile of their own
+	program string          // path of the holdfast binary built for these tests
+	browser context.Context // each person gets a separate profile in this browser
 )
 
 func TestMain(m *testing.M) {
@@ -48,7 +48,7 @@ func run(m *testing.M) error {
 	if out, err := exec.Command("go", "build", "-C", "../..", "-trimpath", "-o", program, "./cmd/holdfast").CombinedOutput(); err != nil {
 		return fmt.Errorf("build the program: %w\n%s", err, out)
 	}
-	// The defaults have --headless, --disable-background-networking and --disable-sync.
+	// The default options include --headless, --disable-background-networking and --disable-sync.
 	allocator, release := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("disable-lcd-text", true), chromedp.WSURLReadTimeout(*patience),
@@ -64,10 +64,12 @@ func run(m *testing.M) error {
 	return nil
 }
 
-// zone is the browser's time zone: not UTC, so that a time in the wrong one shows.
+// zone is the browser's time zone. It is not UTC, so that tests notice times shown in the wrong
+// zone.
 const zone = "Asia/Kolkata"
 
-// findChromium installs it where it is missing and apt can be used.
+// findChromium returns the path of Chromium or Chrome. If neither is installed and the tests run as
+// root, it installs Chromium with apt.
 func findChromium() (string, error) {
 	for _, name := range []string{"chromium", "google-chrome", "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
@@ -89,7 +91,7 @@ func heavy(t *testing.T) {
 	}
 }
 
-// eventually waits until try has nothing to complain of.
+// eventually calls try until it returns nil. It fails the test after the timeout set by -patience.
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
 	tick := time.Tick(100 * time.Millisecond)

@@ -18,14 +18,16 @@ import (
 //go:embed testdata/person.js
 var senses string
 
-// person is somebody with a browser. Each step waits until it can be taken.
+// person is a simulated user with a browser tab. Each of its actions waits until the action is
+// possible.
 type person struct {
 	t   *testing.T
 	tab context.Context
-	via cluster // the node that serves the page
+	via cluster // the node that serves the web UI
 }
 
-// visitor opens the page at an address. An exception or a breach of the content policy fails the test.
+// visitor opens the web UI at the given address. A JavaScript exception or a violation of the
+// content security policy fails the test.
 func (c cluster) visitor(at string) person {
 	tab, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	p := person{c.t, tab, c}
@@ -50,7 +52,7 @@ func (c cluster) visitor(at string) person {
 	return p.sees("All keys")
 }
 
-// reader is a visitor of the cluster's node who has logged in with its token.
+// reader opens the web UI of c's node and logs in with c's token.
 func (c cluster) reader() person {
 	p := c.visitor(address(c.node))
 	if c.token != "" {
@@ -69,7 +71,7 @@ func (p person) do(steps ...chromedp.Action[chromedp.Void]) person {
 	return p
 }
 
-// until evaluates a script until it has no complaint.
+// until evaluates a script repeatedly until it no longer returns an error message.
 func (p person) until(script string) person {
 	p.t.Helper()
 	eventually(p.t, func() error {
@@ -121,7 +123,7 @@ func (p person) types(name, text string) person {
 	return p
 }
 
-// opens follows a link, once the node has all that was written so far.
+// opens navigates to a link, after the node has caught up with all writes so far.
 func (p person) opens(link string) person {
 	p.t.Helper()
 	p.via.ask("GET", "kv/?keys&limit=1&consistent", "")
@@ -143,7 +145,7 @@ func (p person) uploads(name, content string) person {
 	return p.finds(`document.querySelector("[type=file]")`).do(chromedp.SetUploadFiles(chromedp.CSS("[type=file]"), []string{file}))
 }
 
-// downloads clicks a control, and gives the content of the file that comes of it.
+// downloads clicks a control and returns the contents of the downloaded file.
 func (p person) downloads(control, name string) string {
 	p.t.Helper()
 	dir := p.t.TempDir()

@@ -23,7 +23,8 @@ payments:
   retry: true
 `
 
-// furnish gives a cluster what a small shop would keep in it, and returns its people.
+// addSampleData fills a cluster with the data of a small online shop, and returns handles for two
+// of its users.
 func furnish(c cluster) (onCall, releaser cluster) {
 	onCall = c.as("on-call", writeAll+` operator = "write" agent_prefix "" { policy = "write" }`)
 	releaser = c.as("release team", writeAll)
@@ -41,7 +42,8 @@ func furnish(c cluster) (onCall, releaser cluster) {
 	return onCall, releaser
 }
 
-// Each view has contrast and names in both themes, and fits a phone. The manual's pictures are made on the way.
+// Each view must have enough contrast and accessible names in both themes, and must fit on a phone.
+// With -pictures, the test also takes the screenshots for the manual.
 func TestEveryView(t *testing.T) {
 	heavy(t)
 	c := startCluster(t, "--acl")
@@ -98,8 +100,8 @@ func (p person) picture(name string) {
 	check(p.t, os.WriteFile(filepath.Join(*pictures, name+".png"), png, 0o644))
 }
 
-// It logs the time from the start of the navigation until the first rows are there.
-func TestTheFirstView(t *testing.T) {
+// The test logs the time from the start of the navigation until the first rows are shown.
+func TestFolderView_LoadTime(t *testing.T) {
 	heavy(t)
 	c := startCluster(t)
 	c.fill("k%03d", 100)

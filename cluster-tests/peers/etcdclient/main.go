@@ -1,7 +1,9 @@
-// Etcdclient puts a load on etcd through its own Go client, as `holdfast bench --client` does on
-// Holdfast: `make peers` builds it for `make bench-peers`. It reads a bench.Config as JSON, and
-// writes the bench.Result. It has a module of its own, so that nothing else depends on that client.
-// An argument names the URL for gRPC where that has a port of its own.
+// Etcdclient benchmarks etcd through etcd's Go client, as `holdfast bench --client` does for
+// Holdfast. `make peers` builds it for `make bench-peers`. It reads a bench.Config as JSON from
+// standard input, and writes the bench.Result to standard output. If gRPC has its own port, pass
+// its URL as an argument.
+//
+// The command is a separate module, so that nothing else depends on etcd's client.
 package main
 
 import (
@@ -31,7 +33,7 @@ func run() error {
 		return fmt.Errorf("read the load: %w", err)
 	}
 	conf := clientv3.Config{Endpoints: cfg.Addresses, DialTimeout: 5 * time.Second}
-	if len(os.Args) > 1 { // a node of make bench-peers, whose certificate is its own make
+	if len(os.Args) > 1 { // a node of make bench-peers, with a self-signed certificate
 		conf.Endpoints, conf.TLS = os.Args[1:], &tls.Config{InsecureSkipVerify: true}
 	}
 	c, err := clientv3.New(conf)
@@ -47,7 +49,7 @@ func run() error {
 	return json.NewEncoder(os.Stdout).Encode(res)
 }
 
-// etcd is its client as package bench uses it.
+// etcd adapts etcd's client to package bench.
 type etcd struct{ c *clientv3.Client }
 
 func (e etcd) Put(ctx context.Context, key string, value []byte) error {
@@ -55,7 +57,8 @@ func (e etcd) Put(ctx context.Context, key string, value []byte) error {
 	return err
 }
 
-// Get reads linearizably unless op says otherwise, as the client does.
+// Get reads a key. The read is linearizable, which is the client's default, unless op is
+// bench.Stale.
 func (e etcd) Get(ctx context.Context, op bench.Op, key string) error {
 	var mode []clientv3.OpOption
 	if op == bench.Stale {
