@@ -36,16 +36,15 @@ func TestMeasureLeader(t *testing.T) {
 	defer r.print()
 	r.columns("system", "leader is", "median", "least", "most", "failed writes", "of")
 	for _, how := range []string{"killed", "paused", "handed over"} {
-		able := slices.DeleteFunc(slices.Clone(all), func(p product) bool { return how == "handed over" && !systems[p.name].canHandOver() })
 		gaps, failed := map[string][]time.Duration{}, map[string]int{}
 		for range *roundsFlag {
-			for _, p := range able {
+			for _, p := range all {
 				gap, lost := leaderGoes(t, systems[p.name], how)
 				gaps[p.name], failed[p.name] = append(gaps[p.name], gap), failed[p.name]+lost
 				t.Logf("%s, leader %s: %v without an acknowledged write, %d writes failed", p.name, how, gap, lost)
 			}
 		}
-		for _, p := range able {
+		for _, p := range all {
 			r.row(p.name, how, median(gaps[p.name]), slices.Min(gaps[p.name]), slices.Max(gaps[p.name]), failed[p.name], len(gaps[p.name]))
 		}
 	}

@@ -32,8 +32,6 @@ type system interface {
 	leader() int
 	// put returns the request that writes a key at a node.
 	put(node int, key, value string) *http.Request
-	// canHandOver says whether the leader can be asked to let another voter lead.
-	canHandOver() bool
 	// disrupt kills or pauses a voter, or asks it to transfer leadership to the voter to, depending
 	// on how. restore restarts or resumes the voter.
 	take(voter, to int, how string)
@@ -60,7 +58,6 @@ func products(specs []spec) (found []product, absent []string) {
 		start        func(t *testing.T, binary string) system
 	}{
 		{"etcd", "etcd", newEtcd},
-		{"rqlite", "rqlited", newRqlite},
 		{"Consul", "consul", newConsul},
 	} {
 		path, err := exec.LookPath(filepath.Join("..", "bin", "peers", p.binary))
@@ -121,8 +118,6 @@ func (s *ownSystem) leader() int {
 func (s *ownSystem) put(node int, key, value string) *http.Request {
 	return request(s.t, http.MethodPut, "http://"+s.nodes[node].http+"/v1/kv/"+key, value)
 }
-
-func (*ownSystem) canHandOver() bool { return true }
 
 func (s *ownSystem) take(voter, to int, how string) {
 	switch how {
@@ -335,8 +330,6 @@ func (e etcd) put(node int, key, value string) *http.Request {
 	return e.request(http.MethodPost, node, "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, b64([]byte(key)), b64([]byte(value))))
 }
 
-func (etcd) canHandOver() bool { return true }
-
 func (e etcd) take(voter, to int, how string) {
 	if how == "handed over" {
 		trade(e.t, e.request(http.MethodPost, voter, "/v3/maintenance/transfer-leadership", fmt.Sprintf(`{"targetID":%q}`, e.ids[to])), nil)
@@ -344,54 +337,6 @@ func (e etcd) take(voter, to int, how string) {
 	}
 	e.peers.take(voter, to, how)
 }
-
-// rqlite keeps keys and values in a table.
-type rqlite struct{ *peers }
-
-func newRqlite(t *testing.T, binary string) system {
-	r := rqlite{newPeers(t, binary)}
-	raft := []string{freePort(t), freePort(t), freePort(t)}
-	for i, client := range r.clients {
-		r.args[i] = []string{
-			"-node-id", fmt.Sprint(i), "-http-addr", client, "-raft-addr", raft[i],
-			"-bootstrap-expect", "3", "-join", strings.Join(raft, ","), r.data(i),
-		}
-	}
-	r.run()
-	trade(t, r.request(http.MethodPost, r.leader(), "/db/execute", `["CREATE TABLE kv (key TEXT NOT NULL PRIMARY KEY, value TEXT)"]`), nil)
-	return r
-}
-
-func (rqlite) target() bench.Target { return bench.Rqlite }
-
-func (r rqlite) leader() int {
-	return r.settled(func(i int) (member, error) {
-		var s struct {
-			Store struct {
-				Leader struct {
-					ID string `json:"node_id"`
-				}
-				Raft struct {
-					State   string
-					Applied uint64 `json:"applied_index"`
-				}
-			}
-		}
-		err := trade(nil, r.request(http.MethodGet, i, "/status", ""), &s)
-		if err == nil && s.Store.Leader.ID == "" {
-			err = errNoLeader
-		}
-		return member{fmt.Sprint(i), s.Store.Raft.State == "Leader", s.Store.Raft.Applied}, err
-	})
-}
-
-func (r rqlite) put(node int, key, value string) *http.Request {
-	req := r.request(http.MethodPost, node, "/db/execute", fmt.Sprintf(`[["INSERT OR REPLACE INTO kv(key, value) VALUES(?, ?)",%q,%q]]`, key, value))
-	req.Header.Set("Content-Type", "application/json")
-	return req
-}
-
-func (rqlite) canHandOver() bool { return false }
 
 // consulServers implements system for three Consul servers, without client agents.
 type consulServers struct{ *peers }
@@ -444,8 +389,6 @@ func (c consulServers) leader() int {
 func (c consulServers) put(node int, key, value string) *http.Request {
 	return c.request(http.MethodPut, node, "/v1/kv/"+key, value)
 }
-
-func (consulServers) canHandOver() bool { return true }
 
 func (c consulServers) take(voter, to int, how string) {
 	if how == "handed over" {
