@@ -25,6 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/fakeclock"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 var (
@@ -582,15 +583,14 @@ func (n *node) setSwitch(tokens []string) error {
 // returned true.
 func eventually(within time.Duration, cond func() bool) bool {
 	deadline := time.Now().Add(within)
-	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
-		if cond() {
-			return true
-		}
+	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 50 * time.Millisecond}
+	for !cond() {
 		if time.Now().After(deadline) {
 			return false
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff.Next())
 	}
+	return true
 }
 
 // wait polls cond and fails the test if it does not become true in time.

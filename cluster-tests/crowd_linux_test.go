@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 var _ fault.Crowds = (*cluster)(nil)
@@ -120,10 +121,7 @@ func (r crowdRequest) make(ctx context.Context, n *node) {
 			}
 		}
 	}
-	select {
-	case <-time.After(50 * time.Millisecond):
-	case <-ctx.Done():
-	}
+	retry.Sleep(ctx, 50*time.Millisecond)
 }
 
 // capMemory limits the memory of all running nodes.
