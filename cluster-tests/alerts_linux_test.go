@@ -21,7 +21,7 @@ import (
 var alertsFlag = flag.Bool("alerts", false, "run TestAlerts (make alerts-test)")
 
 // alertScenario breaks a healthy cluster and lists the alerts that must then fire.
-type alertScene struct {
+type alertScenario struct {
 	name  string
 	fires []string
 	// doctor is text that `holdfast doctor` must print. It is empty if doctor does not check for
@@ -29,62 +29,62 @@ type alertScene struct {
 	doctor string
 	flags  []string
 	// once breaks the cluster, and again runs before each scrape. Either may be nil.
-	once, again func(*watched)
+	once, again func(*monitoredCluster)
 }
 
 // monitoredCluster has three voters and the learner e1, whose disk can be made to fail. All nodes
 // load their certificates from files.
-type watched struct {
+type monitoredCluster struct {
 	*cluster
 	n1, e1 *node
 	disk   *faultfs.FS
 }
 
-func (w *watched) write() { put(w.n1, "k", time.Now().String(), "") }
+func (w *monitoredCluster) write() { put(w.n1, "k", time.Now().String(), "") }
 
-var alertScenes = []alertScene{
+var alertScenarios = []alertScenario{
 	{name: "a voter dies", fires: []string{"NodeDown", "VoterMissing", "LinkFaulty"}, doctor: "n3: the leader does not hear",
-		once: func(w *watched) { w.kill(w.node("n3")) }},
+		once: func(w *monitoredCluster) { w.kill(w.node("n3")) }},
 	{name: "a majority dies", fires: []string{"NoLeader", "NodeNotReady", "RequestsFail"}, doctor: "no leader is known",
-		once: func(w *watched) { w.kill(w.node("n2"), w.node("n3")) }, again: (*watched).write},
+		once: func(w *monitoredCluster) { w.kill(w.node("n2"), w.node("n3")) }, again: (*monitoredCluster).write},
 	{name: "leaders keep dying", fires: []string{"FrequentElections"},
-		again: func(w *watched) {
+		again: func(w *monitoredCluster) {
 			for range 3 {
 				leader := w.waitLeader()
 				w.kill(leader)
 				w.waitLeader(w.others(leader, w.e1)...)
 				w.start(leader)
-				w.waitLevel(time.Minute)
+				w.waitInSync(time.Minute)
 			}
 		}},
 	{name: "a site is cut off", fires: []string{"CopyStale", "LearnerUnreachable", "LearnerLosingLog"}, doctor: "e1: it is cut off",
 		flags: []string{"--log-retention-outage", "1m"},
-		once: func(w *watched) {
+		once: func(w *monitoredCluster) {
 			w.cutOff("east")
 			for range 400 {
 				w.write()
 			}
 		}},
 	{name: "a record rots where nobody can mend it", fires: []string{"CopyWrong"}, doctor: "damaged range",
-		once: func(w *watched) {
+		once: func(w *monitoredCluster) {
 			const rots = "to be found on disk"
 			w.wait(time.Minute, "a write succeeds", func() bool { return put(w.n1, "rots", rots, "").ok })
-			w.waitLevel(time.Minute)
+			w.waitInSync(time.Minute)
 			w.stop(w.e1)
 			w.start(w.e1)
 			w.waitReady(w.e1)
 			w.cutOff("east")
-			w.e1.spoil(w.t.(*testing.T), rots)
+			w.e1.corruptValue(w.t.(*testing.T), rots)
 		},
-		again: func(w *watched) { read(w.e1, "rots", "stale") }},
+		again: func(w *monitoredCluster) { read(w.e1, "rots", "stale") }},
 	{name: "a disk fails", fires: []string{"DiskDown"}, doctor: "e1: its disk has failed",
-		once: func(w *watched) { sick(w.disk, faultfs.Fault{}) }, again: (*watched).write},
+		once: func(w *monitoredCluster) { failDisk(w.disk, faultfs.Fault{}) }, again: (*monitoredCluster).write},
 	{name: "a disk is slow", fires: []string{"DiskSlow"}, doctor: "e1: an append to its log takes",
-		once: func(w *watched) { sick(w.disk, faultfs.Fault{Delay: 600 * time.Millisecond}) }, again: (*watched).write},
+		once: func(w *monitoredCluster) { failDisk(w.disk, faultfs.Fault{Delay: 600 * time.Millisecond}) }, again: (*monitoredCluster).write},
 	{name: "a disk fills", fires: []string{"DiskFull", "DiskFilling"}, doctor: "e1: its disk is full",
-		once: func(w *watched) { w.disk.SetFree(64 << 20) }},
+		once: func(w *monitoredCluster) { w.disk.SetFree(64 << 20) }},
 	{name: "a client leaves streams open", fires: []string{"FileDescriptorsLow"}, doctor: "e1: it may open",
-		once: func(w *watched) {
+		once: func(w *monitoredCluster) {
 			w.must(unix.Prlimit(w.e1.proc.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 1000, Max: 1000}, nil))
 			for range 620 {
 				conn, err := net.Dial("tcp", w.e1.http)
@@ -94,13 +94,13 @@ var alertScenes = []alertScene{
 			}
 		}},
 	{name: "certificates are left to end", fires: []string{"CertificateExpiring", "CertificateNotRenewed"}, doctor: "the certificate ends in",
-		once: func(w *watched) { w.certify(48 * time.Hour); w.writeFile("tls/e1/tls.key", "") }},
+		once: func(w *monitoredCluster) { w.issueCertificates(48 * time.Hour); w.writeFile("tls/e1/tls.key", "") }},
 	{name: "a clock jumps", fires: []string{"ClockSkew"}, doctor: "e1: its clock differs",
-		once: func(w *watched) { w.e1.clock.Jump(time.Hour) }},
+		once: func(w *monitoredCluster) { w.e1.clock.Jump(time.Hour) }},
 	{name: "the backup's volume is not mounted", fires: []string{"JournalBehind", "BackupNotChecked"}, doctor: "the journal backup is",
-		once: func(w *watched) { w.setBackup("volume/backup") }},
+		once: func(w *monitoredCluster) { w.setBackup("volume/backup") }},
 	{name: "the backup's key is lost", fires: []string{"BackupCheckFailed"}, doctor: "trial restore has failed",
-		once: func(w *watched) {
+		once: func(w *monitoredCluster) {
 			said, _, err := w.run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.dir, "key"))
 			w.must(err)
 			_, _, err = w.run(time.Minute, w.n1, "journal", "keygen", filepath.Join(w.dir, "other"))
@@ -108,38 +108,38 @@ var alertScenes = []alertScene{
 			w.setBackup("backup", "--recipient", regexp.MustCompile(`age1\w+`).FindString(said), "--identity-file", filepath.Join(w.dir, "other"))
 		}},
 	{name: "the backup's files are deleted", fires: []string{"CoverageLost"}, doctor: "can no longer be restored",
-		once: func(w *watched) {
+		once: func(w *monitoredCluster) {
 			w.expect(w.n1, true, "", "backup", "set", "--to", filepath.Join(w.dir, "emptied"), "--wait", "1m")
 			w.expect(w.n1, true, "", "kv", "put", "a", "1", "--journaled", "backup")
 			w.must(os.RemoveAll(filepath.Join(w.dir, "emptied")))
 		},
-		again: (*watched).write},
+		again: (*monitoredCluster).write},
 	{name: "a mirror's target dies", fires: []string{"JobTroubled"},
-		once: func(w *watched) {
+		once: func(w *monitoredCluster) {
 			other := startCluster(w.t, voters[:1])
 			_, _, err := w.run(time.Minute, w.n1, "mirror", "", "--to", "http://"+other.nodes[0].http)
 			w.must(err)
 			other.kill(other.nodes...)
 		},
-		again: (*watched).write},
+		again: (*monitoredCluster).write},
 	{name: "a bad release on one node", fires: []string{"VersionsDiffer", "ReplicationStalled"}, doctor: "versions differ",
-		once: func(w *watched) {
+		once: func(w *monitoredCluster) {
 			w.e1.bin = w.badRelease()
 			w.stop(w.e1)
 			w.start(w.e1)
-			w.waitLevel(time.Minute)
+			w.waitInSync(time.Minute)
 		},
-		again: func(w *watched) { put(w.n1, "large", strings.Repeat("x", 20_000), "") }},
+		again: func(w *monitoredCluster) { put(w.n1, "large", strings.Repeat("x", 20_000), "") }},
 }
 
-func (w *watched) setBackup(to string, flags ...string) {
+func (w *monitoredCluster) setBackup(to string, flags ...string) {
 	if _, said, err := w.run(time.Minute, w.n1, append([]string{"backup", "set", "--wait", "0", "--to", filepath.Join(w.dir, to)}, flags...)...); err != nil {
 		w.t.Log(said)
 	}
 }
 
 // badRelease builds a binary that fails to store large log entries, and returns its path.
-func (w *watched) badRelease() string {
+func (w *monitoredCluster) badRelease() string {
 	const head = "func (l *asyncLog) StoreLogs(logs []*raft.Log) error {"
 	file, err := filepath.Abs("../node/write_asynclog.go")
 	w.must(err)
@@ -151,7 +151,7 @@ func (w *watched) badRelease() string {
 	return bin
 }
 
-func (w *watched) certify(life time.Duration) {
+func (w *monitoredCluster) issueCertificates(life time.Duration) {
 	issue := w.newIssuer(life)
 	for _, n := range w.nodes {
 		for name, content := range issue(fmt.Sprintf("holdfast://%s/%s/%s", n.site, n.role, n.name)) {
@@ -161,20 +161,20 @@ func (w *watched) certify(life time.Duration) {
 }
 
 // startMonitored starts a monitoredCluster and waits until no alert fires.
-func startWatched(t *testing.T, flags ...string) (*watched, *recording) {
+func startMonitored(t *testing.T, flags ...string) (*monitoredCluster, *recording) {
 	disks, onDisks := withDisks(t, "e1")
 	c := newCluster(t, threeSites[:4], onDisks, withClocks, withFlags(flags...))
-	c.spoiled = true
-	w := &watched{c, c.node("n1"), c.node("e1"), disks["e1"]}
+	c.skipFinalCheck = true
+	w := &monitoredCluster{c, c.node("n1"), c.node("e1"), disks["e1"]}
 	t.Cleanup(w.disk.Heal)
 	w.disk.SetFree(100 << 30)
-	w.certify(90 * 24 * time.Hour)
+	w.issueCertificates(90 * 24 * time.Hour)
 	for _, n := range c.nodes {
 		dir := filepath.Join(c.dir, "tls", n.name)
 		n.args = append(n.args, "--tls", "files", "--tls-cert", dir+"/tls.crt", "--tls-key", dir+"/tls.key", "--tls-ca", dir+"/ca.crt")
 		c.start(n)
 	}
-	c.waitLevel(time.Minute)
+	c.waitInSync(time.Minute)
 	r := &recording{c: c}
 	r.until(func() { w.write(); r.scrapes = nil }, "max_over_time(ALERTS[1d])")
 	return w, r
@@ -184,11 +184,11 @@ func TestAlerts(t *testing.T) {
 	if !*alertsFlag {
 		t.Skip("needs -alerts, and promtool")
 	}
-	for _, s := range alertScenes {
+	for _, s := range alertScenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			w, r := startWatched(t, s.flags...)
-			do := func(step func(*watched)) {
+			w, r := startMonitored(t, s.flags...)
+			do := func(step func(*monitoredCluster)) {
 				if step != nil {
 					step(w)
 				}
@@ -209,7 +209,7 @@ func TestAlerts(t *testing.T) {
 	}
 	t.Run("each panel shows something", func(t *testing.T) {
 		t.Parallel()
-		w, r := startWatched(t)
+		w, r := startMonitored(t)
 		w.setBackup("backup")
 		variables := strings.NewReplacer("$job", "holdfast", "$instance", ".*", "$__rate_interval", "5m")
 		var empty []string
@@ -235,7 +235,7 @@ func TestAlertRules_EachHasAScenario(t *testing.T) {
 		t.Fatal("no alerts: ", err)
 	}
 	for _, alert := range alerts {
-		if !slices.ContainsFunc(alertScenes, func(s alertScene) bool { return slices.Contains(s.fires, alert[1]) }) {
+		if !slices.ContainsFunc(alertScenarios, func(s alertScenario) bool { return slices.Contains(s.fires, alert[1]) }) {
 			t.Errorf("no scene fires %s", alert[1])
 		}
 	}

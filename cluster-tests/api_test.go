@@ -16,7 +16,7 @@ import (
 )
 
 // httpClient is shared by all test clients, so that connections are reused.
-var web = &http.Client{Transport: &http.Transport{
+var httpClient = &http.Client{Transport: &http.Transport{
 	MaxIdleConnsPerHost: 512,
 	DisableCompression:  true,
 	DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
@@ -24,7 +24,7 @@ var web = &http.Client{Transport: &http.Transport{
 
 // api returns the node in the form that package workload uses.
 func (n *node) api() *workload.Node {
-	return &workload.Node{Name: n.name, Site: n.site, Voter: !n.learner(), URL: "http://" + n.http, Client: web}
+	return &workload.Node{Name: n.name, Site: n.site, Voter: !n.learner(), URL: "http://" + n.http, Client: httpClient}
 }
 
 // get sends a GET request to a node and reads the whole response.
@@ -40,7 +40,7 @@ func call(ctx context.Context, n *node, method, path string, body []byte) (int, 
 }
 
 // writeResult is the result of a PUT or DELETE, as seen by the client.
-type written struct {
+type writeResult struct {
 	outcome  history.Outcome
 	ok       bool   // the response body was "true"
 	revision uint64 // created by the write, or at which it was decided
@@ -50,18 +50,18 @@ type written struct {
 }
 
 // put writes a key. The query string may be empty, or for example "cas=N".
-func put(n *node, key, value, query string) written {
+func put(n *node, key, value, query string) writeResult {
 	return write(n, http.MethodPut, workload.Key(key)+"?"+query, []byte(value))
 }
 
 // remove deletes a key.
-func remove(n *node, key, query string) written {
+func remove(n *node, key, query string) writeResult {
 	return write(n, http.MethodDelete, workload.Key(key)+"?"+query, nil)
 }
 
-func write(n *node, method, path string, body []byte) written {
+func write(n *node, method, path string, body []byte) writeResult {
 	a, err := n.api().Do(context.Background(), method, path, body)
-	w := written{status: a.Status}
+	w := writeResult{status: a.Status}
 	if w.outcome, w.text = workload.Outcome(a, err); w.outcome == history.Decided {
 		w.ok = a.True()
 		w.revision, w.err = a.Index()
@@ -70,7 +70,7 @@ func write(n *node, method, path string, body []byte) written {
 }
 
 // readResult is the result of a read.
-type answer struct {
+type readResult struct {
 	status  int
 	entries []workload.Entry
 	// These fields come from the response headers that describe how fresh the data is.
@@ -83,9 +83,9 @@ type answer struct {
 
 // read reads a key, or a prefix if query contains "recurse". It returns an error if there was no
 // response or the response cannot be parsed.
-func read(n *node, key, query string) (answer, error) {
+func read(n *node, key, query string) (readResult, error) {
 	got, err := n.api().Do(context.Background(), http.MethodGet, workload.Key(key)+"?"+query, nil)
-	a := answer{status: got.Status, freshAsOf: got.Header.Get("X-Holdfast-Fresh-As-Of")}
+	a := readResult{status: got.Status, freshAsOf: got.Header.Get("X-Holdfast-Fresh-As-Of")}
 	if err != nil || got.Status != http.StatusOK && got.Status != http.StatusNotFound {
 		a.text = string(got.Body)
 		return a, err
@@ -131,7 +131,7 @@ func export(n *node, prefix, query string, each func(key string, value []byte) e
 	if err != nil {
 		return err
 	}
-	resp, err := web.Do(req)
+	resp, err := httpClient.Do(req)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ import (
 )
 
 // rejectedStart is a test case in which the agent must fail to start.
-type refusal struct {
+type rejectedStart struct {
 	name string
 	// args returns the agent's flags. dir is an empty directory for this case, in which the node's
 	// data directory can be placed.
@@ -48,7 +48,7 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 	if w := put(n1, "some", "data", ""); !w.ok {
 		t.Fatalf("put: %+v", w)
 	}
-	ours.waitLevel(10 * time.Second)
+	ours.waitInSync(10 * time.Second)
 	ours.stop(w1)
 
 	// fresh returns valid flags for a new learner in dir, followed by more.
@@ -109,7 +109,7 @@ func TestAgent_RejectsBadInput(t *testing.T) {
 		}
 	}
 
-	for _, r := range []refusal{
+	for _, r := range []rejectedStart{
 		// Wrong flags.
 		{name: "a flag that does not exist", args: spoil("--nod", "x"), says: []string{"--nod", "did you mean --node"}},
 		{name: "a flag without its value", args: spoil("--log-level"), says: []string{"--log-level"}},
@@ -345,7 +345,7 @@ func treeHash(t *testing.T, path string) string {
 // sendRaw sends request to a node and returns everything that the node sends until it closes the
 // connection. If ends is true, sendRaw half-closes the connection after sending, so that the node
 // sees the end of an incomplete request.
-func raw(t *testing.T, n *node, request string, ends bool) string {
+func sendRaw(t *testing.T, n *node, request string, ends bool) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.http)
 	if err != nil {
@@ -376,7 +376,7 @@ func TestHTTP_RejectsMalformedRequests(t *testing.T) {
 	if w := put(n, "there", "before", ""); !w.ok {
 		t.Fatalf("%+v", w)
 	}
-	before := c.waitLevel(10 * time.Second)
+	before := c.waitInSync(10 * time.Second)
 
 	const large = 2<<20 + 1
 	head := func(line string, fields ...string) string {
@@ -428,7 +428,7 @@ func TestHTTP_RejectsMalformedRequests(t *testing.T) {
 		{body("PUT /v1/kv/x?cas=18446744073709551616", "v"), 400, "Invalid cas"},
 		{body("PUT /v1/kv/x?acquire=%00", "v"), 500, "invalid session"},
 	} {
-		check(m, raw(t, n, m.request, false))
+		check(m, sendRaw(t, n, m.request, false))
 	}
 	for _, m := range []misfit{
 		{head("PUT /v1/kv/x", "Content-Length: 9") + "half", 400, "Request body ended early"},
@@ -438,16 +438,16 @@ func TestHTTP_RejectsMalformedRequests(t *testing.T) {
 		{head("PUT /v1/session/create", "Content-Length: 9") + "{}", 400, "Request body ended early"},
 		{head("PUT /v1/operator/autopilot/configuration", "Content-Length: 9") + "{}", 400, "Request body ended early"},
 	} {
-		check(m, raw(t, n, m.request, true))
+		check(m, sendRaw(t, n, m.request, true))
 	}
-	if after := c.waitLevel(10 * time.Second); after.Applied != before.Applied || after.Lineage != before.Lineage {
+	if after := c.waitInSync(10 * time.Second); after.Applied != before.Applied || after.Lineage != before.Lineage {
 		t.Errorf("the state was changed: %+v, was %+v", after, before)
 	}
 
 	// Each byte value in a key is either stored unchanged or rejected.
 	for b := range 256 {
 		key := string([]byte{'k', byte(b), 'k'})
-		reply := raw(t, n, body(fmt.Sprintf("PUT /v1/kv/k%%%02Xk", b), "v"), false)
+		reply := sendRaw(t, n, body(fmt.Sprintf("PUT /v1/kv/k%%%02Xk", b), "v"), false)
 		printable := b >= ' ' && b < 0x7f
 		if kept := strings.HasPrefix(reply, "HTTP/1.1 200 "); kept != printable || !kept && !strings.Contains(reply, "Invalid key") {
 			t.Errorf("%q: %.300q", key, reply)

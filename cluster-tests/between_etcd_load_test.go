@@ -216,15 +216,15 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 			_, err := etcd.put(fmt.Sprint(prefix, "/", i), 0)
 			c.must(err)
 		}
-		c.says(0, l.importArgs(prefix, prefix)+" --id "+prefix, "following")
+		c.expectStatus(0, l.importArgs(prefix, prefix)+" --id "+prefix, "following")
 	}
-	c.says(0, "jobs pause paused")
+	c.expectStatus(0, "jobs pause paused")
 
 	l.phase("without compaction", func() {})
 	_, err := etcd.put("paused/0", "late")
 	c.must(err)
 	began := time.Now()
-	c.says(0, "jobs resume paused")
+	c.expectStatus(0, "jobs resume paused")
 	c.must(l.awaitValue("paused/0", "late"))
 	t.Logf("a mirror that was paused meanwhile caught up in %.1f s", time.Since(began).Seconds())
 
@@ -243,7 +243,7 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 	l.phase("with compaction", func() {
 		for _, prefix := range []string{"quiet", "busy"} {
 			began := time.Now()
-			c.says(0, l.importArgs(prefix, "once-"+prefix)+" --once", "1,000 sent")
+			c.expectStatus(0, l.importArgs(prefix, "once-"+prefix)+" --once", "1,000 sent")
 			t.Logf("import --once of the %s prefix took %.1f s", prefix, time.Since(began).Seconds())
 		}
 	})
@@ -260,7 +260,7 @@ func TestMigrateEtcd_UnderLoad(t *testing.T) {
 			job, err := l.kv.Job(t.Context(), id)
 			return err == nil && job.State == command.JobFollowing && *job.Lag == command.MirrorLag{Revision: revision}
 		})
-		if out := c.says(0, "jobs switch "+id, "1,000 equal"); strings.Contains(out, "compared all keys") {
+		if out := c.expectStatus(0, "jobs switch "+id, "1,000 equal"); strings.Contains(out, "compared all keys") {
 			t.Errorf("%s needed a resync: %s", id, out)
 		}
 	}

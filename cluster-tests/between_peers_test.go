@@ -35,7 +35,7 @@ func realPeer(t *testing.T, name string) system {
 
 // mirrorOutAndBack mirrors keys to an external store and from there back to another prefix, changes
 // the keys while both mirrors run, and checks that the two prefixes end up equal.
-func outAndIn(c *cluster, store string, flags uint64, meanwhile func()) {
+func mirrorOutAndBack(c *cluster, store string, flags uint64, meanwhile func()) {
 	kv, ctx := clientOf(c.t, c.nodes...), c.t.Context()
 	write := func(round int) {
 		for i, key := range []string{"", "a b?#", "50%", "é//x", "%2E%2E/up", "line%0A", fmt.Sprint("round", round)} {
@@ -46,16 +46,16 @@ func outAndIn(c *cluster, store string, flags uint64, meanwhile func()) {
 		c.must(err)
 	}
 	write(0)
-	c.says(0, "kv put out/large @"+c.fileWith("large", strings.Repeat("x", 500<<10)))
-	c.says(0, "export out/ --once --to "+store+"/there", "before: 8 different", "after: 8 equal")
-	c.says(0, "export out/ --id out --replace --to "+store+"/there", "following")
-	c.says(0, "import --id in --prefix in/ --from "+store+"/there", "following")
+	c.expectStatus(0, "kv put out/large @"+c.fileWith("large", strings.Repeat("x", 500<<10)))
+	c.expectStatus(0, "export out/ --once --to "+store+"/there", "before: 8 different", "after: 8 equal")
+	c.expectStatus(0, "export out/ --id out --replace --to "+store+"/there", "following")
+	c.expectStatus(0, "import --id in --prefix in/ --from "+store+"/there", "following")
 	write(1)
 	meanwhile()
 	write(2)
-	c.says(0, "jobs switch out", "8 equal")
-	c.says(0, "jobs switch in", "8 equal")
-	c.says(0, "compare here/out here/in", "8 equal")
+	c.expectStatus(0, "jobs switch out", "8 equal")
+	c.expectStatus(0, "jobs switch in", "8 equal")
+	c.expectStatus(0, "compare here/out here/in", "8 equal")
 }
 
 // A second Holdfast cluster stands in for Consul here, so keys that Holdfast rejects cannot be
@@ -64,42 +64,42 @@ func TestImportExport_UsesConsulAPI(t *testing.T) {
 	t.Parallel()
 	c, other := startCluster(t, voters[:1]), startCluster(t, voters[:1])
 	store := "consul://" + other.nodes[0].http
-	other.says(0, "kv put app/a 1 --flags 7")
-	other.says(0, "kv put app/gone 1")
-	c.says(0, "import --id in --from "+store, "before: 2 different", "following")
-	other.says(0, "kv delete app/gone")
-	c.says(0, "jobs switch in", "1 equal")
-	c.says(0, "kv get app/a --json", `"Flags": 7`)
-	c.says(0, "kv put app/a @"+c.fileWith("large", strings.Repeat("x", 500<<10)))
-	c.says(0, "kv put app/b 1 --flags 8")
-	c.says(0, "kv put app/line%0A 1")
-	c.says(1, "export --once --mode overwrite --to "+store, "refused   app/line%0A", "after: 2 equal, 1 different")
-	c.says(1, "send app/ --mode move --to consul://"+c.nodes[0].http, "the same cluster")
+	other.expectStatus(0, "kv put app/a 1 --flags 7")
+	other.expectStatus(0, "kv put app/gone 1")
+	c.expectStatus(0, "import --id in --from "+store, "before: 2 different", "following")
+	other.expectStatus(0, "kv delete app/gone")
+	c.expectStatus(0, "jobs switch in", "1 equal")
+	c.expectStatus(0, "kv get app/a --json", `"Flags": 7`)
+	c.expectStatus(0, "kv put app/a @"+c.fileWith("large", strings.Repeat("x", 500<<10)))
+	c.expectStatus(0, "kv put app/b 1 --flags 8")
+	c.expectStatus(0, "kv put app/line%0A 1")
+	c.expectStatus(1, "export --once --mode overwrite --to "+store, "refused   app/line%0A", "after: 2 equal, 1 different")
+	c.expectStatus(1, "send app/ --mode move --to consul://"+c.nodes[0].http, "the same cluster")
 }
 
 func TestMigrateConsul(t *testing.T) {
 	consul := realPeer(t, "Consul")
 	c := startCluster(t, voters[:1])
-	outAndIn(c, "consul://"+strings.Join(consul.addresses(), ","), 1<<63, func() { consul.take(0, 0, "killed") })
+	mirrorOutAndBack(c, "consul://"+strings.Join(consul.addresses(), ","), 1<<63, func() { consul.disrupt(0, 0, "killed") })
 	snapshot := c.fileWith("snapshot", "")
 	if out, err := exec.Command("consul", "snapshot", "save", "-http-addr", consul.addresses()[1], snapshot).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	c.says(0, "import --from-prefix there/ --prefix out/ --from "+snapshot, "8 equal", "services stay behind")
+	c.expectStatus(0, "import --from-prefix there/ --prefix out/ --from "+snapshot, "8 equal", "services stay behind")
 }
 
 func TestMigrateEtcd(t *testing.T) {
 	etcd := realPeer(t, "etcd")
 	c, store := startCluster(t, voters[:1]), "etcd://"+strings.Join(etcd.addresses(), ",")
-	outAndIn(c, store, 0, func() { etcd.take(0, 0, "killed") })
-	etcd.give(0, "killed")
+	mirrorOutAndBack(c, store, 0, func() { etcd.disrupt(0, 0, "killed") })
+	etcd.restore(0, "killed")
 	etcd.leader()
 
 	type object = map[string]any
 	ask := func(path string, body object) (revision string) {
 		var answer struct{ Header struct{ Revision string } }
 		b, _ := json.Marshal(body)
-		trade(t, request(t, http.MethodPost, "http://"+etcd.addresses()[1]+"/v3/"+path, string(b)), &answer)
+		doJSON(t, request(t, http.MethodPost, "http://"+etcd.addresses()[1]+"/v3/"+path, string(b)), &answer)
 		return answer.Header.Revision
 	}
 	has := func(key, value string) {
@@ -111,7 +111,7 @@ func TestMigrateEtcd(t *testing.T) {
 	}
 	ask("lease/grant", object{"ID": 7, "TTL": 3600})
 	ask("kv/put", object{"key": []byte("/e/\xff"), "value": []byte("1"), "lease": 7})
-	c.says(0, "import --id e --from "+store+"//e", "/e/%FF  without its session or lease", "leases stay behind: 1 (0000000000000007)")
+	c.expectStatus(0, "import --id e --from "+store+"//e", "/e/%FF  without its session or lease", "leases stay behind: 1 (0000000000000007)")
 
 	t.Log("each change arrives, in order")
 	for i := range 50 {
@@ -123,15 +123,15 @@ func TestMigrateEtcd(t *testing.T) {
 	}
 
 	t.Log("a delete that etcd has compacted away, and users")
-	c.says(0, "jobs pause e")
+	c.expectStatus(0, "jobs pause e")
 	c.wait(time.Minute, "the job has stopped", func() bool { running, _ := c.nodes[0].metric("holdfast_jobs_running"); return running == "0" })
 	ask("kv/compaction", object{"revision": ask("kv/deleterange", object{"key": []byte("/e/k")}), "physical": true})
 	ask("auth/user/add", object{"name": "root", "password": "a:b"})
 	ask("auth/role/add", object{"name": "root"})
 	ask("auth/user/grant", object{"user": "root", "role": "root"})
 	ask("auth/enable", object{})
-	c.says(1, "compare here "+store+" --b-token root:wrong", "USER:PASSWORD")
-	c.says(0, "jobs resume e --remote-token root:a:b")
+	c.expectStatus(1, "compare here "+store+" --b-token root:wrong", "USER:PASSWORD")
+	c.expectStatus(0, "jobs resume e --remote-token root:a:b")
 	has("e/k", "")
-	c.says(0, "jobs switch e", "1 equal", "users stay behind: 1 (root)")
+	c.expectStatus(0, "jobs switch e", "1 equal", "users stay behind: 1 (root)")
 }

@@ -14,7 +14,7 @@ import (
 
 // runWithTerminal runs a command with a terminal as its standard input and types one line. It
 // checks that the command succeeds or fails as expected and that its output contains all parts.
-func (c *cluster) answering(typed string, succeeds bool, line string, parts ...string) {
+func (c *cluster) runWithTerminal(typed string, succeeds bool, line string, parts ...string) {
 	c.t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -46,9 +46,9 @@ func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, voters[:1])
 	for _, put := range []string{"a/new 1", "a/both 1", "b/both 2", "b/own 2"} {
-		c.says(0, "kv put "+put)
+		c.expectStatus(0, "kv put "+put)
 	}
-	export := c.fileWith("export", c.says(0, "kv export a/"))
+	export := c.fileWith("export", c.expectStatus(0, "kv export a/"))
 	repair := []string{"a/new  would be created", "a/both  would be overwritten", "a/own  would be deleted at the target", "[y/N]", "nothing was changed"}
 	for _, line := range []string{
 		"send a/ --to here/b/ --mode repair -q",
@@ -58,25 +58,25 @@ func TestTransferCommands_ConfirmAndLogDestructiveChanges(t *testing.T) {
 		"import --from " + export + " --from-prefix a/ --prefix b --mode repair",
 		"export a/ --to here/b/ --replace",
 	} {
-		c.answering("n", false, line, repair...)
+		c.runWithTerminal("n", false, line, repair...)
 	}
-	c.answering("n", false, "send a/ --to here/b/ --mode move", "a/new  would be deleted at the source", "conflict  a/both")
-	c.says(0, "send a/ --to here/b/ --mode repair --dry-run", repair[:3]...)
-	c.says(1, "compare here/a/ here/b/", "3 different")
-	c.says(0, "jobs --json", "[]")
+	c.runWithTerminal("n", false, "send a/ --to here/b/ --mode move", "a/new  would be deleted at the source", "conflict  a/both")
+	c.expectStatus(0, "send a/ --to here/b/ --mode repair --dry-run", repair[:3]...)
+	c.expectStatus(1, "compare here/a/ here/b/", "3 different")
+	c.expectStatus(0, "jobs --json", "[]")
 
-	c.answering("y", true, "send a/ --to here/b/ --mode overwrite", "2 sent")
-	c.answering("", true, "send a/ --to here/c/", "2 sent")
-	c.answering("n", true, "send a/ --to here/c/ --mode move --yes", "2 moved")
+	c.runWithTerminal("y", true, "send a/ --to here/b/ --mode overwrite", "2 sent")
+	c.runWithTerminal("", true, "send a/ --to here/c/", "2 sent")
+	c.runWithTerminal("n", true, "send a/ --to here/c/ --mode move --yes", "2 moved")
 	c.awaitLog(c.nodes[0], "mode=move")
-	c.says(0, "compare here/c/ here/b/ --repair a-to-b", "1 deleted") // without a terminal
+	c.expectStatus(0, "compare here/c/ here/b/ --repair a-to-b", "1 deleted") // without a terminal
 	c.awaitLog(c.nodes[0], "prefix=b/ deleted=1")
 
-	c.says(0, "mirror c/ --to here/d/ --id m")
-	c.answering("n", false, "jobs end m", "here/d/", "nothing was changed")
-	id := strings.Fields(strings.Split(c.says(0, "mirrors"), "\n")[1])[0]
-	c.answering("n", false, "mirrors release "+id, `"d/"`, "nothing was changed")
-	c.says(1, "kv put d/k 1")
-	c.answering("y", true, "jobs end m", "ended m")
+	c.expectStatus(0, "mirror c/ --to here/d/ --id m")
+	c.runWithTerminal("n", false, "jobs end m", "here/d/", "nothing was changed")
+	id := strings.Fields(strings.Split(c.expectStatus(0, "mirrors"), "\n")[1])[0]
+	c.runWithTerminal("n", false, "mirrors release "+id, `"d/"`, "nothing was changed")
+	c.expectStatus(1, "kv put d/k 1")
+	c.runWithTerminal("y", true, "jobs end m", "ended m")
 	c.awaitLog(c.nodes[0], "mirror released")
 }

@@ -13,7 +13,7 @@ import (
 
 // expectStatus runs a command line against the first node and returns its standard output. It fails
 // the test unless the command exits with status and its output contains all parts.
-func (c *cluster) says(status int, line string, parts ...string) string {
+func (c *cluster) expectStatus(status int, line string, parts ...string) string {
 	c.t.Helper()
 	out, errs, err := c.run(10*time.Minute, c.nodes[0], strings.Fields(line)...)
 	got := 0
@@ -49,35 +49,35 @@ func TestCLI_SendCompareAndMirror(t *testing.T) {
 	access := " --to-ca-file " + b.fileWith("ca", b.operator("ca", "--tls-secret-file", secret)) + " --to-token-file " + b.fileWith("token", "\ufeff"+root.SecretID+"\r\n")
 	compare := "compare here " + other + " --prefix app/" + strings.ReplaceAll(access, "--to-", "--b-")
 
-	a.says(0, "kv put app/a 1 --flags 7")
-	a.says(0, "kv put app/b 1")
-	b.says(0, "kv put new/b 2")
-	a.says(2, "send app/ --to "+other, "certificate")
-	a.says(1, "send app/ --to "+other+access, "conflict  app/b  values differ", "1 in conflict")
-	b.says(0, "kv history new/a --json", `"Flags": 7`, `"Written"`, root.AccessorID)
-	a.says(1, "send app/ --keys "+a.fileWith("keys", "\ufeffapp/a\r\n\r\napp/none\r\n")+" --to "+other+access, "missing   app/none", "1 equal")
-	a.says(1, compare, "different app/b", "1 equal, 1 different")
+	a.expectStatus(0, "kv put app/a 1 --flags 7")
+	a.expectStatus(0, "kv put app/b 1")
+	b.expectStatus(0, "kv put new/b 2")
+	a.expectStatus(2, "send app/ --to "+other, "certificate")
+	a.expectStatus(1, "send app/ --to "+other+access, "conflict  app/b  values differ", "1 in conflict")
+	b.expectStatus(0, "kv history new/a --json", `"Flags": 7`, `"Written"`, root.AccessorID)
+	a.expectStatus(1, "send app/ --keys "+a.fileWith("keys", "\ufeffapp/a\r\n\r\napp/none\r\n")+" --to "+other+access, "missing   app/none", "1 equal")
+	a.expectStatus(1, compare, "different app/b", "1 equal, 1 different")
 
-	archive, export := filepath.Join(a.dir, "archive"), a.fileWith("export", a.says(0, "kv export app/"))
-	a.says(0, "snapshot save "+archive)
-	a.says(0, compare+" --repair b-to-a", "1 sent")
-	a.says(1, "compare here "+archive, "different app/b")
-	a.says(0, "send app/ --file "+archive+" --to here/saved/", "2 sent")
-	a.says(0, "kv history saved/a", "first written")
-	a.says(0, "kv delete --recurse saved/")
-	a.says(0, "import --mode overwrite --from "+export, "1 sent")
-	a.says(0, "compare "+archive+" "+a.nodes[0].http, "2 equal")
+	archive, export := filepath.Join(a.dir, "archive"), a.fileWith("export", a.expectStatus(0, "kv export app/"))
+	a.expectStatus(0, "snapshot save "+archive)
+	a.expectStatus(0, compare+" --repair b-to-a", "1 sent")
+	a.expectStatus(1, "compare here "+archive, "different app/b")
+	a.expectStatus(0, "send app/ --file "+archive+" --to here/saved/", "2 sent")
+	a.expectStatus(0, "kv history saved/a", "first written")
+	a.expectStatus(0, "kv delete --recurse saved/")
+	a.expectStatus(0, "import --mode overwrite --from "+export, "1 sent")
+	a.expectStatus(0, "compare "+archive+" "+a.nodes[0].http, "2 equal")
 
-	a.says(1, "mirror app/ --id m --to "+other+access, "--replace")
-	a.says(0, "mirror app/ --id m --replace --to "+other+access, "following")
-	b.says(1, "kv put new/a 2", "belongs to http://"+a.nodes[0].http+"/app/")
-	b.says(0, "mirrors", `"new/"`, "refused")
-	a.says(0, "jobs pause m", "m is paused")
-	a.says(0, "kv delete app/a")
-	a.says(0, "jobs switch m", "1 equal")
-	b.says(0, "kv put new/a 2 --cas 0")
-	a.says(0, "jobs end m")
-	a.says(1, "jobs show m", "no such job")
+	a.expectStatus(1, "mirror app/ --id m --to "+other+access, "--replace")
+	a.expectStatus(0, "mirror app/ --id m --replace --to "+other+access, "following")
+	b.expectStatus(1, "kv put new/a 2", "belongs to http://"+a.nodes[0].http+"/app/")
+	b.expectStatus(0, "mirrors", `"new/"`, "refused")
+	a.expectStatus(0, "jobs pause m", "m is paused")
+	a.expectStatus(0, "kv delete app/a")
+	a.expectStatus(0, "jobs switch m", "1 equal")
+	b.expectStatus(0, "kv put new/a 2 --cas 0")
+	a.expectStatus(0, "jobs end m")
+	a.expectStatus(1, "jobs show m", "no such job")
 }
 
 func TestJobsResume_ReplacesCAs(t *testing.T) {
@@ -88,16 +88,16 @@ func TestJobsResume_ReplacesCAs(t *testing.T) {
 	owner.start(n)
 	owner.waitReady(n)
 	caFile := func() string { return owner.fileWith("ca", owner.operator("ca", "--tls-secret-file", secret)) }
-	target.says(0, "mirror app/ --id m --forward --from https://"+https+" --from-ca-file "+caFile())
+	target.expectStatus(0, "mirror app/ --id m --forward --from https://"+https+" --from-ca-file "+caFile())
 
 	owner.must(n.stop())
 	owner.must(os.WriteFile(secret, []byte(owner.operator("tls-secret")), 0o600))
 	owner.start(n)
 	owner.waitReady(n)
-	target.says(1, "jobs resume m --remote-ca-file "+secret, "PEM")
-	target.says(0, "jobs resume m --remote-ca-file "+caFile())
+	target.expectStatus(1, "jobs resume m --remote-ca-file "+secret, "PEM")
+	target.expectStatus(0, "jobs resume m --remote-ca-file "+caFile())
 
-	target.says(0, "kv put app/k forwarded")
+	target.expectStatus(0, "kv put app/k forwarded")
 	target.wait(time.Minute, "the mirror has brought the write back", func() bool {
 		_, body, err := get(t.Context(), target.nodes[0], "/v1/kv/app/k?raw")
 		return err == nil && string(body) == "forwarded"

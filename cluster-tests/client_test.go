@@ -39,7 +39,7 @@ func TestClientOnce_AppliesExactlyOnceAcrossFailovers(t *testing.T) {
 	c := startCluster(t, threeSites)
 	const writers = 4
 	var done [writers]int
-	killing(c, 3, 2*time.Second, func(ctx context.Context) {
+	killLeadersDuring(c, 3, 2*time.Second, func(ctx context.Context) {
 		var wg sync.WaitGroup
 		for w := range writers {
 			api := clientOf(t, c.voters()...)
@@ -91,7 +91,7 @@ func TestClientCampaign_ElectsOneLeaderAcrossFailovers(t *testing.T) {
 	c := startCluster(t, threeSites)
 	var inside atomic.Int32
 	var terms atomic.Int64
-	killing(c, 3, 3*time.Second, func(ctx context.Context) {
+	killLeadersDuring(c, 3, 3*time.Second, func(ctx context.Context) {
 		var wg sync.WaitGroup
 		for i := range 4 {
 			api := clientOf(t, c.nodes...)
@@ -221,7 +221,7 @@ func TestCLI_LockTxnAndOperatorCommands(t *testing.T) {
 	out("removed w1", "operator", "remove-peer", "--id", "w1")
 	w1 := c.node("w1")
 	w1.mu.Lock()
-	w1.meant = true // a removed node exits by itself
+	w1.exitExpected = true // a removed node exits by itself
 	w1.mu.Unlock()
 	c.wait(20*time.Second, "the removed member ends", func() bool { return !w1.running() })
 	c.wipe(w1) // so that it can rejoin as a new member

@@ -71,46 +71,46 @@ func (c *cluster) SetRight(_ context.Context, names ...string) error {
 
 // Suspend implements fault.Clocks.
 func (c *cluster) Suspend(_ context.Context, names ...string) error {
-	return c.frozen(true, names, (*node).suspend)
+	return c.setPaused(true, names, (*node).suspend)
 }
 
 // clockJump is longer than every default retention period and timeout.
-const jump = 2 * time.Hour
+const clockJump = 2 * time.Hour
 
 // disturbLeaderClock makes the leader's wall clock jump forward, jump back and oscillate, and then
 // corrects it.
-func leaderClock(c *cluster, w *traffic) {
+func disturbLeaderClock(c *cluster, w *traffic) {
 	clock := c.waitLeader().clock
-	clock.Jump(jump)
-	c.serves(w)
-	clock.Jump(-2 * jump)
-	c.serves(w)
-	clock.Strobe(jump, 5*time.Millisecond)
-	c.serves(w)
+	clock.Jump(clockJump)
+	c.awaitServing(w)
+	clock.Jump(-2 * clockJump)
+	c.awaitServing(w)
+	clock.Strobe(clockJump, 5*time.Millisecond)
+	c.awaitServing(w)
 	clock.Right()
 }
 
 // disturbOtherClocks does the same to a learner's wall clock. It then sets the voters' clocks
 // minutes apart and runs them at different speeds, before it corrects all clocks.
-func otherClocks(c *cluster, w *traffic) {
+func disturbOtherClocks(c *cluster, w *traffic) {
 	clock, voters := c.node("e1").clock, c.voters()
-	clock.Jump(jump)
-	c.serves(w)
-	clock.Jump(-2 * jump)
-	c.serves(w)
-	clock.Strobe(-jump, 3*time.Millisecond)
+	clock.Jump(clockJump)
+	c.awaitServing(w)
+	clock.Jump(-2 * clockJump)
+	c.awaitServing(w)
+	clock.Strobe(-clockJump, 3*time.Millisecond)
 	for i, d := range []time.Duration{0, 3 * time.Minute, -3 * time.Minute} {
 		voters[i].clock.Jump(d)
 		voters[i].clock.Skew([]float64{1, -0.5, 0}[i])
 	}
-	c.serves(w)
+	c.awaitServing(w)
 	for _, n := range c.nodes {
 		n.clock.Right()
 	}
 }
 
 // awaitServing waits until more writes have been acknowledged and every node has served more reads.
-func (c *cluster) serves(w *traffic) {
+func (c *cluster) awaitServing(w *traffic) {
 	c.t.Helper()
 	for range map[bool]int{false: 1, true: 50}[*longFlag] {
 		w.awaitWrites(50)
@@ -130,7 +130,7 @@ func suspendedLearner(c *cluster, w *traffic) {
 		w.awaitReads(e1, 20)
 		c.suspend(e1)
 		w.awaitWrites(60)
-		answered := w.localCrowd(e1)
+		answered := w.staleReadBurst(e1)
 		c.resume(e1)
 		answered()
 	}
@@ -153,8 +153,8 @@ func TestWallClocksDecideNothing(t *testing.T) {
 	w := c.load(workload.NewCounter(), workload.NewLocks())
 	defer w.stop()
 	w.awaitWrites(100)
-	leaderClock(c, w)
-	otherClocks(c, w)
+	disturbLeaderClock(c, w)
+	disturbOtherClocks(c, w)
 	if now := c.waitLeader(); now != leader || now.term(t) != term {
 		t.Errorf("%s led in term %s, now %s in term %s: a clock has made an election", leader, term, now, now.term(t))
 	}
@@ -165,5 +165,5 @@ func TestWallClocksDecideNothing(t *testing.T) {
 	}
 	suspendedLeader(c, w)
 	suspendedLearner(c, w)
-	w.judge()
+	w.check()
 }

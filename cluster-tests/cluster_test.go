@@ -157,10 +157,10 @@ type cluster struct {
 	clocks bool              // each node has its own fake clock
 	// skipFinalCheck turns off finalCheck at the end of the test, for example because the cluster
 	// runs with a planted bug and may never converge.
-	spoiled   bool
-	nodes     []*node
-	exhausted map[string]func() error // by node name, restores the file descriptor limit
-	forgets   func(node string)       // if set, called for a node that may restart with older state
+	skipFinalCheck bool
+	nodes          []*node
+	exhausted      map[string]func() error // by node name, restores the file descriptor limit
+	onStateLoss    func(node string)       // if set, called for a node that may restart with older state
 
 	mu  sync.Mutex
 	cut map[*node][]string // current settings of the fault switches
@@ -175,19 +175,19 @@ type node struct {
 	log        string // log file; every run of the node appends to it
 	fault      string // path of the fault switch's socket
 	args       []string
-	gone       bool             // removed from the cluster, and not admitted again yet
+	removed    bool             // removed from the cluster, and not admitted again yet
 	clock      *fakeclock.Clock // nil means the real clock
 
-	mu      sync.Mutex
-	proc    *os.Process
-	ended   chan struct{} // closed when the process has exited
-	state   *os.ProcessState
-	meant   bool     // the test caused or expects the exit
-	stopped bool     // paused with SIGSTOP
-	died    []string // exit states that the test did not expect
+	mu              sync.Mutex
+	proc            *os.Process
+	ended           chan struct{} // closed when the process has exited
+	state           *os.ProcessState
+	exitExpected    bool     // the test caused or expects the exit
+	stopped         bool     // paused with SIGSTOP
+	unexpectedExits []string // exit states that the test did not expect
 	// Until diskFaultUntil, the node's disk is faulty, so its process may exit with a one-line
 	// error instead of starting.
-	illUntil time.Time
+	diskFaultUntil time.Time
 }
 
 func (n *node) String() string { return n.name }
@@ -285,7 +285,7 @@ func startCluster(t testing.TB, specs []spec, opts ...option) *cluster {
 	for _, n := range c.nodes {
 		c.waitReady(n)
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 	return c
 }
 
@@ -355,14 +355,14 @@ func (c *cluster) launch(n *node) error {
 		return fmt.Errorf("start %s: %w", n, err)
 	}
 	ended := make(chan struct{})
-	n.proc, n.ended, n.meant, n.stopped, n.state = cmd.Process, ended, false, false, nil
+	n.proc, n.ended, n.exitExpected, n.stopped, n.state = cmd.Process, ended, false, false, nil
 	go func() {
 		cmd.Wait() // ProcessState has the result
 		log.Close()
 		n.mu.Lock()
 		n.proc, n.state = nil, cmd.ProcessState
-		if !n.meant && !n.refused() {
-			n.died = append(n.died, n.state.String())
+		if !n.exitExpected && !n.failedOnFaultyDisk() {
+			n.unexpectedExits = append(n.unexpectedExits, n.state.String())
 		}
 		n.mu.Unlock()
 		close(ended)
@@ -372,8 +372,8 @@ func (c *cluster) launch(n *node) error {
 
 // failedOnFaultyDisk reports whether the process exited with a one-line error while its disk was
 // faulty, which is allowed. The caller must hold n.mu.
-func (n *node) refused() bool {
-	return time.Now().Before(n.illUntil) && n.state.ExitCode() == 1 && strings.HasPrefix(lastLines(n.log, 1), "holdfast: ")
+func (n *node) failedOnFaultyDisk() bool {
+	return time.Now().Before(n.diskFaultUntil) && n.state.ExitCode() == 1 && strings.HasPrefix(lastLines(n.log, 1), "holdfast: ")
 }
 
 // running reports whether the node has a process.
@@ -394,7 +394,7 @@ func (n *node) signal(sig syscall.Signal, note func()) error {
 	if note != nil {
 		note()
 	} else {
-		n.meant = true
+		n.exitExpected = true
 	}
 	if err := n.proc.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("signal %v to %s: %w", sig, n, err)
@@ -403,7 +403,7 @@ func (n *node) signal(sig syscall.Signal, note func()) error {
 }
 
 // awaitExit waits until the node's process has exited.
-func (n *node) awaitEnd(within time.Duration) error {
+func (n *node) awaitExit(within time.Duration) error {
 	n.mu.Lock()
 	ended := n.ended
 	n.mu.Unlock()
@@ -426,7 +426,7 @@ func kill(nodes ...*node) error {
 		}
 	}
 	for _, n := range nodes {
-		if err := n.awaitEnd(10 * time.Second); err != nil {
+		if err := n.awaitExit(10 * time.Second); err != nil {
 			return err
 		}
 	}
@@ -445,7 +445,7 @@ func (n *node) stop() error {
 	if err := n.signal(syscall.SIGTERM, nil); err != nil {
 		return err
 	}
-	if err := n.awaitEnd(20 * time.Second); err != nil {
+	if err := n.awaitExit(20 * time.Second); err != nil {
 		return err
 	}
 	if code := n.state.ExitCode(); code != 0 {
@@ -508,17 +508,17 @@ func (c *cluster) heal() {
 	c.setCut(nil)
 }
 
-func (c *cluster) setCut(cut map[*node][]string) { c.t.Helper(); c.must(c.throw(cut)) }
+func (c *cluster) setCut(cut map[*node][]string) { c.t.Helper(); c.must(c.setSwitches(cut)) }
 
 // setSwitches sets the fault switches of all nodes.
-func (c *cluster) throw(cut map[*node][]string) error {
+func (c *cluster) setSwitches(cut map[*node][]string) error {
 	c.mu.Lock()
 	c.cut = cut
 	c.mu.Unlock()
 	for _, n := range c.nodes {
 		tokens := cut[n]
 		// A node reads this file when it starts.
-		if err := os.WriteFile(n.fault+".cut", order(tokens), 0o644); err != nil {
+		if err := os.WriteFile(n.fault+".cut", switchRequest(tokens), 0o644); err != nil {
 			return err
 		}
 	}
@@ -537,7 +537,7 @@ func (c *cluster) throw(cut map[*node][]string) error {
 }
 
 // switchRequest returns the JSON line that tells a fault switch which traffic to drop.
-func order(tokens []string) []byte {
+func switchRequest(tokens []string) []byte {
 	line, err := json.Marshal(map[string][]string{"cut": append([]string{}, tokens...)})
 	if err != nil {
 		panic(err) // strings always marshal
@@ -557,7 +557,7 @@ func (n *node) setSwitch(tokens []string) error {
 		if err := conn.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 			return err
 		}
-		if _, err := conn.Write(order(tokens)); err != nil {
+		if _, err := conn.Write(switchRequest(tokens)); err != nil {
 			return err
 		}
 		var answer struct {
@@ -597,7 +597,7 @@ func eventually(within time.Duration, cond func() bool) bool {
 func (c *cluster) wait(within time.Duration, what string, cond func() bool) {
 	c.t.Helper()
 	if !eventually(within, cond) {
-		c.t.Fatalf("not within %v: %s\n%s", within, what, c.table())
+		c.t.Fatalf("not within %v: %s\n%s", within, what, c.statusTable())
 	}
 }
 
@@ -688,7 +688,7 @@ func (c *cluster) waitLeader(among ...*node) *node {
 // waitInSync waits until the given nodes (by default, all running nodes) have the same revision and
 // lineage, and returns their common status. Two lineages at the same revision mean that the
 // replicas have diverged, which fails the test immediately.
-func (c *cluster) waitLevel(within time.Duration, nodes ...*node) workload.Status {
+func (c *cluster) waitInSync(within time.Duration, nodes ...*node) workload.Status {
 	c.t.Helper()
 	if len(nodes) == 0 {
 		nodes = slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !n.running() })
@@ -701,13 +701,13 @@ func (c *cluster) waitLevel(within time.Duration, nodes ...*node) workload.Statu
 	}
 	s, err := workload.Level(ctx, apis)
 	if err != nil {
-		c.t.Fatalf("%v\n%s", err, c.table())
+		c.t.Fatalf("%v\n%s", err, c.statusTable())
 	}
 	return s
 }
 
 // statusTable formats the status of every node for the output of a failed test.
-func (c *cluster) table() string {
+func (c *cluster) statusTable() string {
 	var b strings.Builder
 	c.mu.Lock()
 	for _, n := range c.nodes {
@@ -734,14 +734,14 @@ func (c *cluster) table() string {
 
 // close runs at the end of every test. It does the final check and then kills all processes.
 func (c *cluster) close() {
-	defer c.endAll()
+	defer c.killAll()
 	if c.t.Failed() {
-		c.t.Logf("state at the end:\n%s", c.table())
+		c.t.Logf("state at the end:\n%s", c.statusTable())
 		return
 	}
 	for _, n := range c.nodes {
 		n.mu.Lock()
-		ended, stopped := n.state != nil && !n.meant, n.stopped
+		ended, stopped := n.state != nil && !n.exitExpected, n.stopped
 		n.mu.Unlock()
 		if ended {
 			c.t.Errorf("%s ended by itself: %v", n, n.state)
@@ -751,14 +751,14 @@ func (c *cluster) close() {
 			c.resume(n)
 		}
 	}
-	if !c.spoiled {
-		c.inspect()
+	if !c.skipFinalCheck {
+		c.finalCheck()
 	}
 }
 
 // finalCheck heals all partitions, starts all stopped nodes, and requires all nodes to reach the
 // same revision and lineage.
-func (c *cluster) inspect() {
+func (c *cluster) finalCheck() {
 	c.t.Helper()
 	if !slices.ContainsFunc(c.nodes, (*node).running) {
 		return // never started, as in tests of startup errors
@@ -772,16 +772,16 @@ func (c *cluster) inspect() {
 	for _, n := range c.nodes {
 		c.waitReady(n)
 	}
-	c.waitLevel(60 * time.Second)
+	c.waitInSync(60 * time.Second)
 }
 
 // killAll kills all processes and checks their logs for panics. It removes the cluster's directory
 // unless the test has failed.
-func (c *cluster) endAll() {
+func (c *cluster) killAll() {
 	for _, n := range c.nodes {
 		n.mu.Lock()
 		proc, ended := n.proc, n.ended
-		n.meant = true
+		n.exitExpected = true
 		n.mu.Unlock()
 		if proc != nil {
 			proc.Kill()
@@ -849,13 +849,13 @@ func (c *cluster) run(within time.Duration, n *node, args ...string) (stdout, st
 // onLogStores runs the i-th scenario of a list as a subtest. Scenarios alternate between the two
 // log stores, so that both are covered; with -long each runs on both. (TestJepsen picks a random
 // log store for each cluster.)
-func onLogStores(t *testing.T, i int, name string, scene func(t *testing.T, o option)) {
+func onLogStores(t *testing.T, i int, name string, run func(t *testing.T, o option)) {
 	kinds := []string{"wal", "boltdb"}
 	if !*longFlag {
 		kinds = kinds[i%2 : i%2+1]
 	}
 	for _, kind := range kinds {
-		t.Run(name+"/"+kind, func(t *testing.T) { scene(t, withLogStore(kind)) })
+		t.Run(name+"/"+kind, func(t *testing.T) { run(t, withLogStore(kind)) })
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // composeCluster is a cluster that runs in containers under Docker Compose.
-type composed struct {
+type composeCluster struct {
 	t       testing.TB
 	compose []string // `docker compose` or `docker-compose`, with file and project
 	env     []string
@@ -29,7 +29,7 @@ type composed struct {
 }
 
 // run runs a command and returns its combined output.
-func (d *composed) run(command ...string) (string, error) {
+func (d *composeCluster) run(command ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
@@ -41,7 +41,7 @@ func (d *composed) run(command ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-func (d *composed) must(command ...string) string {
+func (d *composeCluster) must(command ...string) string {
 	d.t.Helper()
 	out, err := d.run(command...)
 	if err != nil {
@@ -50,10 +50,10 @@ func (d *composed) must(command ...string) string {
 	return out
 }
 
-func (d *composed) container(n *node) string { return d.prefix + "-" + n.name }
+func (d *composeCluster) container(n *node) string { return d.prefix + "-" + n.name }
 
 // wait polls cond and fails the test if it does not become true in time.
-func (d *composed) wait(within time.Duration, what string, cond func() bool) {
+func (d *composeCluster) wait(within time.Duration, what string, cond func() bool) {
 	d.t.Helper()
 	if !eventually(within, cond) {
 		d.t.Fatalf("not within %v: %s", within, what)
@@ -61,7 +61,7 @@ func (d *composed) wait(within time.Duration, what string, cond func() bool) {
 }
 
 // waitInSync waits until all nodes have the same revision and lineage.
-func (d *composed) level(within time.Duration) command.ReplicaStatus {
+func (d *composeCluster) waitInSync(within time.Duration) command.ReplicaStatus {
 	d.t.Helper()
 	var all []command.ReplicaStatus
 	d.wait(within, "all five nodes are level", func() bool {
@@ -82,13 +82,13 @@ func (d *composed) level(within time.Duration) command.ReplicaStatus {
 
 // newComposed prepares the cluster of docker-compose.yml with the image named by HOLDFAST_IMAGE.
 // The cluster is removed when the test ends.
-func newComposed(t testing.TB) *composed {
+func newComposed(t testing.TB) *composeCluster {
 	t.Helper()
 	return composedOf(t, "../docker-compose.yml", "holdfast-ct", threeSites)
 }
 
 // composedOf is like newComposed, for any Compose file that defines the given nodes.
-func composedOf(t testing.TB, file, prefix string, specs []spec) *composed {
+func composedOf(t testing.TB, file, prefix string, specs []spec) *composeCluster {
 	t.Helper()
 	image := os.Getenv("HOLDFAST_IMAGE")
 	if image == "" {
@@ -102,7 +102,7 @@ func composedOf(t testing.TB, file, prefix string, specs []spec) *composed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &composed{t: t, prefix: prefix, dir: dir}
+	d := &composeCluster{t: t, prefix: prefix, dir: dir}
 	d.env = []string{"HOLDFAST_IMAGE=" + image, "HOLDFAST_PREFIX=" + d.prefix, "HOLDFAST_TLS=auto", "HOLDFAST_TLS_SECRET=the secret of a composed cluster"}
 	for _, s := range specs {
 		n := &node{spec: s, http: freePort(t), log: filepath.Join(dir, s.name+".log")}
@@ -120,12 +120,12 @@ func composedOf(t testing.TB, file, prefix string, specs []spec) *composed {
 	return d
 }
 
-func (d *composed) down() []string {
+func (d *composeCluster) down() []string {
 	return append(slices.Clone(d.compose), "down", "-v", "--timeout", "15")
 }
 
 // up starts all containers and waits until they are healthy.
-func (d *composed) up() {
+func (d *composeCluster) up() {
 	d.t.Helper()
 	d.must(append(slices.Clone(d.compose), "up", "-d", "--no-build")...)
 	for _, n := range d.nodes {
@@ -138,7 +138,7 @@ func (d *composed) up() {
 
 // close checks the logs for panics and removes the containers. It keeps the logs if the test has
 // failed.
-func (d *composed) close() {
+func (d *composeCluster) close() {
 	for _, n := range d.nodes {
 		logs, err := d.run("docker", "logs", d.container(n))
 		if err == nil {
@@ -223,7 +223,7 @@ func TestCompose(t *testing.T) {
 	}
 
 	d.must("docker", "network", "connect", d.prefix+"-wan", d.container(e1))
-	s := d.level(60 * time.Second)
+	s := d.waitInSync(60 * time.Second)
 	demand(e1, "during/west", "", "west")
 	t.Logf("the east is back: all at revision %d, lineage %s", s.Applied, s.Lineage)
 }

@@ -30,7 +30,7 @@ func consulAt(t testing.TB, n *node) *consul.Client {
 }
 
 // nodesByRole returns the leader, a follower and a learner.
-func leaderAndCopies(c *cluster) map[string]*node {
+func nodesByRole(c *cluster) map[string]*node {
 	leader := c.waitLeader()
 	return map[string]*node{"leader": leader, "follower": without(c.voters(), leader)[0], "learner": c.learners()[0]}
 }
@@ -38,7 +38,7 @@ func leaderAndCopies(c *cluster) map[string]*node {
 func TestConsulClient_WorksAtEveryNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
-	for kind, n := range leaderAndCopies(c) {
+	for kind, n := range nodesByRole(c) {
 		t.Run(kind, func(t *testing.T) {
 			api := consulAt(t, n)
 			for what, test := range map[string]func(*testing.T, *consul.Client, string){
@@ -53,7 +53,7 @@ func TestConsulClient_WorksAtEveryNode(t *testing.T) {
 }
 
 // consistentRead makes a read see all earlier writes, at any node.
-var fresh = &consul.QueryOptions{RequireConsistent: true}
+var consistentRead = &consul.QueryOptions{RequireConsistent: true}
 
 func must[T any](t *testing.T) func(v T, meta any, err error) T {
 	return func(v T, _ any, err error) T {
@@ -75,7 +75,7 @@ func consulKeys(t *testing.T, api *consul.Client, dir string) {
 	}
 	get := func(k string) *consul.KVPair {
 		t.Helper()
-		p, meta, err := kv.Get(dir+k, fresh)
+		p, meta, err := kv.Get(dir+k, consistentRead)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,8 +94,8 @@ func consulKeys(t *testing.T, api *consul.Client, dir string) {
 	if string(p.Value) != "1" || p.Flags != 3304740253564472344 || p.CreateIndex == 0 || p.CreateIndex != p.ModifyIndex {
 		t.Errorf("%+v", p)
 	}
-	list := must[consul.KVPairs](t)(kv.List(dir, fresh))
-	keys := must[[]string](t)(kv.Keys(dir, "/", fresh))
+	list := must[consul.KVPairs](t)(kv.List(dir, consistentRead))
+	keys := must[[]string](t)(kv.Keys(dir, "/", consistentRead))
 	if len(list) != 3 || list[2].Value != nil || !slices.Equal(keys, []string{dir + "a", dir + "b/"}) {
 		t.Errorf("%v %q", list, keys)
 	}
@@ -115,7 +115,7 @@ func consulKeys(t *testing.T, api *consul.Client, dir string) {
 	if _, err := kv.DeleteTree(dir+"b/", nil); err != nil {
 		t.Fatal(err)
 	}
-	if list := must[consul.KVPairs](t)(kv.List(dir, fresh)); len(list) != 0 {
+	if list := must[consul.KVPairs](t)(kv.List(dir, consistentRead)); len(list) != 0 {
 		t.Errorf("%v", list)
 	}
 }
@@ -132,7 +132,7 @@ func consulLocks(t *testing.T, api *consul.Client, dir string) {
 	if !acquire("a", one) || acquire("a", two) || !acquire("a", one) {
 		t.Error("a lock is not exclusive, or not its holder's")
 	}
-	p := must[*consul.KVPair](t)(kv.Get(dir+"a", fresh))
+	p := must[*consul.KVPair](t)(kv.Get(dir+"a", consistentRead))
 	if p.Session != one || p.LockIndex != 1 {
 		t.Errorf("%+v", p)
 	}
@@ -148,7 +148,7 @@ func consulLocks(t *testing.T, api *consul.Client, dir string) {
 	if _, err := s.Destroy(two, nil); err != nil {
 		t.Fatal(err)
 	}
-	if p := must[*consul.KVPair](t)(kv.Get(dir+"a", fresh)); p != nil {
+	if p := must[*consul.KVPair](t)(kv.Get(dir+"a", consistentRead)); p != nil {
 		t.Errorf("%+v outlives its session", p)
 	}
 	if acquire("a", one) {
@@ -177,7 +177,7 @@ func consulTxn(t *testing.T, api *consul.Client, dir string) {
 	if err != nil || ok || len(res.Errors) != 2 || res.Errors[0].OpIndex != 1 || !strings.Contains(res.Errors[0].What, "index is stale") || res.Errors[1].OpIndex != 2 {
 		t.Fatalf("%v %+v %v", ok, res, err)
 	}
-	if p := must[*consul.KVPair](t)(kv.Get(dir+"c", fresh)); p != nil {
+	if p := must[*consul.KVPair](t)(kv.Get(dir+"c", consistentRead)); p != nil {
 		t.Error("a failed transaction has left something")
 	}
 	many := make(consul.KVTxnOps, 129)
@@ -199,7 +199,7 @@ func consulTxn(t *testing.T, api *consul.Client, dir string) {
 func consulSessions(t *testing.T, api *consul.Client, dir string) {
 	s := api.Session()
 	id := must[string](t)(s.Create(&consul.SessionEntry{Name: dir, TTL: "15s", LockDelay: 5 * time.Second}, nil))
-	e := must[*consul.SessionEntry](t)(s.Info(id, fresh))
+	e := must[*consul.SessionEntry](t)(s.Info(id, consistentRead))
 	if e == nil || e.Name != dir || e.TTL != "15s" || e.LockDelay != 5*time.Second || e.Behavior != "release" || e.CreateIndex == 0 || e.Node == "" {
 		t.Fatalf("%+v", e)
 	}
@@ -209,7 +209,7 @@ func consulSessions(t *testing.T, api *consul.Client, dir string) {
 	in := func(list []*consul.SessionEntry) bool {
 		return slices.ContainsFunc(list, func(e *consul.SessionEntry) bool { return e.ID == id })
 	}
-	if !in(must[[]*consul.SessionEntry](t)(s.List(fresh))) || !in(must[[]*consul.SessionEntry](t)(s.Node(e.Node, fresh))) {
+	if !in(must[[]*consul.SessionEntry](t)(s.List(consistentRead))) || !in(must[[]*consul.SessionEntry](t)(s.Node(e.Node, consistentRead))) {
 		t.Error("a session is not listed")
 	}
 	for _, ttl := range []string{"1s", "25h"} {
@@ -220,7 +220,7 @@ func consulSessions(t *testing.T, api *consul.Client, dir string) {
 	if _, err := s.Destroy(id, nil); err != nil {
 		t.Fatal(err)
 	}
-	if e := must[*consul.SessionEntry](t)(s.Info(id, fresh)); e != nil {
+	if e := must[*consul.SessionEntry](t)(s.Info(id, consistentRead)); e != nil {
 		t.Errorf("%+v", e)
 	}
 	if r, _, err := s.Renew(id, nil); r != nil || err != nil { // how Consul's client reports a 404
@@ -233,7 +233,7 @@ func consulBlocking(t *testing.T, api *consul.Client, dir string) {
 	if _, err := kv.Put(&consul.KVPair{Key: dir + "k", Value: []byte("0")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	_, meta, err := kv.Get(dir+"k", fresh)
+	_, meta, err := kv.Get(dir+"k", consistentRead)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +265,7 @@ func consulBlocking(t *testing.T, api *consul.Client, dir string) {
 				t.Fatal("a blocking query sleeps through a change")
 			}
 		}
-		_, meta, err := kv.Get(dir+"k", fresh)
+		_, meta, err := kv.Get(dir+"k", consistentRead)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -348,7 +348,7 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	}
 	put("kept", "2")
 	put("new", "3")
-	_, before, err := api.KV().List("archive/", fresh)
+	_, before, err := api.KV().List("archive/", consistentRead)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -368,24 +368,24 @@ func consulSnapshot(t *testing.T, c *cluster) {
 	case <-time.After(20 * time.Second):
 		t.Error("a restore wakes nobody")
 	}
-	list := must[consul.KVPairs](t)(api.KV().List("archive/", fresh))
+	list := must[consul.KVPairs](t)(api.KV().List("archive/", consistentRead))
 	if len(list) != 1 || string(list[0].Value) != "1" {
 		t.Errorf("%v", list)
 	}
 	put("after", "4")
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 	copy(archive[len(archive)/2:], "damaged") // flipping one bit of a gzip file may have no effect
 	if err := api.Snapshot().Restore(nil, bytes.NewReader(archive)); err == nil {
 		t.Error("a damaged archive is restored")
 	}
-	if p := must[*consul.KVPair](t)(api.KV().Get("archive/after", fresh)); p == nil {
+	if p := must[*consul.KVPair](t)(api.KV().Get("archive/after", consistentRead)); p == nil {
 		t.Error("a damaged archive has changed something")
 	}
 }
 
 // killLeadersDuring runs while in a goroutine, and meanwhile kills and restarts the leader the
 // given number of times. It then cancels the context of while and waits for it to return.
-func killing(c *cluster, times int, every time.Duration, while func(stop context.Context)) {
+func killLeadersDuring(c *cluster, times int, every time.Duration, while func(stop context.Context)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { while(ctx) })
@@ -430,7 +430,7 @@ func TestConsulLock_StaysExclusiveAcrossFailovers(t *testing.T) {
 			if inside.Add(1) != 1 {
 				t.Error("two clients hold the lock")
 			}
-			p, _, err := api.KV().Get(key, fresh)
+			p, _, err := api.KV().Get(key, consistentRead)
 			if err == nil && p != nil {
 				mu.Lock()
 				if p.LockIndex <= lastIndex {
@@ -451,7 +451,7 @@ func TestConsulLock_StaysExclusiveAcrossFailovers(t *testing.T) {
 			}
 		}
 	}
-	killing(c, 4, 3*time.Second, func(ctx context.Context) {
+	killLeadersDuring(c, 4, 3*time.Second, func(ctx context.Context) {
 		var wg sync.WaitGroup
 		for _, n := range c.learners() {
 			for range 3 {
@@ -501,7 +501,7 @@ func TestConsulSemaphore_KeepsLimitAcrossFailovers(t *testing.T) {
 			}
 		}
 	}
-	killing(c, 3, 3*time.Second, func(ctx context.Context) {
+	killLeadersDuring(c, 3, 3*time.Second, func(ctx context.Context) {
 		var wg sync.WaitGroup
 		for _, n := range c.learners() {
 			for range 2 {
@@ -553,7 +553,7 @@ func TestConsulWatch_SeesLastValueAcrossFailovers(t *testing.T) {
 			}
 		})
 	}
-	killing(c, 3, 2*time.Second, func(ctx context.Context) {
+	killLeadersDuring(c, 3, 2*time.Second, func(ctx context.Context) {
 		api := consulAt(t, c.learners()[0])
 		for i := int64(1); ctx.Err() == nil; {
 			if _, err := api.KV().Put(&consul.KVPair{Key: key, Value: strconv.AppendInt(nil, i, 10)}, nil); err == nil {

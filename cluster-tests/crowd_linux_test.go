@@ -81,7 +81,7 @@ func (c *cluster) Crowd(ctx context.Context, name string) error {
 	for i := range crowdKeys {
 		fmt.Fprintf(&folder, `{"key":"%05d","value":"%s"}`+"\n", i, strings.Repeat("eHh4", crowdValue/3))
 	}
-	if _, err := n.order(ctx, http.MethodPut, "/v1/bulk/crowd/", folder.Bytes()); err != nil {
+	if _, err := n.request(ctx, http.MethodPut, "/v1/bulk/crowd/", folder.Bytes()); err != nil {
 		return fmt.Errorf("%w: %w", fault.ErrMissed, err)
 	}
 	if !raceDetector { // it multiplies memory use
@@ -101,9 +101,9 @@ func (c *cluster) Crowd(ctx context.Context, name string) error {
 		}
 	}
 	clients.Wait()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operating)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operatorTimeout)
 	defer cancel()
-	_, _ = n.order(ctx, http.MethodDelete, "/v1/kv/crowd/?recurse", nil) // the workloads do not use these keys
+	_, _ = n.request(ctx, http.MethodDelete, "/v1/kv/crowd/?recurse", nil) // the workloads do not use these keys
 	return nil
 }
 
@@ -113,7 +113,7 @@ func (r crowdRequest) make(ctx context.Context, n *node) {
 	req, err := http.NewRequestWithContext(ctx, r.method, "http://"+n.http+r.path, bytes.NewReader(r.body))
 	if err == nil {
 		var res *http.Response
-		if res, err = web.Do(req); err == nil {
+		if res, err = httpClient.Do(req); err == nil {
 			_, err = io.Copy(io.Discard, res.Body)
 			_ = res.Body.Close()
 			if res.StatusCode == http.StatusOK && err == nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // corruptValue flips a bit in every occurrence of value in the node's state file.
-func (n *node) spoil(t *testing.T, value string) {
+func (n *node) corruptValue(t *testing.T, value string) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(n.data, "state.db"), os.O_RDWR, 0)
 	if err != nil {
@@ -55,7 +55,7 @@ func TestCorruptRecord_IsRepairedOnline(t *testing.T) {
 			t.Fatalf("put: %+v", w)
 		}
 	}
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 	for _, n := range []*node{leader, e1} {
 		c.wait(10*time.Second, "the state of "+n.name+" is in its file", func() bool {
 			b, err := os.ReadFile(filepath.Join(n.data, "state.db"))
@@ -63,7 +63,7 @@ func TestCorruptRecord_IsRepairedOnline(t *testing.T) {
 		})
 	}
 
-	e1.spoil(t, value(107))
+	e1.corruptValue(t, value(107))
 	c.wait(10*time.Second, "e1 finds the damage when asked, and serves the key again", func() bool {
 		a, err := read(e1, "key/107", "stale")
 		if err != nil || len(a.entries) == 0 {
@@ -73,17 +73,17 @@ func TestCorruptRecord_IsRepairedOnline(t *testing.T) {
 			t.Fatalf("e1 served %q", got)
 		}
 		// The first reads may have come from memory, so wait for the repair as well.
-		return c.caughtUp(e1).Kind == command.CopyRange
+		return c.lastCatchUp(e1).Kind == command.CopyRange
 	})
-	if s := c.caughtUp(e1); s.Records == 0 || s.Records > keys/2 { // only the records of the corrupt page
+	if s := c.lastCatchUp(e1); s.Records == 0 || s.Records > keys/2 { // only the records of the corrupt page
 		t.Errorf("e1 was mended by %+v", s)
 	}
 
-	leader.spoil(t, value(109))
+	leader.corruptValue(t, value(109))
 	if w := put(leader, "key/109", "after the damage", ""); !w.ok {
 		t.Fatalf("put over a damaged record: %+v", w)
 	}
-	s := c.waitLevel(10 * time.Second)
+	s := c.waitInSync(10 * time.Second)
 	for _, n := range c.others() {
 		if got, ok := n.status(); !ok || got.Lineage != s.Lineage || len(got.Damaged) > 0 {
 			t.Errorf("%s: %+v", n, got)
@@ -103,7 +103,7 @@ func TestCorruptLogEntry_LeaderFallsBackToStateTransfer(t *testing.T) {
 			t.Fatalf("%+v", w)
 		}
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 	spoilt := 0
 	eventually(10*time.Second, func() bool { // wait until the state file has the entries
 		data, err := os.ReadFile(filepath.Join(leader.data, "state.db"))
@@ -136,7 +136,7 @@ func TestCorruptLogEntry_LeaderFallsBackToStateTransfer(t *testing.T) {
 			t.Errorf("%+v", w)
 		}
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 	log, err := os.ReadFile(leader.log)
 	c.must(err)
 	if !strings.Contains(string(log), "counts as dropped") {

@@ -44,7 +44,7 @@ func (c *cluster) Exhaust(_ context.Context, name string) error {
 	}
 	var idle []net.Conn
 	for range idleClients {
-		conn, err := net.DialTimeout("tcp", n.http, glance)
+		conn, err := net.DialTimeout("tcp", n.http, statusTimeout)
 		if err != nil {
 			break
 		}

@@ -19,11 +19,11 @@ import (
 func TestConsulAPI_ResponsesAreExactAtEveryNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, threeSites)
-	nodes := leaderAndCopies(c)
+	nodes := nodesByRole(c)
 	for kind, n := range nodes {
-		t.Run(kind, func(t *testing.T) { dialect(t, n, kind+"/") })
+		t.Run(kind, func(t *testing.T) { checkExactResponses(t, n, kind+"/") })
 	}
-	t.Run("one moment", func(t *testing.T) { oneMoment(t, c.nodes) })
+	t.Run("one moment", func(t *testing.T) { concurrentWrites(t, c.nodes) })
 }
 
 // exchange sends a request, checks the status and body of the response, and returns its
@@ -46,7 +46,7 @@ func exchange(t *testing.T, n *node, method, path, body string, status int, text
 	return index
 }
 
-func dialect(t *testing.T, n *node, dir string) {
+func checkExactResponses(t *testing.T, n *node, dir string) {
 	say := func(method, path, body string, status int, text string) uint64 {
 		t.Helper()
 		return exchange(t, n, method, path, body, status, text)
@@ -130,7 +130,7 @@ func dialect(t *testing.T, n *node, dir string) {
 
 // concurrentWrites writes one key many times at once through every node, so that writes share log
 // entries. Each write must get its own index, and exactly one of the cas=0 writes must succeed.
-func oneMoment(t *testing.T, nodes []*node) {
+func concurrentWrites(t *testing.T, nodes []*node) {
 	const each = 40
 	var (
 		mu      sync.Mutex

@@ -36,13 +36,13 @@ func withDisks(t testing.TB, names ...string) (map[string]*faultfs.FS, option) {
 }
 
 // failDisk injects f into all further operations on the disk.
-func sick(disk *faultfs.FS, f faultfs.Fault) {
+func failDisk(disk *faultfs.FS, f faultfs.Fault) {
 	f.At, f.Forever = disk.Ops()+1, true
 	disk.Fail(f)
 }
 
 // awaitAck retries a write at node n until it is acknowledged, and returns the time since began.
-func (c *cluster) acknowledged(n *node, key string, began time.Time, within time.Duration) time.Duration {
+func (c *cluster) awaitAck(n *node, key string, began time.Time, within time.Duration) time.Duration {
 	c.t.Helper()
 	c.wait(within, "a write at "+n.name+" is acknowledged", func() bool {
 		return put(n, key, key, "").ok
@@ -51,7 +51,7 @@ func (c *cluster) acknowledged(n *node, key string, began time.Time, within time
 }
 
 // awaitMemberState waits until /v1/sites on node at shows the node whom in the given state.
-func (c *cluster) sees(at, whom *node, state string) {
+func (c *cluster) awaitMemberState(at, whom *node, state string) {
 	c.t.Helper()
 	c.wait(10*time.Second, fmt.Sprintf("%s shows %s as %s", at, whom, state), func() bool {
 		s, ok := c.server(at, whom.name)
@@ -79,14 +79,14 @@ func TestHangingDisk_LeaderIsReplaced(t *testing.T) {
 			t.Fatalf("put: %+v", w)
 		}
 		began := time.Now()
-		sick(disk, faultfs.Fault{Hang: true})
-		took := c.acknowledged(others[0], fmt.Sprint("after/", round), began, 5*time.Second)
+		failDisk(disk, faultfs.Fault{Hang: true})
+		took := c.awaitAck(others[0], fmt.Sprint("after/", round), began, 5*time.Second)
 		t.Logf("acknowledged again after %v", took)
 		if took > 2500*time.Millisecond {
 			t.Errorf("a write was acknowledged only %v after the disk had begun to hang", took)
 		}
 		next := c.waitLeader(others...)
-		c.sees(next, leader, "stalled")
+		c.awaitMemberState(next, leader, "stalled")
 		if ok, why := leader.ready(); ok || !strings.Contains(why, "disk hangs") {
 			t.Errorf("%s says %v, %q", leader, ok, why)
 		}
@@ -95,7 +95,7 @@ func TestHangingDisk_LeaderIsReplaced(t *testing.T) {
 		}
 		disk.Heal()
 		c.waitReady(leader)
-		c.waitLevel(20 * time.Second)
+		c.waitInSync(20 * time.Second)
 		if s, _ := leader.status(); s.Mode != "voter" {
 			t.Errorf("%s is %+v", leader, s)
 		}
@@ -108,7 +108,7 @@ func TestSlowDisk_LeaderTransfersLeadership(t *testing.T) {
 	disks, onDisks := withDisks(t, "n1", "n2", "n3")
 	c := startCluster(t, voters, onDisks, withFlags("--slow-disk-limit", "40ms"))
 	leader := c.waitLeader()
-	sick(disks[leader.name], faultfs.Fault{Delay: 120 * time.Millisecond})
+	failDisk(disks[leader.name], faultfs.Fault{Delay: 120 * time.Millisecond})
 	others := c.others(leader)
 	written := 0
 	c.wait(20*time.Second, "another voter leads", func() bool {
@@ -142,11 +142,11 @@ func TestFailedDisk_IsReportedByEveryNode(t *testing.T) {
 	}
 	others := c.others(leader)
 	began := time.Now()
-	sick(disks[leader.name], faultfs.Fault{})
-	took := c.acknowledged(others[1], "after", began, 5*time.Second)
+	failDisk(disks[leader.name], faultfs.Fault{})
+	took := c.awaitAck(others[1], "after", began, 5*time.Second)
 	t.Logf("acknowledged again after %v", took)
 	for _, n := range c.nodes {
-		c.sees(n, leader, "failed")
+		c.awaitMemberState(n, leader, "failed")
 	}
 	if ok, why := leader.ready(); ok || !strings.Contains(why, "input/output error") {
 		t.Errorf("%s says %v, %q", leader, ok, why)
@@ -271,7 +271,7 @@ func TestFullDisk_RejectsOnlyWritesThatAddData(t *testing.T) {
 		give()
 	}
 	c.wait(10*time.Second, "writes go on", func() bool { return put(next, "more", "value", "").ok })
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 	for _, n := range c.nodes {
 		if _, err := os.Stat(filepath.Join(n.data, "ballast")); err != nil {
 			t.Errorf("the ballast of %s was not made again: %v", n, err)
@@ -320,7 +320,7 @@ func TestFullDisk_FollowerCatchesUpWhenSpaceReturns(t *testing.T) {
 	for _, give := range free {
 		give()
 	}
-	c.waitLevel(20 * time.Second)
+	c.waitInSync(20 * time.Second)
 	c.wait(10*time.Second, "the ballast is made again", func() bool { _, err := os.Stat(ballast); return err == nil })
 
 	// On a completely full disk, the node starts by deleting its ballast file. If the ballast is
@@ -332,7 +332,7 @@ func TestFullDisk_FollowerCatchesUpWhenSpaceReturns(t *testing.T) {
 	giveMore := fill(t, disk, 0)
 	c.kill(n3)
 	c.start(n3)
-	c.must(n3.awaitEnd(10 * time.Second))
+	c.must(n3.awaitExit(10 * time.Second))
 	if last := lastLines(n3.log, 1); !strings.Contains(last, "cannot record this start: no space left on device; free space on its disk") {
 		t.Errorf("n3 ended with %q", last)
 	}
@@ -351,8 +351,8 @@ func TestFullDisk_NodeRecoversFromENOSPC(t *testing.T) {
 	if w := put(leader, "kept", "value", ""); !w.ok {
 		t.Fatalf("put: %+v", w)
 	}
-	sick(disks[leader.name], faultfs.Fault{Err: syscall.ENOSPC})
-	c.acknowledged(c.others(leader)[0], "after", time.Now(), 5*time.Second)
+	failDisk(disks[leader.name], faultfs.Fault{Err: syscall.ENOSPC})
+	c.awaitAck(c.others(leader)[0], "after", time.Now(), 5*time.Second)
 	c.wait(5*time.Second, leader.name+" says that it takes part no longer", func() bool {
 		s, ok := leader.status()
 		return ok && s.Status == "failed"
@@ -362,7 +362,7 @@ func TestFullDisk_NodeRecoversFromENOSPC(t *testing.T) {
 	}
 	disks[leader.name].Heal()
 	c.waitReady(leader)
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 }
 
 // A node whose disk fails switches to its standby directory and rejoins as a new member with the
@@ -376,7 +376,7 @@ func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
 		c.start(n)
 	}
 	leader := c.waitLeader()
-	c.waitLevel(20 * time.Second)
+	c.waitInSync(20 * time.Second)
 	if w := put(leader, "kept", "value", ""); !w.ok {
 		t.Fatalf("put: %+v", w)
 	}
@@ -388,7 +388,7 @@ func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
 			return id != "" && id != was && ok && v == "3" && c.votes(n)
 		})
 		n.data, moved[n] = filepath.Join(c.dir, n.name+"-standby"), true
-		c.waitLevel(20 * time.Second)
+		c.waitInSync(20 * time.Second)
 		if a, err := read(n, "kept", "consistent"); err != nil || len(a.entries) != 1 {
 			t.Errorf("a read at %s: %+v %v", n, a, err)
 		}
@@ -398,8 +398,8 @@ func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
 		leader := c.waitLeader()
 		t.Cleanup(disks[leader.name].Release)
 		was := c.id(leader)
-		sick(disks[leader.name], fault)
-		c.acknowledged(c.others(leader)[0], fmt.Sprint("after/", i), time.Now(), 10*time.Second)
+		failDisk(disks[leader.name], fault)
+		c.awaitAck(c.others(leader)[0], fmt.Sprint("after/", i), time.Now(), 10*time.Second)
 		goesOver(leader, was)
 		is := c.id(leader)
 		c.kill(leader)
@@ -414,7 +414,7 @@ func TestFailedDisk_NodeSwitchesToStandbyDirectory(t *testing.T) {
 		if !moved[n] {
 			was := c.id(n)
 			c.kill(n)
-			sick(disks[n.name], faultfs.Fault{Err: syscall.EIO})
+			failDisk(disks[n.name], faultfs.Fault{Err: syscall.EIO})
 			c.start(n)
 			goesOver(n, was)
 			break
@@ -442,7 +442,7 @@ func TestFailedDisk_StartupReportsTheError(t *testing.T) {
 			continue
 		}
 		ended++
-		n.meant = true
+		n.exitExpected = true
 		last := lastLines(n.log, 1)
 		if code := n.state.ExitCode(); code != 1 || !strings.HasPrefix(last, "holdfast: ") || !strings.HasSuffix(last, "input/output error; check the disk") {
 			t.Errorf("failing at operation %d: status %d, %q", op, code, last)
@@ -479,11 +479,11 @@ func TestFailedDisk_LosesNoAcknowledgedWrite(t *testing.T) {
 	for _, fault := range []faultfs.Fault{{Hang: true}, {Err: syscall.ENOSPC}, {}, {Hang: true}} {
 		w.awaitWrites(100)
 		leader := c.waitLeader()
-		sick(disks[leader.name], fault)
+		failDisk(disks[leader.name], fault)
 		c.waitLeader(without(c.voters(), leader)...)
 		w.awaitWrites(100)
 		disks[leader.name].Heal()
 		c.waitReady(leader)
 	}
-	w.judge()
+	w.check()
 }

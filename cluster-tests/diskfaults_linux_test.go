@@ -101,7 +101,7 @@ func (d *disks) Folder(name string) string { return d.c.node(name).data }
 // diskCluster is a cluster under load, into whose disks a scenario injects faults. In every
 // scenario, nodes must serve only values that were written, no acknowledged write may be lost, no
 // replica may diverge, and a node that cannot start must print a one-line remedy.
-type onSickDisks struct {
+type diskCluster struct {
 	*cluster
 	*disks
 	w    *traffic
@@ -111,7 +111,7 @@ type onSickDisks struct {
 
 // injected logs an injected fault. If the injection itself failed with err, it fails the test
 // instead.
-func (s *onSickDisks) strike(what string, err error) {
+func (s *diskCluster) injected(what string, err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatalf("seed %d: %v", s.seed, err)
@@ -120,43 +120,43 @@ func (s *onSickDisks) strike(what string, err error) {
 }
 
 // anyOf returns a random one of the nodes.
-func (s *onSickDisks) anyOf(nodes []*node) *node { return nodes[s.r.IntN(len(nodes))] }
+func (s *diskCluster) anyOf(nodes []*node) *node { return nodes[s.r.IntN(len(nodes))] }
 
 // losePower cuts the power of the nodes and then restarts them.
-func (s *onSickDisks) losePower(nodes ...*node) {
+func (s *diskCluster) losePower(nodes ...*node) {
 	s.t.Helper()
-	s.powerOff(s.chance(), nodes...)
+	s.powerOff(s.powerLossSeed(), nodes...)
 	s.powerOn(nodes...)
 }
 
 // powerLossSeed returns the seed that decides which unsynced data survives a power loss. One time
 // in four it returns 0, which keeps only synced data.
-func (s *onSickDisks) chance() uint64 {
+func (s *diskCluster) powerLossSeed() uint64 {
 	if s.r.IntN(4) == 0 {
 		return 0
 	}
 	return 1 + s.r.Uint64N(1<<32)
 }
 
-func (s *onSickDisks) powerOff(seed uint64, nodes ...*node) {
+func (s *diskCluster) powerOff(seed uint64, nodes ...*node) {
 	s.t.Helper()
 	names := make([]string, len(nodes))
 	for i, n := range nodes {
 		names[i] = n.name
 	}
-	s.strike(fmt.Sprintf("power lost at %v, seed %d", names, seed), s.LosePower(s.t.Context(), seed, names...))
-	s.wentBack(nodes...)
+	s.injected(fmt.Sprintf("power lost at %v, seed %d", names, seed), s.LosePower(s.t.Context(), seed, names...))
+	s.noteStateLoss(nodes...)
 }
 
 // noteStateLoss records in the history that the stopped nodes may serve an older state after they
 // restart.
-func (s *onSickDisks) wentBack(nodes ...*node) {
+func (s *diskCluster) noteStateLoss(nodes ...*node) {
 	for _, n := range nodes {
 		s.w.env.History.Forgets(n.name)
 	}
 }
 
-func (s *onSickDisks) powerOn(nodes ...*node) {
+func (s *diskCluster) powerOn(nodes ...*node) {
 	s.t.Helper()
 	for _, n := range nodes {
 		s.start(n)
@@ -169,30 +169,30 @@ func (s *onSickDisks) powerOn(nodes ...*node) {
 // restartCorrupted starts a node whose data was corrupted. The node must either become ready by
 // itself or fail with a remedy, which restartCorrupted then applies. It reports whether the node
 // failed.
-func (s *onSickDisks) comesBack(n *node) (refused bool) {
+func (s *diskCluster) restartCorrupted(n *node) (refused bool) {
 	s.t.Helper()
 	s.start(n)
-	return s.settles(n)
+	return s.awaitReadyOrFailed(n)
 }
 
 // awaitReadyOrFailed is like restartCorrupted, for a node that has already been started.
-func (s *onSickDisks) settles(n *node) (refused bool) {
+func (s *diskCluster) awaitReadyOrFailed(n *node) (refused bool) {
 	s.t.Helper()
 	s.wait(40*time.Second, n.name+" is ready, or takes no part", func() bool {
 		if ok, _ := n.ready(); ok {
 			return true
 		}
-		refused = s.takesNoPart(n)
+		refused = s.hasFailed(n)
 		return refused
 	})
 	if refused {
-		s.entersAnew(n)
+		s.applyRemedy(n)
 	}
 	return refused
 }
 
 // hasFailed reports whether a node has exited, or has left Raft and only serves its local state.
-func (s *onSickDisks) takesNoPart(n *node) bool {
+func (s *diskCluster) hasFailed(n *node) bool {
 	if !n.running() {
 		return true
 	}
@@ -205,7 +205,7 @@ func (s *onSickDisks) takesNoPart(n *node) bool {
 
 // applyRemedy checks the reason that a failed node gives, and then does what the manual prescribes:
 // it restarts the node with an empty data directory.
-func (s *onSickDisks) entersAnew(n *node) {
+func (s *diskCluster) applyRemedy(n *node) {
 	s.t.Helper()
 	if n.running() {
 		_, why := n.ready()
@@ -214,22 +214,22 @@ func (s *onSickDisks) entersAnew(n *node) {
 			s.t.Errorf("%s does not say why it takes no part: %q", n, why)
 		}
 		s.kill(n)
-		s.empty(n)
+		s.restartEmpty(n)
 		return
 	}
-	n.meant = true
+	n.exitExpected = true
 	last := lastLines(n.log, 1)
 	s.t.Logf("%s refused: %s", n, last)
 	if code := n.state.ExitCode(); code != 1 || !strings.HasPrefix(last, "holdfast: ") || !strings.Contains(last, "; ") || !strings.Contains(last, "anew") {
 		s.t.Errorf("%s ended with status %d and %q, which is no remedy", n, code, last)
 	}
-	s.empty(n)
+	s.restartEmpty(n)
 }
 
 // restartEmpty wipes a stopped node's data and waits until the node has rejoined.
-func (s *onSickDisks) empty(n *node) {
+func (s *diskCluster) restartEmpty(n *node) {
 	s.t.Helper()
-	s.strike(n.name+" comes back empty", fault.Wipe(n.data))
+	s.injected(n.name+" comes back empty", fault.Wipe(n.data))
 	s.start(n)
 	s.waitReady(n)
 	if n.role == command.RoleVoter {
@@ -238,7 +238,7 @@ func (s *onSickDisks) empty(n *node) {
 }
 
 // corruptions are the ways to corrupt a part of a data directory.
-var harms = []struct {
+var corruptions = []struct {
 	name string
 	do   func(dir string, p fault.Part, r *rand.Rand) (string, error)
 }{
@@ -250,26 +250,26 @@ var harms = []struct {
 type diskFault struct {
 	name, promise string
 	always        bool // run even without -long
-	act           func(s *onSickDisks)
+	act           func(s *diskCluster)
 }
 
 var diskFaults = []diskFault{
-	{"an ill disk", "clients of others go on, and the node is whole again by itself when its disk is", false, func(s *onSickDisks) {
+	{"an ill disk", "clients of others go on, and the node is whole again by itself when its disk is", false, func(s *diskCluster) {
 		for _, i := range s.r.Perm(len(fault.Illnesses)) {
 			ill := fault.Illnesses[i]
 			n := s.anyOf(s.voters())
 			if s.r.IntN(2) == 0 {
 				n = s.waitLeader()
 			}
-			s.strike(fmt.Sprintf("the disk of %s is %s", n, ill.Name), s.Sicken(s.t.Context(), n.name, ill))
+			s.injected(fmt.Sprintf("the disk of %s is %s", n, ill.Name), s.Sicken(s.t.Context(), n.name, ill))
 			s.w.awaitWrites(100)
 			if ill.FailsOneSync || ill.Tears {
 				s.wait(20*time.Second, n.name+" meets it", func() bool { return s.byName[n.name].Met() != "" })
 			}
-			s.strike("cured", s.Cure(s.t.Context(), n.name))
+			s.injected("cured", s.Cure(s.t.Context(), n.name))
 			switch s.r.IntN(4) { // in the other cases the node must recover without a restart
 			case 0:
-				s.powerOff(s.chance(), n)
+				s.powerOff(s.powerLossSeed(), n)
 				s.start(n)
 			case 1:
 				s.kill(n)
@@ -278,7 +278,7 @@ var diskFaults = []diskFault{
 			s.waitReady(n)
 		}
 	}},
-	{"power lost by one", "it comes back with all that it acknowledged, and the others go on", false, func(s *onSickDisks) {
+	{"power lost by one", "it comes back with all that it acknowledged, and the others go on", false, func(s *diskCluster) {
 		for round := range 6 {
 			n := s.waitLeader()
 			if round%2 == 1 {
@@ -288,21 +288,21 @@ var diskFaults = []diskFault{
 			s.losePower(n)
 		}
 	}},
-	{"power lost by a majority", "nothing acknowledged is lost: what was acknowledged was synced by a majority", true, func(s *onSickDisks) {
+	{"power lost by a majority", "nothing acknowledged is lost: what was acknowledged was synced by a majority", true, func(s *diskCluster) {
 		for range 4 {
 			s.w.awaitWrites(100)
 			s.losePower(without(s.voters(), s.anyOf(s.voters()))...)
 		}
 	}},
-	{"power lost by all", "nothing acknowledged is lost", false, func(s *onSickDisks) {
+	{"power lost by all", "nothing acknowledged is lost", false, func(s *diskCluster) {
 		for range 4 {
 			s.w.awaitWrites(100)
 			s.losePower(s.nodes...)
 		}
 	}},
-	{"a harmed file", "the node is whole again by itself, or does not start and says what to do", false, func(s *onSickDisks) {
+	{"a harmed file", "the node is whole again by itself, or does not start and says what to do", false, func(s *diskCluster) {
 		for _, p := range fault.Parts {
-			for _, h := range harms {
+			for _, h := range corruptions {
 				n := s.anyOf(s.nodes)
 				s.w.awaitWrites(20)
 				s.kill(n)
@@ -312,25 +312,25 @@ var diskFaults = []diskFault{
 					s.waitReady(n)
 					continue
 				}
-				s.strike(fmt.Sprintf("%s of the %s of %s: %s", h.name, p.Name, n, what), err)
-				s.comesBack(n)
+				s.injected(fmt.Sprintf("%s of the %s of %s: %s", h.name, p.Name, n, what), err)
+				s.restartCorrupted(n)
 			}
 		}
 	}},
-	{"a harmed log, and nobody else who has its entries", "who has lost entries that it acknowledged does not vote", true, func(s *onSickDisks) {
-		s.onTwo(func(n *node) {
-			p, h := fault.Log, harms[s.r.IntN(len(harms))]
+	{"a harmed log, and nobody else who has its entries", "who has lost entries that it acknowledged does not vote", true, func(s *diskCluster) {
+		s.faultOneOfTwo(func(n *node) {
+			p, h := fault.Log, corruptions[s.r.IntN(len(corruptions))]
 			what, err := h.do(n.data, p, s.r)
-			s.strike(fmt.Sprintf("%s of the %s of %s: %s", h.name, p.Name, n, what), err)
+			s.injected(fmt.Sprintf("%s of the %s of %s: %s", h.name, p.Name, n, what), err)
 		})
 	}},
-	{"a harmed vote, and nobody else who has its entries", "who may have forgotten its vote does not vote", false, func(s *onSickDisks) {
-		s.onTwo(func(n *node) {
+	{"a harmed vote, and nobody else who has its entries", "who may have forgotten its vote does not vote", false, func(s *diskCluster) {
+		s.faultOneOfTwo(func(n *node) {
 			what, err := fault.Flip(n.data, fault.Stable, s.r)
-			s.strike(fmt.Sprintf("%s: %s", n, what), err)
+			s.injected(fmt.Sprintf("%s: %s", n, what), err)
 		})
 	}},
-	{"a harmed record under a running node", "no wrong value is served, and it is mended from a peer", true, func(s *onSickDisks) {
+	{"a harmed record under a running node", "no wrong value is served, and it is mended from a peer", true, func(s *diskCluster) {
 		const keys = 40
 		// No value is a substring of another, or corrupting one would corrupt both.
 		value := func(i int) string { return fmt.Sprintf("%02d is kept here: %s", i, strings.Repeat(fmt.Sprint(i), 60)) }
@@ -342,7 +342,7 @@ var diskFaults = []diskFault{
 			n := s.nodes[(round+s.r.IntN(2)*2)%len(s.nodes)]
 			i := s.r.IntN(keys)
 			at, bits := s.r.IntN(len(value(i))), byte(1)<<s.r.IntN(8)
-			s.wait(20*time.Second, "the value is in the state file of "+n.name, func() bool { return s.flipKept(n, value(i), at, bits) })
+			s.wait(20*time.Second, "the value is in the state file of "+n.name, func() bool { return s.flipValue(n, value(i), at, bits) })
 			s.wait(20*time.Second, n.name+" serves the value again", func() bool {
 				a, err := read(n, key(i), "stale")
 				if err != nil || len(a.entries) == 0 {
@@ -356,50 +356,50 @@ var diskFaults = []diskFault{
 			s.w.awaitWrites(20)
 		}
 	}},
-	{"a wiped disk", "it enters anew, and votes only when it is level", false, func(s *onSickDisks) {
+	{"a wiped disk", "it enters anew, and votes only when it is level", false, func(s *diskCluster) {
 		for range 2 {
 			n := s.anyOf(s.nodes)
 			s.kill(n)
 			s.w.awaitWrites(50)
-			s.empty(n)
+			s.restartEmpty(n)
 			s.w.awaitWrites(50)
 		}
 	}},
-	{"a rolled-back disk", "the others remember more of it: it is refused, and enters anew by itself", false, func(s *onSickDisks) {
+	{"a rolled-back disk", "the others remember more of it: it is refused, and enters anew by itself", false, func(s *diskCluster) {
 		n := s.anyOf(s.nodes)
 		old := filepath.Join(s.t.TempDir(), "old")
 		s.kill(n)
-		s.strike(n.name+" is saved", fault.Save(n.data, old))
+		s.injected(n.name+" is saved", fault.Save(n.data, old))
 		s.start(n)
 		s.waitReady(n)
 		s.w.awaitWrites(200)
 		s.waitSeen(n)
 		former := s.id(n)
 		s.kill(n)
-		s.strike(n.name+" is rolled back", fault.RollBack(n.data, old))
+		s.injected(n.name+" is rolled back", fault.RollBack(n.data, old))
 		// A replica serves its old state until a peer notifies it of the rollback.
-		s.wentBack(n)
+		s.noteStateLoss(n)
 		s.start(n)
 		s.wait(30*time.Second, n.name+" is another member", func() bool { id := s.id(n); return id != "" && id != former })
 		s.waitReady(n)
 	}},
-	{"a rolled-back disk, and nobody else who has its entries", "it is refused by who knows no more than that it had started once more", true, func(s *onSickDisks) {
+	{"a rolled-back disk, and nobody else who has its entries", "it is refused by who knows no more than that it had started once more", true, func(s *diskCluster) {
 		old := filepath.Join(s.t.TempDir(), "old")
 		n := without(s.voters(), s.waitLeader())[0]
 		s.kill(n)
-		s.strike(n.name+" is saved", fault.Save(n.data, old))
+		s.injected(n.name+" is saved", fault.Save(n.data, old))
 		s.start(n)
 		s.waitReady(n)
-		s.meetsAll(n)
+		s.leadUntilSeen(n)
 		former := s.id(n)
-		refused := s.onTwoWith(n, func(n *node) {
-			s.strike(n.name+" is rolled back", fault.RollBack(n.data, old))
+		refused := s.faultOneOfTwoAt(n, func(n *node) {
+			s.injected(n.name+" is rolled back", fault.RollBack(n.data, old))
 		})
 		if !refused && s.id(n) == former {
 			s.t.Errorf("%s takes part with less than it had acknowledged", n)
 		}
 	}},
-	{"power lost by one, while others are frozen or cut off", "whoever leads then has all that was acknowledged", true, func(s *onSickDisks) {
+	{"power lost by one, while others are frozen or cut off", "whoever leads then has all that was acknowledged", true, func(s *diskCluster) {
 		for round := range 4 {
 			leader := s.waitLeader()
 			others := without(s.voters(), leader)
@@ -408,13 +408,13 @@ var diskFaults = []diskFault{
 			case 0:
 				s.pause(others[0])
 				s.w.awaitWrites(20)
-				s.powerOff(s.chance(), leader)
+				s.powerOff(s.powerLossSeed(), leader)
 				s.resume(others[0])
 			// A follower loses power while the other follower lacks the latest writes.
 			default:
 				s.split(others[0])
 				s.w.awaitWrites(20)
-				s.powerOff(s.chance(), others[1])
+				s.powerOff(s.powerLossSeed(), others[1])
 				s.heal()
 			}
 			s.waitLeader(slices.DeleteFunc(s.voters(), func(n *node) bool { return !n.running() })...)
@@ -431,7 +431,7 @@ var diskFaults = []diskFault{
 // flipValue flips bits in one byte of every occurrence of value in a node's state file, and reports
 // whether it found any. It changes all occurrences because free pages may hold the value too, and a
 // page that is in use may be freed a moment later.
-func (s *onSickDisks) flipKept(n *node, value string, at int, bits byte) (found bool) {
+func (s *diskCluster) flipValue(n *node, value string, at int, bits byte) (found bool) {
 	s.t.Helper()
 	name := filepath.Join(n.data, "state.db")
 	b, err := os.ReadFile(name)
@@ -444,13 +444,13 @@ func (s *onSickDisks) flipKept(n *node, value string, at int, bits byte) (found 
 			return found
 		}
 		what, err := fault.FlipAt(name, int64(end+i+at), bits)
-		s.strike(fmt.Sprintf("under %s: %s", n, what), err)
+		s.injected(fmt.Sprintf("under %s: %s", n, what), err)
 		end += i + len(value)
 	}
 }
 
 // waitSeen waits until the leader has learned n's current revision.
-func (s *onSickDisks) waitSeen(n *node) {
+func (s *diskCluster) waitSeen(n *node) {
 	s.t.Helper()
 	now, ok := n.status()
 	if !ok {
@@ -465,7 +465,7 @@ func (s *onSickDisks) waitSeen(n *node) {
 // leadUntilSeen makes voter n the leader until every other voter has replicated one of its writes.
 // All voters then know about n's latest start, which a voter cannot know unless it has been in
 // contact with n since.
-func (s *onSickDisks) meetsAll(n *node) {
+func (s *diskCluster) leadUntilSeen(n *node) {
 	s.t.Helper()
 	s.waitHealthy(n)
 	s.wait(20*time.Second, n.name+" leads", func() bool {
@@ -494,12 +494,12 @@ func (s *onSickDisks) meetsAll(n *node) {
 // strike on the follower. It then restarts that follower so that it can reach only the third voter.
 // These two must not elect a leader that lacks the writes. Once the old leader is back too, the
 // follower must either recover or fail with a remedy.
-func (s *onSickDisks) onTwo(strike func(*node)) {
+func (s *diskCluster) faultOneOfTwo(strike func(*node)) {
 	s.t.Helper()
-	s.onTwoWith(without(s.voters(), s.waitLeader())[s.r.IntN(2)], strike)
+	s.faultOneOfTwoAt(without(s.voters(), s.waitLeader())[s.r.IntN(2)], strike)
 }
 
-func (s *onSickDisks) onTwoWith(n *node, strike func(*node)) (refused bool) {
+func (s *diskCluster) faultOneOfTwoAt(n *node, strike func(*node)) (refused bool) {
 	s.t.Helper()
 	leader := s.waitLeader()
 	if leader == n {
@@ -512,21 +512,21 @@ func (s *onSickDisks) onTwoWith(n *node, strike func(*node)) (refused bool) {
 	s.w.awaitWrites(200)
 	// Stop writing, because only the leader would know that the last writes were committed.
 	s.w.stop()
-	s.waitLevel(10*time.Second, leader, n)
+	s.waitInSync(10*time.Second, leader, n)
 	s.kill(leader, n)
 	strike(n)
 	s.heal()
 	s.start(n)
 	eventually(4*time.Second, func() bool {
 		st, ok := third.status()
-		return s.takesNoPart(n) || ok && st.Mode == "leader"
+		return s.hasFailed(n) || ok && st.Mode == "leader"
 	})
 	s.start(leader)
 	s.waitReady(leader)
 	// The third voter fetches the entries that it missed. Only then may n notice that its copy of
 	// them is corrupt.
 	s.waitReady(third)
-	return s.settles(n)
+	return s.awaitReadyOrFailed(n)
 }
 
 // diskSites is the cluster that the disk fault scenarios use.
@@ -559,14 +559,14 @@ func (f diskFault) run(volumes, t *testing.T, seed uint64, opts ...option) {
 	s := startOnDisks(volumes, t, seed, opts...)
 	defer s.w.stop()
 	f.act(s)
-	s.w.judge()
+	s.w.check()
 }
 
 // startOnDisks starts a cluster on faultfs disks and puts it under load.
-func startOnDisks(volumes, t *testing.T, seed uint64, opts ...option) *onSickDisks {
+func startOnDisks(volumes, t *testing.T, seed uint64, opts ...option) *diskCluster {
 	t.Helper()
 	d, placed := onDisks(volumes, diskSites)
-	s := &onSickDisks{disks: d, seed: seed, r: rand.New(rand.NewPCG(seed, 0))}
+	s := &diskCluster{disks: d, seed: seed, r: rand.New(rand.NewPCG(seed, 0))}
 	t.Logf("seed %d", seed)
 	s.cluster = startCluster(t, diskSites, append(opts, placed, withFlags("--disk-stall-limit", "300ms"))...)
 	t.Cleanup(func() { _ = d.Cure(context.Background()) }) // a process blocked in the kernel cannot be killed
@@ -581,11 +581,11 @@ type plantedDiskBug struct {
 	name, breaks string
 	// disturb triggers the bug and returns the evidence. It returns nil if the workloads' checkers
 	// must find the bug instead.
-	disturb func(s *onSickDisks) (found error)
+	disturb func(s *diskCluster) (found error)
 }
 
 var plantedDiskBugs = []plantedDiskBug{
-	{"unsynced-log", "entries of a boltdb log are acknowledged before they are synced", func(s *onSickDisks) error {
+	{"unsynced-log", "entries of a boltdb log are acknowledged before they are synced", func(s *diskCluster) error {
 		s.w.awaitWrites(200)
 		s.powerOff(0, s.nodes...)
 		for _, n := range s.nodes {
@@ -607,31 +607,31 @@ var plantedDiskBugs = []plantedDiskBug{
 		}
 		return found
 	}},
-	{"rolled-back-let-in", "a peer whose disk went back is let in, and its vote counts", func(s *onSickDisks) error {
+	{"rolled-back-let-in", "a peer whose disk went back is let in, and its vote counts", func(s *diskCluster) error {
 		leader := s.waitLeader()
 		n, third := without(s.voters(), leader)[0], without(s.voters(), leader)[1]
 		old := filepath.Join(s.t.TempDir(), "old")
 		s.kill(n)
-		s.strike(n.name+" is saved", fault.Save(n.data, old))
+		s.injected(n.name+" is saved", fault.Save(n.data, old))
 		s.start(n)
 		s.waitReady(n)
 		s.split(third)
 		s.w.awaitWrites(200)
 		s.kill(leader, n)
-		s.strike(n.name+" is rolled back", fault.RollBack(n.data, old))
+		s.injected(n.name+" is rolled back", fault.RollBack(n.data, old))
 		s.heal()
 		s.start(n)
 		s.waitLeader(n, third)
 		s.w.awaitWrites(100)
 		return nil
 	}},
-	{"unchecked-record", "the checksum of a record is not looked at", func(s *onSickDisks) error {
+	{"unchecked-record", "the checksum of a record is not looked at", func(s *diskCluster) error {
 		value := strings.Repeat("kept as it was written ", 10)
 		s.wait(10*time.Second, "a value is kept", func() bool { return put(s.voters()[0], "kept", value, "").ok })
 		n := s.node("e1")
 		var found error
 		s.wait(20*time.Second, "the altered value is served", func() bool { // once the value is no longer in memory
-			s.flipKept(n, value, 100, 4)
+			s.flipValue(n, value, 100, 4)
 			a, err := read(n, "kept", "stale")
 			if err == nil && len(a.entries) == 1 && string(a.entries[0].Value) != value {
 				found = fmt.Errorf("e1 served %q", a.entries[0].Value)

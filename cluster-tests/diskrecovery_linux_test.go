@@ -31,13 +31,13 @@ func TestFullDisk_RecoversWhenKeysAreDeleted(t *testing.T) {
 					t.Fatalf("put: %+v", w)
 				}
 			}
-			c.waitLevel(10 * time.Second)
+			c.waitInSync(10 * time.Second)
 			keepFull(t, c, n, 12<<20)
 			if w := remove(n, "key/0/", "recurse"); !w.ok {
 				t.Fatalf("delete: %+v", w)
 			}
 			c.wait(30*time.Second, "puts work again", func() bool { return put(n, "again", value, "").ok })
-			c.waitLevel(10 * time.Second)
+			c.waitInSync(10 * time.Second)
 			if a, err := read(n, "key/1/249", "consistent"); err != nil || len(a.entries) != 1 || string(a.entries[0].Value) != value {
 				t.Errorf("a key that was not deleted has changed: %v", err)
 			}
@@ -173,5 +173,5 @@ func TestFullDisk_VoterWithoutAnySpaceRecoversWhenKeysAreDeleted(t *testing.T) {
 		t.Fatalf("delete: %+v", w)
 	}
 	c.wait(60*time.Second, "n3 has space again", func() bool { s, _ := n3.status(); return s.Disk == command.DiskOK })
-	c.waitLevel(20 * time.Second)
+	c.waitInSync(20 * time.Second)
 }

@@ -13,7 +13,7 @@ func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
 	l := newLab(t, voters)
 	c := startCluster(t, voters, inLab(l))
 	for name, cut := range map[string]func(leader, follower *node){
-		"a firewall refuses one voter the leader": l.refuse,
+		"a firewall refuses one voter the leader": l.reject,
 		"one voter does not hear the leader":      l.drop,
 		"the leader does not hear one voter":      func(leader, follower *node) { l.drop(follower, leader) },
 	} {
@@ -30,8 +30,8 @@ func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
 		if now := c.terms(c.nodes...); now != term+1 {
 			t.Errorf("%s: the term went from %d to %d", name, term, now)
 		}
-		l.mend()
-		c.waitLevel(30 * time.Second)
+		l.clearFilters()
+		c.waitInSync(30 * time.Second)
 	}
 
 	leader := c.waitLeader()
@@ -40,9 +40,9 @@ func TestFailover_OneFaultyLinkMovesLeadershipOnce(t *testing.T) {
 	term := c.terms(leader)
 	l.drop(leader, one)
 	l.drop(leader, two)
-	c.wait(bearable, "who is heard by nobody is replaced", func() bool { return c.terms(one, two) > term })
+	c.wait(maxWriteGap, "who is heard by nobody is replaced", func() bool { return c.terms(one, two) > term })
 	t.Logf("heard by nobody: replaced after %v", time.Since(began).Round(time.Millisecond))
-	l.mend()
+	l.clearFilters()
 }
 
 func TestFailover_TriggeredByLinkLossButNotPacketLoss(t *testing.T) {
@@ -65,7 +65,7 @@ func TestFailover_TriggeredByLinkLossButNotPacketLoss(t *testing.T) {
 			}
 		}
 		elected := eventually(length, func() bool { return c.terms(c.nodes...) != term })
-		l.mend()
+		l.clearFilters()
 		if !elected && stepDowns() == before {
 			break
 		}
@@ -73,13 +73,13 @@ func TestFailover_TriggeredByLinkLossButNotPacketLoss(t *testing.T) {
 			t.Fatalf("a fifth of the packets is lost, try %d: term %d of %s has ended", try, term, leader)
 		}
 		length = 5 * time.Second
-		c.waitLevel(30 * time.Second)
+		c.waitInSync(30 * time.Second)
 	}
 
 	leader := c.waitLeader()
 	term, others := c.terms(leader), without(c.nodes, leader)
 	l.unplug(leader, true)
-	c.wait(bearable, "another leads", func() bool { return c.terms(others...) > term })
+	c.wait(maxWriteGap, "another leads", func() bool { return c.terms(others...) > term })
 	if w := put(c.waitLeader(others...), "unplugged", "x", ""); !w.ok {
 		t.Errorf("%+v", w)
 	}
@@ -105,10 +105,10 @@ func TestFailover_UnaffectedByDistantLearners(t *testing.T) {
 		}
 		far <- time.Since(began)
 	}()
-	if w := put(without(c.voters(), leader)[0], "near", "x", ""); !w.ok || time.Since(began) > bearable {
+	if w := put(without(c.voters(), leader)[0], "near", "x", ""); !w.ok || time.Since(began) > maxWriteGap {
 		t.Errorf("after %v: %+v", time.Since(began), w)
 	}
-	if took := <-far; took > bearable+3*time.Second {
+	if took := <-far; took > maxWriteGap+3*time.Second {
 		t.Errorf("a write at a learner took %v", took)
 	} else {
 		t.Logf("a write at a learner took %v", took.Round(time.Millisecond))

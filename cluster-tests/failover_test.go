@@ -12,14 +12,14 @@ var longFlag = flag.Bool("long", false, "let scenes that show that nothing happe
 
 // maxWriteGap is the longest time without an acknowledged write that a leader failure may cause in
 // these tests. It is far longer than a failover takes on an idle machine.
-const bearable = 2 * time.Second
+const maxWriteGap = 2 * time.Second
 
 func TestFailover_ReplacesKilledOrPausedLeaderQuickly(t *testing.T) {
 	s := &ownSystem{cluster: startCluster(t, voters)}
 	for _, how := range []string{"killed", "paused", "killed", "paused"} {
-		gap, failed := leaderGoes(t, s, how)
+		gap, failed := measureLeaderLoss(t, s, how)
 		t.Logf("leader %s: %v without an acknowledged write", how, gap.Round(time.Millisecond))
-		if gap > bearable || failed > 0 {
+		if gap > maxWriteGap || failed > 0 {
 			t.Errorf("leader %s: %v without an acknowledged write, and %d writes failed", how, gap, failed)
 		}
 	}
@@ -44,7 +44,7 @@ func TestFailover_ReplacesRestartedLeaderQuickly(t *testing.T) {
 		s.start(leader)
 		load.awaitAfter(t, at, 100)
 		acks, _ := load.end()
-		if gap := longestGap(acks, at); gap > bearable {
+		if gap := longestGap(acks, at); gap > maxWriteGap {
 			t.Errorf("%v without an acknowledged write", gap)
 		}
 		s.waitReady(leader)

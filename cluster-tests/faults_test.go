@@ -15,12 +15,12 @@ import (
 
 // scenario injects faults into a three-site cluster under load. After disturb returns, the cluster
 // is healed, its replicas are compared, and the clients' history is checked.
-type scene struct {
+type scenario struct {
 	promise string
 	disturb func(c *cluster, w *traffic)
 }
 
-var scenes = []scene{
+var scenarios = []scenario{
 	{"without any fault, everything holds", func(c *cluster, w *traffic) {
 		w.awaitWrites(500)
 	}},
@@ -61,7 +61,7 @@ var scenes = []scene{
 		c.waitLeader(without(c.voters(), leader)...)
 		w.awaitWrites(200)
 		c.wait(5*time.Second, leader.name+" knows that it leads no longer", func() bool { s, ok := leader.status(); return ok && s.Mode != "leader" })
-		demandAlone(c, leader)
+		checkIsolated(c, leader)
 		c.heal()
 		c.wait(15*time.Second, leader.name+" answers consistent reads again", func() bool {
 			a, err := read(leader, "none", "consistent")
@@ -76,7 +76,7 @@ var scenes = []scene{
 		w.awaitWrites(200)
 		w.awaitReads(e1, 50)
 		before, _ := e1.status()
-		demandAlone(c, e1)
+		checkIsolated(c, e1)
 		w.awaitWrites(50)
 		if after, _ := e1.status(); after.Applied != before.Applied || after.Staleness <= before.Staleness {
 			c.t.Errorf("while cut off e1 went from revision %d, staleness %d ms to revision %d, staleness %d ms", before.Applied, before.Staleness, after.Applied, after.Staleness)
@@ -93,7 +93,7 @@ var scenes = []scene{
 		w.awaitWrites(200)
 		for _, n := range c.learners() {
 			w.awaitReads(n, 50)
-			demandAlone(c, n)
+			checkIsolated(c, n)
 		}
 		c.heal()
 	}},
@@ -105,7 +105,7 @@ var scenes = []scene{
 			w.awaitReads(n, 50)
 		}
 		for _, n := range without(c.nodes, leader, follower) {
-			demandAlone(c, n)
+			checkIsolated(c, n)
 		}
 		c.start(follower)
 		w.awaitWrites(200)
@@ -152,7 +152,7 @@ func without(nodes []*node, but ...*node) []*node {
 
 // checkIsolated checks a node that cannot reach a leader. The node must reject writes and reads
 // that need fresh data, and must still serve stale reads and the topology.
-func demandAlone(c *cluster, n *node) {
+func checkIsolated(c *cluster, n *node) {
 	c.t.Helper()
 	type request struct {
 		what, method, path string
@@ -188,7 +188,7 @@ func demandAlone(c *cluster, n *node) {
 
 func TestThreeSites_SurviveFaultsUnderLoad(t *testing.T) {
 	t.Parallel()
-	for i, s := range scenes {
+	for i, s := range scenarios {
 		onLogStores(t, i, s.promise, func(t *testing.T, logStore option) {
 			t.Parallel()
 			c := startCluster(t, threeSites, logStore)
@@ -196,7 +196,7 @@ func TestThreeSites_SurviveFaultsUnderLoad(t *testing.T) {
 			defer w.stop()
 			w.awaitWrites(200)
 			s.disturb(c, w)
-			w.judge()
+			w.check()
 		})
 	}
 }
@@ -216,7 +216,7 @@ func TestLogStore_CanBeSwitchedAcrossRestart(t *testing.T) {
 		c.waitReady(n)
 		w.awaitWrites(50)
 	}
-	w.judge()
+	w.check()
 }
 
 // A learner that has lost its disk rejoins with an empty data directory and receives the full
@@ -239,5 +239,5 @@ func TestLearner_RejoinsWithEmptyDisk(t *testing.T) {
 	}
 	// The new replica is at least as recent as the leader was when the learner rejoined, so the
 	// checkers can also compare its reads with those of the lost replica.
-	w.judge()
+	w.check()
 }

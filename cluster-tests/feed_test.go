@@ -37,7 +37,7 @@ func feedAt(ctx context.Context, n *node, prefix, after string, take func(feedEv
 	}
 	req.Header.Set("Accept", "text/event-stream")
 	req.Header.Set("Last-Event-ID", after)
-	res, err := web.Do(req)
+	res, err := httpClient.Do(req)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func TestFeed_DeliversEachChangeOnceUnderFaults(t *testing.T) {
 				n := c.voters()[random.IntN(len(voters))]
 				dir := fmt.Sprintf("feed/%c/", 'a'+rune(random.IntN(3)))
 				key := fmt.Sprintf("%s%d", dir, random.IntN(30))
-				var w written
+				var w writeResult
 				switch random.IntN(20) {
 				case 0:
 					w = remove(n, dir, "recurse")

@@ -17,21 +17,21 @@ import (
 )
 
 // jepsenReport accumulates the results of all rounds of TestJepsen.
-type tally struct {
+type jepsenReport struct {
 	mu        sync.Mutex
 	began     time.Time
 	rounds    int
 	workloads []string // in order of first appearance
-	faults    map[string]*faultTally
+	faults    map[string]*faultStats
 	without   map[string]int // operations that overlapped no fault, by workload
 	anomalies map[string]int // by "workload: kind"
 	lost      map[string]int
 	outcomes  map[history.Outcome]int
-	lacking   map[string][]string // skipped faults, by "runtime: reason"
+	skipped   map[string][]string // skipped faults, by "runtime: reason"
 }
 
 // faultStats is the report's row for one fault.
-type faultTally struct {
+type faultStats struct {
 	Injected map[string]int // by runtime
 	Missed   int            // times that the fault's precondition was not met
 	Failed   int
@@ -41,33 +41,33 @@ type faultTally struct {
 	Anomalies  map[string]int
 }
 
-func newTally() *tally {
-	return &tally{
-		began: time.Now(), faults: map[string]*faultTally{}, without: map[string]int{}, anomalies: map[string]int{}, lost: map[string]int{},
-		outcomes: map[history.Outcome]int{}, lacking: map[string][]string{},
+func newJepsenReport() *jepsenReport {
+	return &jepsenReport{
+		began: time.Now(), faults: map[string]*faultStats{}, without: map[string]int{}, anomalies: map[string]int{}, lost: map[string]int{},
+		outcomes: map[history.Outcome]int{}, skipped: map[string][]string{},
 	}
 }
 
 // row returns the row of a fault, creating it if needed. The caller must hold y.mu.
-func (y *tally) row(name string) *faultTally {
+func (y *jepsenReport) row(name string) *faultStats {
 	if y.faults[name] == nil {
-		y.faults[name] = &faultTally{Injected: map[string]int{}, Operations: map[string]int{}, Anomalies: map[string]int{}}
+		y.faults[name] = &faultStats{Injected: map[string]int{}, Operations: map[string]int{}, Anomalies: map[string]int{}}
 	}
 	return y.faults[name]
 }
 
 // recordSkipped records that a fault cannot be injected on a runtime or into a cluster.
-func (y *tally) lacks(runtime string, f fault.Fault, why error) {
+func (y *jepsenReport) recordSkipped(runtime string, f fault.Fault, why error) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	reason := runtime + ": " + why.Error()
-	if !slices.Contains(y.lacking[reason], f.Name) {
-		y.lacking[reason] = append(y.lacking[reason], f.Name)
+	if !slices.Contains(y.skipped[reason], f.Name) {
+		y.skipped[reason] = append(y.skipped[reason], f.Name)
 	}
 }
 
 // recordFault records an attempt to inject a fault.
-func (y *tally) struck(runtime string, f fault.Record) {
+func (y *jepsenReport) recordFault(runtime string, f fault.Record) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	for _, name := range fault.Split(f.Fault) {
@@ -83,7 +83,7 @@ func (y *tally) struck(runtime string, f fault.Record) {
 }
 
 // recordRound records the operations and anomalies of a finished round.
-func (y *tally) judged(all []workload.Workload, h *history.History, found []workload.Anomaly) {
+func (y *jepsenReport) recordRound(all []workload.Workload, h *history.History, found []workload.Anomaly) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	y.rounds++
@@ -125,7 +125,7 @@ func (y *tally) judged(all []workload.Workload, h *history.History, found []work
 }
 
 // String formats the report as Markdown.
-func (y *tally) String() string {
+func (y *jepsenReport) String() string {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	var b strings.Builder
@@ -170,14 +170,14 @@ func (y *tally) String() string {
 	for _, kind := range slices.Sorted(maps.Keys(y.anomalies)) {
 		fmt.Fprintf(&b, "ANOMALIES: %d of %s\n", y.anomalies[kind], kind)
 	}
-	for _, reason := range slices.Sorted(maps.Keys(y.lacking)) {
-		fmt.Fprintf(&b, "SKIPPED: %s: %s\n", reason, strings.Join(y.lacking[reason], " "))
+	for _, reason := range slices.Sorted(maps.Keys(y.skipped)) {
+		fmt.Fprintf(&b, "SKIPPED: %s: %s\n", reason, strings.Join(y.skipped[reason], " "))
 	}
 	return b.String()
 }
 
 // write writes the report to path.md and path.json.
-func (y *tally) write(path string) error {
+func (y *jepsenReport) write(path string) error {
 	if err := os.WriteFile(path+".md", []byte(y.String()), 0o644); err != nil {
 		return err
 	}
@@ -188,13 +188,13 @@ func (y *tally) write(path string) error {
 		Seconds   float64
 		Clusters  int
 		Workloads []string
-		Faults    map[string]*faultTally
+		Faults    map[string]*faultStats
 		Without   map[string]int
 		Anomalies map[string]int
 		Lost      map[string]int
 		Outcomes  map[history.Outcome]int
 		Skipped   map[string][]string
-	}{y.began, time.Since(y.began).Seconds(), y.rounds, y.workloads, y.faults, y.without, y.anomalies, y.lost, y.outcomes, y.lacking}, "", "  ")
+	}{y.began, time.Since(y.began).Seconds(), y.rounds, y.workloads, y.faults, y.without, y.anomalies, y.lost, y.outcomes, y.skipped}, "", "  ")
 	if err != nil {
 		return err
 	}

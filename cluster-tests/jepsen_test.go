@@ -47,11 +47,11 @@ func TestJepsen(t *testing.T) {
 	if seed == 0 {
 		seed = rand.Uint64N(1 << 32)
 	}
-	tally := newTally()
+	results := newJepsenReport()
 	defer func() {
-		fmt.Print(tally)
+		fmt.Print(results)
 		if *reportFlag != "" {
-			if err := tally.write(*reportFlag); err != nil {
+			if err := results.write(*reportFlag); err != nil {
 				t.Error(err)
 			}
 		}
@@ -59,8 +59,8 @@ func TestJepsen(t *testing.T) {
 	began := time.Now()
 	for again := true; again; again = *hoursFlag > 0 && time.Since(began).Hours() < *hoursFlag {
 		for _, rt := range runtimesAsked(t) {
-			for _, r := range rt.rounds(seed, rt.possible(faults, tally), loads) {
-				r.tally = tally
+			for _, r := range rt.rounds(seed, rt.possible(faults, results), loads) {
+				r.results = results
 				t.Run(fmt.Sprintf("%s/%d", rt.name, r.seed), func(disks *testing.T) {
 					disks.Run("cluster", func(t *testing.T) { r.run(t, disks) }) // the disks must outlive the cluster
 				})
@@ -80,7 +80,7 @@ func runtimesAsked(t *testing.T) []platform {
 		if !named && *runtimeFlag != "all" && *runtimeFlag != "" {
 			continue
 		}
-		switch why := rt.lacks(); {
+		switch why := rt.unavailable(); {
 		case why == "":
 			asked = append(asked, rt)
 		case named:
@@ -99,20 +99,20 @@ func runtimesAsked(t *testing.T) []platform {
 }
 
 // roundLength is the approximate total duration of the faults in one round.
-const handful = 20 * time.Second
+const roundLength = 20 * time.Second
 
 // greyRoundLength replaces roundLength when the whole matrix of grey faults runs, so that fewer
 // clusters are started.
-const greyHandful = time.Minute
+const greyRoundLength = time.Minute
 
 // possible returns the faults that the runtime can inject. If the runtime does not support grey
 // faults, possible removes them and reports them as skipped, so that no cluster is started for
 // them.
-func (p platform) possible(faults []fault.Fault, y *tally) []fault.Fault {
+func (p platform) possible(faults []fault.Fault, y *jepsenReport) []fault.Fault {
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
 		skipped := fault.IsGrey(f) && !p.grey
 		if skipped {
-			y.lacks(p.name, f, errors.New("this runtime has no grey links"))
+			y.recordSkipped(p.name, f, errors.New("this runtime has no grey links"))
 		}
 		return skipped
 	})
@@ -121,9 +121,9 @@ func (p platform) possible(faults []fault.Fault, y *tally) []fault.Fault {
 // rounds returns the rounds of one pass over a runtime. With -rounds 0, each workload that must run
 // alone gets a round of its own. Otherwise about one round in eight picks its workloads at random.
 func (p platform) rounds(seed uint64, faults []fault.Fault, loads [][]string) []round {
-	dealt := hands(seed, faults)
-	if p.most > 0 && *jepsenRounds == 0 {
-		dealt = dealt[:min(p.most, len(dealt))]
+	dealt := faultsPerRound(seed, faults)
+	if p.maxRounds > 0 && *jepsenRounds == 0 {
+		dealt = dealt[:min(p.maxRounds, len(dealt))]
 	}
 	var all []round
 	for i, hand := range dealt {
@@ -144,7 +144,7 @@ func (p platform) rounds(seed uint64, faults []fault.Fault, loads [][]string) []
 // faultsPerRound returns the faults of each round. If -faults names the faults and -rounds is
 // positive, every round gets all of them. Otherwise the faults are shuffled and split into rounds,
 // and faults that need a different kind of cluster go into separate rounds.
-func hands(seed uint64, faults []fault.Fault) [][]fault.Fault {
+func faultsPerRound(seed uint64, faults []fault.Fault) [][]fault.Fault {
 	if *faultsFlag != "" && *jepsenRounds > 0 {
 		return slices.Repeat([][]fault.Fault{faults}, *jepsenRounds)
 	}
@@ -171,9 +171,9 @@ func hands(seed uint64, faults []fault.Fault) [][]fault.Fault {
 			if !apart(f) {
 				continue
 			}
-			most := handful
+			most := roundLength
 			if fault.IsGrey(f) {
-				most = greyHandful
+				most = greyRoundLength
 			}
 			if len(hand) > 0 && takes+each > most {
 				all, hand, takes = append(all, hand), nil, 0
@@ -201,11 +201,11 @@ type round struct {
 	seed      uint64
 	faults    []fault.Fault
 	workloads []string
-	tally     *tally
+	results   *jepsenReport
 }
 
 // generateSetup derives the cluster's configuration from the round's seed.
-func (r round) draw() setup {
+func (r round) generateSetup() setup {
 	rng := rand.New(rand.NewPCG(r.seed, 1))
 	if r.runtime.fixed != nil {
 		return *r.runtime.fixed
@@ -290,18 +290,18 @@ func workloads(t *testing.T) [][]string {
 
 // Timing of a round, apart from its faults.
 const (
-	think    = 25 * time.Millisecond // average pause of a client between operations
-	calm     = time.Second           // load before the first fault and after the last
-	recovery = 90 * time.Second      // for all nodes to get in sync again
-	last     = time.Minute           // for the final reads
+	thinkTime        = 25 * time.Millisecond // average pause of a client between operations
+	quietPeriod      = time.Second           // load before the first fault and after the last
+	recoveryTimeout  = 90 * time.Second      // for all nodes to get in sync again
+	finalReadTimeout = time.Minute           // for the final reads
 )
 
 func (r round) run(t, disks *testing.T) {
 	began := time.Now()
-	drawn := r.draw()
+	drawn := r.generateSetup()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
-	var s rig
+	var s testbed
 	var run *workload.Run
 	var found []workload.Anomaly
 	h := history.New()
@@ -315,17 +315,17 @@ func (r round) run(t, disks *testing.T) {
 		}
 	})
 	s = r.runtime.start(t, disks, drawn)
-	s.watch(h.Forgets)
+	s.setOnStateLoss(h.Forgets)
 	var faults []fault.Fault
 	rewinds := false
 	for _, f := range r.faults {
 		if why := f.Fits(s); why != nil {
-			r.tally.lacks(r.runtime.name, f, why)
+			r.results.recordSkipped(r.runtime.name, f, why)
 			continue
 		}
 		faults, rewinds = append(faults, f), rewinds || f.Rewinds
 	}
-	env := &workload.Env{Nodes: s.clients(), History: h, Seed: r.seed, Think: think, Clients: 4}
+	env := &workload.Env{Nodes: s.clients(), History: h, Seed: r.seed, Think: thinkTime, Clients: 4}
 	if r.seed%2 == 0 {
 		shareConnections(t, env.Nodes)
 	}
@@ -334,27 +334,27 @@ func (r round) run(t, disks *testing.T) {
 	if run, err = workload.Start(ctx, env, all...); err != nil {
 		t.Fatal(err)
 	}
-	workload.Rest(ctx, calm)
+	workload.Rest(ctx, quietPeriod)
 	// A busy machine can starve a leader, which costs an election that no fault caused. Real TCP
 	// doubles its rate once per round trip, and needs eight to carry the megabytes that a distant
 	// learner has missed while it connected.
 	monitor := progress.NewMonitor(s.clients(), r.seed, progress.Tolerance{LeaderChanges: 1, RoundTrips: 8})
 	err = fault.Run(ctx, s, fault.Monitored(r.plan(faults), monitor), func(f fault.Record) {
-		h.Struck(f.Fault, on(f), f.From, f.To)
-		r.tally.struck(r.runtime.name, f)
-		t.Logf("%s for %v: %s", f.Fault, f.To.Sub(f.From).Round(time.Millisecond), on(f))
+		h.Struck(f.Fault, describeFault(f), f.From, f.To)
+		r.results.recordFault(r.runtime.name, f)
+		t.Logf("%s for %v: %s", f.Fault, f.To.Sub(f.From).Round(time.Millisecond), describeFault(f))
 	})
 	if err != nil {
 		t.Error(err)
 	}
-	workload.Rest(ctx, calm)
+	workload.Rest(ctx, quietPeriod)
 	run.Stop()
-	s.recover(recovery)
+	s.recover(recoveryTimeout)
 	// After a rollback the nodes must be equal, but little else is guaranteed.
 	if rewinds {
 		run.Rewound()
 	}
-	ending, cancel := context.WithTimeout(ctx, last)
+	ending, cancel := context.WithTimeout(ctx, finalReadTimeout)
 	defer cancel()
 	if found, err = run.Judge(ending); err != nil {
 		t.Error(err)
@@ -370,7 +370,7 @@ func (r round) run(t, disks *testing.T) {
 	for _, a := range found {
 		t.Errorf("ANOMALY %v", a)
 	}
-	r.tally.judged(all, h, found)
+	r.results.recordRound(all, h, found)
 	t.Logf("%v: %d operations of %d workloads, %d faults, %d anomalies in %v", drawn, len(h.Ops("")), len(all), len(h.Faults()), len(found), time.Since(began).Round(time.Second))
 }
 
@@ -383,7 +383,7 @@ func (r round) plan(faults []fault.Fault) []fault.Step {
 }
 
 // describeFault describes which nodes a fault affected and how, including any error.
-func on(f fault.Record) string {
+func describeFault(f fault.Record) string {
 	if f.Err != nil {
 		return strings.TrimPrefix(fmt.Sprintf("%s; %v", f.What, f.Err), "; ")
 	}

@@ -167,16 +167,16 @@ func (k *kubelet) mountVolumes(n *node) {
 
 // runLifecycle puts the pods through a rolling upgrade, a lost host, lost volumes, and a restart of
 // all pods with new addresses.
-func (k *kubelet) live() {
+func (k *kubelet) runLifecycle() {
 	// The final check needs fault switches, which pods do not have. Each step ends with its own
 	// check.
-	k.spoiled = true
+	k.skipFinalCheck = true
 	var written []string
 	after := func(step string) {
 		k.t.Helper()
-		k.acknowledged(k.nodes[len(k.nodes)-1], step, time.Now(), 2*time.Minute)
+		k.awaitAck(k.nodes[len(k.nodes)-1], step, time.Now(), 2*time.Minute)
 		written = append(written, step)
-		k.waitLevel(2 * time.Minute)
+		k.waitInSync(2 * time.Minute)
 		for _, n := range k.nodes {
 			k.wait(2*time.Minute, n.name+" has its part after "+step, func() bool { return k.votes(n) != n.learner() })
 			for _, key := range written {
@@ -247,11 +247,11 @@ func TestKubernetes(t *testing.T) {
 		}
 		k.apply("voters.yaml", "home", command.RoleVoter)
 		k.apply("learners.yaml", "east", command.RoleLearner)
-		k.live()
+		k.runLifecycle()
 	})
 	t.Run("cert-manager's", func(t *testing.T) {
 		k := newKubelet(t)
 		k.apply("voters-cert-manager.yaml", "home", command.RoleVoter)
-		k.live()
+		k.runLifecycle()
 	})
 }

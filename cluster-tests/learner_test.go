@@ -22,7 +22,7 @@ func TestLearner_ServesItsDataAfterRestartWhileCutOff(t *testing.T) {
 					t.Fatalf("put: %+v", w)
 				}
 			}
-			had := c.waitLevel(10 * time.Second)
+			had := c.waitInSync(10 * time.Second)
 
 			c.cutOff("east")
 			if how == "crash" {
@@ -65,14 +65,14 @@ func TestLearner_ServesItsDataAfterRestartWhileCutOff(t *testing.T) {
 			if a, err := read(e1, "journal/before/0", "max_stale=24h"); err != nil || a.status != http.StatusServiceUnavailable {
 				t.Errorf("a bounded read of a copy of unknown age: %+v, %v; want 503", a, err)
 			}
-			demandAlone(c, e1)
+			checkIsolated(c, e1)
 
 			c.heal()
 			c.wait(30*time.Second, "e1 knows its staleness again", func() bool {
 				s, ok := e1.status()
 				return ok && s.Staleness >= 0 && s.Applied > had.Applied
 			})
-			c.waitLevel(30 * time.Second)
+			c.waitInSync(30 * time.Second)
 			if keys, err := keysUnder(e1, "journal/", "stale"); err != nil || len(keys) != 350 {
 				t.Errorf("after the cut e1 has %d journal entries (%v), want 350", len(keys), err)
 			}
@@ -134,5 +134,5 @@ func TestLearner_NeverBecomesLeader(t *testing.T) {
 		t.Errorf("%s leads", leader)
 	}
 	w.awaitWrites(100)
-	w.judge()
+	w.check()
 }

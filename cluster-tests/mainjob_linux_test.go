@@ -21,7 +21,7 @@ func TestImport_ContinuesUnderGreyFaults(t *testing.T) {
 		t.Skipf("SKIPPED: %v", grey.unsupported)
 	}
 	c := startCluster(t, threeSites, inLab(l))
-	east := l.lines[0]
+	east := l.links[0]
 	east.set(fault.Line{Delay: peerproto.MaxRoundTrip / 2})
 
 	job := startImport(t, c, records, file, "w1")

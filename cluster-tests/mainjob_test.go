@@ -178,7 +178,7 @@ func (job *packageImport) finish() {
 		t.Fatalf("kv import: %v\n%s", err, job.output.String())
 	}
 	job.log(fmt.Sprintf("%d records imported: %s", len(job.records), strings.TrimSpace(job.output.String())))
-	level := c.waitLevel(2 * time.Minute)
+	level := c.waitInSync(2 * time.Minute)
 	job.log(fmt.Sprintf("all nodes at revision %d, lineage %s", level.Applied, level.Lineage))
 	for _, n := range c.nodes {
 		compareRecords(t, n, job.records)

@@ -17,7 +17,7 @@ import (
 // TestMeasureBackup measures how much a journal slows writes down and how fast it restores. Run it
 // with make bench-backup.
 func TestMeasureBackup(t *testing.T) {
-	measured(t, "make bench-backup")
+	requireMeasureFlag(t, "make bench-backup")
 	t.Run("writes", measureJournaledWrites)
 	fmt.Print("\n| restored | disk alone | to an archive | memory | into a node | written on the way | of the disk's rate |\n|---|--:|--:|--:|--:|--:|--:|\n")
 	for _, size := range []struct{ keys, bytes int }{{1000, 64 << 10}, {10_000, 64 << 10}, {100_000, 256}, {1_000_000, 256}} {

@@ -47,7 +47,7 @@ func TestMeasureSend(t *testing.T) {
 			}
 			send := func(sent int) func() command.Job {
 				return func() command.Job {
-					id := strings.TrimSpace(a.says(0, "send app/ --detach --to "+b.waitLeader().http))
+					id := strings.TrimSpace(a.expectStatus(0, "send app/ --detach --to "+b.waitLeader().http))
 					job, err := clientOf(t, a.nodes...).FollowJob(t.Context(), id, client.Follow{})
 					if err != nil || job.Counts.Sent != uint64(sent) || job.Counts.Equal != uint64(load.keys-sent) {
 						t.Fatalf("%+v, %v", job.JobProgress, err)
@@ -57,9 +57,9 @@ func TestMeasureSend(t *testing.T) {
 			}
 			measure("first send", send(load.keys))
 			measure("second send", send(0))
-			b.says(0, "kv put app/000000004000 other")
+			b.expectStatus(0, "kv put app/000000004000 other")
 			measure("comparison", func() (job command.Job) {
-				_, summary, _ := strings.Cut(a.says(1, "compare --json here "+b.nodes[0].http, `"Different":1,`), "\n")
+				_, summary, _ := strings.Cut(a.expectStatus(1, "compare --json here "+b.nodes[0].http, `"Different":1,`), "\n")
 				a.must(json.Unmarshal([]byte(summary), &job))
 				return job
 			})

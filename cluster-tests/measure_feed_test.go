@@ -18,7 +18,7 @@ import (
 // TestMeasureFeed measures the cost and the delivery latency of change streams. Run it with make
 // bench-feed.
 func TestMeasureFeed(t *testing.T) {
-	measured(t, "make bench-feed")
+	requireMeasureFlag(t, "make bench-feed")
 	eachReport(t, map[string]func(*testing.T, *report){"idle": measureIdleFeeds, "busy": measureBusyFeeds})
 }
 

@@ -13,19 +13,19 @@ import (
 // growth holds the results of TestMeasureGrowth: how cost grows along each dimension.
 type growth struct {
 	Method     string
-	Dimensions []*grownDim
+	Dimensions []*dimResult
 }
 
 // dimResult holds the results of all loads along one dimension.
-type grownDim struct {
+type dimResult struct {
 	Name, Note string
 	Loads      []string
-	Points     []*grownPoint // ascending
-	Troubles   []string      // points that could not be measured, and failed requests
+	Points     []*pointResult // ascending
+	Troubles   []string       // points that could not be measured, and failed requests
 }
 
 // pointResult holds the results of each load at one point of a dimension.
-type grownPoint struct {
+type pointResult struct {
 	measurement
 	X float64 // value of the dimension at this point
 }
@@ -46,13 +46,13 @@ var growthMetrics = []metric{
 const atRest = "at rest"
 
 // dimension returns the result for d, creating it if needed.
-func (g *growth) dimension(d *growthDim) *grownDim {
+func (g *growth) dimension(d *growthDim) *dimResult {
 	for _, known := range g.Dimensions {
 		if known.Name == d.name {
 			return known
 		}
 	}
-	made := &grownDim{Name: d.name, Note: d.note}
+	made := &dimResult{Name: d.name, Note: d.note}
 	for _, l := range d.loads {
 		made.Loads = append(made.Loads, l.name)
 	}
@@ -61,25 +61,25 @@ func (g *growth) dimension(d *growthDim) *grownDim {
 }
 
 // point returns the named point, creating it if needed. Points must be created in ascending order.
-func (d *grownDim) point(name string, x float64) *grownPoint {
+func (d *dimResult) point(name string, x float64) *pointResult {
 	for _, known := range d.Points {
 		if known.Name == name {
 			return known
 		}
 	}
-	made := &grownPoint{measurement{Name: name}, x}
+	made := &pointResult{measurement{Name: name}, x}
 	d.Points = append(d.Points, made)
 	return made
 }
 
-func (d *grownDim) trouble(format string, args ...any) {
+func (d *dimResult) addProblem(format string, args ...any) {
 	d.Troubles = append(d.Troubles, fmt.Sprintf(format, args...))
 }
 
 // metrics returns the metrics that have at least one value.
-func (d *grownDim) metrics() (some []metric) {
+func (d *dimResult) metrics() (some []metric) {
 	for _, m := range growthMetrics {
-		if slices.ContainsFunc(d.Points, func(p *grownPoint) bool {
+		if slices.ContainsFunc(d.Points, func(p *pointResult) bool {
 			return slices.ContainsFunc(d.Loads, func(l string) bool { _, ok := p.figure(l, m); return ok })
 		}) {
 			some = append(some, m)
@@ -88,7 +88,7 @@ func (d *grownDim) metrics() (some []metric) {
 	return some
 }
 
-func (d *grownDim) file() string { return "growth-" + d.Name + ".svg" }
+func (d *dimResult) file() string { return "growth-" + d.Name + ".svg" }
 
 // markdown formats a table and an image link for each dimension.
 func (g *growth) markdown() string {
@@ -109,7 +109,7 @@ func (g *growth) markdown() string {
 				}
 				fmt.Fprintf(&b, "| %s | %s |", name, p.Name)
 				for _, m := range metrics {
-					fmt.Fprintf(&b, " %s |", shown(p.figure(load, m)))
+					fmt.Fprintf(&b, " %s |", formatValue(p.figure(load, m)))
 				}
 				b.WriteString("\n")
 			}
@@ -139,7 +139,7 @@ func (g *growth) markdown() string {
 func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 // picture draws an SVG with one panel for each metric.
-func (d *grownDim) picture() []byte {
+func (d *dimResult) picture() []byte {
 	var all []panel
 	for _, m := range d.metrics() {
 		if !m.picture {
@@ -175,7 +175,7 @@ func (g *growth) publication() publication {
 
 // sampleGrowth returns made-up results with two dimensions. The first has two loads, and the second
 // load has no values at the second point. The second dimension has no values at all.
-func grownTwice(t *testing.T) *growth {
+func sampleGrowth(t *testing.T) *growth {
 	g := &growth{Method: "how"}
 	turn := &growthTurn{t: t, dim: &growthDim{name: "values", note: "A note.", loads: writesAndReads[:2]}}
 	turn.result = g.dimension(turn.dim)
@@ -199,12 +199,12 @@ func grownTwice(t *testing.T) *growth {
 		turn.keep(p, one, "values 16 KiB, "+one, unknown)
 	}
 	turn.keep(turn.result.point("16 KiB", 16<<10), two, "values 16 KiB, "+two, put(0, map[string]int64{"timeout": 7}))
-	g.dimension(&growthDim{name: "keys", note: "Nothing.", loads: writesAndReads[:1]}).trouble("keys 10: not measured: the disk is full")
+	g.dimension(&growthDim{name: "keys", note: "Nothing.", loads: writesAndReads[:1]}).addProblem("keys 10: not measured: the disk is full")
 	return g
 }
 
 func TestGrowthReport_HasARowForEachLoadAndPoint(t *testing.T) {
-	g := grownTwice(t)
+	g := sampleGrowth(t)
 	text := g.markdown()
 	for _, want := range []string{
 		"how.\n\n**Values.** A note.\n\n| load | values | per second | MB/s | p50 ms | p99 ms | processor µs per operation |\n|---|--:|--:|--:|--:|--:|--:|\n" +
@@ -288,8 +288,8 @@ func TestGrowthDims_EachChangesOneParameter(t *testing.T) {
 }
 
 func TestFailureRecorder_KeepsTheFirstFailure(t *testing.T) {
-	failing := &silent{TB: t}
-	h := &hearing{TB: failing}
+	failing := &failureCounter{TB: t}
+	h := &failureRecorder{TB: failing}
 	if h.first() != "" {
 		t.Errorf("%q before any failure", h.first())
 	}
@@ -301,10 +301,10 @@ func TestFailureRecorder_KeepsTheFirstFailure(t *testing.T) {
 }
 
 // failureCounter is a testing.TB that counts failures instead of failing the test.
-type silent struct {
+type failureCounter struct {
 	testing.TB
 	times int
 }
 
-func (s *silent) Errorf(string, ...any) { s.times++ }
-func (s *silent) Fatal(...any)          { s.times++ }
+func (s *failureCounter) Errorf(string, ...any) { s.times++ }
+func (s *failureCounter) Fatal(...any)          { s.times++ }

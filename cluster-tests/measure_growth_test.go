@@ -113,7 +113,7 @@ func byteCount(n int) string {
 //
 // The results list failed requests, and points that could not be measured along with the reason.
 func TestMeasureGrowth(t *testing.T) {
-	measured(t, "make bench-growth")
+	requireMeasureFlag(t, "make bench-growth")
 	chosen, err := regexp.Compile(*growthChosen)
 	if err != nil {
 		t.Fatal(err)
@@ -149,17 +149,17 @@ type growthTurn struct {
 	dim    *growthDim
 	seed   uint64
 	filled int // number of keys written so far
-	result *grownDim
+	result *dimResult
 }
 
 // growOn measures points, in ascending order, on a new cluster.
-func growOn(t *testing.T, d *growthDim, points []int, seed uint64, result *grownDim) {
-	heard := &hearing{TB: t}
+func growOn(t *testing.T, d *growthDim, points []int, seed uint64, result *dimResult) {
+	heard := &failureRecorder{TB: t}
 	measuring := 0 // index of the current point
 	defer func() {
 		if why := heard.first(); why != "" {
 			for _, n := range points[measuring:] {
-				result.trouble("%s %s: not measured, or not all of it: %s", d.name, d.point(n), why)
+				result.addProblem("%s %s: not measured, or not all of it: %s", d.name, d.point(n), why)
 			}
 		}
 	}()
@@ -188,7 +188,7 @@ func withLearners(learners int) []spec {
 
 // growthTimeout is how long nodes may take to become ready and to catch up. It is long because 40
 // new nodes may fetch the whole state at once.
-const growthPatience = 4 * time.Minute
+const growthTimeout = 4 * time.Minute
 
 // point adds the nodes and keys that the setting requires, and then measures all loads.
 func (g *growthTurn) point(n int, s setting) {
@@ -201,7 +201,7 @@ func (g *growthTurn) point(n int, s setting) {
 	}
 	nodes := g.running()
 	for _, m := range nodes {
-		g.c.waitReadyWithin(growthPatience, m)
+		g.c.waitReadyWithin(growthTimeout, m)
 	}
 	leader := g.c.waitLeader()
 	if s.keys > g.filled {
@@ -210,11 +210,11 @@ func (g *growthTurn) point(n int, s setting) {
 		}
 		g.filled = s.keys
 	}
-	g.c.waitLevel(growthPatience, nodes...)
+	g.c.waitInSync(growthTimeout, nodes...)
 	used, rests := g.rest(nodes)
 	g.t.Logf("%s %s: there after %.1f s; at rest the nodes use %.0f ms of a processor per second", g.dim.name, name, time.Since(began).Seconds(), used)
 	if !rests {
-		g.result.trouble("%s %s: before the loads the nodes still used %.0f ms of a processor per second", g.dim.name, name, used)
+		g.result.addProblem("%s %s: before the loads the nodes still used %.0f ms of a processor per second", g.dim.name, name, used)
 	}
 	p := g.result.point(name, float64(n))
 	p.add(atRest, "idle", used)
@@ -240,7 +240,7 @@ func (g *growthTurn) rest(nodes []*node) (used float64, rests bool) {
 		after, now := total(), time.Now()
 		used = millis(after-before) / now.Sub(at).Seconds()
 		before, at = after, now
-		return used <= restful+restfulEach*float64(len(nodes))
+		return used <= idleCPUBase+idleCPUPerNode*float64(len(nodes))
 	})
 	return used, rests
 }
@@ -248,8 +248,8 @@ func (g *growthTurn) rest(nodes []*node) (used float64, rests bool) {
 // An idle cluster may use idleCPUBase milliseconds of CPU time per second, plus idleCPUPerNode for
 // each node. This is twice what nodes were seen to use for heartbeats on a busy machine.
 const (
-	restful     = 100
-	restfulEach = 50
+	idleCPUBase    = 100
+	idleCPUPerNode = 50
 )
 
 func (g *growthTurn) running() []*node {
@@ -257,8 +257,8 @@ func (g *growthTurn) running() []*node {
 }
 
 // load waits until all nodes are in sync, and then measures one load at a point.
-func (g *growthTurn) load(p *grownPoint, l growthLoad, s setting, nodes []*node) {
-	g.c.waitLevel(growthPatience, nodes...)
+func (g *growthTurn) load(p *pointResult, l growthLoad, s setting, nodes []*node) {
+	g.c.waitInSync(growthTimeout, nodes...)
 	leader := g.c.waitLeader()
 	at := leader
 	if l.at == followerPlace {
@@ -278,18 +278,18 @@ func (g *growthTurn) load(p *grownPoint, l growthLoad, s setting, nodes []*node)
 	what := fmt.Sprintf("%s %s, %s", g.dim.name, p.Name, l.name)
 	res, err := bench.Run(g.t.Context(), cfg)
 	if err != nil {
-		g.result.trouble("%s: not measured: %v", what, err)
+		g.result.addProblem("%s: not measured: %v", what, err)
 		g.t.Logf("%s: not measured: %v", what, err)
 		return
 	}
 	g.keep(p, l.name, what, res)
 	if s, ok := leader.status(); !ok || s.Mode != "leader" {
-		g.result.trouble("%s: leadership moved meanwhile", what)
+		g.result.addProblem("%s: leadership moved meanwhile", what)
 	}
 }
 
 // keep records the values and the failures of a benchmark result at point p.
-func (g *growthTurn) keep(p *grownPoint, load, what string, res *bench.Result) {
+func (g *growthTurn) keep(p *pointResult, load, what string, res *bench.Result) {
 	failed := int64(0)
 	for _, o := range res.Operations {
 		of := what
@@ -297,20 +297,20 @@ func (g *growthTurn) keep(p *grownPoint, load, what string, res *bench.Result) {
 			of += ", watchers"
 		}
 		for _, f := range failures(of, o) {
-			g.result.trouble("%s", f)
+			g.result.addProblem("%s", f)
 		}
 		for n := range maps.Values(o.Errors) {
 			failed += n
 		}
 	}
 	if res.Unsent > 0 {
-		g.result.trouble("%s: %d requests were due and could not be sent", what, res.Unsent)
+		g.result.addProblem("%s: %d requests were due and could not be sent", what, res.Unsent)
 	}
 	o := res.Operations[0]
 	g.t.Logf("%s: %.0f/s, p50 %.2f ms, p99 %.2f ms, %d failed", what, o.PerSecond, o.Milliseconds.P50, o.Milliseconds.P99, failed)
 	p.add(load, "failed", float64(failed))
 	if o.Count == 0 {
-		g.result.trouble("%s: not measured: no request was carried out", what)
+		g.result.addProblem("%s: not measured: no request was carried out", what)
 		return
 	}
 	p.add(load, "throughput", o.PerSecond)
@@ -322,7 +322,7 @@ func (g *growthTurn) keep(p *grownPoint, load, what string, res *bench.Result) {
 	if used := res.Server.MicrosecondsPerOperation; used != nil {
 		p.add(load, "cpu", *used)
 	} else {
-		g.result.trouble("%s: the processor time is not known: %s", what, strings.Join(res.Server.Problems, "; "))
+		g.result.addProblem("%s: the processor time is not known: %s", what, strings.Join(res.Server.Problems, "; "))
 	}
 	i := slices.IndexFunc(res.Operations, func(o bench.Operation) bool { return o.Name == watchedOp })
 	if i < 0 {
@@ -331,7 +331,7 @@ func (g *growthTurn) keep(p *grownPoint, load, what string, res *bench.Result) {
 	told := res.Operations[i]
 	p.add(load, "told", told.PerSecond)
 	if told.Count == 0 {
-		g.result.trouble("%s: no watcher was told of anything", what)
+		g.result.addProblem("%s: no watcher was told of anything", what)
 		return
 	}
 	p.add(load, "told-p50", told.Milliseconds.P50)
@@ -364,46 +364,46 @@ func growthPairs(from, to, size int) func(yield func(client.Pair, error) bool) {
 }
 
 // failureRecorder is a testing.TB that remembers the message of its first failure.
-type hearing struct {
+type failureRecorder struct {
 	testing.TB
 	mu   sync.Mutex
 	said string
 }
 
-func (h *hearing) hear(s string) {
+func (h *failureRecorder) record(s string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.said = cmp.Or(h.said, s)
 }
 
 // first returns the first line of the first failure, or "" if there was none.
-func (h *hearing) first() string {
+func (h *failureRecorder) first() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	line, _, _ := strings.Cut(strings.TrimSpace(h.said), "\n")
 	return line
 }
 
-func (h *hearing) Error(args ...any) {
+func (h *failureRecorder) Error(args ...any) {
 	h.Helper()
-	h.hear(fmt.Sprint(args...))
+	h.record(fmt.Sprint(args...))
 	h.TB.Error(args...)
 }
 
-func (h *hearing) Errorf(format string, args ...any) {
+func (h *failureRecorder) Errorf(format string, args ...any) {
 	h.Helper()
-	h.hear(fmt.Sprintf(format, args...))
+	h.record(fmt.Sprintf(format, args...))
 	h.TB.Errorf(format, args...)
 }
 
-func (h *hearing) Fatal(args ...any) {
+func (h *failureRecorder) Fatal(args ...any) {
 	h.Helper()
-	h.hear(fmt.Sprint(args...))
+	h.record(fmt.Sprint(args...))
 	h.TB.Fatal(args...)
 }
 
-func (h *hearing) Fatalf(format string, args ...any) {
+func (h *failureRecorder) Fatalf(format string, args ...any) {
 	h.Helper()
-	h.hear(fmt.Sprintf(format, args...))
+	h.record(fmt.Sprintf(format, args...))
 	h.TB.Fatalf(format, args...)
 }

@@ -23,7 +23,7 @@ var roundsFlag = flag.Int("measure-leader-rounds", 10, "how often TestMeasureLea
 // writes. A gap is therefore caused by the system, and not by a client that waits for a response
 // that never comes.
 func TestMeasureLeader(t *testing.T) {
-	measured(t, "make bench-leader")
+	requireMeasureFlag(t, "make bench-leader")
 	all, absent := products(voters)
 	for _, a := range absent {
 		t.Log("left out: ", a)
@@ -39,7 +39,7 @@ func TestMeasureLeader(t *testing.T) {
 		gaps, failed := map[string][]time.Duration{}, map[string]int{}
 		for range *roundsFlag {
 			for _, p := range all {
-				gap, lost := leaderGoes(t, systems[p.name], how)
+				gap, lost := measureLeaderLoss(t, systems[p.name], how)
 				gaps[p.name], failed[p.name] = append(gaps[p.name], gap), failed[p.name]+lost
 				t.Logf("%s, leader %s: %v without an acknowledged write, %d writes failed", p.name, how, gap, lost)
 			}
@@ -53,7 +53,7 @@ func TestMeasureLeader(t *testing.T) {
 // measureLeaderLoss disrupts the leader once. It returns the longest interval between two
 // acknowledgements from just before the disruption, and the number of failed writes. The leader
 // itself gets writes only if the disruption is a leadership transfer.
-func leaderGoes(t *testing.T, s system, how string) (gap time.Duration, failed int) {
+func measureLeaderLoss(t *testing.T, s system, how string) (gap time.Duration, failed int) {
 	leader := s.leader()
 	var nodes []int
 	for n := range 3 {
@@ -64,10 +64,10 @@ func leaderGoes(t *testing.T, s system, how string) (gap time.Duration, failed i
 	load := startLoad(s, nodes)
 	load.await(t, 100)
 	at := time.Now()
-	s.take(leader, (leader+1)%3, how)
+	s.disrupt(leader, (leader+1)%3, how)
 	load.awaitAfter(t, at, 100)
 	acks, failed := load.end()
-	s.give(leader, how)
+	s.restore(leader, how)
 	return longestGap(acks, at), failed
 }
 

@@ -135,7 +135,7 @@ func (c *comparison) table(b *strings.Builder, of []metric) {
 			var cell []string
 			for _, s := range c.Systems {
 				if f, ok := r.figure(s.Name, m); ok {
-					cell = append(cell, shown(f, ok))
+					cell = append(cell, formatValue(f, ok))
 				}
 			}
 			if f, ok := c.toBest(r, m); ok {
@@ -203,8 +203,8 @@ func (c *comparison) picture(m metric) []byte {
 			if longest > 0 {
 				width = b.figure / longest * (pictureWidth - labelWidth - figureWidth)
 			}
-			fmt.Fprintf(&p.b, `<rect class="bar" x="%d" y="%.1f" width="%.1f" height="%d" fill="%s"/>`+"\n", labelWidth, y, width, barHeight-2, colour(b.system))
-			p.text(labelWidth+width+5, y+barHeight-4, shown(b.figure, true))
+			fmt.Fprintf(&p.b, `<rect class="bar" x="%d" y="%.1f" width="%.1f" height="%d" fill="%s"/>`+"\n", labelWidth, y, width, barHeight-2, color(b.system))
+			p.text(labelWidth+width+5, y+barHeight-4, formatValue(b.figure, true))
 			y += barHeight
 		}
 		y += groupGap
@@ -214,7 +214,7 @@ func (c *comparison) picture(m metric) []byte {
 
 // sampleComparison returns a made-up comparison with two other systems. One is faster than
 // Holdfast, and neither has a value in the second row.
-func compareTwo() *comparison {
+func sampleComparison() *comparison {
 	c := &comparison{Method: "how", Systems: []compared{{ownName, ""}, {"fast", "v1"}, {"a<b", ""}}, Absent: []string{"gone: why"}}
 	for _, f := range []float64{1000, 3000, 2000} { // median 2000
 		c.add("writes", ownName, "throughput", f)
@@ -229,7 +229,7 @@ func compareTwo() *comparison {
 }
 
 func TestComparison_ShowsMediansAndRatiosToBestPeer(t *testing.T) {
-	c := compareTwo()
+	c := sampleComparison()
 	c.Failures = []string{"fast failed"}
 	text := c.markdown()
 	for _, want := range []string{
@@ -261,7 +261,7 @@ func TestComparison_ShowsMediansAndRatiosToBestPeer(t *testing.T) {
 func TestComparison_DrawsABarForEachValue(t *testing.T) {
 	var bars, tops []float64
 	var words []string
-	for _, d := range readPicture(t, compareTwo().picture(metrics[0])) {
+	for _, d := range readPicture(t, sampleComparison().picture(metrics[0])) {
 		switch {
 		case d.attributes["class"] == "bar":
 			bars, tops = append(bars, d.number("width")), append(tops, d.number("y"))

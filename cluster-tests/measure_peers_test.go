@@ -95,7 +95,7 @@ const (
 // that changes in the machine's performance affect all systems alike. Holdfast runs a learner in
 // addition to its three voters, and the learner's CPU time is counted.
 func TestMeasurePeers(t *testing.T) {
-	measured(t, "make bench-peers")
+	requireMeasureFlag(t, "make bench-peers")
 	chosen, err := regexp.Compile(*peersLoads)
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +178,7 @@ func (p *peersTurn) run(ways []way) {
 // interruptions measures the downtime after kill -9 of the leader and of a follower.
 func (p *peersTurn) interruptions() {
 	if p.chosen.MatchString(leaderKilled) {
-		gap, _ := leaderGoes(p.t, p.system, "killed")
+		gap, _ := measureLeaderLoss(p.t, p.system, "killed")
 		p.result.add(leaderKilled, p.name, "interruption", millis(gap))
 	}
 	if p.chosen.MatchString(followerKilled) {
@@ -303,11 +303,11 @@ func (p *peersTurn) note(row, system string, res *bench.Result) {
 // the follower first serves a linearizable read.
 func (p *peersTurn) restart() time.Duration {
 	follower := (p.system.leader() + 1) % 3
-	p.system.take(follower, 0, "killed")
+	p.system.disrupt(follower, 0, "killed")
 	ask := p.config(bench.Consistent, follower, 1)
 	ask.CPUOf, ask.WarmUp, ask.Count = nil, 0, 1
 	began := time.Now()
-	p.system.give(follower, "killed")
+	p.system.restore(follower, "killed")
 	for time.Since(began) < time.Minute {
 		res, err := bench.Run(p.t.Context(), ask)
 		if err == nil && res.Operations[0].Count == 1 {

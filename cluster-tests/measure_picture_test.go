@@ -19,9 +19,9 @@ const (
 )
 
 // colors holds the color of each series in a picture, in order.
-var colours = []string{"#1f6feb", "#d29922", "#8b949e", "#bf4b8a"}
+var colors = []string{"#1f6feb", "#d29922", "#8b949e", "#bf4b8a"}
 
-func colour(series int) string { return colours[series%len(colours)] }
+func color(series int) string { return colors[series%len(colors)] }
 
 // picture is an SVG image that is being built.
 type picture struct{ b bytes.Buffer }
@@ -48,7 +48,7 @@ const faint = `fill="#57606a"`
 // legend draws the names of the series, starting at x and spaced each pixels apart.
 func (p *picture) legend(x, each float64, series []string) {
 	for i, s := range series {
-		fmt.Fprintf(&p.b, `<rect x="%.1f" y="34" width="10" height="10" fill="%s"/>`+"\n", x+each*float64(i), colour(i))
+		fmt.Fprintf(&p.b, `<rect x="%.1f" y="34" width="10" height="10" fill="%s"/>`+"\n", x+each*float64(i), color(i))
 		p.text(x+each*float64(i)+15, 43, s)
 	}
 }
@@ -178,7 +178,7 @@ func (c panel) draw(p *picture, left, top float64) {
 		var run []string
 		flush := func() {
 			if len(run) > 1 {
-				fmt.Fprintf(&p.b, `<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`+"\n", strings.Join(run, " "), colour(series))
+				fmt.Fprintf(&p.b, `<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`+"\n", strings.Join(run, " "), color(series))
 			}
 			run = nil
 		}
@@ -188,7 +188,7 @@ func (c panel) draw(p *picture, left, top float64) {
 				continue
 			}
 			run = append(run, fmt.Sprintf("%.1f,%.1f", xOf(i), yOf(s.y)))
-			fmt.Fprintf(&p.b, `<circle cx="%.1f" cy="%.1f" r="3.5" fill="%s"><title>%s: %s</title></circle>`+"\n", xOf(i), yOf(s.y), colour(series), c.ticks[i], shown(s.y, true))
+			fmt.Fprintf(&p.b, `<circle cx="%.1f" cy="%.1f" r="3.5" fill="%s"><title>%s: %s</title></circle>`+"\n", xOf(i), yOf(s.y), color(series), c.ticks[i], formatValue(s.y, true))
 		}
 		flush()
 	}

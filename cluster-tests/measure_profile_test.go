@@ -26,7 +26,7 @@ const (
 	inChecksums
 	inLibraries
 	inOwnCode
-	spenders
+	numCategories
 )
 
 const profileTime = 6 * time.Second
@@ -35,12 +35,12 @@ const profileTime = 6 * time.Second
 // the raw write rate of the disk. Run it with make bench-profile. It needs perf and permission to
 // profile the whole machine.
 func TestMeasureProfile(t *testing.T) {
-	measured(t, "make bench-profile")
+	requireMeasureFlag(t, "make bench-profile")
 	if out, err := exec.Command("perf", "record", "-a", "-e", "cpu-clock", "-o", filepath.Join(t.TempDir(), "try"), "true").CombinedOutput(); err != nil {
 		t.Skipf("perf cannot watch this machine; install linux-perf and run as root: %v %s", err, out)
 	}
 	var table strings.Builder
-	table.WriteString("| load | per second | kernel | idle | load, other programs | Go's scheduler and collector | checksums | bbolt, Raft | the nodes' other code |\n|---|" + strings.Repeat("--:|", 1+spenders) + "\n")
+	table.WriteString("| load | per second | kernel | idle | load, other programs | Go's scheduler and collector | checksums | bbolt, Raft | the nodes' other code |\n|---|" + strings.Repeat("--:|", 1+numCategories) + "\n")
 	var largeRate float64
 	for _, large := range []bool{false, true} {
 		specs := threeSites[:len(voters)+1]
@@ -57,7 +57,7 @@ func TestMeasureProfile(t *testing.T) {
 						continue
 					}
 					rate, shares := profileLoad(p, s, l, w)
-					fmt.Fprintf(&table, "| %s | %s |", l.row(w), shown(rate, true))
+					fmt.Fprintf(&table, "| %s | %s |", l.row(w), formatValue(rate, true))
 					for _, share := range shares {
 						fmt.Fprintf(&table, " %.0f |", 100*share)
 					}
@@ -75,7 +75,7 @@ func TestMeasureProfile(t *testing.T) {
 
 // profileLoad runs a load under perf, and returns its operations per second and each category's
 // share of the CPU time.
-func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, shares [spenders]float64) {
+func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, shares [numCategories]float64) {
 	cfg := p.configOf(l, p.nodeAt(l.at))
 	// Use a new seed, or the load would rewrite the values that are already stored.
 	cfg.WarmUp, cfg.Duration, cfg.Seed = 0, profileTime, uint64(time.Now().UnixNano())
@@ -92,7 +92,7 @@ func profileLoad(p *peersTurn, s *ownSystem, l peersLoad, w way) (rate float64, 
 	}
 	samples := strings.Split(strings.TrimSpace(string(script)), "\n\n")
 	for _, sample := range samples {
-		shares[spenderOf(sample, nodes)] += 1 / float64(len(samples))
+		shares[categoryOf(sample, nodes)] += 1 / float64(len(samples))
 	}
 	return res.Operations[0].PerSecond, shares
 }
@@ -107,7 +107,7 @@ var (
 // categoryOf classifies a sample of `perf script`, which consists of a process ID and one line per
 // stack frame, innermost first. Work that Go's runtime and standard library do for a caller, such
 // as allocating or copying, is attributed to the caller.
-func spenderOf(sample string, nodes map[int]bool) int {
+func categoryOf(sample string, nodes map[int]bool) int {
 	process, frames, _ := strings.Cut(strings.TrimSpace(sample), "\n")
 	pid, _ := strconv.Atoi(strings.TrimSpace(process))
 	switch {
@@ -118,7 +118,7 @@ func spenderOf(sample string, nodes map[int]bool) int {
 	case !nodes[pid]:
 		return inLoad
 	}
-	spender := inRuntime
+	category := inRuntime
 	for frame := range strings.Lines(frames) {
 		switch _, symbol, _ := strings.Cut(strings.TrimSpace(frame), " "); {
 		case strings.HasSuffix(symbol, "Syscall6"): // the return from a system call
@@ -130,10 +130,10 @@ func spenderOf(sample string, nodes map[int]bool) int {
 		case strings.HasPrefix(symbol, "github.com/holdfast-db/"):
 			return inOwnCode
 		case !runtimeFrame.MatchString(symbol):
-			spender = inOwnCode // unless an outer frame decides otherwise
+			category = inOwnCode // unless an outer frame decides otherwise
 		}
 	}
-	return spender
+	return category
 }
 
 // syncedWriteRate writes to several files concurrently, syncing each after every MiB, and returns
@@ -175,7 +175,7 @@ func TestCategoryOf_UsesInnermostMatchingFrame(t *testing.T) {
 		"  7\n\t42 runtime.memmove" + bolt + own: inLibraries,
 		"  7\n\t42 runtime.memmove" + own + bolt: inOwnCode,
 	} {
-		if got := spenderOf(sample, map[int]bool{7: true}); got != want {
+		if got := categoryOf(sample, map[int]bool{7: true}); got != want {
 			t.Errorf("%q: %d, want %d", sample, got, want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // requireMeasureFlag skips the test unless -measure is set. target is the make command that runs
 // the test.
-func measured(t *testing.T, target string) {
+func requireMeasureFlag(t *testing.T, target string) {
 	t.Helper()
 	if !*measureFlag {
 		t.Skip("run by " + target)

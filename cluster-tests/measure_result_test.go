@@ -76,7 +76,7 @@ func failures(of string, o bench.Operation) (all []string) {
 
 // formatValue formats f with about three significant digits, but keeps all digits before the
 // decimal point. It returns "" if ok is false.
-func shown(f float64, ok bool) string {
+func formatValue(f float64, ok bool) string {
 	switch {
 	case !ok:
 		return ""

@@ -19,7 +19,7 @@ import (
 // run side by side and take short turns in random order, and each turn is compared with the plain
 // cluster's turn in the same round.
 func TestMeasureSecurity(t *testing.T) {
-	measured(t, "make bench-security")
+	requireMeasureFlag(t, "make bench-security")
 	const rounds, turn = 31, 400 * time.Millisecond
 	atLeader := func(s system) bench.Config {
 		return (&peersTurn{system: s}).config(bench.Put, s.leader(), 64)
@@ -73,7 +73,7 @@ func TestMeasureSecurity(t *testing.T) {
 func tokenWithRules(t *testing.T, address string, rules int) string {
 	var token struct{ SecretID string }
 	put := func(path, body string) {
-		trade(t, request(t, http.MethodPut, "http://"+address+"/v1/acl/"+path+"?token="+token.SecretID, body), &token)
+		doJSON(t, request(t, http.MethodPut, "http://"+address+"/v1/acl/"+path+"?token="+token.SecretID, body), &token)
 	}
 	var text strings.Builder
 	for i := range rules - 1 {

@@ -52,7 +52,7 @@ var (
 // TestMeasureStore measures the time, memory and disk space that the state costs as it grows, and
 // prints Markdown tables. Each part is a subtest. Run it with make bench-store.
 func TestMeasureStore(t *testing.T) {
-	measured(t, "make bench-store")
+	requireMeasureFlag(t, "make bench-store")
 	var sizes []int
 	for s := range strings.SplitSeq(*measureSizes, ",") {
 		n, err := strconv.Atoi(s)
@@ -115,7 +115,7 @@ func startVoters(t *testing.T, specs []spec, opts ...option) (*cluster, *node) {
 }
 
 // restartWith restarts the only voter of a cluster with additional flags.
-func (c *cluster) again(n *node, flags ...string) {
+func (c *cluster) restartWith(n *node, flags ...string) {
 	c.t.Helper()
 	c.stop(n)
 	n.args = append(c.agentArgs(n), flags...)
@@ -208,7 +208,7 @@ func exactly(count int, request func(connection, i int) []byte) func(connection,
 }
 
 // mustDrive calls drive for the duration of -measure-load, and fails the test on an error.
-func mustDrive(t *testing.T, connections int, n *node, request func(connection, i int) []byte) figures {
+func mustDrive(t *testing.T, connections int, n *node, request func(connection, i int) []byte) loadStats {
 	t.Helper()
 	f, err := drive(*measureLoad, connections, []*node{n}, request)
 	if err != nil {
@@ -325,7 +325,7 @@ func measureRestart(t *testing.T, r *report, keys int) {
 	for _, bulk := range []bool{false, true} {
 		times("learner, cut off", killed(bulk), func() time.Duration {
 			c.heal()
-			c.waitLevel(time.Minute)
+			c.waitInSync(time.Minute)
 			underWrites(bulk, func() { c.cutOff("east"); c.kill(e1) })
 			return c.firstRead(e1, keys)
 		})
@@ -450,7 +450,7 @@ func measureClusterMemory(t *testing.T, r *report, keys int) {
 	row("overwrites", "follower", fm)
 
 	e1 := c.node("e1")
-	c.shedLog(leader)
+	c.truncateLog(leader)
 	var writes sync.WaitGroup
 	writes.Go(func() { // stops after -measure-load
 		if _, err := drive(*measureLoad, storeConnections, []*node{leader}, overwrite(keys)); err != nil {
@@ -460,8 +460,8 @@ func measureClusterMemory(t *testing.T, r *report, keys int) {
 	c.start(e1)
 	em := c.watchMemory(e1)
 	writes.Wait()
-	c.waitLevel(5*time.Minute, leader, e1)
-	if how := c.caughtUp(e1); how.Kind != command.CopyFull {
+	c.waitInSync(5*time.Minute, leader, e1)
+	if how := c.lastCatchUp(e1); how.Kind != command.CopyFull {
 		t.Fatalf("the learner got level by %+v, not by a full copy: it takes more keys", how)
 	}
 	row("a learner takes a full copy under overwrites", "leader", lm)
@@ -471,7 +471,7 @@ func measureClusterMemory(t *testing.T, r *report, keys int) {
 
 // timeToCatchUp starts a node, and returns the time from the start of its process until it has
 // applied everything that the leader had at that point.
-func (c *cluster) levelAfterStart(n, leader *node) time.Duration {
+func (c *cluster) timeToCatchUp(n, leader *node) time.Duration {
 	c.t.Helper()
 	goal, ok := leader.status()
 	if !ok {
@@ -485,7 +485,7 @@ func (c *cluster) levelAfterStart(n, leader *node) time.Duration {
 		case ok && s.AppliedIndex >= goal.AppliedIndex && s.Applied >= goal.Applied:
 			return time.Since(began)
 		case !n.running() || time.Since(began) > 10*time.Minute:
-			c.t.Fatalf("%s did not get level\n%s", n, c.table())
+			c.t.Fatalf("%s did not get level\n%s", n, c.statusTable())
 		}
 	}
 }
@@ -520,7 +520,7 @@ func measureCatchUp(t *testing.T, r *report, keys int) {
 	r.columns("keys", "missed", "level after start, median", "best", "worst", "processor time", "kinds")
 	c, leader := startVoters(t, voters)
 	c.fill(leader, keys)
-	c.waitLevel(time.Minute)
+	c.waitInSync(time.Minute)
 	follower := without(c.voters(), leader)[0]
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<10)
 	for _, m := range []struct {
@@ -545,11 +545,11 @@ func measureCatchUp(t *testing.T, r *report, keys int) {
 					t.Fatal(err)
 				}
 			}
-			took = append(took, c.levelAfterStart(follower, leader))
+			took = append(took, c.timeToCatchUp(follower, leader))
 			used = append(used, c.processorTime(follower))
 			s, _ := follower.status()
 			kinds = append(kinds, s.LastCatchUp.Kind)
-			c.waitLevel(time.Minute)
+			c.waitInSync(time.Minute)
 		}
 		r.row(keys, m.name, median(took), slices.Min(took), slices.Max(took), median(used), strings.Join(kinds, " "))
 	}
@@ -563,8 +563,8 @@ func logical(keys int) float64 { return float64(keys) * float64(len(storeKey(0))
 func (c *cluster) freshCopy(e, leader *node) (command.CatchUp, time.Duration) {
 	c.t.Helper()
 	c.wipe(e)
-	took := c.levelAfterStart(e, leader)
-	s := c.caughtUp(e)
+	took := c.timeToCatchUp(e, leader)
+	s := c.lastCatchUp(e)
 	if s.Kind != command.CopyFull {
 		c.t.Fatalf("%s got level by %+v, not by a full copy", e, s)
 	}
@@ -572,7 +572,7 @@ func (c *cluster) freshCopy(e, leader *node) (command.CatchUp, time.Duration) {
 }
 
 // lastCatchUp waits until a node reports how it last caught up, and returns that report.
-func (c *cluster) caughtUp(n *node) (how command.CatchUp) {
+func (c *cluster) lastCatchUp(n *node) (how command.CatchUp) {
 	c.t.Helper()
 	c.wait(30*time.Second, fmt.Sprintf("%s says how it got level", n), func() bool {
 		s, ok := n.status()
@@ -587,7 +587,7 @@ func measureCopy(t *testing.T, r *report, keys int) {
 	c, n1 := startVoters(t, andLearner(loneVoter), withFlags(shortLog...))
 	e1 := c.node("e1")
 	c.fill(n1, keys)
-	c.shedLog(n1)
+	c.truncateLog(n1)
 	for range *measureRounds {
 		copied, level := c.freshCopy(e1, n1)
 		r.row(keys, logical(keys)/1e6, float64(copied.Bytes)/1e6, seconds(copied.Seconds), logical(keys)/1e6/copied.Seconds, level, c.processorTime(e1), stateFile(n1), stateFile(e1))
@@ -611,7 +611,7 @@ var compacted = regexp.MustCompile(`compacting logs: .*to=(\d+)`)
 
 // truncateLog makes a node with a short log retention drop all its current entries. Retention is
 // counted in entries, so it writes new entries to push the old ones out.
-func (c *cluster) shedLog(n *node) {
+func (c *cluster) truncateLog(n *node) {
 	c.t.Helper()
 	s, ok := n.status()
 	if !ok {
@@ -640,7 +640,7 @@ func measureDelta(t *testing.T, r *report, keys int) {
 	c, n1 := startVoters(t, andLearner(loneVoter), withFlags(shortLog...))
 	e1 := c.node("e1")
 	c.fill(n1, keys)
-	c.shedLog(n1)
+	c.truncateLog(n1)
 	c.freshCopy(e1, n1)
 	for range *measureRounds {
 		c.stop(e1)
@@ -651,9 +651,9 @@ func measureDelta(t *testing.T, r *report, keys int) {
 		if _, err := drive(5*time.Minute, storeConnections, []*node{n1}, request); err != nil {
 			t.Fatal(err)
 		}
-		c.shedLog(n1)
-		took := c.levelAfterStart(e1, n1)
-		part := c.caughtUp(e1)
+		c.truncateLog(n1)
+		took := c.timeToCatchUp(e1, n1)
+		part := c.lastCatchUp(e1)
 		c.stop(e1)
 		whole, wholeTook := c.freshCopy(e1, n1)
 		r.row(keys, changed, part.Kind, part.Records, part.Bytes, fmt.Sprintf("%.3f", part.Seconds), took,
@@ -701,7 +701,7 @@ func measureRewrite(t *testing.T, r *report, keys int) {
 	r.columns("keys", "phase", "per second", "p50", "p99", "p99.9", "longest", "file MiB")
 	c, n1 := startVoters(t, loneVoter, withFlags(dropHistory...))
 	c.fill(n1, keys)
-	row := func(phase string, f figures) {
+	row := func(phase string, f loadStats) {
 		r.row(keys, phase, f.rate, f.p50, f.p99, f.p999, f.most, stateFile(n1))
 	}
 	const left = 100 // prefixes kept, out of a thousand
@@ -742,11 +742,11 @@ func measureGrowth(t *testing.T, r *report, keys int) {
 	c, n1 := startVoters(t, andLearner(loneVoter))
 	e1 := c.node("e1")
 	loaded := c.fill(n1, keys)
-	c.again(n1, shortLog...)
-	c.shedLog(n1)
+	c.restartWith(n1, shortLog...)
+	c.truncateLog(n1)
 	copied, _ := c.freshCopy(e1, n1)
 	c.stop(e1)
-	c.again(n1)
+	c.restartWith(n1)
 	size := stateFile(n1)
 	m := c.watchMemory(n1)
 	time.Sleep(*measureLoad / 2)
@@ -766,12 +766,12 @@ func measureGrowth(t *testing.T, r *report, keys int) {
 // A load with a fixed number of requests stops after the last one.
 func TestDrive_StopsWhenRequestsRunOut(t *testing.T) {
 	var served atomic.Int64
-	n := &node{http: answering(t, func() { served.Add(1) })}
+	n := &node{http: startStubServer(t, func() { served.Add(1) })}
 	_, err := drive(time.Hour, 8, []*node{n}, exactly(1000, func(int, int) []byte { return getRequest("k", "stale") }))
 	if err != nil || served.Load() != 1000 {
 		t.Fatalf("%d requests served, %v; want 1000", served.Load(), err)
 	}
-	n = &node{http: answering(t, nil)}
+	n = &node{http: startStubServer(t, nil)}
 	if _, err := drive(time.Hour, 1, []*node{n}, func(int, int) []byte { return getRequest("k", "stale") }); err == nil {
 		t.Error("an answer of 500 was no error")
 	}
@@ -779,7 +779,7 @@ func TestDrive_StopsWhenRequestsRunOut(t *testing.T) {
 
 // startStubServer starts an HTTP server and returns its address. The server calls seen and responds
 // with 200 to each request, or responds with 500 if seen is nil.
-func answering(t *testing.T, seen func()) string {
+func startStubServer(t *testing.T, seen func()) string {
 	t.Helper()
 	addr := freePort(t)
 	s := &http.Server{Addr: addr, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

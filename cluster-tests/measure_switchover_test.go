@@ -16,15 +16,15 @@ const measureSwitchovers = 30
 // TestMeasureSwitchover measures how long requests are delayed during a planned leadership
 // transfer. Run it with make bench-switchover.
 func TestMeasureSwitchover(t *testing.T) {
-	measured(t, "make bench-switchover")
+	requireMeasureFlag(t, "make bench-switchover")
 	r := &report{t: t}
 	defer r.print()
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]))
 	e1 := c.node("e1")
-	p := c.patients(c.nodes...)
+	p := c.startProbes(c.nodes...)
 	type place struct {
-		where  string
-		errand errand
+		where string
+		kind  probeKind
 	}
 	held := map[place][]time.Duration{}
 	var calls []time.Duration
@@ -32,22 +32,22 @@ func TestMeasureSwitchover(t *testing.T) {
 		leader := c.waitLeader()
 		follow := without(c.voters(), leader)
 		target, third := follow[i%2], follow[1-i%2]
-		p.awaitAnswers(c, 50)
+		p.awaitResponses(c, 50)
 		from := time.Now()
 		for _, o := range p.all { // baseline: a similar interval without a transfer
-			if o.errand < waitsForWrites {
-				at := place{"anywhere, without a transfer", o.errand}
+			if o.kind < waitsForWrites {
+				at := place{"anywhere, without a transfer", o.kind}
 				held[at] = append(held[at], o.gap(from.Add(-20*time.Millisecond), from.Add(-10*time.Millisecond)))
 			}
 		}
 		c.transfer(c.nodes[i%len(c.nodes)], target)
 		to := time.Now()
 		calls = append(calls, to.Sub(from))
-		p.awaitAnswers(c, 20)
+		p.awaitResponses(c, 20)
 		for where, n := range map[string]*node{"the old leader": leader, "the new leader": target, "the third voter": third, "a learner": e1} {
 			for _, o := range p.at(n) {
-				if o.errand < waitsForWrites {
-					at := place{where, o.errand}
+				if o.kind < waitsForWrites {
+					at := place{where, o.kind}
 					held[at] = append(held[at], o.gap(from, to))
 				}
 			}

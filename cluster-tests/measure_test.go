@@ -42,7 +42,7 @@ func getRequest(key, query string) []byte {
 func measureKey(i int) string { return fmt.Sprintf("bench/%05d", i%measureKeys) }
 
 // loadStats holds the throughput and latencies of one run.
-type figures struct {
+type loadStats struct {
 	rate                 float64 // requests per second
 	p50, p99, p999, most time.Duration
 }
@@ -53,7 +53,7 @@ type figures struct {
 // request returns the i-th request of a connection, or nil to stop that connection. The run ends
 // early when all connections have stopped or one has failed. A run that ends during the warm-up
 // returns zero statistics.
-func drive(length time.Duration, connections int, nodes []*node, request func(connection, i int) []byte) (figures, error) {
+func drive(length time.Duration, connections int, nodes []*node, request func(connection, i int) []byte) (loadStats, error) {
 	var measuring, over atomic.Bool
 	took := make([][]time.Duration, connections)
 	failed := make([]error, connections)
@@ -61,7 +61,7 @@ func drive(length time.Duration, connections int, nodes []*node, request func(co
 	for i := range conns {
 		c, err := bench.Dial(nodes[i%len(nodes)].http, dialTimeout)
 		if err != nil {
-			return figures{}, err
+			return loadStats{}, err
 		}
 		defer c.Close()
 		conns[i] = c
@@ -108,17 +108,17 @@ func drive(length time.Duration, connections int, nodes []*node, request func(co
 	over.Store(true)
 	wg.Wait()
 	if err := errors.Join(failed...); err != nil {
-		return figures{}, err
+		return loadStats{}, err
 	}
 	all := slices.Concat(took...)
 	if len(all) == 0 {
 		if elapsed < length {
-			return figures{}, nil
+			return loadStats{}, nil
 		}
-		return figures{}, errors.New("nothing was answered")
+		return loadStats{}, errors.New("nothing was answered")
 	}
 	slices.Sort(all)
-	return figures{
+	return loadStats{
 		rate: float64(len(all)) / elapsed.Seconds(),
 		p50:  all[len(all)/2], p99: all[len(all)*99/100], p999: all[len(all)*999/1000], most: all[len(all)-1],
 	}, nil
@@ -133,7 +133,7 @@ func median[T int | float64 | time.Duration](s []T) T {
 // TestMeasure measures the throughput and latency of a cluster of three voters that run as
 // processes on this machine. Run it with make bench.
 func TestMeasure(t *testing.T) {
-	measured(t, "make bench")
+	requireMeasureFlag(t, "make bench")
 	var out strings.Builder
 	fmt.Fprintf(&out, "three voters on %d processors (load included), %d-byte values, %d runs of %v each, medians\n\n",
 		runtime.NumCPU(), measureValue, measureRuns, measureTime)

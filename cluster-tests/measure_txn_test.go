@@ -20,7 +20,7 @@ import (
 // TestMeasureTransactions measures the rate of transactions with ten operations, and the time from
 // the release of a lock until a waiting client acquires it. It runs only with -measure.
 func TestMeasureTransactions(t *testing.T) {
-	measured(t, "make bench")
+	requireMeasureFlag(t, "make bench")
 	c := startCluster(t, threeSites)
 	var out strings.Builder
 	fmt.Fprintf(&out, "three voters and two learners on %d processors (load included), %d runs of %v each, medians\n\n", runtime.NumCPU(), measureRuns, measureTime)

@@ -31,7 +31,7 @@ const (
 // TestMeasureWatch measures the cost of blocking queries and how fast they return after a write.
 // Run it with make bench-watch.
 func TestMeasureWatch(t *testing.T) {
-	measured(t, "make bench-watch")
+	requireMeasureFlag(t, "make bench-watch")
 	eachReport(t, map[string]func(*testing.T, *report){"idle": measureIdleWatchers, "busy": measureBusyWatchers})
 }
 

@@ -51,7 +51,7 @@ func (c *cluster) waitVoters(asked *node, names ...string) {
 }
 
 // setAutopilot changes the autopilot configuration through the CLI.
-func (c *cluster) pilot(args ...string) {
+func (c *cluster) setAutopilot(args ...string) {
 	c.t.Helper()
 	if _, stderr, err := c.run(20*time.Second, c.node("n1"), append([]string{"operator", "autopilot", "set-config"}, args...)...); err != nil {
 		c.t.Fatalf("set-config %q: %v\n%s", args, err, stderr)
@@ -65,7 +65,7 @@ func TestSpare_ReplacesDeadVoter(t *testing.T) {
 	c := startCluster(t, append(slices.Clone(voters), spec{"s1", "home", true, command.RoleSpare}, spec{"e1", "east", false, command.RoleLearner}))
 	w := c.load()
 	defer w.stop()
-	c.pilot("--dead-server-time", "1s")
+	c.setAutopilot("--dead-server-time", "1s")
 	w.awaitWrites(100)
 	e1, first := c.node("e1"), c.waitLeader()
 	c.kill(first)
@@ -83,7 +83,7 @@ func TestSpare_ReplacesDeadVoter(t *testing.T) {
 	c.start(second)
 	c.waitVoters(e1, "n1", "n2", "n3")
 	w.awaitWrites(100)
-	w.judge()
+	w.check()
 }
 
 // A voter first returns with the same ID at a new address, and then with a new ID under the same
@@ -97,7 +97,7 @@ func TestMembers_RejoinAfterMoveWipeAndRemoval(t *testing.T) {
 
 	// The voter moves to a new address, given as a host name instead of an IP address.
 	c.kill(n, e1)
-	c.pilot("--cleanup-dead-servers", "--learner-cleanup-time", "1s")
+	c.setAutopilot("--cleanup-dead-servers", "--learner-cleanup-time", "1s")
 	n.raft = freePort(t)
 	_, port, err := net.SplitHostPort(n.raft)
 	if err != nil {
@@ -111,7 +111,7 @@ func TestMembers_RejoinAfterMoveWipeAndRemoval(t *testing.T) {
 		s, ok := c.server(w1, n.name)
 		return ok && s.Address == address && s.ID == before.ID && s.Voter
 	})
-	c.waitLevel(20*time.Second, leader, n)
+	c.waitInSync(20*time.Second, leader, n)
 
 	// The voter loses its disk.
 	c.kill(n)
@@ -133,5 +133,5 @@ func TestMembers_RejoinAfterMoveWipeAndRemoval(t *testing.T) {
 	c.wait(20*time.Second, "e1 is removed", func() bool { _, ok := c.server(n, "e1"); return !ok })
 	c.start(e1)
 	c.wait(20*time.Second, "e1 is a member again", func() bool { _, ok := c.server(n, "e1"); return ok })
-	c.waitLevel(20*time.Second, n, e1)
+	c.waitInSync(20*time.Second, n, e1)
 }

@@ -41,7 +41,7 @@ type lab struct {
 	hub    string // the namespace that holds the bridges
 	hosts  map[string]*host
 	sites  []string
-	lines  []*line
+	links  []*link
 }
 
 // host is the network namespace in which one node runs.
@@ -136,7 +136,7 @@ func (l *lab) in(h *host, command ...string) {
 
 // remove deletes the network. All processes in it must have exited.
 func (l *lab) remove() {
-	for _, line := range l.lines {
+	for _, line := range l.links {
 		line.cut()
 	}
 	exec.Command("ip", "link", "del", l.name+"t").Run()
@@ -160,7 +160,7 @@ func (l *lab) filter(at, from *node, rule string) {
 func (l *lab) drop(from, to *node) { l.t.Helper(); l.filter(to, from, "drop") }
 
 // reject separates two nodes like a firewall that responds with TCP resets.
-func (l *lab) refuse(a, b *node) {
+func (l *lab) reject(a, b *node) {
 	l.t.Helper()
 	for _, pair := range [][2]*node{{a, b}, {b, a}} {
 		l.filter(pair[0], pair[1], "meta l4proto tcp reject with tcp reset")
@@ -174,7 +174,7 @@ func (l *lab) lose(from, to *node, percent int) {
 }
 
 // clearFilters removes all rules that filter has added.
-func (l *lab) mend() {
+func (l *lab) clearFilters() {
 	l.t.Helper()
 	for _, h := range l.hosts {
 		l.in(h, "nft", "flush chain inet lab in")
@@ -221,7 +221,7 @@ func (l *lab) unplug(n *node, out bool) {
 // link connects the bridges of two sites and emulates a WAN. Not every kernel includes netem, so
 // the frames pass through this process, which reads them from a tap device at one end and writes
 // them to a tap device at the other end after a delay.
-type line struct {
+type link struct {
 	site    string // the site at the far end
 	ends    [2]*os.File
 	base    fault.Line // the link's quality without faults
@@ -232,16 +232,16 @@ type line struct {
 
 // linkQueueBytes is the buffer size of a rate-limited link, which is about half a second of traffic
 // on a slow link. Frames that do not fit are dropped, as on a real link.
-const queue = 32 << 10
+const linkQueueBytes = 32 << 10
 
 // join connects two sites by a link with the given round-trip time. The link drops lossy out of
 // every thousand frames.
 func (l *lab) join(a, b string, roundTrip time.Duration, lossy int) {
 	l.t.Helper()
-	w := &line{site: b, base: fault.Line{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{})}
+	w := &link{site: b, base: fault.Line{Delay: roundTrip / 2, Loss: lossy}, over: make(chan struct{})}
 	w.quality.Store(&w.base)
 	for i, site := range []string{a, b} {
-		device := fmt.Sprintf("tap%d", 2*len(l.lines)+i)
+		device := fmt.Sprintf("tap%d", 2*len(l.links)+i)
 		tap, err := tapIn(l.hub, device)
 		if err != nil {
 			l.t.Skipf("SKIPPED: no tap devices here: %v", err)
@@ -249,19 +249,19 @@ func (l *lab) join(a, b string, roundTrip time.Duration, lossy int) {
 		w.ends[i] = tap
 		l.inHub("ip", "link", "set", device, "master", l.bridge(site), "up")
 	}
-	l.lines = append(l.lines, w)
+	l.links = append(l.links, w)
 	for i := range w.ends {
 		w.running.Go(func() { w.carry(w.ends[i], w.ends[1-i]) })
 	}
 }
 
 // set sets the link's quality to q, with the base delay and loss added.
-func (w *line) set(q fault.Line) {
+func (w *link) set(q fault.Line) {
 	q.Delay, q.Loss = q.Delay+w.base.Delay, q.Loss+w.base.Loss
 	w.quality.Store(&q)
 }
 
-func (w *line) cut() {
+func (w *link) cut() {
 	close(w.over)
 	for _, end := range w.ends {
 		end.Close()
@@ -277,7 +277,7 @@ type frame struct {
 
 // carry forwards frames from one end of the link to the other. It keeps their order, except for
 // frames that it reorders on purpose.
-func (w *line) carry(from, to *os.File) {
+func (w *link) carry(from, to *os.File) {
 	inOrder, late := make(chan frame, 10_000), make(chan frame, 1_000) // further frames are dropped
 	for _, way := range []chan frame{inOrder, late} {
 		w.running.Go(func() {
@@ -309,7 +309,7 @@ func (w *line) carry(from, to *os.File) {
 			data[rand.IntN(n)] ^= 1 << rand.IntN(8)
 		}
 		if happens(q.Spoil) {
-			spoil(data)
+			corruptPayload(data)
 		}
 		now := time.Now()
 		due := now.Add(q.Delay)
@@ -317,7 +317,7 @@ func (w *line) carry(from, to *os.File) {
 			if free.Before(now) {
 				free = now
 			}
-			if free.Sub(now).Seconds()*float64(q.Rate) > queue {
+			if free.Sub(now).Seconds()*float64(q.Rate) > linkQueueBytes {
 				continue
 			}
 			free = free.Add(time.Duration(float64(n) / float64(q.Rate) * float64(time.Second)))
@@ -345,7 +345,7 @@ func (w *line) carry(from, to *os.File) {
 
 // corruptPayload flips two bits in the payload of a TCP/IPv4 frame. It sets one bit and clears
 // another at the same position in two 16-bit words, which the TCP checksum cannot detect.
-func spoil(frame []byte) {
+func corruptPayload(frame []byte) {
 	const ethernet, tcp = 14, 6
 	if len(frame) < ethernet+20 || frame[12] != 8 || frame[13] != 0 || frame[ethernet+9] != tcp {
 		return

@@ -14,6 +14,6 @@ func (*lab) command(name string, program string, args []string) (string, []strin
 }
 
 var netnsRuntime = platform{
-	name:  "netns",
-	lacks: func() string { return "networks of namespaces are there on Linux only" },
+	name:        "netns",
+	unavailable: func() string { return "networks of namespaces are there on Linux only" },
 }

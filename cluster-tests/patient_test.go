@@ -16,11 +16,11 @@ import (
 // node gets one client of each probeKind: a writer, a default reader, a consistent reader, a
 // blocking query on the writer's key, and a blocking query on a key that is never written. Each
 // client has its own connection and one request in flight.
-type patients struct {
+type probes struct {
 	t    testing.TB
 	over atomic.Bool
 	wg   sync.WaitGroup
-	all  []*patient
+	all  []*probe
 
 	mu     sync.Mutex
 	stalls []span // guarded by mu; periods in which this process did not run
@@ -28,7 +28,7 @@ type patients struct {
 
 // noteStalls records the periods in which the test process itself is stalled, so that they are not
 // counted as latency of a node.
-func (p *patients) noteStalls() {
+func (p *probes) noteStalls() {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for s := (span{ended: time.Now()}); !p.over.Load(); {
@@ -52,26 +52,26 @@ func (s span) without(others []span) time.Duration {
 }
 
 // probeKind is the kind of request that a probe sends.
-type errand uint8
+type probeKind uint8
 
 const (
-	writes errand = iota
+	writes probeKind = iota
 	readsByDefault
 	readsConsistently
 	waitsForWrites
-	waitsInVain
+	waitsForTimeout
 )
 
-func (e errand) String() string {
+func (e probeKind) String() string {
 	return [...]string{"writes", "default reads", "consistent reads", "queries for what changes", "queries for what does not"}[e]
 }
 
 // idleQueryWait is the wait time of the blocking query on the key that is never written.
-const vainWait = 2 * time.Second
+const idleQueryWait = 2 * time.Second
 
-type patient struct {
-	node   *node
-	errand errand
+type probe struct {
+	node *node
+	kind probeKind
 	// away is set while the node is being restarted on purpose. A closed connection is then not a
 	// failure.
 	away atomic.Bool
@@ -87,16 +87,16 @@ type span struct{ began, ended time.Time }
 func (s span) took() time.Duration { return s.ended.Sub(s.began) }
 
 // startProbes starts probes at the given nodes.
-func (c *cluster) patients(nodes ...*node) *patients {
+func (c *cluster) startProbes(nodes ...*node) *probes {
 	c.t.Helper()
-	p := &patients{t: c.t}
+	p := &probes{t: c.t}
 	p.wg.Go(p.noteStalls)
 	for _, n := range nodes {
 		if w := put(n, "patient/"+n.name, "first", ""); !w.ok {
 			c.t.Fatalf("%+v", w)
 		}
-		for e := writes; e <= waitsInVain; e++ {
-			one := &patient{node: n, errand: e}
+		for e := writes; e <= waitsForTimeout; e++ {
+			one := &probe{node: n, kind: e}
 			p.all = append(p.all, one)
 			p.wg.Go(func() { one.work(&p.over) })
 		}
@@ -104,7 +104,7 @@ func (c *cluster) patients(nodes ...*node) *patients {
 	return p
 }
 
-func (p *patient) work(over *atomic.Bool) {
+func (p *probe) work(over *atomic.Bool) {
 	for !over.Load() {
 		if p.away.Load() {
 			time.Sleep(5 * time.Millisecond)
@@ -129,7 +129,7 @@ func (p *patient) work(over *atomic.Bool) {
 			p.mu.Lock()
 			p.answered = append(p.answered, span{began, time.Now()})
 			p.mu.Unlock()
-			if p.errand != waitsForWrites {
+			if p.kind != waitsForWrites {
 				time.Sleep(time.Millisecond)
 			}
 		}
@@ -139,7 +139,7 @@ func (p *patient) work(over *atomic.Bool) {
 
 // lost records a failure. While the node is being restarted, it records the failure only if mine is
 // true, which means that the node should have served the request anyway.
-func (p *patient) lost(what string, mine bool) {
+func (p *probe) lost(what string, mine bool) {
 	if !mine && p.away.Load() {
 		return
 	}
@@ -148,9 +148,9 @@ func (p *patient) lost(what string, mine bool) {
 	p.failed = append(p.failed, what)
 }
 
-func (p *patient) request(i int, index uint64) []byte {
+func (p *probe) request(i int, index uint64) []byte {
 	key := "patient/" + p.node.name
-	switch p.errand {
+	switch p.kind {
 	case writes:
 		return putRequest(key, fmt.Appendf(nil, "%d at %v", i, time.Now()))
 	case readsByDefault:
@@ -160,19 +160,19 @@ func (p *patient) request(i int, index uint64) []byte {
 	case waitsForWrites:
 		return getRequest(key, fmt.Sprintf("index=%d&wait=1s", index))
 	}
-	return getRequest("patient/nobody", fmt.Sprintf("index=%d&wait=%v", index, vainWait))
+	return getRequest("patient/nobody", fmt.Sprintf("index=%d&wait=%v", index, idleQueryWait))
 }
 
 // at returns the probes of a node.
-func (p *patients) at(n *node) []*patient {
-	return slices.DeleteFunc(slices.Clone(p.all), func(o *patient) bool { return o.node != n })
+func (p *probes) at(n *node) []*probe {
+	return slices.DeleteFunc(slices.Clone(p.all), func(o *probe) bool { return o.node != n })
 }
 
 // leave tells the probes of a node to expect its shutdown, until comeBack is called.
-func (p *patients) leave(n *node)    { p.setAway(n, true) }
-func (p *patients) comeBack(n *node) { p.setAway(n, false) }
+func (p *probes) leave(n *node)    { p.setAway(n, true) }
+func (p *probes) comeBack(n *node) { p.setAway(n, false) }
 
-func (p *patients) setAway(n *node, away bool) {
+func (p *probes) setAway(n *node, away bool) {
 	for _, o := range p.at(n) {
 		o.away.Store(away)
 	}
@@ -180,35 +180,35 @@ func (p *patients) setAway(n *node, away bool) {
 
 // awaitResponses waits until each active probe has received the given number of further responses.
 // It ignores the queries that only time out.
-func (p *patients) awaitAnswers(c *cluster, more int) {
+func (p *probes) awaitResponses(c *cluster, more int) {
 	c.t.Helper()
-	count := func(o *patient) int { o.mu.Lock(); defer o.mu.Unlock(); return len(o.answered) }
-	target := map[*patient]int{}
+	count := func(o *probe) int { o.mu.Lock(); defer o.mu.Unlock(); return len(o.answered) }
+	target := map[*probe]int{}
 	for _, o := range p.all {
-		if !o.away.Load() && o.errand != waitsInVain {
+		if !o.away.Load() && o.kind != waitsForTimeout {
 			target[o] = count(o) + more
 		}
 	}
 	for o, enough := range target {
-		c.wait(30*time.Second, fmt.Sprintf("%s at %s are answered", o.errand, o.node), func() bool { return count(o) >= enough })
+		c.wait(30*time.Second, fmt.Sprintf("%s at %s are answered", o.kind, o.node), func() bool { return count(o) >= enough })
 	}
 }
 
 // stop stops the probes and reports their failures as test errors.
-func (p *patients) stop() {
+func (p *probes) stop() {
 	p.t.Helper()
 	p.over.Store(true)
 	p.wg.Wait()
 	for _, o := range p.all {
 		if len(o.failed) > 0 {
-			p.t.Errorf("%d %s at %s failed, the first: %s", len(o.failed), o.errand, o.node, o.failed[0])
+			p.t.Errorf("%d %s at %s failed, the first: %s", len(o.failed), o.kind, o.node, o.failed[0])
 		}
 	}
 }
 
 // longest returns the duration of the slowest request that overlapped the period from..to, not
 // counting stalls. It returns 0 if there was none.
-func (p *patient) longest(from, to time.Time, stalls ...span) time.Duration {
+func (p *probe) longest(from, to time.Time, stalls ...span) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var most time.Duration
@@ -221,7 +221,7 @@ func (p *patient) longest(from, to time.Time, stalls ...span) time.Duration {
 }
 
 // gap returns the longest interval between consecutive responses that overlaps the period from..to.
-func (p *patient) gap(from, to time.Time) time.Duration {
+func (p *probe) gap(from, to time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var most time.Duration

@@ -36,7 +36,7 @@ func (n *node) term(t testing.TB) string {
 }
 
 // replicaOf returns the leader's view of the named learner, fetched through the node asked.
-func row(t testing.TB, asked *node, name string) command.Replica {
+func replicaOf(t testing.TB, asked *node, name string) command.Replica {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -68,10 +68,10 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 	if s, _, err := e1.client(t).PauseReplica(t.Context()); err != nil || s.Status != "paused" || s.Running {
 		t.Fatalf("pause: %+v, %v", s, err)
 	}
-	c.wait(5*time.Second, "the leader sees it", func() bool { return row(t, w1, "e1").Status == "paused" })
+	c.wait(5*time.Second, "the leader sees it", func() bool { return replicaOf(t, w1, "e1").Status == "paused" })
 	sizes := map[*node]int64{}
 	for _, n := range c.nodes {
-		sizes[n] = size(t, n.log)
+		sizes[n] = fileSize(t, n.log)
 	}
 	load := c.load()
 	load.awaitWrites(200)
@@ -80,7 +80,7 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 			c.kill(e1)
 			c.start(e1)
 			c.waitReady(e1)
-			c.wait(5*time.Second, "the leader sees it again", func() bool { return row(t, w1, "e1").Status == "paused" })
+			c.wait(5*time.Second, "the leader sees it again", func() bool { return replicaOf(t, w1, "e1").Status == "paused" })
 		}
 		if a, err := read(e1, "k", "stale"); err != nil || a.status != http.StatusOK || a.stalenessKnown == restarted {
 			t.Errorf("restarted %v: stale read: %+v, %v", restarted, a, err)
@@ -101,12 +101,12 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 		if n == e1 {
 			continue
 		}
-		text := since(t, n.log, had)
+		text := fileSince(t, n.log, had)
 		if strings.Contains(text, "[ERROR]") || strings.Count(text, "\n") > 20 {
 			t.Errorf("%s wrote while a learner was paused:\n%s", n, text)
 		}
 	}
-	r := row(t, w1, "e1")
+	r := replicaOf(t, w1, "e1")
 	if r.Lag.Entries == 0 || r.Lag.Bytes == 0 || r.TransferredBytes == 0 || r.RemoteAddress == "" {
 		t.Errorf("%+v", r)
 	}
@@ -114,13 +114,13 @@ func TestLearner_StaysPausedAcrossCrash(t *testing.T) {
 	if _, _, err := e1.client(t).ResumeReplica(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 	t.Logf("level %v after it was resumed", time.Since(began))
-	c.wait(5*time.Second, "the leader sees it", func() bool { r := row(t, w1, "e1"); return r.Status == "level" && r.Lag.Entries == 0 })
-	load.judge()
+	c.wait(5*time.Second, "the leader sees it", func() bool { r := replicaOf(t, w1, "e1"); return r.Status == "level" && r.Lag.Entries == 0 })
+	load.check()
 }
 
-func size(t testing.TB, path string) int64 {
+func fileSize(t testing.TB, path string) int64 {
 	t.Helper()
 	fi, err := os.Stat(path)
 	if err != nil {
@@ -130,7 +130,7 @@ func size(t testing.TB, path string) int64 {
 }
 
 // fileSince returns the contents of a file from the offset had to its end.
-func since(t testing.TB, path string, had int64) string {
+func fileSince(t testing.TB, path string, had int64) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -171,5 +171,5 @@ func TestLearner_ReceivesLargeValueUnderRateLimit(t *testing.T) {
 	if took := time.Since(began); took < 2*time.Second {
 		t.Errorf("512 KiB were there after %v at 128 KiB/s", took)
 	}
-	c.waitLevel(20 * time.Second)
+	c.waitInSync(20 * time.Second)
 }

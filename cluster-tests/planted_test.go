@@ -30,8 +30,8 @@ type plantedBug struct {
 	more func() workload.Workload
 	// checker names the workload that must report an anomaly of one of the given kinds. If checker
 	// is empty, the replicas must diverge instead.
-	judge string
-	kinds []string
+	checker string
+	kinds   []string
 	// simulated means that the same checker must detect the bug in virtual time
 	// (cluster-tests/sim), which is much cheaper. Such a bug is tested on real processes only with
 	// -long.
@@ -41,7 +41,7 @@ type plantedBug struct {
 // plantedRounds is the number of times that a disturbance is repeated in each successive cluster,
 // until the bug is detected. Several clusters are needed because hitting a bug depends on timing,
 // and some checkers work only once the cluster is idle and in sync.
-var patience = []int{4, 8, 16, 32}
+var plantedRounds = []int{4, 8, 16, 32}
 
 var plantedBugs = []plantedBug{
 	{
@@ -54,23 +54,23 @@ var plantedBugs = []plantedBug{
 			w.awaitReads(c.node("e1"), 50)
 			c.heal()
 		},
-		judge: "register", kinds: []string{"not linearizable"},
+		checker: "register", kinds: []string{"not linearizable"},
 	},
-	{name: "read-without-round", breaks: "the same, seen when a leader wakes", disturb: pausedLeader.disturb, judge: "register", kinds: []string{"not linearizable", "older than it says"}},
-	{name: "read-without-round", breaks: "the same, seen on either side of a cut", disturb: leaderAndLearner.disturb, judge: "register", kinds: []string{"not linearizable", "older than it says"}},
-	{name: "read-without-round", breaks: "the same, seen while leadership is handed on", disturb: leadershipHanded.disturb, judge: "register", kinds: []string{"not linearizable"}},
+	{name: "read-without-round", breaks: "the same, seen when a leader wakes", disturb: pausedLeader.disturb, checker: "register", kinds: []string{"not linearizable", "older than it says"}},
+	{name: "read-without-round", breaks: "the same, seen on either side of a cut", disturb: leaderAndLearner.disturb, checker: "register", kinds: []string{"not linearizable", "older than it says"}},
+	{name: "read-without-round", breaks: "the same, seen while leadership is handed on", disturb: leadershipTransferred.disturb, checker: "register", kinds: []string{"not linearizable"}},
 	{
 		name:    "late-certificate",
 		breaks:  "a read takes its certificate after it has opened its view",
-		disturb: stopsOfCopies,
-		judge:   "register",
+		disturb: pauseLearnerAndLeader,
+		checker: "register",
 		kinds:   []string{"older than it says"},
 	},
 	{
 		name:    "certificate-from-the-answer",
 		breaks:  "a certificate counts from the moment the leader's answer was read, not from the question",
-		disturb: stopsOfCopies,
-		judge:   "register",
+		disturb: pauseLearnerAndLeader,
+		checker: "register",
 		kinds:   []string{"older than it says"},
 	},
 	{
@@ -87,15 +87,15 @@ var plantedBugs = []plantedBug{
 			w.awaitReads(e1, 50)
 			c.heal()
 		},
-		judge: "register",
-		kinds: []string{"went back"},
+		checker: "register",
+		kinds:   []string{"went back"},
 	},
 	{
 		name:      "cas-before-the-log",
 		simulated: true,
 		breaks:    "compare-and-set compares when it is asked for, not when it is applied",
 		disturb:   func(_ *cluster, w *traffic) { w.awaitWrites(200) },
-		judge:     "register",
+		checker:   "register",
 		kinds:     []string{"not linearizable"},
 	},
 	{
@@ -104,14 +104,14 @@ var plantedBugs = []plantedBug{
 		breaks:    "a node whose copy is behind answers all the same",
 		more:      func() workload.Workload { return workload.NewCausal() },
 		disturb:   func(_ *cluster, w *traffic) { w.awaitWrites(200) },
-		judge:     "causal",
+		checker:   "causal",
 		kinds:     []string{"min_index ignored"},
 	},
 	{
 		name:    "max-stale-before-the-answer",
 		breaks:  "whether an answer is fresh enough is judged before it is made",
-		disturb: stopsOfCopies,
-		judge:   "register",
+		disturb: pauseLearnerAndLeader,
+		checker: "register",
 		kinds:   []string{"broken answer", "older than max_stale"},
 	},
 	{
@@ -119,8 +119,8 @@ var plantedBugs = []plantedBug{
 		simulated: true,
 		breaks:    "cluster time leaps with the leader, and results of writes with idempotency keys are forgotten early",
 		more:      func() workload.Workload { return workload.NewCounter() },
-		disturb:   leadershipTaken,
-		judge:     "counter",
+		disturb:   transferUnderLoad,
+		checker:   "counter",
 		kinds:     []string{"another answer", "happened twice", "refused but there"},
 	},
 	{
@@ -129,7 +129,7 @@ var plantedBugs = []plantedBug{
 		breaks:    "a write that a majority never had is acknowledged",
 		more:      func() workload.Workload { return workload.NewSet() },
 		disturb:   leaderCutOff,
-		judge:     "set",
+		checker:   "set",
 		kinds:     []string{"lost"},
 	},
 	{
@@ -138,8 +138,8 @@ var plantedBugs = []plantedBug{
 		breaks:    "the same, seen by lock-delays that end with the leader",
 		with:      []option{withFlags(shortSessions...)},
 		more:      func() workload.Workload { return workload.NewLocks() },
-		disturb:   leadershipTaken,
-		judge:     "locks",
+		disturb:   transferUnderLoad,
+		checker:   "locks",
 		kinds:     []string{"lock delay"},
 	},
 	{
@@ -148,7 +148,7 @@ var plantedBugs = []plantedBug{
 		with:    []option{withFlags(shortSessions...)},
 		more:    func() workload.Workload { return workload.NewLocks() },
 		disturb: func(_ *cluster, w *traffic) { w.awaitWrites(200) },
-		judge:   "locks",
+		checker: "locks",
 		kinds:   []string{"lock index"},
 	},
 	{
@@ -156,8 +156,8 @@ var plantedBugs = []plantedBug{
 		breaks:  "a new leader gives sessions less than their whole time",
 		with:    []option{withFlags(shortSessions...)},
 		more:    func() workload.Workload { return workload.NewLocks() },
-		disturb: leadershipTaken,
-		judge:   "locks",
+		disturb: transferUnderLoad,
+		checker: "locks",
 		kinds:   []string{"session ended early"},
 	},
 	{
@@ -166,7 +166,7 @@ var plantedBugs = []plantedBug{
 		with:    []option{withFlags(shortSessions...)},
 		more:    func() workload.Workload { return workload.NewSemaphores() },
 		disturb: func(_ *cluster, w *traffic) { w.awaitWrites(200) },
-		judge:   "semaphores",
+		checker: "semaphores",
 		kinds:   []string{"lost update", "too many"},
 	},
 	{
@@ -174,7 +174,7 @@ var plantedBugs = []plantedBug{
 		breaks:  "an answer has an index newer than what it tells",
 		more:    func() workload.Workload { return workload.NewWatches() },
 		disturb: func(_ *cluster, w *traffic) { w.awaitWrites(200) },
-		judge:   "watches",
+		checker: "watches",
 		kinds:   []string{"not the state it says"},
 	},
 	{
@@ -182,7 +182,7 @@ var plantedBugs = []plantedBug{
 		breaks:  "a feed that is resumed inside an index goes on behind it",
 		more:    func() workload.Workload { return workload.NewFeeds() },
 		disturb: func(_ *cluster, w *traffic) { w.awaitWrites(200) },
-		judge:   "feeds",
+		checker: "feeds",
 		kinds:   []string{"gap"},
 	},
 	{
@@ -190,7 +190,7 @@ var plantedBugs = []plantedBug{
 		breaks:  "an archive lacks the last of what it says it holds",
 		more:    func() workload.Workload { return workload.NewRestores() },
 		disturb: func(_ *cluster, w *traffic) { w.awaitWrites(200) },
-		judge:   "restores",
+		checker: "restores",
 		kinds:   []string{"not the state it says", "torn"},
 	},
 	{
@@ -205,7 +205,7 @@ var plantedBugs = []plantedBug{
 		breaks:    "the conditions of a transaction's writes are not judged again where it stands in the log",
 		disturb:   func(_ *cluster, w *traffic) { w.awaitWrites(200) },
 		more:      func() workload.Workload { return workload.NewAppend() },
-		judge:     "append",
+		checker:   "append",
 		kinds:     []string{"lost", "incompatible order", "G-single", "G2"},
 	},
 	{
@@ -213,7 +213,7 @@ var plantedBugs = []plantedBug{
 		breaks:  "each operation of a transaction that reads opens a view of its own",
 		disturb: func(_ *cluster, w *traffic) { w.awaitWrites(200) },
 		more:    func() workload.Workload { return workload.NewBank() },
-		judge:   "bank",
+		checker: "bank",
 		kinds:   []string{"wrong total"},
 	},
 	{
@@ -222,7 +222,7 @@ var plantedBugs = []plantedBug{
 		breaks:    "each write of a transaction is a revision of its own",
 		disturb:   func(_ *cluster, w *traffic) { w.awaitWrites(200) },
 		more:      func() workload.Workload { return workload.NewBank() },
-		judge:     "bank",
+		checker:   "bank",
 		kinds:     []string{"wrong total"},
 	},
 	{
@@ -230,16 +230,16 @@ var plantedBugs = []plantedBug{
 		breaks:  "a read says the revision that the state has after it, not that of the view it read",
 		disturb: func(_ *cluster, w *traffic) { w.awaitWrites(200) },
 		more:    func() workload.Workload { return workload.NewLongFork() },
-		judge:   "longfork",
+		checker: "longfork",
 		kinds:   []string{"state of another revision"},
 	},
 	{
 		name:    "time-from-the-wall-clock",
 		breaks:  "the leader stamps entries by its wall clock",
 		with:    []option{withClocks},
-		disturb: leaderClock,
+		disturb: disturbLeaderClock,
 		more:    func() workload.Workload { return workload.NewCounter() },
-		judge:   "counter",
+		checker: "counter",
 		kinds:   []string{"another answer", "happened twice", "refused but there"},
 	},
 	{
@@ -247,7 +247,7 @@ var plantedBugs = []plantedBug{
 		breaks:  "ages are measured by Go's clock, which stands still while the host sleeps",
 		with:    []option{withClocks},
 		disturb: suspendedLearner,
-		judge:   "register",
+		checker: "register",
 		kinds:   []string{"older than it says"},
 	},
 	{
@@ -255,13 +255,13 @@ var plantedBugs = []plantedBug{
 		breaks:  "the same, seen when a leader wakes",
 		with:    []option{withClocks},
 		disturb: suspendedLeader,
-		judge:   "register",
+		checker: "register",
 		kinds:   []string{"not linearizable", "older than it says"},
 	},
 }
 
 // transferUnderLoad transfers leadership to another voter while writes continue.
-func leadershipTaken(c *cluster, w *traffic) {
+func transferUnderLoad(c *cluster, w *traffic) {
 	leader := c.waitLeader()
 	w.awaitWrites(100)
 	c.transfer(leader, without(c.voters(), leader)[0])
@@ -345,7 +345,7 @@ func TestPlantedBugs_AreDetected(t *testing.T) {
 			}
 			t.Parallel()
 			found := false
-			for _, rounds := range patience {
+			for _, rounds := range plantedRounds {
 				t.Run(fmt.Sprint("rounds=", rounds), func(t *testing.T) { found = bug.foundWithin(t, bin, rounds) })
 				if found || t.Failed() {
 					return
@@ -374,7 +374,7 @@ func (b *plantedBug) foundWithin(t *testing.T, bin string, rounds int) bool {
 		}
 	}
 	w.stop()
-	c.inspect()
+	c.finalCheck()
 	all, err := w.run.Judge(t.Context())
 	if b.found(c, all) {
 		return true
@@ -386,7 +386,7 @@ func (b *plantedBug) foundWithin(t *testing.T, bin string, rounds int) bool {
 // found reports whether the bug has been detected. If so, it turns off the cluster's final check.
 func (b *plantedBug) found(c *cluster, all []workload.Anomaly) bool {
 	what := ""
-	if b.judge == "" {
+	if b.checker == "" {
 		ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 		defer cancel()
 		var d *workload.Divergence
@@ -395,14 +395,14 @@ func (b *plantedBug) found(c *cluster, all []workload.Anomaly) bool {
 		}
 	}
 	for _, a := range all {
-		if a.Workload == b.judge && slices.Contains(b.kinds, a.Kind) {
+		if a.Workload == b.checker && slices.Contains(b.kinds, a.Kind) {
 			what = a.String()
 			break
 		}
 	}
 	if what != "" {
 		c.t.Logf("found: %.600s", what)
-		c.spoiled = true
+		c.skipFinalCheck = true
 	}
 	return what != ""
 }

@@ -13,7 +13,7 @@ func dieWithParent() *syscall.SysProcAttr {
 }
 
 // permanentThread returns a channel whose functions run on one OS thread that never exits.
-var lasting = sync.OnceValue(func() chan<- func() {
+var permanentThread = sync.OnceValue(func() chan<- func() {
 	work := make(chan func())
 	go func() {
 		runtime.LockOSThread()
@@ -28,6 +28,6 @@ var lasting = sync.OnceValue(func() chan<- func() {
 // kills such a process as soon as the thread that started it exits.
 func spawn(start func() error) error {
 	result := make(chan error)
-	lasting() <- func() { result <- start() }
+	permanentThread() <- func() { result <- start() }
 	return <-result
 }

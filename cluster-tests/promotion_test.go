@@ -99,7 +99,7 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 			t.Fatalf("put: %+v", w)
 		}
 	}
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 	for site, want := range map[string]string{"east": "is not lost", "nowhere": "there is no site"} {
 		if _, errs, err := c.run(10*time.Second, e1, "operator", "promote-site", site); err == nil || !strings.Contains(errs, want) {
 			t.Errorf("promote %s: %v, %s; want %q", site, err, errs, want)
@@ -114,7 +114,7 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 			t.Fatalf("put at the old home: %+v", w)
 		}
 	}
-	c.waitLevel(10*time.Second, c.node("n1"), c.node("n2"), c.node("n3"))
+	c.waitInSync(10*time.Second, c.node("n1"), c.node("n2"), c.node("n3"))
 	plan := c.promote(w1, "east") // through a node at a third site
 	if plan.HomeSite != "home" || plan.Epoch != 2 || len(plan.Unreachable) != 3 {
 		t.Errorf("the plan was %+v", plan)
@@ -123,7 +123,7 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 	if w := put(w1, "k/0", "after", ""); !w.ok || w.revision <= 1<<32 {
 		t.Errorf("put by way of west: %+v", w)
 	}
-	c.waitLevel(20*time.Second, e1, e2, w1)
+	c.waitInSync(20*time.Second, e1, e2, w1)
 
 	c.heal()
 	old := []*node{n1, c.node("n2"), c.node("n3")}
@@ -143,7 +143,7 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 		c.stop(n)
 		r := c.rejoin(n, e1)
 		var keys []string
-		for _, line := range asideLines(t, r.File) {
+		for _, line := range readDivergentChanges(t, r.File) {
 			keys = append(keys, line.Key)
 			if value := "at the old home"; line.Op != "put" || string(line.Value) != value {
 				t.Errorf("%s set aside %+v", n, line)
@@ -154,7 +154,7 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 		}
 		c.startAs(n, command.RoleLearner, false, e1)
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 
 	// The site's other node becomes a voter. The seed remains a voter when it restarts with its old
 	// flags.
@@ -185,13 +185,13 @@ func TestPromoteSite_FencesOldHomeWhichThenRejoins(t *testing.T) {
 
 // divergentChange is a line of the file in which `holdfast rejoin` saves the changes that the new
 // home site does not have.
-type asideLine struct {
+type divergentChange struct {
 	Revision uint64
 	Op, Key  string
 	Value    []byte
 }
 
-func asideLines(t *testing.T, path string) (lines []asideLine) {
+func readDivergentChanges(t *testing.T, path string) (lines []divergentChange) {
 	t.Helper()
 	f, err := os.Open(path)
 	if err != nil {
@@ -199,7 +199,7 @@ func asideLines(t *testing.T, path string) (lines []asideLine) {
 	}
 	defer f.Close()
 	for s := bufio.NewScanner(f); s.Scan(); {
-		var l asideLine
+		var l divergentChange
 		if err := json.Unmarshal(s.Bytes(), &l); err != nil {
 			t.Fatal(err)
 		}
@@ -217,21 +217,21 @@ func TestPromoteSite_UsesTheMostRecentReplica(t *testing.T) {
 	if w := put(n1, "a", "both have it", ""); !w.ok {
 		t.Fatalf("put: %+v", w)
 	}
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 	c.cutOff("east")
 	for i := range 30 {
 		if w := put(n1, fmt.Sprintf("west/%d", i), "only west has it", ""); !w.ok {
 			t.Fatalf("put: %+v", w)
 		}
 	}
-	c.waitLevel(10*time.Second, n1, w1)
+	c.waitInSync(10*time.Second, n1, w1)
 	c.kill(n1, c.node("n2"), c.node("n3"))
 	c.heal()
 	plan := c.promote(e1, "east")
 	if plan.Seed != "e1" || plan.Source != "w1" {
 		t.Errorf("the plan was %+v", plan)
 	}
-	c.waitLevel(20*time.Second, e1, w1)
+	c.waitInSync(20*time.Second, e1, w1)
 	if keys, err := keysUnder(e1, "west/", "consistent"); err != nil || len(keys) != 30 {
 		t.Errorf("the new home has %d keys that only west had, %v", len(keys), err)
 	}
@@ -239,5 +239,5 @@ func TestPromoteSite_UsesTheMostRecentReplica(t *testing.T) {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		c.startAs(c.node(name), command.RoleLearner, false, e1)
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 }

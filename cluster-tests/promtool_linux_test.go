@@ -23,7 +23,7 @@ type recording struct {
 const heldMinutes = 65
 
 // isTimestamp reports whether the values of a series are Unix timestamps.
-func isMoment(series string) bool {
+func isTimestamp(series string) bool {
 	return strings.Contains(series, "_time_seconds{") || strings.Contains(series, "_timestamp_seconds{")
 }
 
@@ -45,7 +45,7 @@ func (r *recording) scrape() {
 			r.c.must(err)
 			name, labels, _ := strings.Cut(strings.TrimSuffix(line[:last], "}"), "{")
 			series := name + target + labels + "}"
-			if isMoment(series) {
+			if isTimestamp(series) {
 				value -= float64(time.Now().Unix())
 			}
 			values[series] = value
@@ -57,7 +57,7 @@ func (r *recording) scrape() {
 // samples returns the values of a series in promtool's notation.
 func (r *recording) samples(series string) string {
 	step := 0
-	if isMoment(series) {
+	if isTimestamp(series) {
 		step = 60
 	}
 	var samples []string
@@ -75,7 +75,7 @@ func (r *recording) samples(series string) string {
 
 // checkEmpty has promtool evaluate the alert rules over the recording. It returns an error if any
 // of the queries has a result at the end of the recording.
-func (r *recording) findsNothing(queries ...string) error {
+func (r *recording) checkEmpty(queries ...string) error {
 	type object = map[string]any
 	var input, tests []object
 	seen := map[string]bool{}
@@ -108,7 +108,7 @@ func (r *recording) until(do func(), queries ...string) {
 	for deadline := time.Now().Add(3 * time.Minute); time.Now().Before(deadline); <-pace {
 		do()
 		r.scrape()
-		if err = r.findsNothing(queries...); err == nil {
+		if err = r.checkEmpty(queries...); err == nil {
 			return
 		}
 	}

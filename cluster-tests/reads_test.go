@@ -14,9 +14,9 @@ import (
 // Scenarios in which a node may still believe that it is the leader while another leader accepts
 // writes.
 var (
-	pausedLeader = scene{"leader paused for longer than its lease: when it wakes it answers nothing stale to those who wait for it", frozenLeader((*cluster).pause, 200)}
+	pausedLeader = scenario{"leader paused for longer than its lease: when it wakes it answers nothing stale to those who wait for it", frozenLeader((*cluster).pause, 200)}
 
-	leaderAndLearner = scene{"leader paused and cut off together with a learner: neither answers anything stale to those who wait", func(c *cluster, w *traffic) {
+	leaderAndLearner = scenario{"leader paused and cut off together with a learner: neither answers anything stale to those who wait", func(c *cluster, w *traffic) {
 		// The learner responds to the old leader's heartbeats, and VerifyLeader in hashicorp/raft
 		// counts that response as if it came from a voter.
 		leader, e1 := c.waitLeader(), c.node("e1")
@@ -24,7 +24,7 @@ var (
 		c.pause(leader)
 		c.waitLeader(without(c.voters(), leader)...)
 		w.awaitWrites(200)
-		there, beside := w.crowd(leader), w.crowd(e1)
+		there, beside := w.readBurst(leader), w.readBurst(e1)
 		w.awaitWrites(50)
 		// The old leader resumes while it is still partitioned, with reads already waiting.
 		c.resume(leader)
@@ -35,7 +35,7 @@ var (
 		w.awaitReads(e1, 20)
 	}}
 
-	leadershipHanded = scene{"leadership handed from voter to voter: no read is stale, no write fails, reads share their questions", func(c *cluster, w *traffic) {
+	leadershipTransferred = scenario{"leadership handed from voter to voter: no read is stale, no write fails, reads share their questions", func(c *cluster, w *traffic) {
 		const name = "holdfast_read_index_requests_total"
 		e1 := c.node("e1")
 		asked, read := c.metric(e1, name), 0
@@ -43,9 +43,9 @@ var (
 			target := without(c.voters(), c.waitLeader())[i%2]
 			var crowds []func()
 			for _, n := range c.nodes {
-				crowds = append(crowds, w.crowd(n))
+				crowds = append(crowds, w.readBurst(n))
 			}
-			read += crowdSize
+			read += burstSize
 			c.transfer(c.nodes[i%len(c.nodes)], target)
 			for _, answered := range crowds {
 				answered()
@@ -69,7 +69,7 @@ func frozenLeader(freeze func(*cluster, *node), writes int64) func(*cluster, *tr
 		freeze(c, leader)
 		c.waitLeader(without(c.voters(), leader)...)
 		w.awaitWrites(writes)
-		answered := w.crowd(leader)
+		answered := w.readBurst(leader)
 		w.awaitWrites(writes / 4)
 		c.resume(leader)
 		answered()
@@ -78,12 +78,12 @@ func frozenLeader(freeze func(*cluster, *node), writes int64) func(*cluster, *tr
 }
 
 // burstSize is the number of concurrent reads in a burst.
-const crowdSize = 24
+const burstSize = 24
 
 // readBurst sends many concurrent reads to one node: consistent reads and, if the node is a voter,
 // default reads. The returned function waits for all responses.
-func (t *traffic) crowd(n *node) (answered func()) {
-	reads := make([]workload.Read, crowdSize)
+func (t *traffic) readBurst(n *node) (answered func()) {
+	reads := make([]workload.Read, burstSize)
 	for i := range reads {
 		reads[i].Mode = workload.Consistent
 		if i%3 == 2 && !n.learner() {
@@ -95,21 +95,21 @@ func (t *traffic) crowd(n *node) (answered func()) {
 
 func TestConsistentReads_NeverStaleAcrossLeaderChanges(t *testing.T) {
 	t.Parallel()
-	for _, s := range []scene{leaderAndLearner, leadershipHanded} {
+	for _, s := range []scenario{leaderAndLearner, leadershipTransferred} {
 		t.Run(s.promise, func(t *testing.T) {
 			c := startCluster(t, threeSites)
 			w := c.load()
 			defer w.stop()
 			w.awaitWrites(100)
 			s.disturb(c, w)
-			w.judge()
+			w.check()
 		})
 	}
 }
 
 // pauseLearnerAndLeader repeatedly pauses a learner, and every other time the leader too, while the
 // learner's read index requests are in flight.
-func stopsOfCopies(c *cluster, w *traffic) {
+func pauseLearnerAndLeader(c *cluster, w *traffic) {
 	e1 := c.node("e1")
 	var over atomic.Bool
 	var asking sync.WaitGroup
@@ -130,7 +130,7 @@ func stopsOfCopies(c *cluster, w *traffic) {
 		// The pause is part of the fault. It does not wait for a condition.
 		time.Sleep(time.Duration(300+300*i) * time.Millisecond)
 		w.awaitWrites(30)
-		reads := w.localCrowd(e1)
+		reads := w.staleReadBurst(e1)
 		c.resume(e1)
 		reads()
 		if i%2 == 1 {
@@ -142,8 +142,8 @@ func stopsOfCopies(c *cluster, w *traffic) {
 
 // staleReadBurst sends many concurrent stale reads to one node, some of them with max_stale. The
 // returned function waits for all responses.
-func (t *traffic) localCrowd(n *node) (answered func()) {
-	reads := make([]workload.Read, crowdSize)
+func (t *traffic) staleReadBurst(n *node) (answered func()) {
+	reads := make([]workload.Read, burstSize)
 	for i := range reads {
 		reads[i].Mode = workload.Stale
 		if i%3 == 0 {
@@ -161,14 +161,14 @@ func TestStaleReads_RespectReportedAndRequestedStaleness(t *testing.T) {
 	w := c.load()
 	defer w.stop()
 	w.awaitWrites(100)
-	stopsOfCopies(c, w)
+	pauseLearnerAndLeader(c, w)
 	c.cutOff("east")
 	w.awaitWrites(100)
-	crowd := w.localCrowd(c.node("e1"))
+	crowd := w.staleReadBurst(c.node("e1"))
 	c.heal()
 	crowd()
 	w.awaitReads(c.node("e1"), 30)
-	w.judge()
+	w.check()
 	bounded := 0
 	for _, o := range w.env.History.Ops(w.register.Name()) {
 		if read, ok := o.In.(workload.Read); ok && read.MaxStale > 0 && o.Outcome == history.Decided {

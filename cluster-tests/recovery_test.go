@@ -55,7 +55,7 @@ func startSecuredCluster(t *testing.T) securedCluster {
 	for _, n := range c.nodes {
 		c.waitReady(n)
 	}
-	c.spoiled = true // the final check has no token
+	c.skipFinalCheck = true // the final check has no token
 	return securedCluster{c, c.nodes[0], []string{"--http-addr", "https://" + https, "--ca-file", ca}}
 }
 
@@ -119,7 +119,7 @@ func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {
 	for _, key := range []string{"changed", "deleted", "contested"} {
 		c.expect(home, true, "", "kv", "put", key, "shared")
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 	c.cutOff("east")
 	c.expect(home, true, "", "kv", "delete", "deleted")
 	for _, key := range []string{"changed", "contested", "created"} {
@@ -127,7 +127,7 @@ func TestRecovery_RecoversJournaledWritesAfterASitePromotion(t *testing.T) {
 	}
 	lostAt := time.Now().Format(time.RFC3339Nano)
 	c.kill(home)
-	c.spoiled = true // the old home does not come back
+	c.skipFinalCheck = true // the old home does not come back
 	stopJournal()
 	c.heal()
 	c.expectSoon(east, true, "holdfast journal recover", "operator", "promote-site", "east")

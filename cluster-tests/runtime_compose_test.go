@@ -19,10 +19,10 @@ import (
 // the containers. Partitions use firewall rules inside the containers' network namespaces, which
 // requires root on the host.
 var composeRuntime = platform{
-	name:  "compose",
-	most:  6,
-	fixed: &setup{nodes: threeSites, logStore: "wal"},
-	lacks: func() string {
+	name:      "compose",
+	maxRounds: 6,
+	fixed:     &setup{nodes: threeSites, logStore: "wal"},
+	unavailable: func() string {
 		switch {
 		case os.Getenv("HOLDFAST_IMAGE") == "":
 			return "HOLDFAST_IMAGE names no image; make jepsen builds one"
@@ -38,7 +38,7 @@ var composeRuntime = platform{
 		}
 		return ""
 	},
-	start: func(t, _ testing.TB, _ setup) rig {
+	start: func(t, _ testing.TB, _ setup) testbed {
 		d := newComposed(t)
 		d.up()
 		return d
@@ -46,38 +46,38 @@ var composeRuntime = platform{
 }
 
 // Members implements fault.Target.
-func (d *composed) Members() []fault.Member { return membersOf(d.nodes) }
+func (d *composeCluster) Members() []fault.Member { return membersOf(d.nodes) }
 
 // Leader implements fault.Target.
-func (d *composed) Leader(ctx context.Context) (string, bool) { return leaderOf(ctx, d.nodes) }
+func (d *composeCluster) Leader(ctx context.Context) (string, bool) { return leaderOf(ctx, d.nodes) }
 
 // Running implements fault.Target.
-func (d *composed) Running(name string) bool {
+func (d *composeCluster) Running(name string) bool {
 	out, err := d.run("docker", "inspect", "-f", "{{.State.Running}}", d.prefix+"-"+name)
 	return err == nil && out == "true"
 }
 
 // Ready implements fault.Target.
-func (d *composed) Ready(_ context.Context, name string) bool {
+func (d *composeCluster) Ready(_ context.Context, name string) bool {
 	ok, _ := d.node(name).ready()
 	return ok
 }
 
-func (d *composed) node(name string) *node {
+func (d *composeCluster) node(name string) *node {
 	return d.nodes[slices.IndexFunc(d.nodes, func(n *node) bool { return n.name == name })]
 }
 
 // Block implements fault.Target. A restarted container has a new namespace, so Start sets the rules
 // again.
-func (d *composed) Block(_ context.Context, pairs []fault.Pair) error {
+func (d *composeCluster) Block(_ context.Context, pairs []fault.Pair) error {
 	d.blocked = pairs
-	return d.fence(d.names()...)
+	return d.setFirewalls(d.names()...)
 }
 
 // setFirewalls installs the firewall rules in the named containers that are running. The rules
 // cover all addresses of a node, because it has one on each of its networks and uses whichever
 // Docker resolves.
-func (d *composed) fence(names ...string) error {
+func (d *composeCluster) setFirewalls(names ...string) error {
 	addresses := map[string][]string{}
 	for _, n := range d.nodes {
 		out, err := d.run("docker", "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}", d.container(n))
@@ -108,7 +108,7 @@ func (d *composed) fence(names ...string) error {
 	})
 }
 
-func (d *composed) names() []string {
+func (d *composeCluster) names() []string {
 	names := make([]string, len(d.nodes))
 	for i, n := range d.nodes {
 		names[i] = n.name
@@ -117,7 +117,7 @@ func (d *composed) names() []string {
 }
 
 // each calls do for all names concurrently, and returns the first error.
-func (d *composed) each(names []string, do func(name string) error) error {
+func (d *composeCluster) each(names []string, do func(name string) error) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(names))
 	for i, name := range names {
@@ -133,7 +133,7 @@ func (d *composed) each(names []string, do func(name string) error) error {
 }
 
 // Kill implements fault.Target.
-func (d *composed) Kill(_ context.Context, names ...string) error {
+func (d *composeCluster) Kill(_ context.Context, names ...string) error {
 	return d.each(names, func(name string) error {
 		if !d.Running(name) {
 			return nil
@@ -144,14 +144,14 @@ func (d *composed) Kill(_ context.Context, names ...string) error {
 }
 
 // Stop implements fault.Target.
-func (d *composed) Stop(_ context.Context, name string) error {
+func (d *composeCluster) Stop(_ context.Context, name string) error {
 	_, err := d.run("docker", "stop", d.prefix+"-"+name)
 	return err
 }
 
 // Start implements fault.Target. It sets the firewall as soon as the container has a namespace,
 // which is a few milliseconds after its process has started.
-func (d *composed) Start(_ context.Context, names ...string) error {
+func (d *composeCluster) Start(_ context.Context, names ...string) error {
 	err := d.each(names, func(name string) error {
 		_, err := d.run("docker", "start", d.prefix+"-"+name)
 		return err
@@ -159,20 +159,20 @@ func (d *composed) Start(_ context.Context, names ...string) error {
 	if err != nil || len(d.blocked) == 0 {
 		return err
 	}
-	return d.fence(d.names()...) // addresses may have changed
+	return d.setFirewalls(d.names()...) // addresses may have changed
 }
 
 // Pause implements fault.Target.
-func (d *composed) Pause(_ context.Context, names ...string) error {
-	return d.frozen("pause", "running", names)
+func (d *composeCluster) Pause(_ context.Context, names ...string) error {
+	return d.setPaused("pause", "running", names)
 }
 
 // Resume implements fault.Target.
-func (d *composed) Resume(_ context.Context, names ...string) error {
-	return d.frozen("unpause", "paused", names)
+func (d *composeCluster) Resume(_ context.Context, names ...string) error {
+	return d.setPaused("unpause", "paused", names)
 }
 
-func (d *composed) frozen(order, from string, names []string) error {
+func (d *composeCluster) setPaused(order, from string, names []string) error {
 	return d.each(names, func(name string) error {
 		if out, err := d.run("docker", "inspect", "-f", "{{.State.Status}}", d.prefix+"-"+name); err != nil || out != from {
 			return err
@@ -182,16 +182,16 @@ func (d *composed) frozen(order, from string, names []string) error {
 	})
 }
 
-func (d *composed) clients() []*workload.Node { return clientsOf(d.nodes) }
+func (d *composeCluster) clients() []*workload.Node { return clientsOf(d.nodes) }
 
-func (d *composed) recover(within time.Duration) {
+func (d *composeCluster) recover(within time.Duration) {
 	d.t.Helper()
 	for _, n := range d.nodes {
 		d.wait(within, n.name+" is ready again", func() bool { ok, _ := n.ready(); return ok })
 	}
-	d.level(within)
+	d.waitInSync(within)
 }
 
-func (d *composed) watch(func(string)) {} // containers never lose state
+func (d *composeCluster) setOnStateLoss(func(string)) {} // containers never lose state
 
-func (d *composed) directory() string { return d.dir }
+func (d *composeCluster) directory() string { return d.dir }

@@ -18,7 +18,7 @@ import (
 var netnsRuntime = platform{
 	name: "netns",
 	grey: true,
-	lacks: func() string {
+	unavailable: func() string {
 		if os.Geteuid() != 0 {
 			return "networks of namespaces need root"
 		}
@@ -29,7 +29,7 @@ var netnsRuntime = platform{
 		}
 		return ""
 	},
-	start: func(t, volumes testing.TB, s setup) rig {
+	start: func(t, volumes testing.TB, s setup) testbed {
 		l := newLab(t, s.nodes)
 		for _, site := range l.sites[1:] {
 			l.join(l.sites[0], site, s.trips[site], 0)
@@ -51,21 +51,21 @@ type diskHosts struct {
 
 // Sicken implements fault.Disks.
 func (h *diskHosts) Sicken(ctx context.Context, name string, ill fault.Illness) error {
-	h.ill(time.Now().Add(time.Hour), name)
+	h.allowExitUntil(time.Now().Add(time.Hour), name)
 	return h.disks.Sicken(ctx, name, ill)
 }
 
 // Cure implements fault.Disks.
 func (h *diskHosts) Cure(ctx context.Context, names ...string) error {
 	// A node that has hit the fault may still be about to exit.
-	h.ill(time.Now().Add(time.Second), names...)
+	h.allowExitUntil(time.Now().Add(time.Second), names...)
 	return h.disks.Cure(ctx, names...)
 }
 
-func (h *diskHosts) ill(until time.Time, names ...string) {
+func (h *diskHosts) allowExitUntil(until time.Time, names ...string) {
 	for _, n := range h.named(names...) {
 		n.mu.Lock()
-		n.illUntil = until
+		n.diskFaultUntil = until
 		n.mu.Unlock()
 	}
 }
@@ -74,7 +74,7 @@ func (h *diskHosts) ill(until time.Time, names ...string) {
 func (h *diskHosts) LosePower(ctx context.Context, seed uint64, names ...string) error {
 	err := h.disks.LosePower(ctx, seed, names...)
 	for _, name := range names {
-		h.forgets(name)
+		h.onStateLoss(name)
 	}
 	return err
 }
@@ -94,10 +94,10 @@ func (h *hosts) Block(_ context.Context, pairs []fault.Pair) error { return h.la
 
 // SetLine implements fault.Lines.
 func (h *hosts) SetLine(_ context.Context, site string, q fault.Line) error {
-	i := slices.IndexFunc(h.lab.lines, func(w *line) bool { return w.site == site })
+	i := slices.IndexFunc(h.lab.links, func(w *link) bool { return w.site == site })
 	if i < 0 {
 		return fmt.Errorf("no line leads to %s", site)
 	}
-	h.lab.lines[i].set(q)
+	h.lab.links[i].set(q)
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 
 // testbed is a running cluster as TestJepsen uses it, on any runtime. Except for those of
 // fault.Target, its methods fail the test on an error.
-type rig interface {
+type testbed interface {
 	fault.Target
 	// clients returns the nodes in the form that workloads use.
 	clients() []*workload.Node
@@ -21,7 +21,7 @@ type rig interface {
 	// must have been healed before the call.
 	recover(within time.Duration)
 	// setOnStateLoss sets a function to call when a node loses power or its disk is rolled back.
-	watch(forgets func(node string))
+	setOnStateLoss(forgets func(node string))
 	// directory returns the directory with the cluster's logs and data, which is kept if the test
 	// fails.
 	directory() string
@@ -32,18 +32,18 @@ type platform struct {
 	name string
 	// maxRounds limits the number of rounds with -rounds 0, for runtimes on which rounds are slow.
 	// Zero means no limit.
-	most int
+	maxRounds int
 	// grey reports whether the runtime can inject grey faults.
 	grey bool
 	// unavailable returns the reason why the runtime cannot be used on this machine, or "" if it
 	// can.
-	lacks func() string
+	unavailable func() string
 	// fixed is the only setup that the runtime supports, or nil if it supports any.
 	fixed *setup
 	// start starts a cluster. When the test t ends, the cluster is checked and stopped, and its
 	// files are removed unless t has failed. Any faultfs disks stay mounted until the test disks
 	// ends.
-	start func(t, disks testing.TB, s setup) rig
+	start func(t, disks testing.TB, s setup) testbed
 }
 
 // setup is the configuration of a TestJepsen cluster, generated from a seed.
@@ -89,9 +89,9 @@ var runtimes = []platform{netnsRuntime, loopbackRuntime, composeRuntime}
 // loopbackRuntime runs nodes as processes on the loopback interface, and partitions them with
 // Holdfast's own fault switch. It is always available.
 var loopbackRuntime = platform{
-	name:  "loopback",
-	lacks: func() string { return "" },
-	start: func(t, _ testing.TB, s setup) rig { return s.processes(t) },
+	name:        "loopback",
+	unavailable: func() string { return "" },
+	start:       func(t, _ testing.TB, s setup) testbed { return s.processes(t) },
 }
 
 // processes starts the cluster as processes.
@@ -101,14 +101,14 @@ func (s setup) processes(t testing.TB, more ...option) *cluster {
 	}
 	c := startCluster(t, s.nodes, append(more, withClocksIfPossible, withLogStore(s.logStore), withFlags(s.flags...))...)
 	if s.hasSpare() {
-		c.pilot("--dead-server-time", "1s")
+		c.setAutopilot("--dead-server-time", "1s")
 	}
 	return c
 }
 
 func (c *cluster) clients() []*workload.Node { return clientsOf(c.nodes) }
 
-func (c *cluster) watch(forgets func(string)) { c.forgets = forgets }
+func (c *cluster) setOnStateLoss(forgets func(string)) { c.onStateLoss = forgets }
 
 func (c *cluster) directory() string { return c.dir }
 
@@ -124,10 +124,10 @@ func (c *cluster) recover(within time.Duration) {
 			return ok
 		})
 	}
-	c.waitLevel(time.Until(until), c.nodes...)
+	c.waitInSync(time.Until(until), c.nodes...)
 	for _, n := range c.nodes {
 		n.mu.Lock()
-		died := n.died
+		died := n.unexpectedExits
 		n.mu.Unlock()
 		if len(died) > 0 {
 			c.t.Errorf("%s ended by itself while it was under faults: %v", n, died)

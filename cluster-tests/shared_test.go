@@ -25,7 +25,7 @@ type sharingTransport struct {
 func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ask := multiplex.Request{Method: r.Method, Target: r.URL.RequestURI(), Fields: multiplex.FieldsOf(r.Header)}
 	if !multiplex.Suits(ask.Target) { // may be a stream, which cannot be buffered
-		return web.Transport.RoundTrip(r)
+		return httpClient.Transport.RoundTrip(r)
 	}
 	if r.ContentLength > 0 {
 		var err error
@@ -38,7 +38,7 @@ func (s sharingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	shared := true
 	a, _, err := s.pool.Do(r.Context(), &ask, func() (multiplex.Answer, bool, error) {
 		shared = false
-		res, err := web.Transport.RoundTrip(r)
+		res, err := httpClient.Transport.RoundTrip(r)
 		if err != nil {
 			return multiplex.Answer{}, true, err
 		}

@@ -18,7 +18,7 @@ import (
 
 // importAndSnapshot imports the given number of keys and saves a snapshot. It returns the path of
 // the snapshot file and the export of all keys.
-func archived(t *testing.T, c *cluster, n *node, keys int) (file, digest string) {
+func importAndSnapshot(t *testing.T, c *cluster, n *node, keys int) (file, digest string) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(1, 2))
 	var lines strings.Builder
@@ -59,12 +59,12 @@ func TestSnapshotRestore_SurvivesKilledNodes(t *testing.T) {
 	c := startCluster(t, threeSites)
 	c.waitLeader()
 	e1 := c.node("e1")
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 	keys := 20_000
 	if raceDetector { // it slows the restore down about tenfold
 		keys /= 10
 	}
-	file, want := archived(t, c, e1, keys)
+	file, want := importAndSnapshot(t, c, e1, keys)
 	r := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))
 	for round := range 3 {
 		if w := put(c.waitLeader(), "later", fmt.Sprint(round), ""); !w.ok {
@@ -87,7 +87,7 @@ func TestSnapshotRestore_SurvivesKilledNodes(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
-		c.waitLevel(time.Minute)
+		c.waitInSync(time.Minute)
 		for _, n := range append(c.voters(), c.learners()...) {
 			if got := exported(t, c, n); got != want {
 				t.Errorf("round %d: %s exports %d bytes, %d were archived", round, n, len(got), len(want))
@@ -103,7 +103,7 @@ func TestSnapshotSave_WorksOnCutOffLearner(t *testing.T) {
 	if w := put(leader, "kept", "1", ""); !w.ok {
 		t.Fatalf("put: %+v", w)
 	}
-	c.waitLevel(10 * time.Second)
+	c.waitInSync(10 * time.Second)
 	c.cutOff("east")
 	file := filepath.Join(t.TempDir(), "archive.snap")
 	c.wait(30*time.Second, "an archive needs the leader", func() bool {

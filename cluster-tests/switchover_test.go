@@ -16,11 +16,11 @@ import (
 
 // maxRequestDelay is the longest that a planned leader change may delay a request. On an idle
 // machine the delay is a few milliseconds.
-const longestHeld = time.Second
+const maxRequestDelay = time.Second
 
 // checkLatency checks that no request in the period from..to took longer than maxRequestDelay. It
 // ignores blocking queries.
-func (p *patients) judgeHeld(from, to time.Time) {
+func (p *probes) checkLatency(from, to time.Time) {
 	p.t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -29,12 +29,12 @@ func (p *patients) judgeHeld(from, to time.Time) {
 	}
 	var most time.Duration
 	for _, o := range p.all {
-		if o.errand >= waitsForWrites {
+		if o.kind >= waitsForWrites {
 			continue
 		}
 		took := o.longest(from, to, p.stalls...)
-		if most = max(most, took); took > longestHeld {
-			p.t.Errorf("one of the %s at %s took %v", o.errand, o.node, took)
+		if most = max(most, took); took > maxRequestDelay {
+			p.t.Errorf("one of the %s at %s took %v", o.kind, o.node, took)
 		}
 	}
 	p.t.Logf("the slowest request took %v", most.Round(time.Millisecond))
@@ -42,8 +42,8 @@ func (p *patients) judgeHeld(from, to time.Time) {
 
 func TestLeadershipTransfer_FailsNoRequest(t *testing.T) {
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]))
-	p := c.patients(c.nodes...)
-	p.awaitAnswers(c, 10)
+	p := c.startProbes(c.nodes...)
+	p.awaitResponses(c, 10)
 	from := time.Now()
 	for i := range 6 {
 		target := without(c.voters(), c.waitLeader())[i%2]
@@ -51,9 +51,9 @@ func TestLeadershipTransfer_FailsNoRequest(t *testing.T) {
 		if s, ok := target.status(); !ok || s.Mode != "leader" {
 			t.Errorf("%s was to lead and is %q", target, s.Mode)
 		}
-		p.awaitAnswers(c, 5)
+		p.awaitResponses(c, 5)
 	}
-	p.judgeHeld(from, time.Now())
+	p.checkLatency(from, time.Now())
 	p.stop()
 }
 
@@ -73,7 +73,7 @@ func (c *cluster) waitHealthy(asked *node) {
 // responds to its requests in flight.
 func TestRollingRestart_FailsNoRequest(t *testing.T) {
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]))
-	p := c.patients(c.nodes...)
+	p := c.startProbes(c.nodes...)
 	api := clientOf(t, c.nodes...)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -94,7 +94,7 @@ func TestRollingRestart_FailsNoRequest(t *testing.T) {
 	})
 	from := time.Now()
 	for left := c.nodes; len(left) > 0; {
-		p.awaitAnswers(c, 20)
+		p.awaitResponses(c, 20)
 		n := left[0]
 		if leader := c.waitLeader(); slices.Contains(left, leader) {
 			n = leader // restarting the leader is the harder case
@@ -107,11 +107,11 @@ func TestRollingRestart_FailsNoRequest(t *testing.T) {
 		c.waitHealthy(n)
 		p.comeBack(n)
 	}
-	p.judgeHeld(from, time.Now())
+	p.checkLatency(from, time.Now())
 	p.stop()
 	cancel()
 	wg.Wait()
-	if took := time.Duration(slowest.Load()); took > 2*longestHeld {
+	if took := time.Duration(slowest.Load()); took > 2*maxRequestDelay {
 		t.Errorf("a write and a read of the client that knows all nodes took %v", took)
 	}
 }

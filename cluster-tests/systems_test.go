@@ -34,8 +34,8 @@ type system interface {
 	put(node int, key, value string) *http.Request
 	// disrupt kills or pauses a voter, or asks it to transfer leadership to the voter to, depending
 	// on how. restore restarts or resumes the voter.
-	take(voter, to int, how string)
-	give(voter int, how string)
+	disrupt(voter, to int, how string)
+	restore(voter int, how string)
 }
 
 // product is a kind of system that can be started on this machine.
@@ -111,7 +111,7 @@ func (s *ownSystem) leader() int {
 	for _, n := range s.nodes {
 		s.waitReady(n)
 	}
-	s.waitLevel(30 * time.Second)
+	s.waitInSync(30 * time.Second)
 	return slices.Index(s.nodes, s.waitLeader())
 }
 
@@ -119,21 +119,21 @@ func (s *ownSystem) put(node int, key, value string) *http.Request {
 	return request(s.t, http.MethodPut, "http://"+s.nodes[node].http+"/v1/kv/"+key, value)
 }
 
-func (s *ownSystem) take(voter, to int, how string) {
+func (s *ownSystem) disrupt(voter, to int, how string) {
 	switch how {
 	case "killed":
 		s.must(s.nodes[voter].signal(syscall.SIGKILL, nil))
 	case "paused":
 		s.pause(s.nodes[voter])
 	default:
-		trade(s.t, request(s.t, http.MethodPost, "http://"+s.nodes[voter].http+"/v1/operator/raft/transfer-leader?id="+s.nodes[to].name, ""), nil)
+		doJSON(s.t, request(s.t, http.MethodPost, "http://"+s.nodes[voter].http+"/v1/operator/raft/transfer-leader?id="+s.nodes[to].name, ""), nil)
 	}
 }
 
-func (s *ownSystem) give(voter int, how string) {
+func (s *ownSystem) restore(voter int, how string) {
 	switch how {
 	case "killed":
-		s.must(s.nodes[voter].awaitEnd(10 * time.Second))
+		s.must(s.nodes[voter].awaitExit(10 * time.Second))
 		s.start(s.nodes[voter])
 	case "paused":
 		s.resume(s.nodes[voter])
@@ -208,7 +208,7 @@ func (p *peers) close() {
 
 func (p *peers) addresses() []string { return p.clients[:] }
 
-func (p *peers) take(voter, _ int, how string) {
+func (p *peers) disrupt(voter, _ int, how string) {
 	if how == "killed" {
 		p.signal(voter, syscall.SIGKILL)
 	} else {
@@ -216,7 +216,7 @@ func (p *peers) take(voter, _ int, how string) {
 	}
 }
 
-func (p *peers) give(voter int, how string) {
+func (p *peers) restore(voter int, how string) {
 	switch how {
 	case "killed":
 		_ = p.procs[voter].Wait() // the error only says that it was killed
@@ -317,7 +317,7 @@ func (e etcd) leader() int {
 			Leader           string
 			RaftAppliedIndex uint64 `json:",string"`
 		}
-		err := trade(nil, e.request(http.MethodPost, i, "/v3/maintenance/status", "{}"), &s)
+		err := doJSON(nil, e.request(http.MethodPost, i, "/v3/maintenance/status", "{}"), &s)
 		if err == nil && (s.Leader == "" || s.Leader == "0") {
 			err = errNoLeader
 		}
@@ -330,12 +330,12 @@ func (e etcd) put(node int, key, value string) *http.Request {
 	return e.request(http.MethodPost, node, "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, b64([]byte(key)), b64([]byte(value))))
 }
 
-func (e etcd) take(voter, to int, how string) {
+func (e etcd) disrupt(voter, to int, how string) {
 	if how == "handed over" {
-		trade(e.t, e.request(http.MethodPost, voter, "/v3/maintenance/transfer-leadership", fmt.Sprintf(`{"targetID":%q}`, e.ids[to])), nil)
+		doJSON(e.t, e.request(http.MethodPost, voter, "/v3/maintenance/transfer-leadership", fmt.Sprintf(`{"targetID":%q}`, e.ids[to])), nil)
 		return
 	}
-	e.peers.take(voter, to, how)
+	e.peers.disrupt(voter, to, how)
 }
 
 // consulServers implements system for three Consul servers, without client agents.
@@ -378,7 +378,7 @@ func (c consulServers) leader() int {
 				}
 			}
 		}
-		err := trade(nil, c.request(http.MethodGet, i, "/v1/agent/self", ""), &s)
+		err := doJSON(nil, c.request(http.MethodGet, i, "/v1/agent/self", ""), &s)
 		if err == nil && s.Stats.Consul.Leader == "" {
 			err = errNoLeader
 		}
@@ -390,12 +390,12 @@ func (c consulServers) put(node int, key, value string) *http.Request {
 	return c.request(http.MethodPut, node, "/v1/kv/"+key, value)
 }
 
-func (c consulServers) take(voter, to int, how string) {
+func (c consulServers) disrupt(voter, to int, how string) {
 	if how == "handed over" {
-		trade(c.t, c.request(http.MethodPost, voter, "/v1/operator/raft/transfer-leader?id="+c.ids[to], ""), nil)
+		doJSON(c.t, c.request(http.MethodPost, voter, "/v1/operator/raft/transfer-leader?id="+c.ids[to], ""), nil)
 		return
 	}
-	c.peers.take(voter, to, how)
+	c.peers.disrupt(voter, to, how)
 }
 
 var errNoLeader = errors.New("it knows no leader")
@@ -419,7 +419,7 @@ func request(t testing.TB, method, url, body string) *http.Request {
 
 // doJSON sends a request and decodes the JSON response into into, unless that is nil. If t is not
 // nil, an error fails the test.
-func trade(t testing.TB, r *http.Request, into any) error {
+func doJSON(t testing.TB, r *http.Request, into any) error {
 	resp, err := (&http.Client{Timeout: 10 * time.Second}).Do(r)
 	if err == nil {
 		defer resp.Body.Close()

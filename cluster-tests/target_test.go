@@ -37,10 +37,10 @@ var _ interface {
 } = (*cluster)(nil)
 
 // statusTimeout is how long a fault waits for a response from a node that may be paused.
-const glance = 300 * time.Millisecond
+const statusTimeout = 300 * time.Millisecond
 
 // operatorTimeout is the timeout for an operator request that has to wait for the cluster.
-const operating = 15 * time.Second
+const operatorTimeout = 15 * time.Second
 
 func (c *cluster) named(names ...string) []*node {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !slices.Contains(names, n.name) })
@@ -61,7 +61,7 @@ func membersOf(nodes []*node) []fault.Member {
 func clientsOf(nodes []*node) []*workload.Node {
 	all := make([]*workload.Node, len(nodes))
 	for i, n := range nodes {
-		all[i] = &workload.Node{Name: n.name, Site: n.site, Voter: n.role == command.RoleVoter, URL: "http://" + n.http, Client: web}
+		all[i] = &workload.Node{Name: n.name, Site: n.site, Voter: n.role == command.RoleVoter, URL: "http://" + n.http, Client: httpClient}
 	}
 	return all
 }
@@ -72,7 +72,7 @@ func clientsOf(nodes []*node) []*workload.Node {
 func (c *cluster) Leader(ctx context.Context) (string, bool) { return leaderOf(ctx, c.nodes) }
 
 func leaderOf(ctx context.Context, nodes []*node) (string, bool) {
-	ctx, cancel := context.WithTimeout(ctx, glance)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	all := make([]command.ReplicaStatus, len(nodes))
 	var wg sync.WaitGroup
@@ -112,7 +112,7 @@ func (c *cluster) Block(_ context.Context, pairs []fault.Pair) error {
 		cut[from] = append(cut[from], "to:"+p.To)
 		cut[to] = append(cut[to], "from:"+p.From)
 	}
-	return c.throw(cut)
+	return c.setSwitches(cut)
 }
 
 // Kill implements fault.Target.
@@ -132,7 +132,7 @@ func (c *cluster) Stop(_ context.Context, name string) error {
 // Start implements fault.Target. It skips removed nodes, which must be admitted instead.
 func (c *cluster) Start(_ context.Context, names ...string) error {
 	for _, n := range c.named(names...) {
-		if n.running() || n.gone {
+		if n.running() || n.removed {
 			continue
 		}
 		if err := c.launch(n); err != nil {
@@ -144,17 +144,17 @@ func (c *cluster) Start(_ context.Context, names ...string) error {
 
 // Pause implements fault.Target.
 func (c *cluster) Pause(_ context.Context, names ...string) error {
-	return c.frozen(true, names, (*node).pause)
+	return c.setPaused(true, names, (*node).pause)
 }
 
 // Resume implements fault.Target.
 func (c *cluster) Resume(_ context.Context, names ...string) error {
-	return c.frozen(false, names, c.unpause)
+	return c.setPaused(false, names, c.unpause)
 }
 
 // setPaused concurrently calls order on each named node that is running and is not yet paused or
 // resumed as want requires.
-func (c *cluster) frozen(want bool, names []string, order func(*node) error) error {
+func (c *cluster) setPaused(want bool, names []string, order func(*node) error) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(names))
 	for i, n := range c.named(names...) {
@@ -171,8 +171,8 @@ func (c *cluster) frozen(want bool, names []string, order func(*node) error) err
 
 // request sends an API request and returns the response body. Any status other than 200 is an
 // error.
-func (n *node) order(ctx context.Context, method, path string, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, operating)
+func (n *node) request(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 	status, answer, _, err := call(ctx, n, method, path, body)
 	if err == nil && status != http.StatusOK {
@@ -183,7 +183,7 @@ func (n *node) order(ctx context.Context, method, path string, body []byte) ([]b
 
 // anyNode returns the leader if there is one, and otherwise any ready node. It never returns a node
 // named in but.
-func (c *cluster) ask(ctx context.Context, but ...string) (*node, error) {
+func (c *cluster) anyNode(ctx context.Context, but ...string) (*node, error) {
 	if name, ok := c.Leader(ctx); ok && !slices.Contains(but, name) {
 		return c.named(name)[0], nil
 	}
@@ -206,7 +206,7 @@ func (c *cluster) identity(asked *node, name string) string {
 
 // Transfer implements fault.Transfers.
 func (c *cluster) Transfer(ctx context.Context, to string) error {
-	n, err := c.ask(ctx)
+	n, err := c.anyNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -214,26 +214,26 @@ func (c *cluster) Transfer(ctx context.Context, to string) error {
 	if to != "" {
 		path += "?id=" + url.QueryEscape(c.identity(n, to))
 	}
-	_, err = n.order(ctx, http.MethodPost, path, nil)
+	_, err = n.request(ctx, http.MethodPost, path, nil)
 	return err
 }
 
 // Save implements fault.Snapshots.
 func (c *cluster) Save(ctx context.Context) ([]byte, error) {
-	n, err := c.ask(ctx)
+	n, err := c.anyNode(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return n.order(ctx, http.MethodGet, "/v1/snapshot", nil)
+	return n.request(ctx, http.MethodGet, "/v1/snapshot", nil)
 }
 
 // Restore implements fault.Snapshots.
 func (c *cluster) Restore(ctx context.Context, archive []byte) error {
-	n, err := c.ask(ctx)
+	n, err := c.anyNode(ctx)
 	if err != nil {
 		return err
 	}
-	_, err = n.order(ctx, http.MethodPut, "/v1/snapshot", archive)
+	_, err = n.request(ctx, http.MethodPut, "/v1/snapshot", archive)
 	return err
 }
 
@@ -250,7 +250,7 @@ func (c *cluster) Found(ctx context.Context) error {
 		if err := os.RemoveAll(n.data); err != nil {
 			return err
 		}
-		n.gone = false
+		n.removed = false
 	}
 	return c.Start(ctx, names...)
 }
@@ -258,11 +258,11 @@ func (c *cluster) Found(ctx context.Context) error {
 // checkOtherVoters returns an error unless all voters except but are ready and have a vote. Only
 // then can the cluster survive wiping or removing that node. A cluster of three cannot survive
 // losing a second voter before the first is back.
-func (c *cluster) whole(ctx context.Context, but string) error {
-	if n := c.named(but)[0]; n.role != command.RoleVoter || n.gone {
+func (c *cluster) checkOtherVoters(ctx context.Context, but string) error {
+	if n := c.named(but)[0]; n.role != command.RoleVoter || n.removed {
 		return nil // the quorum does not depend on it
 	}
-	asked, err := c.ask(ctx, but)
+	asked, err := c.anyNode(ctx, but)
 	if err != nil {
 		return err
 	}
@@ -280,22 +280,22 @@ func (c *cluster) whole(ctx context.Context, but string) error {
 // Remove implements fault.Memberships.
 func (c *cluster) Remove(ctx context.Context, name string) error {
 	n := c.named(name)[0]
-	if err := c.whole(ctx, name); err != nil {
+	if err := c.checkOtherVoters(ctx, name); err != nil {
 		return err
 	}
-	asked, err := c.ask(ctx, name)
+	asked, err := c.anyNode(ctx, name)
 	if err != nil {
 		return err
 	}
 	n.mu.Lock()
-	n.meant = true // it exits when it learns of its removal
+	n.exitExpected = true // it exits when it learns of its removal
 	n.mu.Unlock()
-	_, err = asked.order(ctx, http.MethodDelete, "/v1/operator/raft/peer?id="+url.QueryEscape(c.identity(asked, name)), nil)
-	if err != nil && !eventually(operating, func() bool { _, ok := c.server(asked, name); return !ok }) {
+	_, err = asked.request(ctx, http.MethodDelete, "/v1/operator/raft/peer?id="+url.QueryEscape(c.identity(asked, name)), nil)
+	if err != nil && !eventually(operatorTimeout, func() bool { _, ok := c.server(asked, name); return !ok }) {
 		return fmt.Errorf("%w: %w", fault.ErrMissed, err)
 	}
-	n.gone = true
-	if n.running() && n.awaitEnd(operating) != nil {
+	n.removed = true
+	if n.running() && n.awaitExit(operatorTimeout) != nil {
 		return fmt.Errorf("%s was removed and runs on", n)
 	}
 	return nil
@@ -304,7 +304,7 @@ func (c *cluster) Remove(ctx context.Context, name string) error {
 // Admit implements fault.Memberships.
 func (c *cluster) Admit(ctx context.Context, name string) error {
 	n := c.named(name)[0]
-	if err := c.whole(ctx, name); err != nil {
+	if err := c.checkOtherVoters(ctx, name); err != nil {
 		return err
 	}
 	if err := c.Kill(ctx, name); err != nil {
@@ -313,7 +313,7 @@ func (c *cluster) Admit(ctx context.Context, name string) error {
 	if err := os.RemoveAll(n.data); err != nil {
 		return err
 	}
-	n.gone = false
+	n.removed = false
 	return c.launch(n)
 }
 
@@ -330,8 +330,8 @@ func (c *cluster) Backup(_ context.Context, name string) error {
 
 // PutBack implements fault.Backups.
 func (c *cluster) PutBack(_ context.Context, name string) error {
-	if c.forgets != nil {
-		c.forgets(name) // it serves its old state until a peer reports the rollback
+	if c.onStateLoss != nil {
+		c.onStateLoss(name) // it serves its old state until a peer reports the rollback
 	}
 	data := c.named(name)[0].data
 	if err := fault.RollBack(data, c.backupOf(name)); err != nil {
@@ -396,7 +396,7 @@ const (
 
 // bulkUp writes bulk large values under keys that no workload uses.
 func (c *cluster) bulkUp(ctx context.Context) error {
-	asked, err := c.ask(ctx)
+	asked, err := c.anyNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -421,13 +421,13 @@ func (c *cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 		if err := c.bulkUp(ctx); err != nil {
 			return err
 		}
-		if err := c.see(ctx, "a log that has lost its beginning", func() bool { return c.shortened(ctx) }); err != nil {
+		if err := c.awaitCondition(ctx, "a log that has lost its beginning", func() bool { return c.logTruncated(ctx) }); err != nil {
 			return err
 		}
 		if err := c.Admit(ctx, name); err != nil {
 			return err
 		}
-		return c.see(ctx, "a copy to "+name, func() bool { return c.sending(n) })
+		return c.awaitCondition(ctx, "a copy to "+name, func() bool { return c.sending(n) })
 	case fault.Delta:
 		for {
 			if err := c.Kill(ctx, name); err != nil {
@@ -440,7 +440,7 @@ func (c *cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 				return err
 			}
 			soon, cancel := context.WithTimeout(ctx, 3*time.Second)
-			err := c.see(soon, "a delta to "+name, func() bool { return c.sending(n) })
+			err := c.awaitCondition(soon, "a delta to "+name, func() bool { return c.sending(n) })
 			cancel()
 			if err == nil || ctx.Err() != nil {
 				return err
@@ -453,7 +453,7 @@ func (c *cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 		if !ok {
 			return fmt.Errorf("%w: %s has no %s", fault.ErrMissed, name, oldest)
 		}
-		return c.see(ctx, "compaction at "+name, func() bool { now, ok := n.metric(oldest); return ok && now != before })
+		return c.awaitCondition(ctx, "compaction at "+name, func() bool { now, ok := n.metric(oldest); return ok && now != before })
 	case fault.Transfer:
 		ended := make(chan error, 1)
 		go func() { ended <- c.Transfer(context.WithoutCancel(ctx), "") }()
@@ -472,7 +472,7 @@ func (c *cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 
 // awaitCondition polls under until it returns true. It returns fault.ErrMissed if ctx expires
 // first.
-func (c *cluster) see(ctx context.Context, what string, under func() bool) error {
+func (c *cluster) awaitCondition(ctx context.Context, what string, under func() bool) error {
 	for ctx.Err() == nil {
 		if under() {
 			return nil
@@ -484,13 +484,13 @@ func (c *cluster) see(ctx context.Context, what string, under func() bool) error
 
 // logTruncated reports whether the leader's log has lost its first entries, so that a new member
 // needs a state transfer.
-func (c *cluster) shortened(ctx context.Context) bool {
-	asked, err := c.ask(ctx)
+func (c *cluster) logTruncated(ctx context.Context) bool {
+	asked, err := c.anyNode(ctx)
 	if err != nil {
 		return false
 	}
 	var rows []command.Replica
-	body, err := asked.order(ctx, http.MethodGet, "/v1/replicas", nil)
+	body, err := asked.request(ctx, http.MethodGet, "/v1/replicas", nil)
 	return err == nil && json.Unmarshal(body, &rows) == nil && slices.ContainsFunc(rows, func(r command.Replica) bool { return r.Log.First > 1 })
 }
 

@@ -70,9 +70,9 @@ func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, append(slices.Clone(voters), threeSites[3]))
 	secret := c.newSecret()
-	p := c.patients(c.nodes...)
+	p := c.startProbes(c.nodes...)
 	restart := func(n *node, flags ...string) {
-		p.awaitAnswers(c, 20)
+		p.awaitResponses(c, 20)
 		p.leave(n)
 		c.stop(n)
 		n.args = append(c.agentArgs(n), flags...)
@@ -134,10 +134,10 @@ func TestTLS_CanBeEnabledAndDisabledOnRunningCluster(t *testing.T) {
 	c.soon("the cluster may move to TLS again", func() bool {
 		return strings.Contains(c.operator("tls", "--http-addr", order[0].http), "undecided")
 	})
-	p.awaitAnswers(c, 20)
-	p.judgeHeld(from, time.Now())
+	p.awaitResponses(c, 20)
+	p.checkLatency(from, time.Now())
 	p.stop()
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 }
 
 // In a cluster that uses TLS from the start, a learner joins with only a join token and gets only a
@@ -196,7 +196,7 @@ func TestTLS_EnabledFromFirstStart(t *testing.T) {
 			t.Errorf("%+v", w)
 		}
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 }
 
 // When the home site is lost, a site whose learner has the TLS secret can be promoted. Promoting a
@@ -220,7 +220,7 @@ func TestPromoteSite_RequiresTLSSecret(t *testing.T) {
 	if w := put(west, "a", "1", ""); !w.ok {
 		t.Fatalf("%+v", w)
 	}
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 	c.kill(c.voters()...)
 	c.soon("the plan for a site without the secret is rejected", func() bool {
 		_, errs, err := c.run(10*time.Second, east, "operator", "promote-site", "east")
@@ -388,5 +388,5 @@ func TestCARotation_RemovedCAIsNoLongerTrusted(t *testing.T) {
 		return strings.Contains(out, "cut-off")
 	})
 	c.must(os.WriteFile(forgotten, []byte(next), 0o600))
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 }

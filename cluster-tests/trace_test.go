@@ -105,7 +105,7 @@ func TestTracing_FollowsWriteAcrossAllNodes(t *testing.T) {
 	c.awaitLog(e1, "request_id="+id+" trace_id="+traceID)
 
 	server.Close()
-	c.acknowledged(e1, "without a collector", time.Now(), time.Minute)
+	c.awaitAck(e1, "without a collector", time.Now(), time.Minute)
 	write("00-" + traceID + "-" + clientSpan + "-01")
 	c.awaitLog(e1, "spans are dropped")
 }

@@ -116,10 +116,10 @@ func (t *traffic) stop() { t.run.Stop() }
 
 // check stops the clients, heals the cluster, compares the replicas, and runs the workloads'
 // checkers on the recorded history.
-func (t *traffic) judge() {
+func (t *traffic) check() {
 	t.c.t.Helper()
 	t.stop()
-	t.c.inspect()
+	t.c.finalCheck()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := workload.CheckLevel(ctx, t.env.Nodes); err != nil {

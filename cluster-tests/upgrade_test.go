@@ -73,9 +73,9 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 			t.Fatalf("%+v", w)
 		}
 	}
-	p := c.patients(c.nodes...)
+	p := c.startProbes(c.nodes...)
 	restart := func(n *node, program string) {
-		p.awaitAnswers(c, 20)
+		p.awaitResponses(c, 20)
 		p.leave(n)
 		c.upgrade(n, program)
 		p.comeBack(n)
@@ -92,10 +92,10 @@ func TestUpgrade_RollingUpgradeFailsNoRequest(t *testing.T) {
 			restart(n, now)
 		}
 	}
-	p.awaitAnswers(c, 20)
-	p.judgeHeld(from, time.Now())
+	p.awaitResponses(c, 20)
+	p.checkLatency(from, time.Now())
 	p.stop()
-	c.waitLevel(30 * time.Second)
+	c.waitInSync(30 * time.Second)
 	for _, n := range c.nodes {
 		for i := range 200 {
 			want := strings.Repeat(fmt.Sprint(i), 50)
@@ -116,7 +116,7 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newCluster(t, append(slices.Clone(voters), threeSites[3]))
-	c.spoiled = true // the final check has no token
+	c.skipFinalCheck = true // the final check has no token
 	for _, n := range c.nodes {
 		n.bin, n.args = old, append(n.args, "--acl")
 		c.start(n)
@@ -166,11 +166,11 @@ func TestUpgrade_TokensWorkThroughEveryNodeAtEveryStep(t *testing.T) {
 func TestUpgrade_OpensTheDataOfEachRelease(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"format-3", "format-4"} {
-		t.Run(format, func(t *testing.T) { opensWhole(t, "testdata/"+format+".tar.gz") })
+		t.Run(format, func(t *testing.T) { checkStoredData(t, "testdata/"+format+".tar.gz") })
 	}
 }
 
-func opensWhole(t *testing.T, stored string) {
+func checkStoredData(t *testing.T, stored string) {
 	c := newCluster(t, voters[:1])
 	n := c.nodes[0]
 	if out, err := exec.Command("tar", "xzf", stored, "-C", c.dir).CombinedOutput(); err != nil {

@@ -76,7 +76,7 @@ func mirrored(c cluster) {
 }
 
 func TestMirror_IsReadOnlyWithoutACLs(t *testing.T) {
-	heavy(t)
+	skipUnlessAll(t)
 	mirrored(startCluster(t).at("e1"))
 }
 

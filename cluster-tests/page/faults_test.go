@@ -17,7 +17,7 @@ import (
 // A proxy kills the leader while it forwards the write, and then discards the response. The web UI
 // must find out that its write was applied, and must not mistake it for another user's change.
 func TestSave_SurvivesLeaderKill(t *testing.T) {
-	heavy(t)
+	skipUnlessAll(t)
 	c := startCluster(t).at("e1")
 	c.put("k", "old")
 	node, err := url.Parse(address(c.node))
@@ -42,7 +42,7 @@ func TestSave_SurvivesLeaderKill(t *testing.T) {
 }
 
 func TestWebUI_WorksAtCutOffSite(t *testing.T) {
-	heavy(t)
+	skipUnlessAll(t)
 	c := startCluster(t, "--acl")
 	c.put("app/k", "older", "app/k?acquire="+c.session("holder"), "old")
 	c.at("e1").has("app/k", "old")
@@ -65,7 +65,7 @@ func TestWebUI_WorksAtCutOffSite(t *testing.T) {
 }
 
 func TestClusterView_OperatorActions(t *testing.T) {
-	heavy(t)
+	skipUnlessAll(t)
 	c := startCluster(t).at("e1")
 	p := c.editor().opens("sites/").sees("All is well", "at most")
 	next := c.member("voter")
@@ -85,7 +85,7 @@ func TestClusterView_OperatorActions(t *testing.T) {
 }
 
 func TestFolderView_HandlesAMillionKeys(t *testing.T) {
-	heavy(t)
+	skipUnlessAll(t)
 	c := startCluster(t)
 	c.fill("big/%07d", 1_000_000)
 	c.put("big/0999998", "needle")

@@ -17,7 +17,7 @@ var (
 	all      = flag.Bool("all", false, "also run the tests that take minutes")
 	pictures = flag.String("pictures", "", "directory for a picture of each view")
 	port     = flag.Int("port", 29000, "the first of twenty ports for the cluster")
-	patience = flag.Duration("patience", 2*time.Minute, "how long anything may take")
+	timeout  = flag.Duration("patience", 2*time.Minute, "how long anything may take")
 )
 
 var (
@@ -51,7 +51,7 @@ func run(m *testing.M) error {
 	// The default options include --headless, --disable-background-networking and --disable-sync.
 	allocator, release := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(chromium), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.Flag("disable-component-update", true),
-		chromedp.Flag("disable-lcd-text", true), chromedp.WSURLReadTimeout(*patience),
+		chromedp.Flag("disable-lcd-text", true), chromedp.WSURLReadTimeout(*timeout),
 		chromedp.UserDataDir(filepath.Join(dir, "profile")), chromedp.Env("TMPDIR="+dir, "TZ="+zone))...)
 	defer release()
 	ctx, quit := chromedp.NewContext(allocator)
@@ -85,7 +85,7 @@ func findChromium() (string, error) {
 	return exec.LookPath("chromium")
 }
 
-func heavy(t *testing.T) {
+func skipUnlessAll(t *testing.T) {
 	if !*all {
 		t.Skip("make page-test-all runs it")
 	}
@@ -95,7 +95,7 @@ func heavy(t *testing.T) {
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
 	tick := time.Tick(100 * time.Millisecond)
-	for deadline := time.Now().Add(*patience); ; <-tick {
+	for deadline := time.Now().Add(*timeout); ; <-tick {
 		err := try()
 		if err == nil {
 			return

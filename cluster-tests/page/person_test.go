@@ -16,7 +16,7 @@ import (
 )
 
 //go:embed testdata/person.js
-var senses string
+var personScript string
 
 // person is a simulated user with a browser tab. Each of its actions waits until the action is
 // possible.
@@ -92,7 +92,7 @@ func (p person) finds(condition string) person {
 func (p person) step(verb string, args ...string) person {
 	p.t.Helper()
 	list, _ := json.Marshal(append([]string{}, args...))
-	return p.until(fmt.Sprintf("%s.%s(...%s)", senses, verb, list))
+	return p.until(fmt.Sprintf("%s.%s(...%s)", personScript, verb, list))
 }
 
 func (p person) each(verb string, objects []string) person {

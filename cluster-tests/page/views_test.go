@@ -25,7 +25,7 @@ payments:
 
 // addSampleData fills a cluster with the data of a small online shop, and returns handles for two
 // of its users.
-func furnish(c cluster) (onCall, releaser cluster) {
+func addSampleData(c cluster) (onCall, releaser cluster) {
 	onCall = c.as("on-call", writeAll+` operator = "write" agent_prefix "" { policy = "write" }`)
 	releaser = c.as("release team", writeAll)
 	robot := c.as("deploy pipeline", writeAll).because("release 4.12")
@@ -45,9 +45,9 @@ func furnish(c cluster) (onCall, releaser cluster) {
 // Each view must have enough contrast and accessible names in both themes, and must fit on a phone.
 // With -pictures, the test also takes the screenshots for the manual.
 func TestEveryView(t *testing.T) {
-	heavy(t)
+	skipUnlessAll(t)
 	c := startCluster(t, "--acl")
-	onCall, releaser := furnish(c)
+	onCall, releaser := addSampleData(c)
 	const key = "shop/checkout/config.yaml"
 	p := onCall.editor()
 	p.opens("keys/shop/checkout/").sees("1,240 keys").inspects("folder")
@@ -102,7 +102,7 @@ func (p person) picture(name string) {
 
 // The test logs the time from the start of the navigation until the first rows are shown.
 func TestFolderView_LoadTime(t *testing.T) {
-	heavy(t)
+	skipUnlessAll(t)
 	c := startCluster(t)
 	c.fill("k%03d", 100)
 	shownAfter := func(p person) float64 {
