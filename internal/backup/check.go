@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/store"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const day = 24 * time.Hour
@@ -22,12 +22,13 @@ func (s *Service) checkNightly(ctx context.Context, p *plan, w *journal.Writer, 
 		last.Store(b.Check)
 	}
 	night := func(t time.Time) time.Time { return t.Add(-p.checkAt).Truncate(day) }
-	for again := 2 * time.Minute; rest(ctx, time.Second); {
+	backoff := retry.Backoff{Min: 2 * time.Minute, Max: day / 4}
+	for retry.Sleep(ctx, time.Second) {
 		if c := last.Load(); c != nil && c.Problem == "" && night(c.Time).Equal(night(s.now())) {
 			continue
 		}
 		ack, _ := w.Status()
-		if own, err := s.state.Moment(ack.Durable.Revision); err != nil || own.Lineage != ack.Durable.Lineage {
+		if !s.historyContinues(ack.Durable) {
 			continue // the writer has yet to catch up
 		}
 		began, c := time.Now(), &command.BackupCheck{Time: s.now().UTC()}
@@ -38,14 +39,13 @@ func (s *Service) checkNightly(ctx context.Context, p *plan, w *journal.Writer, 
 		if c.Seconds = time.Since(began).Seconds(); err == nil {
 			s.log.Info("the backup is checked", "revision", c.Revision, "keys", c.Keys, "restored", c.Restored)
 			last.Store(c)
-			again = 2 * time.Minute
+			backoff.Reset()
 			continue
 		}
 		s.log.Error("the backup has failed its check", "error", err)
 		c.Problem = err.Error()
 		last.Store(c)
-		rest(ctx, again)
-		again = min(2*again, day/4)
+		backoff.Wait(ctx)
 	}
 }
 
@@ -88,8 +88,8 @@ func (s *Service) trial(ctx context.Context, r *journal.Reader, revision uint64)
 	if err != nil {
 		return 0, err
 	}
-	var tmp store.Scratch
-	if tmp, err = s.state.Scratch(); err != nil {
+	tmp, err := s.state.Scratch()
+	if err != nil {
 		return 0, err
 	}
 	archive, err := tmp.Create()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -43,7 +44,7 @@ func (s *Service) Run(ctx context.Context) {
 			s.hold(ctx, settings)
 		}
 		if settings != nil || err != nil {
-			rest(ctx, time.Second)
+			retry.Sleep(ctx, time.Second)
 		}
 	}
 }
@@ -62,7 +63,7 @@ func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
 	p, err := planOf(settings)
 	if err != nil {
 		s.log.Error("this node cannot write the backup", "error", err)
-		rest(ctx, stuckLimit)
+		retry.Sleep(ctx, stuckLimit)
 		return
 	}
 	p.Source, p.Scratch, p.Now, p.Log = s, s.state.Scratch, s.now, s.log
@@ -75,7 +76,7 @@ func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
 	stop := start(ctx, w.Run, func(ctx context.Context) { s.checkNightly(ctx, &p, w, &checked) })
 	defer stop()
 	well, durable := time.Now(), uint64(0)
-	for rest(ctx, time.Second) {
+	for retry.Sleep(ctx, time.Second) {
 		var said []byte
 		if c := checked.Load(); c != nil {
 			said, _ = json.Marshal(report{settings, c})
@@ -88,7 +89,7 @@ func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
 		} else if time.Since(well) > stuckLimit && len(s.state.Members()) > 1 {
 			s.log.Warn("this node leaves the backup to others", "because", ack.Problem)
 			stop()
-			rest(ctx, yieldFor)
+			retry.Sleep(ctx, yieldFor)
 			return
 		}
 	}
@@ -108,15 +109,6 @@ func start(ctx context.Context, all ...func(context.Context)) (stop func()) {
 		cancel()
 		waiting, ended := context.WithCancel(context.Background())
 		go func() { running.Wait(); ended() }()
-		rest(waiting, stopLimit)
+		retry.Sleep(waiting, stopLimit)
 	})
-}
-
-// rest waits, and reports whether ctx lasts.
-func rest(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -41,7 +41,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	}
 	last := p.Span.Last
 	switch {
-	case p.Cluster != command.ShortID(s.state.Head().Cluster.ID):
+	case p.Cluster != s.cluster():
 		return command.ErrJournal.With("it is of cluster %s", p.Cluster)
 	case selected > last.Revision && !s.historyContinues(last):
 		return command.ErrNoMoment.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
@@ -73,8 +73,8 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 
 // withOtherSources adds what history and journals can restore to an error which says that the backup cannot.
 func (s *Service) withOtherSources(ctx context.Context, err error) error {
-	var lacking *command.Error
-	if !errors.Is(err, command.ErrNoMoment) || !errors.As(err, &lacking) {
+	lacking, ok := errors.AsType[*command.Error](err)
+	if !ok || !errors.Is(err, command.ErrNoMoment) {
 		return err
 	}
 	b, _ := s.Backup(ctx) // without a leader it still has the coverage of history
@@ -111,7 +111,7 @@ func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
 
 // unreadable gives the troubles of stores and keys a code.
 func unreadable(err error) error {
-	if coded := new(command.Error); err == nil || errors.As(err, &coded) {
+	if _, coded := errors.AsType[*command.Error](err); err == nil || coded {
 		return err
 	}
 	return command.ErrNoMoment.With("history begins later, and this node cannot read the backup: %v", err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // dropKeyOnce returns a cluster that omits a key from the first listing that contains it.
@@ -137,7 +138,8 @@ type unconfirmed struct {
 
 func (u *unconfirmed) Changes(ctx context.Context, q ChangeQuery) (Changes, error) {
 	if u.silent.Load() {
-		return Changes{Reached: q.After, Unconfirmed: true}, Sleep(ctx, q.Wait)
+		retry.Sleep(ctx, q.Wait)
+		return Changes{Reached: q.After, Unconfirmed: true}, ctx.Err()
 	}
 	return u.Store.Changes(ctx, q)
 }

@@ -11,12 +11,7 @@ import (
 // pair is one key on two sides; nil where it is absent.
 type pair struct{ from, to *Item }
 
-func (p pair) key() string {
-	if p.from != nil {
-		return p.from.Key
-	}
-	return p.to.Key
-}
+func (p pair) key() string { return cmp.Or(p.from, p.to).Key }
 
 // same reports whether both sides agree. Where both have the key, the items must have their hashes.
 func (p pair) same(noFlags bool) bool {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -104,7 +105,7 @@ func (m *meter) explain(note string) {
 }
 
 func (m *meter) run(ctx context.Context, source Store) {
-	for Sleep(ctx, measureEvery) == nil {
+	for retry.Sleep(ctx, measureEvery) {
 		for m.count(ctx, source) {
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -55,7 +56,9 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 		return to[0].Mirrors[i].Refusal()
 	}
 	if !replace {
-		if err := checkEmpty(ctx, target); err != nil {
+		if it, err := firstItem(ctx, target); it != nil {
+			return command.ErrInvalidJob.With("the target has keys under its prefix, such as %q, which a mirror overwrites or deletes: allow that with --replace", it.Key)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -71,17 +74,18 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 	return err
 }
 
-func checkEmpty(ctx context.Context, target Store) error {
-	s, err := target.Snapshot(ctx, Look{Live: true})
+// firstItem returns the first key of a store, or nil if the store is empty.
+func firstItem(ctx context.Context, store Store) (*Item, error) {
+	s, err := store.Snapshot(ctx, Look{Live: true})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer s.Close()
 	p, err := s.read(ctx, Query{Limit: 1})
-	if len(p.Items) > 0 {
-		return command.ErrInvalidJob.With("the target has keys under its prefix, such as %q, which a mirror overwrites or deletes: allow that with --replace", p.Items[0].Key)
+	if len(p.Items) == 0 {
+		return nil, err
 	}
-	return err
+	return &p.Items[0], err
 }
 
 // Mirror keeps an established target equal to its source.
@@ -145,8 +149,8 @@ func (m *Mirror) Run(ctx context.Context) error {
 		default:
 			return err
 		}
-		if err := Sleep(ctx, pause); err != nil {
-			return err
+		if !retry.Sleep(ctx, pause) {
+			return ctx.Err()
 		}
 	}
 }
@@ -314,22 +318,13 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, source *Info) error {
 	if source.Index == 0 || source.Index >= m.cursor.At.Revision {
 		return nil
 	}
-	if empty, err := isEmpty(ctx, m.from); err != nil || !empty {
+	if it, err := firstItem(ctx, m.from); err != nil || it != nil {
 		return err
 	}
-	if empty, err := isEmpty(ctx, m.to); err != nil || empty {
+	if it, err := firstItem(ctx, m.to); err != nil || it == nil {
 		return err
 	}
 	return errSourceRebuilt
-}
-
-func isEmpty(ctx context.Context, store Store) (bool, error) {
-	s, err := store.Snapshot(ctx, Look{Live: true})
-	if err != nil {
-		return false, err
-	}
-	defer s.Close()
-	return s.isEmpty(ctx)
 }
 
 // resync makes the target equal to the source's present state. The cursor is cleared before that state is chosen: so it

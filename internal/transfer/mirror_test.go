@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 func forever(ctx context.Context, do func() error) error {
 	for {
-		if err := do(); err == nil || Final(err) || Sleep(ctx, 10*time.Millisecond) != nil {
+		if err := do(); err == nil || Final(err) || !retry.Sleep(ctx, 10*time.Millisecond) {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -165,12 +166,8 @@ type Retry func(ctx context.Context, do func() error) error
 
 // Final reports whether a call that failed so will fail in the same way again.
 func Final(err error) bool {
-	for _, e := range []error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, ErrNoHistory, errFenced} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	permanent := []error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, ErrNoHistory, errFenced}
+	return slices.ContainsFunc(permanent, func(e error) bool { return errors.Is(err, e) })
 }
 
 // retrying is a store all of whose calls go through retry.
@@ -197,9 +194,8 @@ func (r retrying) Snapshot(ctx context.Context, look Look) (*Snapshot, error) {
 	read := func(ctx context.Context, q Query) (Page, error) { return retried(ctx, r.retry, s.read, q) }
 	wrapped := &Snapshot{At: s.At, read: read, close: s.close}
 	if s.relist != nil {
-		wrapped.relist = func(ctx context.Context, missing string) (keys *Spool, err error) {
-			err = r.retry(ctx, func() error { keys, err = s.relist(ctx, missing); return err })
-			return keys, err
+		wrapped.relist = func(ctx context.Context, missing string) (*Spool, error) {
+			return retried(ctx, r.retry, s.relist, missing)
 		}
 	}
 	return wrapped, nil
@@ -211,14 +207,4 @@ func (r retrying) Changes(ctx context.Context, q ChangeQuery) (Changes, error) {
 
 func (r retrying) Apply(ctx context.Context, b Batch) (Applied, error) {
 	return retried(ctx, r.retry, r.store.Apply, b)
-}
-
-// Sleep waits for d, or until ctx ends, whose error it returns.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -62,19 +62,22 @@ const compareAttempts = 5
 //
 // If the spec has a mode, Compare previews that send instead.
 func (t *Task) Compare(ctx context.Context, look Look) error {
-	compare := t.compareOnce
+	compare := func(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
+		return t.compareOnce(ctx, look, from, fromInfo, toInfo)
+	}
 	if t.Spec.IsPreview() {
 		compare, look = t.preview, Look{Revision: t.Spec.LastRevision}
 	}
 	for attempt := 1; ; attempt++ {
-		err := compare(ctx, look)
+		err := t.withSource(ctx, look, compare)
 		if !errors.Is(err, command.ErrCompacted) || look.Revision != 0 || attempt == compareAttempts {
 			return err
 		}
 	}
 }
 
-func (t *Task) compareOnce(ctx context.Context, look Look) error {
+// withSource checks the task's stores, and calls fn with a snapshot of the source and the Info of each store.
+func (t *Task) withSource(ctx context.Context, look Look, fn func(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error) error {
 	fromInfo, toInfo, err := t.Check(ctx)
 	if err != nil {
 		return err
@@ -84,6 +87,10 @@ func (t *Task) compareOnce(ctx context.Context, look Look) error {
 		return err
 	}
 	defer from.Close()
+	return fn(ctx, from, fromInfo, toInfo)
+}
+
+func (t *Task) compareOnce(ctx context.Context, look Look, from *Snapshot, fromInfo Info, toInfo []Info) error {
 	if fromInfo.Cluster == toInfo[0].Cluster && !look.Stale {
 		look.Revision = from.At.Revision
 	}
@@ -106,7 +113,7 @@ func (t *Task) compareOnce(ctx context.Context, look Look) error {
 // newest, unless revisions were asked for.
 func (t *Task) Send(ctx context.Context) error {
 	for {
-		err := t.sendOnce(ctx)
+		err := t.withSource(ctx, Look{Revision: t.Spec.LastRevision}, t.sendOnce)
 		if !errors.Is(err, command.ErrCompacted) || t.Spec.FirstRevision != 0 || t.Spec.LastRevision != 0 {
 			return err
 		}
@@ -114,16 +121,7 @@ func (t *Task) Send(ctx context.Context) error {
 	}
 }
 
-func (t *Task) sendOnce(ctx context.Context) error {
-	fromInfo, toInfo, err := t.Check(ctx)
-	if err != nil {
-		return err
-	}
-	from, err := t.From.Snapshot(ctx, Look{Revision: t.Spec.LastRevision})
-	if err != nil {
-		return err
-	}
-	defer from.Close()
+func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) (err error) {
 	if first := t.Spec.FirstRevision; first > from.At.Revision+1 {
 		return command.ErrInvalidJob.With("revision %d was never given by the source, which is at %d", first, from.At.Revision)
 	}

@@ -12,16 +12,7 @@ import (
 const WouldMove = "would be deleted at the source"
 
 // preview reports each change that Send would make now, and writes nothing.
-func (t *Task) preview(ctx context.Context, look Look) error {
-	fromInfo, toInfo, err := t.Check(ctx)
-	if err != nil {
-		return err
-	}
-	from, err := t.From.Snapshot(ctx, look)
-	if err != nil {
-		return err
-	}
-	defer from.Close()
+func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
 	t.Tally.anew()
 	targets := make([]*differ, len(t.To))
 	for i, target := range t.To {

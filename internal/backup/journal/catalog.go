@@ -84,16 +84,14 @@ func (c *Catalog) other(name string) (Object, bool) {
 
 // needed returns the names of the files that the spans consist of, the bases first.
 func (c *Catalog) needed() (names []string) {
-	var segments []string
+	var bases, segments []File
 	for _, s := range c.Spans {
-		for _, f := range s.Bases {
-			names = append(names, f.Name)
-		}
-		for _, f := range s.Segments {
-			segments = append(segments, f.Name)
-		}
+		bases, segments = append(bases, s.Bases...), append(segments, s.Segments...)
 	}
-	return append(names, segments...)
+	for _, f := range append(bases, segments...) {
+		names = append(names, f.Name)
+	}
+	return names
 }
 
 // Err is nil for a journal without faults.

@@ -22,7 +22,7 @@ func (w *Writer) inspect(ctx context.Context, cluster string) (survey, error) {
 		return v, err
 	}
 	err = v.admit(w.cfg.Store, w.cfg.Policy(cmp.Or(cluster, w.cfg.Cluster)))
-	if conflict := new(ConflictError); errors.As(err, &conflict) {
+	if conflict, ok := errors.AsType[*ConflictError](err); ok {
 		if !conflict.Overridable || !w.mayOverride(v.manifest) {
 			return v, fmt.Errorf("%w; %s", err, conflict.Remedy())
 		}

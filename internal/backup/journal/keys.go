@@ -105,7 +105,7 @@ func (ids Identities) decrypt(r io.Reader) (io.Reader, error) {
 		return nil, ErrNoKey
 	}
 	r, err := age.Decrypt(r, ids...)
-	if none := new(age.NoIdentityMatchError); errors.As(err, &none) {
+	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); ok {
 		err = ErrWrongKey
 	}
 	return r, err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -78,7 +79,7 @@ func readManifest(ctx context.Context, s Store) (m *Manifest, err error) {
 		if m = new(Manifest); err == nil && json.Unmarshal(text, m) == nil && m.Format > 0 {
 			return m, nil
 		}
-		if attempt == 3 || !rest(ctx, 100*time.Millisecond, nil) {
+		if attempt == 3 || !retry.Sleep(ctx, 100*time.Millisecond) {
 			return nil, cmp.Or(err, ctx.Err(), error(badManifest(len(text))))
 		}
 	}
@@ -113,7 +114,7 @@ func surveyOf(ctx context.Context, s Store, expected ...string) (v survey, err e
 		switch {
 		case unlisted == "" && !unreturned:
 			return v, nil
-		case attempt < 3 && rest(ctx, 200*time.Millisecond, nil):
+		case attempt < 3 && retry.Sleep(ctx, 200*time.Millisecond):
 		case unlisted != "":
 			return v, fmt.Errorf("the listing of %s is incomplete: it lacks %s, which is there", s, unlisted)
 		default:

@@ -110,8 +110,7 @@ func parseMisnamed(o Object) (f File, ok bool) {
 	if m == nil || o.Size == 0 || strings.HasPrefix(o.Name, quarantinePrefix) {
 		return f, false
 	}
-	number := func(i int) uint64 { n, _ := strconv.ParseUint(m[i], 10, 64); return n }
-	return File{Object: o, Kind: "renamed file", Timeline: Timeline{number(1), number(2), number(3)}, From: number(4), To: command.Moment{Revision: number(5)}}, true
+	return File{Object: o, Kind: "renamed file", Timeline: Timeline{parseNumber(m[1]), parseNumber(m[2]), parseNumber(m[3])}, From: parseNumber(m[4]), To: command.Moment{Revision: parseNumber(m[5])}}, true
 }
 
 func parseNameAs(o Object, name string) (f File, ok bool) {
@@ -119,11 +118,10 @@ func parseNameAs(o Object, name string) (f File, ok bool) {
 	if m == nil {
 		return f, false
 	}
-	number := func(i int) uint64 { n, _ := strconv.ParseUint(m[i], 10, 64); return n }
 	at, _ := time.Parse(timeInNames, m[7]) // what is not read right gives another stem
 	f = File{
-		Object: o, Kind: m[11], Timeline: Timeline{number(2), number(3), number(4)}, From: number(5), Encrypted: m[12] != "", sum: m[10],
-		To: command.Moment{Cluster: m[1], Epoch: number(2), Revision: number(6), Lineage: m[9], Time: at, Stamp: command.Stamp(number(8) * uint64(time.Second))},
+		Object: o, Kind: m[11], Timeline: Timeline{parseNumber(m[2]), parseNumber(m[3]), parseNumber(m[4])}, From: parseNumber(m[5]), Encrypted: m[12] != "", sum: m[10],
+		To: command.Moment{Cluster: m[1], Epoch: parseNumber(m[2]), Revision: parseNumber(m[6]), Lineage: m[9], Time: at, Stamp: command.Stamp(parseNumber(m[8]) * uint64(time.Second))},
 	}
 	return f, strings.HasPrefix(name, f.stem())
 }
@@ -131,4 +129,10 @@ func parseNameAs(o Object, name string) (f File, ok bool) {
 // broken is the error for a file that is not what its name says.
 func (f *File) broken(format string, args ...any) error {
 	return command.ErrJournal.With("%s: %s", f.Name, fmt.Sprintf(format, args...))
+}
+
+// parseNumber parses digits that a name pattern has matched.
+func parseNumber(digits string) uint64 {
+	n, _ := strconv.ParseUint(digits, 10, 64)
+	return n
 }

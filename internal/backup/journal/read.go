@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // A store can fail in ways that look like damage: a response that ends early, or a gateway that garbles it. So a file counts
@@ -128,7 +129,7 @@ func (d *download) Read(b []byte) (n int, err error) {
 			return n, nil
 		case attempt == readAttempts:
 			d.err = fmt.Errorf("the store returned only %d of %d bytes: %v", d.offset, d.file.Size, err)
-		case rest(d.ctx, time.Duration(attempt-1)*200*time.Millisecond, nil):
+		case retry.Sleep(d.ctx, time.Duration(attempt-1)*200*time.Millisecond):
 			d.err = d.open()
 		}
 	}

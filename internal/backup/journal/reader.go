@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -68,7 +69,7 @@ func hold(ctx context.Context, s Store) (release func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
-		for rest(ctx, holdRenewal, nil) {
+		for retry.Sleep(ctx, holdRenewal) {
 			if next := holdPrefix + rand.Text(); putBytes(ctx, s, next, nil) == nil {
 				names = append(names, next)
 			}

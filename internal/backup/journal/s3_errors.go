@@ -13,6 +13,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // retryLimit is for how long a request to an object store is repeated after transient errors.
@@ -20,9 +22,9 @@ const retryLimit = 20 * time.Second
 
 // retry calls request until it succeeds, fails permanently, or retryLimit has passed.
 func (b *bucket) retry(ctx context.Context, request func() error) error {
-	began := time.Now()
-	for pause := 200 * time.Millisecond; ; pause = min(2*pause, 3*time.Second) {
-		if err := request(); err == nil || !b.transient(err) || time.Since(began) > retryLimit || !rest(ctx, pause, nil) {
+	began, backoff := time.Now(), retry.Backoff{Min: 200 * time.Millisecond, Max: 3 * time.Second}
+	for {
+		if err := request(); err == nil || !b.transient(err) || time.Since(began) > retryLimit || !backoff.Wait(ctx) {
 			return err
 		}
 	}
@@ -34,8 +36,8 @@ func (b *bucket) transient(err error) bool {
 	if status := minio.ToErrorResponse(err).StatusCode; status != 0 {
 		return status >= 500 && status != http.StatusNotImplemented || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
 	}
-	untrusted := new(tls.CertificateVerificationError)
-	return b.reached.Load() && !errors.As(err, &untrusted)
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	return b.reached.Load() && !untrusted
 }
 
 // failed adds to an error what was tried, and where.
@@ -43,7 +45,7 @@ func (b *bucket) failed(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if ofURL := new(url.Error); errors.As(err, &ofURL) {
+	if ofURL, ok := errors.AsType[*url.Error](err); ok {
 		err = ofURL.Err // without the object's name, so that the same trouble has the same words
 	}
 	switch response := minio.ToErrorResponse(err); {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // reportedIntervals bounds the coverage in an acknowledgement.
@@ -86,7 +87,7 @@ func ReportBroken(ctx context.Context, cfg Config, r *Reader, problem error) {
 	w := NewWriter(cfg)
 	w.update(func(a *command.JournalAck) {
 		a.Since, a.Durable = r.newest().First().Revision, r.newest().Last
-		if bad := new(fileError); errors.As(problem, &bad) {
+		if bad, ok := errors.AsType[*fileError](problem); ok {
 			a.Durable, w.damaged = command.Moment{}, []string{bad.file.Name}
 		}
 		w.describe(r.Catalog)
@@ -129,11 +130,11 @@ func (w *Writer) acknowledge(ctx context.Context) {
 		ack, _ := w.Status()
 		wanted, err := w.cfg.Source.AckJournal(ctx, w.cfg.Name, ack)
 		if w.note(ctx, partAck, err); err != nil {
-			rest(ctx, retryPause, nil)
+			retry.Sleep(ctx, retryPause)
 		} else if wanted > ack.Durable.Revision {
 			w.wanted.Store(wanted)
 			w.hurry.Notify()
-			rest(ctx, 2*retryPause, advanced)
+			retry.SleepOr(ctx, 2*retryPause, advanced)
 		}
 	}
 }

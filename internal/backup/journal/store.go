@@ -123,7 +123,7 @@ func (d Dir) write(name string, contents io.Reader, publish func(temporary, fina
 			_ = os.Remove(f.Name())
 		}
 	}
-	if ofPath := new(fs.PathError); errors.As(err, &ofPath) {
+	if ofPath, ok := errors.AsType[*fs.PathError](err); ok {
 		ofPath.Path = string(d) // so that the same trouble has the same words
 	}
 	if err != nil {

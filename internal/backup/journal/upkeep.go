@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const firstUpkeep = 5 * time.Second
@@ -19,7 +20,7 @@ const firstUpkeep = 5 * time.Second
 func (w *Writer) keepUp(ctx context.Context, t Timeline) error {
 	period := min(max(w.cfg.BaseEvery, time.Second), time.Minute)
 	// A store without conditional writes lets two writers claim a location at once. The loser is to find out soon.
-	for pause := min(period, firstUpkeep); rest(ctx, pause, nil); pause = period {
+	for pause := min(period, firstUpkeep); retry.Sleep(ctx, pause); pause = period {
 		err := w.upkeep(ctx, t)
 		if errors.Is(err, errLookAgain) {
 			w.cfg.Log.Warn("files are missing, or another writer has used the location; reading it again")
@@ -33,7 +34,7 @@ func (w *Writer) keepUp(ctx context.Context, t Timeline) error {
 func (w *Writer) upkeep(ctx context.Context, t Timeline) error {
 	ack, _ := w.Status()
 	v, err := w.inspect(ctx, "")
-	if conflict := new(ConflictError); errors.As(err, &conflict) {
+	if _, ok := errors.AsType[*ConflictError](err); ok {
 		return errLookAgain
 	} else if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -132,7 +133,7 @@ func (w *Writer) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := w.resume(ctx); !errors.Is(err, errLookAgain) {
 			w.note(ctx, partStore, err)
-			rest(ctx, 2*retryPause, nil)
+			retry.Sleep(ctx, 2*retryPause)
 		}
 	}
 }
@@ -216,7 +217,7 @@ func (w *Writer) beginTimeline(ctx context.Context, c *survey) error {
 	})
 	if err != nil && !errors.Is(err, errLookAgain) { // a node is not to spend its time on archives that fail
 		w.note(ctx, partStore, err)
-		rest(ctx, time.Since(began), nil)
+		retry.Sleep(ctx, time.Since(began))
 	}
 	return cmp.Or(err, errLookAgain)
 }
@@ -266,7 +267,7 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 		}
 		if err != nil && !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrJournal) {
 			w.note(ctx, partSource, err)
-			rest(ctx, retryPause, nil)
+			retry.Sleep(ctx, retryPause)
 			continue
 		}
 		w.note(ctx, partSource, nil)
@@ -278,7 +279,7 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 			return
 		}
 		if hurry := w.hurry.Wait(); len(changes) < blockSize && w.wanted.Load() <= at.Revision {
-			rest(ctx, gatherPause, hurry)
+			retry.SleepOr(ctx, gatherPause, hurry)
 		}
 	}
 }
@@ -293,7 +294,7 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
 			// A location that was emptied, or has lost its volume, would take a segment that no base leads to.
 			if p, ok := w.cfg.Store.(prober); ok && p.lacks(ctx, s.base(s.Last.Revision).Name) {
-				rest(ctx, gatherPause, nil)
+				retry.Sleep(ctx, gatherPause)
 				return errLookAgain
 			}
 			if err := w.put(ctx, segment, s.Timeline); err != nil {
@@ -337,14 +338,4 @@ func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline) e
 		w.update(func(a *command.JournalAck) { a.Durable, a.Files, a.Bytes = f.To, a.Files+1, a.Bytes+uint64(f.Size) })
 	}
 	return err
-}
-
-// rest waits for some time or a signal, and reports whether ctx lasts.
-func rest(ctx context.Context, d time.Duration, signal <-chan struct{}) bool {
-	select {
-	case <-time.After(d):
-	case <-signal:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -115,7 +115,7 @@ func History(ctx context.Context, c Cluster, prefix string, revision uint64, cha
 		if !change {
 			return c.Export(ctx, prefix, revision, put)
 		}
-		after := export(ctx, c, prefix, revision+1)
+		after := newCursor(func(fn func(command.Record) error) error { return c.Export(ctx, prefix, revision+1, fn) })
 		defer after.stop()
 		if err := c.Export(ctx, prefix, revision, func(was command.Record) error {
 			switch is, err := after.seek(was.Key, put); {
@@ -144,10 +144,6 @@ type cursor struct {
 }
 
 var errStopped = errors.New("stopped")
-
-func export(ctx context.Context, c Cluster, prefix string, revision uint64) *cursor {
-	return newCursor(func(fn func(command.Record) error) error { return c.Export(ctx, prefix, revision, fn) })
-}
 
 // present is a cursor over the state that an undo compares the past with.
 type present struct {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // fakeConsul serves keys under app/ at a constant index, and records deletes without applying them.
@@ -34,7 +35,7 @@ type fakeConsul struct {
 func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	if wait, err := time.ParseDuration(q.Get("wait")); err == nil {
-		if transfer.Sleep(r.Context(), wait) != nil {
+		if !retry.Sleep(r.Context(), wait) {
 			return
 		}
 	}

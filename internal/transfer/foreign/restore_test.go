@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // restore replaces the history, as a restore from a backup does. With restart, it also drops all connections.
@@ -52,7 +53,7 @@ func advance() {
 
 func untilFinal(ctx context.Context, do func() error) error {
 	for {
-		if err := do(); err == nil || transfer.Final(err) || transfer.Sleep(ctx, time.Second) != nil {
+		if err := do(); err == nil || transfer.Final(err) || !retry.Sleep(ctx, time.Second) {
 			return err
 		}
 	}

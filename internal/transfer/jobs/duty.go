@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -30,7 +30,7 @@ func (m *Manager) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var again <-chan time.Time
 		changed, stop := m.Node.Watch(command.Target{Kind: command.TargetSettings})
-		if records, err := m.records(ctx, command.ReadStale); err != nil {
+		if records, err := read(ctx, m.Node, command.ReadStale, readRecords); err != nil {
 			again = time.After(claimEvery)
 		} else {
 			m.failedMirrors.Store(countFailedMirrors(records))
@@ -78,7 +78,7 @@ func (m *Manager) attend(ctx context.Context, rec *record) {
 				pause = standAside
 			}
 		}
-		if transfer.Sleep(ctx, pause) != nil {
+		if !retry.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -100,7 +100,7 @@ func (m *Manager) hold(ctx context.Context, rec *record, claimed time.Time) (asi
 	go func() {
 		defer close(ended)
 		if mode := rec.Spec.Mode; before[0].Run != "" && (mode == command.ModeOverwrite || mode == command.ModeRepair) {
-			_ = transfer.Sleep(ctx, leaseLasts) // a voter that was relieved may still overwrite keys with an older state
+			retry.Sleep(ctx, leaseLasts) // a voter that was relieved may still overwrite keys with an older state
 		}
 		if r.work(ctx); ctx.Err() == nil {
 			m.conclude(ctx, r)
@@ -143,7 +143,7 @@ func (m *Manager) conclude(ctx context.Context, r *run) {
 		if err == nil && now.Order == r.record.Order && now.due() {
 			err = m.change(ctx, now.ending(p))
 		}
-		if err == nil || transfer.Sleep(ctx, claimEvery) != nil {
+		if err == nil || !retry.Sleep(ctx, claimEvery) {
 			return
 		}
 	}

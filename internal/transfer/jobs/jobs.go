@@ -63,15 +63,15 @@ func New(cfg Config) *Manager {
 	return m
 }
 
-func (m *Manager) read(ctx context.Context, mode command.ReadMode, fn func(command.View) error) error {
-	_, err := m.Node.Read(ctx, command.ReadOptions{Mode: mode}, fn)
-	return err
-}
-
-func (m *Manager) members(ctx context.Context) (members []command.Member, err error) {
-	err = m.read(ctx, command.ReadStale, func(v command.View) (err error) {
-		members, err = v.Members()
+// read returns the result of calling fn with a view of the node's state.
+func read[T any](ctx context.Context, n Node, mode command.ReadMode, fn func(command.View) (T, error)) (result T, err error) {
+	_, err = n.Read(ctx, command.ReadOptions{Mode: mode}, func(v command.View) (err error) {
+		result, err = fn(v)
 		return err
 	})
-	return members, err
+	return result, err
+}
+
+func (m *Manager) members(ctx context.Context) ([]command.Member, error) {
+	return read(ctx, m.Node, command.ReadStale, command.View.Members)
 }

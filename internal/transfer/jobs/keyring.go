@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
 // Credentials are replicated encrypted, with AES-GCM. The keys never enter the log, so no archive, journal or backup has
@@ -71,11 +72,7 @@ func (k *keyring) save(key []byte) error {
 	if err := cmp.Or(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	dir, err := os.Open(k.dir)
-	if err != nil {
-		return err
-	}
-	return cmp.Or(dir.Sync(), dir.Close())
+	return atomicfile.Sync(k.dir)
 }
 
 // get returns a key, which it fetches if it has to.

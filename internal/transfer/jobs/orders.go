@@ -21,7 +21,7 @@ const (
 
 // List returns all jobs, the oldest first.
 func (m *Manager) List(ctx context.Context) ([]command.Job, error) {
-	records, err := m.records(ctx, command.ReadConsistent)
+	records, err := read(ctx, m.Node, command.ReadConsistent, readRecords)
 	if err != nil {
 		return nil, err
 	}
@@ -110,14 +110,14 @@ func (m *Manager) logJob(message string, r *record, args ...any) {
 
 // admit makes room for a new job, and names its mirror.
 func (m *Manager) admit(ctx context.Context, r *record) error {
-	var all []*record
-	if err := m.read(ctx, command.ReadConsistent, func(v command.View) (err error) {
+	all, err := read(ctx, m.Node, command.ReadConsistent, func(v command.View) ([]*record, error) {
 		if id := v.Cluster().ID; r.Spec.Kind == command.JobMirror {
 			r.Mirror = r.Spec.ID + "@" + id[:min(len(id), 8)]
 		}
-		all, err = readRecords(v)
-		return cmp.Or(err, transfer.CheckLevel(v))
-	}); err != nil {
+		all, err := readRecords(v)
+		return all, cmp.Or(err, transfer.CheckLevel(v))
+	})
+	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(all, func(o *record) bool { return o.Spec.ID == r.Spec.ID }) {

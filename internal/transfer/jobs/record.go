@@ -99,20 +99,8 @@ func readRecords(v command.View) (all []*record, err error) {
 	return all, nil
 }
 
-func (m *Manager) records(ctx context.Context, mode command.ReadMode) (all []*record, err error) {
-	err = m.read(ctx, mode, func(v command.View) (err error) {
-		all, err = readRecords(v)
-		return err
-	})
-	return all, err
-}
-
-func (m *Manager) record(ctx context.Context, id string) (r *record, err error) {
-	err = m.read(ctx, command.ReadConsistent, func(v command.View) (err error) {
-		r, err = readRecord(v, id)
-		return err
-	})
-	return r, err
+func (m *Manager) record(ctx context.Context, id string) (*record, error) {
+	return read(ctx, m.Node, command.ReadConsistent, func(v command.View) (*record, error) { return readRecord(v, id) })
 }
 
 // ordering are the changes that store the record as a new order.

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -151,7 +152,8 @@ func (r *run) renew(claimed time.Time) {
 // retry implements transfer.Retry. It waits for a full disk, a lost leader or a new token for any time. It ends the run once
 // the lease has lapsed: another node may have sent a newer state since.
 func (r *run) retry(ctx context.Context, do func() error) error {
-	for pause, failed := firstRetry, false; ; pause = min(2*pause, longestRetry) {
+	backoff := retry.Backoff{Min: firstRetry, Max: longestRetry}
+	for failed := false; ; {
 		if r.lapsed() {
 			r.stop()
 			return context.Canceled
@@ -167,8 +169,8 @@ func (r *run) retry(ctx context.Context, do func() error) error {
 			failed = true
 			defer r.recover()
 		}
-		if err := transfer.Sleep(ctx, pause); err != nil {
-			return err
+		if !backoff.Wait(ctx) {
+			return ctx.Err()
 		}
 	}
 }
