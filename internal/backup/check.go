@@ -17,7 +17,7 @@ const day = 24 * time.Hour
 
 // checkNightly restores the backup on trial: at once unless the leader knows of a good trial, then each day, and after a
 // failure at growing distances.
-func (s *Service) checkNightly(ctx context.Context, p *plan, w *journal.Writer, last *atomic.Pointer[command.BackupCheck]) {
+func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.Writer, last *atomic.Pointer[command.BackupCheck]) {
 	if b, err := s.Backup(ctx); err == nil && b.Check != nil && b.Check.Problem == "" {
 		last.Store(b.Check)
 	}
@@ -50,14 +50,14 @@ func (s *Service) checkNightly(ctx context.Context, p *plan, w *journal.Writer, 
 }
 
 // check verifies all files, since every moment is promised, after it has restored the newest.
-func (s *Service) check(ctx context.Context, p *plan, w *journal.Writer, revision uint64, c *command.BackupCheck) error {
+func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer, revision uint64, c *command.BackupCheck) error {
 	r, err := p.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
 	c.Revision = revision
-	c.Keys, err = s.trial(ctx, r, revision)
+	c.Keys, err = s.trialRestore(ctx, r, revision)
 	if c.Restored = err == nil; errors.Is(err, journal.ErrNoKey) && p.identityFile == "" {
 		err = r.VerifyNewest(ctx)
 	}
@@ -79,7 +79,7 @@ func verify(ctx context.Context, r *journal.Reader, w *journal.Writer) error {
 	return (&journal.Catalog{Faults: v.Faults}).Err()
 }
 
-func (s *Service) trial(ctx context.Context, r *journal.Reader, revision uint64) (keys uint64, err error) {
+func (s *Service) trialRestore(ctx context.Context, r *journal.Reader, revision uint64) (keys uint64, err error) {
 	end, err := r.Newest()
 	if err != nil {
 		return 0, err

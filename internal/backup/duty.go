@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	duty = "backup"
+	leaseName = "backup"
 	// A node that has not been able to write for stuckLimit lets others try for yieldFor.
-	stuckLimit = 30 * time.Second
-	yieldFor   = 12 * time.Second
-	// stopLimit is how long a node waits for a store that hangs when it ends the work.
-	stopLimit = 3 * time.Second
+	stuckTimeout = 30 * time.Second
+	yieldPeriod  = 12 * time.Second
+	// stopTimeout is how long a node waits for a store that hangs when it ends the work.
+	stopTimeout = 3 * time.Second
 )
 
-// report is what the holder of the duty leaves with the leader.
-type report struct {
+// leaseReport is what the holder of the duty leaves with the leader.
+type leaseReport struct {
 	Settings *command.BackupSettings
 	Check    *command.BackupCheck
 }
@@ -40,8 +40,8 @@ func (s *Service) Run(ctx context.Context) {
 			}
 		}
 		stop()
-		if settings != nil && s.claim(ctx, nil) {
-			s.hold(ctx, settings)
+		if settings != nil && s.claimLease(ctx, nil) {
+			s.writeBackup(ctx, settings)
 		}
 		if settings != nil || err != nil {
 			retry.Sleep(ctx, time.Second)
@@ -49,21 +49,21 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// claim asks for the duty if this node's copy is up to date.
-func (s *Service) claim(ctx context.Context, report []byte) bool {
-	if s.ensure(ctx, command.ReadOptions{Mode: command.ReadStale, MaxStale: 10 * time.Second}) != nil {
+// claimLease asks for the duty if this node's copy is up to date.
+func (s *Service) claimLease(ctx context.Context, report []byte) bool {
+	if s.awaitReadable(ctx, command.ReadOptions{Mode: command.ReadStale, MaxStale: 10 * time.Second}) != nil {
 		return false
 	}
-	held, _ := s.Claim(ctx, duty, report) // without a leader nothing is written that could be missed
+	held, _ := s.Claim(ctx, leaseName, report) // without a leader nothing is written that could be missed
 	return held
 }
 
-// hold does the work for as long as this node has the duty and the settings stay.
-func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
-	p, err := planOf(settings)
+// writeBackup does the work for as long as this node has the duty and the settings stay.
+func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSettings) {
+	p, err := parseSettings(settings)
 	if err != nil {
 		s.log.Error("this node cannot write the backup", "error", err)
-		retry.Sleep(ctx, stuckLimit)
+		retry.Sleep(ctx, stuckTimeout)
 		return
 	}
 	p.Source, p.Scratch, p.Now, p.Log = s, s.state.Scratch, s.now, s.log
@@ -75,21 +75,21 @@ func (s *Service) hold(ctx context.Context, settings *command.BackupSettings) {
 	var checked atomic.Pointer[command.BackupCheck]
 	stop := start(ctx, w.Run, func(ctx context.Context) { s.checkNightly(ctx, &p, w, &checked) })
 	defer stop()
-	well, durable := time.Now(), uint64(0)
+	lastProgress, durable := time.Now(), uint64(0)
 	for retry.Sleep(ctx, time.Second) {
-		var said []byte
+		var report []byte
 		if c := checked.Load(); c != nil {
-			said, _ = json.Marshal(report{settings, c})
+			report, _ = json.Marshal(leaseReport{settings, c})
 		}
-		if now, _ := s.settings(); !reflect.DeepEqual(now, settings) || !s.claim(ctx, said) {
+		if now, _ := s.settings(); !reflect.DeepEqual(now, settings) || !s.claimLease(ctx, report) {
 			return
 		}
 		if ack, stuck := w.Status(); !stuck || ack.Durable.Revision != durable {
-			well, durable = time.Now(), ack.Durable.Revision
-		} else if time.Since(well) > stuckLimit && len(s.state.Members()) > 1 {
+			lastProgress, durable = time.Now(), ack.Durable.Revision
+		} else if time.Since(lastProgress) > stuckTimeout && len(s.state.Members()) > 1 {
 			s.log.Warn("this node leaves the backup to others", "because", ack.Problem)
 			stop()
-			retry.Sleep(ctx, yieldFor)
+			retry.Sleep(ctx, yieldPeriod)
 			return
 		}
 	}
@@ -109,6 +109,6 @@ func start(ctx context.Context, all ...func(context.Context)) (stop func()) {
 		cancel()
 		waiting, ended := context.WithCancel(context.Background())
 		go func() { running.Wait(); ended() }()
-		retry.Sleep(waiting, stopLimit)
+		retry.Sleep(waiting, stopTimeout)
 	})
 }

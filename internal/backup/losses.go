@@ -25,7 +25,7 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 	if len(ack.Coverage) == 0 {
 		return nil
 	}
-	setting, now := command.SettingsOfCoverage+name, labelled(name, ack.Coverage)
+	setting, now := command.SettingsOfCoverage+name, withSource(name, ack.Coverage)
 	v, err := s.state.View()
 	if err != nil {
 		return err
@@ -49,8 +49,8 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 	return err
 }
 
-// labelled returns a copy of a journal's coverage that names the journal.
-func labelled(name string, c command.Coverage) (all command.Coverage) {
+// withSource returns a copy of a journal's coverage that names the journal.
+func withSource(name string, c command.Coverage) (all command.Coverage) {
 	for _, i := range c {
 		if i.Source, i.Name = command.SourceJournal, name; name == command.BackupJournal {
 			i.Source = command.SourceBackup
@@ -96,7 +96,7 @@ func (s *Service) records() (all []storedRecord, err error) {
 // stored after each.
 func (s *Service) changeRecords(ctx context.Context, change func(*storedRecord) bool, stored func(was *storedRecord)) error {
 	for again := true; again; {
-		if err := s.ensure(ctx, newest); err != nil {
+		if err := s.awaitReadable(ctx, readConsistent); err != nil {
 			return err
 		}
 		records, err := s.records()

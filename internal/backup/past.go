@@ -37,7 +37,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	defer r.Close()
 	p, err := r.Find(ctx, command.Selector{Revision: revision, Time: at})
 	if err != nil {
-		return s.withOtherSources(ctx, unreadable(err))
+		return s.withOtherSources(ctx, wrapReadError(err))
 	}
 	last := p.Span.Last
 	switch {
@@ -65,7 +65,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	return use(p.Found, func(fn func(command.Change) error) error {
 		err := r.Tolerate(func() error { return past(fn) })
 		if failed {
-			return unreadable(err)
+			return wrapReadError(err)
 		}
 		return err
 	})
@@ -101,16 +101,16 @@ func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
 	if settings == nil {
 		return nil, s.withOtherSources(ctx, command.ErrNoMoment.With("history begins later, and the cluster keeps no backup"))
 	}
-	p, err := planOf(settings)
+	p, err := parseSettings(settings)
 	if err != nil {
-		return nil, unreadable(err)
+		return nil, wrapReadError(err)
 	}
 	r, err := p.open(ctx)
-	return r, unreadable(err)
+	return r, wrapReadError(err)
 }
 
-// unreadable gives the troubles of stores and keys a code.
-func unreadable(err error) error {
+// wrapReadError gives the troubles of stores and keys a code.
+func wrapReadError(err error) error {
 	if _, coded := errors.AsType[*command.Error](err); err == nil || coded {
 		return err
 	}

@@ -16,16 +16,16 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// plan is settings as they are used.
-type plan struct {
+// backupConfig is settings as they are used.
+type backupConfig struct {
 	journal.Config
 	checkAt      time.Duration // after midnight in UTC
 	identityFile string
 }
 
-func planOf(s *command.BackupSettings) (p plan, err error) {
+func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
 	p.Name = command.BackupJournal
-	wrong := func(what string, err error) (plan, error) { return p, fmt.Errorf("%s: %w", what, err) }
+	wrong := func(what string, err error) (backupConfig, error) { return p, fmt.Errorf("%s: %w", what, err) }
 	relative := errors.New("a path on the nodes' hosts must begin with /")
 	if p.Store, err = journal.Locate(s.To); err != nil {
 		return wrong("its place", err)
@@ -51,14 +51,14 @@ func planOf(s *command.BackupSettings) (p plan, err error) {
 	return p, err
 }
 
-// locationLimit is how long a node tries to read the manifest when the settings change. The writer checks it in any case.
-const locationLimit = 3 * time.Second
+// locationTimeout is how long a node tries to read the manifest when the settings change. The writer checks it in any case.
+const locationTimeout = 3 * time.Second
 
 // CheckSettings fills in the defaults of new settings. It returns an error if they are invalid, or if they need an
 // override and have none.
 func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSettings) error {
 	next.BaseEvery, next.Keep, next.CheckAt = cmp.Or(next.BaseEvery, "24h"), cmp.Or(next.Keep, "30d"), cmp.Or(next.CheckAt, "03:00")
-	p, err := planOf(next)
+	p, err := parseSettings(next)
 	if err != nil {
 		return err
 	}
@@ -78,8 +78,8 @@ func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSetting
 }
 
 // conflict compares a plan with the current settings, which may be nil, and with the manifest of its location.
-func (s *Service) conflict(ctx context.Context, p *plan, current *command.BackupSettings) (conflict *journal.ConflictError) {
-	ctx, cancel := context.WithTimeout(ctx, locationLimit)
+func (s *Service) conflict(ctx context.Context, p *backupConfig, current *command.BackupSettings) (conflict *journal.ConflictError) {
+	ctx, cancel := context.WithTimeout(ctx, locationTimeout)
 	defer cancel()
 	checked := make(chan error, 1)
 	go func() { checked <- journal.CheckLocation(ctx, p.Store, p.Policy(s.cluster())) }() // a directory can hang
@@ -93,7 +93,7 @@ func (s *Service) conflict(ctx context.Context, p *plan, current *command.Backup
 	if current == nil {
 		return nil
 	}
-	was, err := planOf(current)
+	was, err := parseSettings(current)
 	if err != nil {
 		return nil
 	}
@@ -113,7 +113,7 @@ func sameSettings(a, b command.BackupSettings) bool {
 }
 
 // open begins to read the backup.
-func (p *plan) open(ctx context.Context) (*journal.Reader, error) {
+func (p *backupConfig) open(ctx context.Context) (*journal.Reader, error) {
 	ids, err := journal.ReadIdentities(p.identityFile)
 	if err != nil {
 		return nil, err

@@ -42,13 +42,13 @@ func New(n Node, state *store.State, now func() time.Time, log hclog.Logger) *Se
 }
 
 var (
-	anyAge = command.ReadOptions{Mode: command.ReadStale}
-	recent = command.ReadOptions{Mode: command.ReadStale, MaxStale: 3 * time.Second}
-	newest = command.ReadOptions{Mode: command.ReadConsistent}
+	readStale      = command.ReadOptions{Mode: command.ReadStale}
+	readRecent     = command.ReadOptions{Mode: command.ReadStale, MaxStale: 3 * time.Second}
+	readConsistent = command.ReadOptions{Mode: command.ReadConsistent}
 )
 
-// ensure returns once the state may be read so.
-func (s *Service) ensure(ctx context.Context, o command.ReadOptions) error {
+// awaitReadable returns once the state may be read so.
+func (s *Service) awaitReadable(ctx context.Context, o command.ReadOptions) error {
 	_, err := s.Read(ctx, o, func(command.View) error { return nil })
 	return err
 }
@@ -56,7 +56,7 @@ func (s *Service) ensure(ctx context.Context, o command.ReadOptions) error {
 // JournalChanges implements journal.Source. A node gives what it has, also when it is cut off; but that there is nothing
 // more, or that the past was another one, it says only as the leader would.
 func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
-	if err := s.ensure(ctx, anyAge); err != nil {
+	if err := s.awaitReadable(ctx, readStale); err != nil {
 		return nil, err
 	}
 	switch own := s.state.Head().Cluster; {
@@ -68,16 +68,16 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 	poll, cancel := context.WithTimeout(ctx, time.Second)
 	_ = s.state.WaitRevision(poll, after.Revision+1) // what follows looks
 	cancel()
-	if err := s.ensure(ctx, anyAge); err != nil {
+	if err := s.awaitReadable(ctx, readStale); err != nil {
 		return nil, err
 	}
 	switch page, err := s.state.ChangesAfter(after); {
 	case err == nil && len(page) > 0:
 		return page, nil
 	case err == nil:
-		return nil, s.ensure(ctx, recent)
+		return nil, s.awaitReadable(ctx, readRecent)
 	}
-	if err := s.ensure(ctx, newest); err != nil {
+	if err := s.awaitReadable(ctx, readConsistent); err != nil {
 		return nil, err
 	}
 	page, err := s.state.ChangesAfter(after)
@@ -99,7 +99,7 @@ func otherCluster(theirs, ours string) error {
 
 // JournalBase implements journal.Source.
 func (s *Service) JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
-	if err := s.ensure(ctx, newest); err != nil {
+	if err := s.awaitReadable(ctx, readConsistent); err != nil {
 		return err
 	}
 	return s.state.Base(ctx, want, begin)

@@ -19,7 +19,7 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 	records, err := s.records()
 	for i := range all {
 		j := &all[i]
-		j.Coverage = labelled(j.Name, j.Coverage)
+		j.Coverage = withSource(j.Name, j.Coverage)
 		if last := len(j.Coverage) - 1; last >= 0 && j.Lag == 0 && j.Coverage[last].Last.Revision == j.Durable.Revision {
 			j.Coverage[last].Until = s.now().UTC() // nothing has changed since its last revision
 		}
@@ -63,14 +63,14 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 // addWriter fills in which node writes the backup, and its last check.
 func (s *Service) addWriter(ctx context.Context, b *command.Backup) error {
 	duties, err := s.Duties(ctx)
-	i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == duty })
+	i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == leaseName })
 	if i < 0 {
 		return err
 	}
 	if duties[i].Held {
 		b.Node, b.Site = duties[i].Node, duties[i].Site
 	}
-	var r report
+	var r leaseReport
 	if json.Unmarshal(duties[i].Report, &r) != nil || r.Settings == nil || !sameSettings(*r.Settings, *b.Settings) {
 		return nil
 	}

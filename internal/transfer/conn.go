@@ -13,8 +13,8 @@ const MinRate = 16 << 10
 
 // How much a connection moves at once, with a limit and without.
 const (
-	limitedPiece = 8 << 10
-	piece        = 256 << 10
+	limitedChunkSize = 8 << 10
+	chunkSize        = 256 << 10
 )
 
 // NewLimit returns what keeps connections within so many bytes per second: nothing for 0.
@@ -22,7 +22,7 @@ func NewLimit(perSecond int64) []*rate.Limiter {
 	if perSecond <= 0 {
 		return nil
 	}
-	return []*rate.Limiter{rate.NewLimiter(rate.Limit(max(perSecond, MinRate)), int(max(perSecond/20, limitedPiece)))}
+	return []*rate.Limiter{rate.NewLimiter(rate.Limit(max(perSecond, MinRate)), int(max(perSecond/20, limitedChunkSize)))}
 }
 
 func (n *Network) dial(ctx context.Context, address string, stall time.Duration) (conn net.Conn, err error) {
@@ -36,9 +36,9 @@ func (n *Network) dial(ctx context.Context, address string, stall time.Duration)
 	if err != nil {
 		return nil, err
 	}
-	c := &shapedConn{Conn: conn, network: n, stall: stall, piece: piece}
+	c := &shapedConn{Conn: conn, network: n, stall: stall, chunk: chunkSize}
 	if len(n.Limits) > 0 {
-		c.piece = limitedPiece
+		c.chunk = limitedChunkSize
 	}
 	c.open, c.end = context.WithCancel(context.Background())
 	return c, nil
@@ -50,22 +50,22 @@ type shapedConn struct {
 	net.Conn
 	network *Network
 	stall   time.Duration
-	piece   int
+	chunk   int
 	open    context.Context
 	end     context.CancelFunc
 }
 
 func (c *shapedConn) Read(b []byte) (int, error) {
 	_ = c.SetDeadline(time.Now().Add(c.stall))
-	n, err := c.Conn.Read(b[:min(len(b), c.piece)])
-	c.pay(n)
+	n, err := c.Conn.Read(b[:min(len(b), c.chunk)])
+	c.account(n)
 	return n, err
 }
 
 func (c *shapedConn) Write(b []byte) (done int, err error) {
 	for done < len(b) && err == nil {
-		n := min(len(b)-done, c.piece)
-		c.pay(n)
+		n := min(len(b)-done, c.chunk)
+		c.account(n)
 		_ = c.SetDeadline(time.Now().Add(c.stall)) // also of the read that waits for the answer
 		n, err = c.Conn.Write(b[done : done+n])
 		done += n
@@ -73,7 +73,7 @@ func (c *shapedConn) Write(b []byte) (done int, err error) {
 	return done, err
 }
 
-func (c *shapedConn) pay(bytes int) {
+func (c *shapedConn) account(bytes int) {
 	if c.network.Count != nil {
 		c.network.Count(bytes)
 	}

@@ -42,7 +42,7 @@ func (c *copier) run(ctx context.Context, rules equality, compare func(context.C
 	return c.batching(ctx, func(ctx context.Context) error {
 		return compare(ctx, &differ{
 			from: c.from, to: target, equality: rules, values: true, tally: c.to.tally,
-			found: func(pairs []pair) error { return c.settle(ctx, pairs) },
+			found: func(pairs []pair) error { return c.resolve(ctx, pairs) },
 		})
 	})
 }
@@ -61,8 +61,8 @@ func (c *copier) batching(ctx context.Context, fill func(context.Context) error)
 	return err
 }
 
-// settle does what the mode wants about some differences.
-func (c *copier) settle(ctx context.Context, pairs []pair) error {
+// resolve does what the mode wants about some differences.
+func (c *copier) resolve(ctx context.Context, pairs []pair) error {
 	var (
 		keys   []string // whose values are still to be read
 		seen   []*Item  // what the target has of these

@@ -21,8 +21,8 @@ func (p pair) same(noFlags bool) bool {
 	return p.from.Sum == p.to.Sum && (noFlags || p.from.Flags == p.to.Flags)
 }
 
-// present is nil for an item that says that its key is absent.
-func present(it *Item) *Item {
+// nilIfDeleted is nil for an item that says that its key is absent.
+func nilIfDeleted(it *Item) *Item {
 	if it.Deleted {
 		return nil
 	}
@@ -126,14 +126,14 @@ func (d *differ) merge(ctx context.Context, from, to *listing) error {
 		if len(pairs) == 0 {
 			return nil
 		}
-		if err := d.judge(pairs); err != nil {
+		if err := d.comparePairs(pairs); err != nil {
 			return err
 		}
 	}
 }
 
-// judge counts the pairs that agree, and passes the others on.
-func (d *differ) judge(pairs []pair) error {
+// comparePairs counts the pairs that agree, and passes the others on.
+func (d *differ) comparePairs(pairs []pair) error {
 	pairs = slices.DeleteFunc(pairs, d.skips)
 	different := pairs[:0]
 	for _, p := range pairs {
@@ -153,7 +153,7 @@ func pairUp(ctx context.Context, items []Item, to *Snapshot) (pairs []pair, err 
 	}
 	err = to.lookUp(ctx, keys, false, func(theirs []Item) error {
 		for i := range theirs {
-			pairs = append(pairs, pair{present(&items[len(pairs)]), present(&theirs[i])})
+			pairs = append(pairs, pair{nilIfDeleted(&items[len(pairs)]), nilIfDeleted(&theirs[i])})
 		}
 		return nil
 	})
@@ -197,7 +197,7 @@ func (l *listing) fill(ctx context.Context) error {
 	}
 	p, err := l.s.read(ctx, l.q)
 	if l.items, l.ended = p.Items, !p.More; len(p.Items) > 0 {
-		l.q.From = behind(p.Items[len(p.Items)-1].Key)
+		l.q.From = boundAfter(p.Items[len(p.Items)-1].Key)
 	} else if p.More {
 		return errBadPage
 	}

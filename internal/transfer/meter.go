@@ -13,8 +13,8 @@ import (
 
 const (
 	measureEvery = time.Second
-	// measureLasts is how long a measurement counts while the source does not answer.
-	measureLasts = 5 * time.Second
+	// measurementTTL is how long a measurement counts while the source does not answer.
+	measurementTTL = 5 * time.Second
 )
 
 // meter measures the lag of a mirror. It reads the source's history by itself, since the mirror stands still just when
@@ -23,10 +23,10 @@ type meter struct {
 	mu      sync.Mutex
 	applied Position // zero: not known
 	// pending are the stretches of history from applied to counted.
-	pending []stretch
+	pending []pendingRange
 	counted Position
 	// measured is when counted was last the end of history, and levelled when applied was.
-	measured, levelled time.Time
+	measured, caughtUp time.Time
 	// complete is like measured, but is not reset when a measurement fails.
 	complete time.Time
 	// incompleteSince is when the target first refused a key that it still lacks, or zero.
@@ -39,14 +39,14 @@ type meter struct {
 	verified atomic.Uint64
 }
 
-type stretch struct {
+type pendingRange struct {
 	end     command.Position
 	changes int
 	since   time.Time
 }
 
-// reach notes where the target is.
-func (m *meter) reach(at Position) {
+// setApplied notes where the target is.
+func (m *meter) setApplied(at Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if at.Before(m.applied.Position) {
@@ -59,15 +59,15 @@ func (m *meter) reach(at Position) {
 		m.counted = at
 	}
 	for len(m.pending) > 0 && !at.Before(m.pending[0].end) {
-		m.levelled, m.pending = m.pending[0].since, m.pending[1:]
+		m.caughtUp, m.pending = m.pending[0].since, m.pending[1:]
 	}
 }
 
-// level notes that the target has all that the source had at some time.
-func (m *meter) level(at time.Time) {
+// setCaughtUp notes that the target has all that the source had at some time.
+func (m *meter) setCaughtUp(at time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.levelled, m.complete, m.progressed = at, at, time.Now()
+	m.caughtUp, m.complete, m.progressed = at, at, time.Now()
 }
 
 // setIncomplete notes whether the target lacks keys because it has refused them.
@@ -98,7 +98,7 @@ func (m *meter) stalled(keysDone uint64) bool {
 	return m.lagLocked().Seconds >= StallTimeout.Seconds() && time.Since(m.progressed) >= StallTimeout
 }
 
-func (m *meter) explain(note string) {
+func (m *meter) setNote(note string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.note = note
@@ -129,7 +129,7 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 	}
 	if m.counted.Before(c.Reached.Position) {
 		if m.counted = c.Reached; c.Count > 0 {
-			m.pending = append(m.pending, stretch{c.Reached.Position, c.Count, cmp.Or(c.First, m.complete, asked)})
+			m.pending = append(m.pending, pendingRange{c.Reached.Position, c.Count, cmp.Or(c.First, m.complete, asked)})
 		}
 	}
 	if c.More {
@@ -145,8 +145,8 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 	if asOf.After(m.complete) {
 		m.complete = asOf
 	}
-	if len(m.pending) == 0 && asOf.After(m.levelled) {
-		m.levelled = asOf
+	if len(m.pending) == 0 && asOf.After(m.caughtUp) {
+		m.caughtUp = asOf
 	}
 	return false
 }
@@ -170,8 +170,8 @@ func (m *meter) status() (lag command.MirrorLag, note string) {
 func (m *meter) lagLocked() (lag command.MirrorLag) {
 	lag.Revision = m.applied.Revision
 	switch {
-	case time.Since(m.measured) > measureLasts:
-		lag.Changes, lag.Seconds = -1, time.Since(cmp.Or(m.levelled, time.Now())).Seconds()
+	case time.Since(m.measured) > measurementTTL:
+		lag.Changes, lag.Seconds = -1, time.Since(cmp.Or(m.caughtUp, time.Now())).Seconds()
 	case len(m.pending) > 0:
 		lag.Seconds = time.Since(m.pending[0].since).Seconds()
 		for _, s := range m.pending {

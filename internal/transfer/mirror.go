@@ -104,17 +104,17 @@ type Mirror struct {
 	// Last is the lag that the run before has reported. It is counted on from there while the target does not answer.
 	Last command.MirrorLag
 
-	from, to   Store // with Retry
-	fromInfo   Info
-	toInfo     Info
-	cursor     Cursor
-	stored     []byte        // cursor, as the target has it
-	written    time.Time     // when this run last stored it
-	compared   time.Time     // when this run last compared all keys
-	resyncTook time.Duration // the duration of the last resync
-	distrusted bool          // the cursor is of no use
-	following  atomic.Bool
-	meter      meter
+	from, to    Store // with Retry
+	fromInfo    Info
+	toInfo      Info
+	cursor      Cursor
+	stored      []byte        // cursor, as the target has it
+	written     time.Time     // when this run last stored it
+	compared    time.Time     // when this run last compared all keys
+	resyncTook  time.Duration // the duration of the last resync
+	needsResync bool          // the cursor is of no use
+	following   atomic.Bool
+	meter       meter
 }
 
 var (
@@ -133,17 +133,17 @@ func (m *Mirror) Run(ctx context.Context) error {
 	defer measuring.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	m.meter.level(time.Now().Add(-time.Duration(m.Last.Seconds * float64(time.Second))))
-	m.meter.reach(EndOf(m.Last.Revision))
+	m.meter.setCaughtUp(time.Now().Add(-time.Duration(m.Last.Seconds * float64(time.Second))))
+	m.meter.setApplied(EndOf(m.Last.Revision))
 	measuring.Go(func() { m.meter.run(ctx, m.From) })
 	for {
 		pause := restartPause
 		switch err := m.follow(ctx); {
 		case errors.Is(err, errFenced), errors.Is(err, errSourceInconsistent):
 		case errors.Is(err, ErrNoHistory):
-			m.distrusted, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
+			m.needsResync, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
 		case errors.Is(err, command.ErrCompacted):
-			m.distrust("the source's history does not lead on from what the target has (%v)", err)
+			m.requestResync("the source's history does not lead on from what the target has (%v)", err)
 		case err == errReleased && m.Switch: // by a run that ended before it could say so
 			return m.compare(ctx)
 		default:
@@ -171,9 +171,9 @@ func (m *Mirror) Stalled() bool {
 // Following reports whether the first copy is complete. It may be called at any time.
 func (m *Mirror) Following() bool { return m.following.Load() }
 
-func (m *Mirror) distrust(format string, args ...any) {
-	m.distrusted = true
-	m.meter.explain(time.Now().UTC().Format(time.RFC3339) + " compared all keys: " + fmt.Sprintf(format, args...))
+func (m *Mirror) requestResync(format string, args ...any) {
+	m.needsResync = true
+	m.meter.setNote(time.Now().UTC().Format(time.RFC3339) + " compared all keys: " + fmt.Sprintf(format, args...))
 }
 
 // follow passes changes on from where the target says it is. It returns nil only after a switch.
@@ -185,7 +185,7 @@ func (m *Mirror) follow(ctx context.Context) error {
 			}
 			inspected = time.Now()
 		}
-		if m.distrusted || m.cursor.At.Revision == 0 || m.cursor.Incomplete && time.Since(m.compared) >= incompleteEvery {
+		if m.needsResync || m.cursor.At.Revision == 0 || m.cursor.Incomplete && time.Since(m.compared) >= incompleteEvery {
 			if err := m.resync(ctx); err != nil {
 				return err
 			}
@@ -215,7 +215,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 	own := m.toInfo.Mirrors[i]
 	if !slices.Equal(own.Cursor, m.stored) {
 		if own.Cursor == nil && m.cursor.At.Revision != 0 {
-			m.distrust("the target was interrupted or has gone back, and may have lost writes")
+			m.requestResync("the target was interrupted or has gone back, and may have lost writes")
 		}
 		m.adopt(own.Cursor)
 	}
@@ -236,7 +236,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 
 func (m *Mirror) adopt(stored []byte) {
 	m.stored, m.cursor = stored, decodeCursor(stored)
-	m.meter.reach(m.cursor.At)
+	m.meter.setApplied(m.cursor.At)
 	if m.cursor.At.Revision != 0 { // during a resync, the result of the previous one stands
 		m.meter.setIncomplete(m.cursor.Incomplete)
 	}
@@ -282,7 +282,7 @@ func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 		return false, m.advance(ctx, changes.Items, next)
 	}
 	m.cursor = next
-	m.meter.reach(next.At)
+	m.meter.setApplied(next.At)
 	return !changes.More && !changes.Unconfirmed, nil
 }
 
@@ -340,24 +340,24 @@ func (m *Mirror) resync(ctx context.Context) error {
 	if err := m.advance(ctx, nil, Cursor{}); err != nil {
 		return err
 	}
-	m.distrusted = false
+	m.needsResync = false
 	began := time.Now()
 	from, err := m.from.Snapshot(ctx, Look{})
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	m.Tally.anew()
+	m.Tally.resetComparison()
 	c := copier{from: from, to: m.recipient(), mode: command.ModeRepair, next: Batch{Mirror: m.ID, Expect: m.stored}}
 	if err := c.run(ctx, m.equality(), func(ctx context.Context, d *differ) error { return d.all(ctx) }); err != nil {
 		return err
 	}
 	if n := m.Tally.Counts().Conflicts; n > 0 {
-		m.distrust("two reads of the source disagreed about %d keys", n)
+		m.requestResync("two reads of the source disagreed about %d keys", n)
 		return errSourceInconsistent
 	}
 	m.compared, m.resyncTook = time.Now(), time.Since(began)
-	m.meter.level(began)
+	m.meter.setCaughtUp(began)
 	m.meter.verified.Store(source.Interruptions)
 	return m.advance(ctx, nil, Cursor{At: from.At, Incomplete: m.Tally.Counts().Refused > 0})
 }
@@ -373,7 +373,7 @@ func (m *Mirror) switchOver(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	if n := m.Tally.Counts().Different; n > 0 {
-		m.distrust("%d differed at the switch; is the source still written to?", n)
+		m.requestResync("%d differed at the switch; is the source still written to?", n)
 		return false, nil
 	}
 	return true, m.Retry(ctx, func() error { return m.To.Release(ctx, m.ID) })

@@ -17,7 +17,7 @@ import (
 
 func forever(ctx context.Context, do func() error) error {
 	for {
-		if err := do(); err == nil || Final(err) || !retry.Sleep(ctx, 10*time.Millisecond) {
+		if err := do(); err == nil || IsPermanent(err) || !retry.Sleep(ctx, 10*time.Millisecond) {
 			return err
 		}
 	}
@@ -42,7 +42,7 @@ func mirror(t *testing.T, id string, from, to *Cluster) <-chan error {
 
 // steps lists the changes of keys behind a revision, with a bar between revisions.
 func (n *testNode) steps(after uint64) (all []string) {
-	_, err := n.Read(n.t.Context(), ownCopy, func(v command.View) error {
+	_, err := n.Read(n.t.Context(), readStale, func(v command.View) error {
 		return v.ChangesAfter("", command.EndOf(after), v.Revision(), func(c command.Change) bool {
 			if c.At.Revision != after {
 				all, after = append(all, "|"), c.At.Revision

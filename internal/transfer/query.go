@@ -29,8 +29,8 @@ type Range struct {
 	Before string `json:",omitempty"`
 }
 
-// behind is the bound that follows a key.
-func behind(key string) string { return key + "\x00" }
+// boundAfter is the bound that follows a key.
+func boundAfter(key string) string { return key + "\x00" }
 
 func (r Range) endsBefore(key string) bool { return r.Before != "" && key >= r.Before }
 
@@ -74,8 +74,8 @@ type table interface {
 	get(key string) (Item, error)
 }
 
-// answer evaluates a query.
-func (q *Query) answer(t table) (Page, error) {
+// evaluate evaluates a query.
+func (q *Query) evaluate(t table) (Page, error) {
 	switch {
 	case q.Split:
 		return q.split(t)
@@ -118,7 +118,7 @@ func (q *Query) split(t table) (p Page, err error) {
 	h := partHash{hash: sha256.New(), noFlags: q.NoFlags}
 	err = t.scan(q.From, func(it *Item) bool {
 		if h.add(it); h.full() {
-			p.Parts = append(p.Parts, h.end(behind(it.Key)))
+			p.Parts = append(p.Parts, h.end(boundAfter(it.Key)))
 		}
 		return len(p.Parts) < pageParts
 	})

@@ -48,7 +48,7 @@ type call struct {
 // pass for absent, and be deleted on the other side.
 func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error) {
 	c := &call{Server: s, scope: r.Scope, cluster: r.Cluster}
-	if err := c.admit(ctx); err != nil {
+	if err := c.authorize(ctx); err != nil {
 		return nil, err
 	}
 	reply = &Reply{}
@@ -76,7 +76,7 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 	return reply, err
 }
 
-func (c *call) admit(ctx context.Context) (err error) {
+func (c *call) authorize(ctx context.Context) (err error) {
 	if len(c.scope.Except) > MaxExcept || slices.Contains(c.scope.Except, "") {
 		return command.ErrInvalidJob.With("up to %d prefixes can be left out, and not the empty one", MaxExcept)
 	}
@@ -92,7 +92,7 @@ func (c *call) admit(ctx context.Context) (err error) {
 	if strings.HasPrefix(c.scope.Prefix, "/") {
 		return command.ErrInvalidJob.With("the prefix %q begins with a slash, which keys do not", c.scope.Prefix)
 	}
-	return c.need(acl.Read, c.scope)
+	return c.requireAccess(acl.Read, c.scope)
 }
 
 func (c *call) mayRead(ctx context.Context) (err error) {
@@ -101,11 +101,11 @@ func (c *call) mayRead(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return c.need(acl.Read, c.scope)
+	return c.requireAccess(acl.Read, c.scope)
 }
 
-// need refuses a client without some access to all of a scope, and names the rule that is in the way.
-func (c *call) need(access acl.Access, scope command.Scope) error {
+// requireAccess refuses a client without some access to all of a scope, and names the rule that is in the way.
+func (c *call) requireAccess(access acl.Access, scope command.Scope) error {
 	if c.who == nil {
 		return nil
 	}
@@ -139,14 +139,14 @@ func (c *call) view(ctx context.Context, o command.ReadOptions, fn func(command.
 }
 
 var (
-	newest  = command.ReadOptions{Mode: command.ReadConsistent}
-	ownCopy = command.ReadOptions{Mode: command.ReadStale}
+	readConsistent = command.ReadOptions{Mode: command.ReadConsistent}
+	readStale      = command.ReadOptions{Mode: command.ReadStale}
 )
 
 func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
-	o := newest
+	o := readConsistent
 	if stale {
-		o = ownCopy
+		o = readStale
 	}
 	err = c.view(ctx, o, func(v command.View) error {
 		mirrors, err := Mirrors(v)

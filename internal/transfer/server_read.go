@@ -31,20 +31,20 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, f
 		if len(at.Lineage) > 0 {
 			if lineage, err := v.LineageAt(at.Revision); err != nil {
 				return err
-			} else if !bytes.Equal(blinded(lineage), at.Lineage) && !bytes.Equal(lineage[:], at.Lineage) {
+			} else if !bytes.Equal(blindLineage(lineage), at.Lineage) && !bytes.Equal(lineage[:], at.Lineage) {
 				return command.ErrCompacted.With("revision %d is of another past: the cluster was put back to a backup", at.Revision)
 			}
 		}
 		return fn(v)
 	})
-	if errors.Is(err, command.ErrCompacted) && o == ownCopy { // which may just be behind
-		return c.viewAt(ctx, newest, at, fn)
+	if errors.Is(err, command.ErrCompacted) && o == readStale { // which may just be behind
+		return c.viewAt(ctx, readConsistent, at, fn)
 	}
 	return err
 }
 
-// sealed is a position with its lineage.
-func sealed(v command.View, at command.Position) (Position, error) {
+// withLineage is a position with its lineage.
+func withLineage(v command.View, at command.Position) (Position, error) {
 	lineage, err := v.LineageAt(at.Revision)
 	if err != nil {
 		return Position{}, err
@@ -53,23 +53,23 @@ func sealed(v command.View, at command.Position) (Position, error) {
 	if slices.ContainsFunc(members, func(m command.Member) bool { return m.Level < command.LevelSites }) {
 		return Position{at, lineage[:]}, err // an older member would take a blinded lineage for another history
 	}
-	return Position{at, blinded(lineage)}, err
+	return Position{at, blindLineage(lineage)}, err
 }
 
-// blinded returns a hash that identifies a lineage to clients. The lineage itself covers keys outside of a client's scope,
+// blindLineage returns a hash that identifies a lineage to clients. The lineage itself covers keys outside of a client's scope,
 // and two consecutive ones would confirm a guessed value. The next lineage cannot be computed from a blinded one.
-func blinded(lineage command.Lineage) []byte {
+func blindLineage(lineage command.Lineage) []byte {
 	sum := sha256.Sum256(append([]byte("holdfast transfer position\x00"), lineage[:]...))
 	return sum[:len(lineage)]
 }
 
 func (c *call) position(ctx context.Context, look Look) (at Position, err error) {
-	o := newest
+	o := readConsistent
 	if look.Stale {
-		o = ownCopy
+		o = readStale
 	}
 	err = c.viewAt(ctx, o, EndOf(look.Revision), func(v command.View) (err error) {
-		at, err = sealed(v, command.EndOf(cmp.Or(look.Revision, v.Revision())))
+		at, err = withLineage(v, command.EndOf(cmp.Or(look.Revision, v.Revision())))
 		return err
 	})
 	return at, err
@@ -77,9 +77,9 @@ func (c *call) position(ctx context.Context, look Look) (at Position, err error)
 
 func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err error) {
 	// Whatever has to be waited for is waited for before a slot is taken.
-	o := ownCopy
+	o := readStale
 	if at.Revision == 0 {
-		o = newest
+		o = readConsistent
 	}
 	if err := c.viewAt(ctx, o, at, func(command.View) error { return nil }); err != nil {
 		return page, err
@@ -90,8 +90,8 @@ func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err
 	case <-ctx.Done():
 		return page, ctx.Err()
 	}
-	err = c.viewAt(ctx, ownCopy, at, func(v command.View) (err error) {
-		page, err = q.answer(&viewTable{view: v, scope: c.scope, revision: cmp.Or(at.Revision, v.Revision())})
+	err = c.viewAt(ctx, readStale, at, func(v command.View) (err error) {
+		page, err = q.evaluate(&viewTable{view: v, scope: c.scope, revision: cmp.Or(at.Revision, v.Revision())})
 		return err
 	})
 	return page, err
@@ -105,12 +105,12 @@ func (c *call) changes(ctx context.Context, q *ChangeQuery) (found Changes, err 
 		return err
 	}
 	// Only the leader can say that there is nothing new.
-	if err := c.viewAt(ctx, newest, q.After, gather); err != nil || found.Count > 0 || found.More || q.Wait <= 0 {
+	if err := c.viewAt(ctx, readConsistent, q.After, gather); err != nil || found.Count > 0 || found.More || q.Wait <= 0 {
 		return found, err
 	}
 	select {
 	case <-changed:
-		err = c.viewAt(ctx, ownCopy, q.After, gather)
+		err = c.viewAt(ctx, readStale, q.After, gather)
 	case <-time.After(min(q.Wait, longestWait)):
 	case <-ctx.Done():
 		err = ctx.Err()
@@ -204,6 +204,6 @@ func (t *viewTable) changes(q *ChangeQuery) (c Changes, err error) {
 	if !c.More {
 		c.Reached, c.More = EndOf(last), last < v.Revision()
 	}
-	c.Reached, err = sealed(v, c.Reached.Position)
+	c.Reached, err = withLineage(v, c.Reached.Position)
 	return c, err
 }

@@ -15,7 +15,7 @@ import (
 const maxMirror = 32 << 10
 
 func (c *call) propose(ctx context.Context, cmd command.Command) (command.Result, error) {
-	if err := c.view(ctx, ownCopy, CheckLevel); err != nil {
+	if err := c.view(ctx, readStale, CheckLevel); err != nil {
 		return command.Result{}, err
 	}
 	res, err := c.Node.Propose(command.WithAuthor(ctx, &c.Author), cmd)
@@ -33,7 +33,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 	for i := range items {
 		it := &items[i]
 		key := c.scope.Prefix + it.Key
-		if reason := c.objection(key, it); reason != "" {
+		if reason := c.rejectReason(key, it); reason != "" {
 			a.Rejected = append(a.Rejected, Rejection{i, reason})
 			continue
 		}
@@ -106,8 +106,8 @@ func AuthorFields(a command.Author) (fields []any) {
 	return fields
 }
 
-// objection says why the node does not take an item; empty when it does.
-func (c *call) objection(key string, it *Item) string {
+// rejectReason says why the node does not take an item; empty when it does.
+func (c *call) rejectReason(key string, it *Item) string {
 	switch err := c.CheckKey(key); {
 	case err != nil:
 		return err.Error()
@@ -125,7 +125,7 @@ func (c *call) objection(key string, it *Item) string {
 
 // mayMirror reports whether the scope is that of a mirror, and fails unless the client may write all of it.
 func (c *call) mayMirror(ctx context.Context, id string) (known bool, err error) {
-	if err := c.need(acl.Write, c.scope); err != nil {
+	if err := c.requireAccess(acl.Write, c.scope); err != nil {
 		return false, err
 	}
 	for _, stale := range []bool{true, false} { // it may be too new for this copy
@@ -142,7 +142,7 @@ func (c *call) mayMirror(ctx context.Context, id string) (known bool, err error)
 func (c *call) setMirror(ctx context.Context, set command.MirrorSet) error {
 	m := &set.Mirror
 	m.Scope, m.Owner.Credentials = c.scope, command.Credentials{}
-	if err := c.need(acl.Write, c.scope); err != nil {
+	if err := c.requireAccess(acl.Write, c.scope); err != nil {
 		return err
 	}
 	if m.Forward && c.who != nil && (c.who.Root != "" || !c.who.May(acl.Write, acl.Operator, "")) {

@@ -39,15 +39,15 @@ type Spool struct {
 	out     *bufio.Writer
 	size    uint64
 	index   *bbolt.DB
-	pending []place
+	pending []indexEntry
 	held    int // bytes in pending
 
 	free    func() (uint64, error) // returns the free bytes of the disk
 	checked uint64                 // the size at the last call of free
 }
 
-// place is where a key's item lies; of a deleted key size is 0.
-type place struct {
+// indexEntry is where a key's item lies; of a deleted key size is 0.
+type indexEntry struct {
 	key          string
 	offset, size uint64
 }
@@ -100,7 +100,7 @@ func (s *Spool) add(it Item) error {
 	if len(it.Key) >= bbolt.MaxKeySize {
 		return command.ErrInvalidJob.With("the key that begins %q has %d bytes: leave it out with --except", it.Key[:100], len(it.Key))
 	}
-	p := place{key: strings.Clone(it.Key), offset: s.size}
+	p := indexEntry{key: strings.Clone(it.Key), offset: s.size}
 	if !it.Deleted {
 		it.Size = uint64(len(it.Value))
 		n, err := s.out.Write(appendItem(s.out.AvailableBuffer(), &it, &Item{}))
@@ -136,7 +136,7 @@ func (s *Spool) flush() error {
 	}
 	pending := s.pending
 	s.pending, s.held = pending[:0], 0
-	slices.SortStableFunc(pending, func(a, b place) int { return strings.Compare(a.key, b.key) })
+	slices.SortStableFunc(pending, func(a, b indexEntry) int { return strings.Compare(a.key, b.key) })
 	return s.index.Update(func(tx *bbolt.Tx) error {
 		keys, err := tx.CreateBucketIfNotExists(spoolBucket)
 		for i := 0; i < len(pending) && err == nil; i++ {
@@ -188,7 +188,7 @@ func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
 	if err := ctx.Err(); err != nil {
 		return Page{}, err
 	}
-	return q.answer(s)
+	return q.evaluate(s)
 }
 
 // As returns the spool as another store's state at a position. Closing the snapshot closes the spool. relist reads the

@@ -164,8 +164,8 @@ type Rejection struct {
 // Retry calls do until it succeeds, or there is no point in it.
 type Retry func(ctx context.Context, do func() error) error
 
-// Final reports whether a call that failed so will fail in the same way again.
-func Final(err error) bool {
+// IsPermanent reports whether a call that failed so will fail in the same way again.
+func IsPermanent(err error) bool {
 	permanent := []error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, ErrNoHistory, errFenced}
 	return slices.ContainsFunc(permanent, func(e error) bool { return errors.Is(err, e) })
 }

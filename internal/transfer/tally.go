@@ -37,8 +37,8 @@ func (t *Tally) equal(keys uint64) {
 	t.counts.Equal += keys
 }
 
-// anew forgets what another comparison of the same keys will find again.
-func (t *Tally) anew() {
+// resetComparison forgets what another comparison of the same keys will find again.
+func (t *Tally) resetComparison() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := &t.counts

@@ -99,7 +99,7 @@ func (t *Task) compareOnce(ctx context.Context, look Look, from *Snapshot, fromI
 		return err
 	}
 	defer to.Close()
-	t.Tally.anew()
+	t.Tally.resetComparison()
 	d := differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[0]), tally: t.Tally, found: func(pairs []pair) error {
 		for _, p := range pairs {
 			t.Tally.add(p.result(0, command.OutcomeDifferent), 0)
@@ -117,7 +117,7 @@ func (t *Task) Send(ctx context.Context) error {
 		if !errors.Is(err, command.ErrCompacted) || t.Spec.FirstRevision != 0 || t.Spec.LastRevision != 0 {
 			return err
 		}
-		t.Tally.anew()
+		t.Tally.resetComparison()
 	}
 }
 
@@ -135,13 +135,13 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 	for i, target := range t.To {
 		c := copier{from: from, mode: mode, to: recipient{Store: target, index: i, noFlags: toInfo[i].NoFlags, tally: t.Tally}}
 		targets.Go(func() error {
-			return c.run(sending, equalityOf(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareChosen(ctx, d, i) })
+			return c.run(sending, equalityOf(&fromInfo, &toInfo[i]), func(ctx context.Context, d *differ) error { return t.compareSelected(ctx, d, i) })
 		})
 	}
 	if err := targets.Wait(); err != nil || mode != command.ModeMove {
 		return err
 	}
-	return t.deleteArrived(ctx, from, toInfo)
+	return t.deleteMoved(ctx, from, toInfo)
 }
 
 // effectiveMode returns the mode in which differences are settled. An overwrite of a range of revisions includes the
@@ -153,12 +153,12 @@ func (t *Task) effectiveMode() command.SendMode {
 	return t.Spec.Mode
 }
 
-// compareChosen compares the keys that the job is about with one target.
-func (t *Task) compareChosen(ctx context.Context, d *differ, target int) error {
+// compareSelected compares the keys that the job is about with one target.
+func (t *Task) compareSelected(ctx context.Context, d *differ, target int) error {
 	if len(t.Spec.Keys) == 0 && t.Spec.FirstRevision == 0 {
 		return d.all(ctx)
 	}
-	return t.chosen(ctx, d.from, func(items []Item) error {
+	return t.eachSelected(ctx, d.from, func(items []Item) error {
 		pairs, err := pairUp(ctx, items, d.to)
 		if err != nil {
 			return err
@@ -172,17 +172,17 @@ func (t *Task) compareChosen(ctx context.Context, d *differ, target int) error {
 				existing = append(existing, p)
 			}
 		}
-		return d.judge(existing)
+		return d.comparePairs(existing)
 	})
 }
 
-// chosen gives fn the source's items that the job is about, with hashes.
-func (t *Task) chosen(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
+// eachSelected gives fn the source's items that the job is about, with hashes.
+func (t *Task) eachSelected(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
 	switch {
 	case len(t.Spec.Keys) > 0:
 		return from.lookUp(ctx, slices.Compact(slices.Sorted(slices.Values(t.Spec.Keys))), false, fn)
 	case t.Spec.FirstRevision != 0:
-		return t.changed(ctx, from, fn)
+		return t.eachChanged(ctx, from, fn)
 	}
 	for l := (listing{s: from}); !l.ended; l.items = nil {
 		if err := l.fill(ctx); err != nil {
@@ -195,9 +195,9 @@ func (t *Task) chosen(ctx context.Context, from *Snapshot, fn func([]Item) error
 	return nil
 }
 
-// changed gives fn the items of a snapshot that changed from FirstRevision on. A key comes when history reaches its
+// eachChanged gives fn the items of a snapshot that changed from FirstRevision on. A key comes when history reaches its
 // last change, so none has to be remembered.
-func (t *Task) changed(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
+func (t *Task) eachChanged(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
 	for at := EndOf(t.Spec.FirstRevision - 1); at.Before(from.At.Position); {
 		changes, err := t.From.Changes(ctx, ChangeQuery{After: at})
 		if err != nil {

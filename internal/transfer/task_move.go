@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// deleteArrived ends a move. It reads each key back from all targets, and deletes it at the source if they have it and
+// deleteMoved ends a move. It reads each key back from all targets, and deletes it at the source if they have it and
 // the source's has not changed since. toInfo was read after from was chosen.
-func (t *Task) deleteArrived(ctx context.Context, from *Snapshot, toInfo []Info) error {
+func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) error {
 	var targets []*Snapshot
 	for _, target := range t.To {
 		s, err := target.Snapshot(ctx, Look{Live: true})
@@ -21,8 +21,8 @@ func (t *Task) deleteArrived(ctx context.Context, from *Snapshot, toInfo []Info)
 	}
 	c := copier{to: recipient{Store: t.From, source: true, tally: t.Tally}}
 	return c.batching(ctx, func(ctx context.Context) error {
-		return t.chosen(ctx, from, func(items []Item) error {
-			items, err := t.arrived(ctx, items, targets, toInfo)
+		return t.eachSelected(ctx, from, func(items []Item) error {
+			items, err := t.safeToDelete(ctx, items, targets, toInfo)
 			for i := range items {
 				c.add(ctx, Item{Key: items[i].Key, Deleted: true}, &items[i])
 			}
@@ -31,8 +31,8 @@ func (t *Task) deleteArrived(ctx context.Context, from *Snapshot, toInfo []Info)
 	})
 }
 
-// arrived returns those of the source's items that are safe at all targets, and that nobody holds.
-func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot, toInfo []Info) ([]Item, error) {
+// safeToDelete returns those of the source's items that are safe at all targets, and that nobody holds.
+func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapshot, toInfo []Info) ([]Item, error) {
 	for i, target := range targets {
 		pairs, err := pairUp(ctx, items, target)
 		if err != nil {
@@ -50,19 +50,19 @@ func (t *Task) arrived(ctx context.Context, items []Item, targets []*Snapshot, t
 				copies = append(copies, p)
 			}
 		}
-		if items, err = t.secure(ctx, i, toInfo[i].Revision, copies); err != nil {
+		if items, err = t.touchCopies(ctx, i, toInfo[i].Revision, copies); err != nil {
 			return nil, err
 		}
 	}
 	return items, nil
 }
 
-// secure returns the source's items of those pairs whose copy at a target is younger than the state that is moved. It
+// touchCopies returns the source's items of those pairs whose copy at a target is younger than the state that is moved. It
 // touches the copies that are not: those up to the revision old.
 //
 // A move deletes a key only at the revision that it has read. So one that deletes such a copy has chosen its state
 // after this one, and moves in a circle cannot all rely on each other.
-func (t *Task) secure(ctx context.Context, target int, old uint64, pairs []pair) (safe []Item, err error) {
+func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []pair) (safe []Item, err error) {
 	for len(pairs) > 0 {
 		some := firstBatch(pairs)
 		pairs = pairs[len(some):]

@@ -13,7 +13,7 @@ const WouldMove = "would be deleted at the source"
 
 // preview reports each change that Send would make now, and writes nothing.
 func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
-	t.Tally.anew()
+	t.Tally.resetComparison()
 	targets := make([]*differ, len(t.To))
 	for i, target := range t.To {
 		to, err := target.Snapshot(ctx, Look{Live: true})
@@ -26,14 +26,14 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 		targets[i] = &differ{from: from, to: to, equality: equalityOf(&fromInfo, &toInfo[i]), tally: t.Tally, found: func(pairs []pair) error {
 			return t.previewPairs(ctx, i, pairs, deletions)
 		}}
-		if err := t.compareChosen(ctx, targets[i], i); err != nil {
+		if err := t.compareSelected(ctx, targets[i], i); err != nil {
 			return err
 		}
 	}
 	if t.Spec.Mode != command.ModeMove {
 		return nil
 	}
-	return t.chosen(ctx, from, func(items []Item) error { return t.previewMoved(ctx, items, targets) })
+	return t.eachSelected(ctx, from, func(items []Item) error { return t.previewMoved(ctx, items, targets) })
 }
 
 // previewPairs reports what copier.settle would do about some differences. Like settle, it confirms deletes first.

@@ -52,7 +52,7 @@ func (f *File) replayBase(ctx context.Context, from Store, ids Identities, fn fu
 			}
 		}
 		if info, err = store.ReplayArchive(r, fn); err == nil && info.Revision != f.To.Revision {
-			err = f.broken("it is an archive of revision %d", info.Revision)
+			err = f.corruptError("it is an archive of revision %d", info.Revision)
 		}
 		return err
 	})

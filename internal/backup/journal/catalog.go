@@ -32,12 +32,12 @@ type Catalog struct {
 	files []File // of the journal's cluster, in order
 	// What is in no span: files that no base leads to, those of other clusters, those before the oldest base, and segments
 	// whose revisions others have too.
-	stranded, foreign, expired, spare []File
+	orphaned, foreign, expired, redundant []File
 	// unexplained are bases with a gap before them.
 	unexplained []File
 	others      []Object
-	// begun is the highest number of a timeline that has a base, or the mark of one.
-	begun uint64
+	// lastTimeline is the highest number of a timeline that has a base, or the mark of one.
+	lastTimeline uint64
 	// oldest is the mark before which everything has expired; zero if there is none.
 	oldest File
 }
@@ -48,7 +48,7 @@ func (c *Catalog) Coverage() command.Coverage {
 	for i, s := range c.Spans {
 		all[i] = command.Interval{
 			Timeline: s.Timeline.Number, Start: s.Timeline.Start, Follows: s.Bases[0].From, First: s.First(), Last: s.Last, Until: s.Last.Time,
-			Repaired: slices.ContainsFunc(c.files, func(f File) bool { return f.Kind == markResumed && f.compareEnd(&s.Bases[0]) == 0 }),
+			Repaired: slices.ContainsFunc(c.files, func(f File) bool { return f.Kind == markerResumed && f.compareEnd(&s.Bases[0]) == 0 }),
 		}
 		// If no revision lies between two spans, the first one's last state was current until the second began.
 		if i > 0 && all[i].Follows == all[i-1].Last.Revision && all[i].First.Time.After(all[i-1].Until) {
@@ -147,9 +147,9 @@ func catalogOf(objects []Object) *Catalog {
 	slices.SortFunc(c.files, func(a, b File) int { // of segments that begin together, the longest first
 		return cmp.Or(a.Timeline.compare(b.Timeline), cmp.Compare(a.From, b.From), cmp.Compare(b.To.Revision, a.To.Revision), cmp.Compare(a.Name, b.Name))
 	})
-	c.setForeignApart()
+	c.separateForeign()
 	for _, f := range c.files {
-		if f.Kind == markOldest {
+		if f.Kind == markerOldest {
 			c.oldest = f
 		}
 	}
@@ -187,13 +187,13 @@ func (c *Catalog) findMisnamed() {
 		}) {
 			continue
 		}
-		c.stranded = append(c.stranded, f)
+		c.orphaned = append(c.orphaned, f)
 		c.fault("%s was not read, because it has been renamed; give it its original name", o.Name)
 	}
 }
 
-// setForeignApart takes the cluster with most files for the journal's.
-func (c *Catalog) setForeignApart() {
+// separateForeign takes the cluster with most files for the journal's.
+func (c *Catalog) separateForeign() {
 	count, own := map[string]int{}, ""
 	for _, f := range c.files {
 		if count[f.To.Cluster]++; count[f.To.Cluster] > count[own] {
@@ -217,17 +217,17 @@ func (c *Catalog) fault(format string, args ...any) {
 func (c *Catalog) addTimeline(files []File) {
 	var bases, segments []File
 	explained := map[uint64]bool{}
-	next := c.begun + 1
+	next := c.lastTimeline + 1
 	for _, f := range files {
 		if f.Kind != kindSegment {
-			c.begun = max(c.begun, f.Timeline.Number)
+			c.lastTimeline = max(c.lastTimeline, f.Timeline.Number)
 		}
 		switch f.Kind {
 		case kindBase:
 			bases = append(bases, f)
 		case kindSegment:
 			segments = append(segments, f)
-		case markOldest, markResumed:
+		case markerOldest, markerResumed:
 			explained[f.To.Revision] = true
 		}
 	}
@@ -262,14 +262,14 @@ func (c *Catalog) addTimeline(files []File) {
 			case f.To.Revision > span.Last.Revision:
 				span.Segments, span.Last = append(span.Segments, f), f.To
 			case f.To.Revision > at:
-				c.spare = append(c.spare, f)
+				c.redundant = append(c.redundant, f)
 			default:
-				c.stranded = append(c.stranded, f)
+				c.orphaned = append(c.orphaned, f)
 			}
 		}
 	}
 	if len(segments) > 0 {
-		c.stranded = append(c.stranded, segments...)
+		c.orphaned = append(c.orphaned, segments...)
 		missing(segments[0].Timeline, segments[0].From)
 	}
 }

@@ -17,11 +17,11 @@ const keptOverrides = 8
 
 // inspect reads the location, and fails unless this writer may use it. cluster is empty if it is not known yet.
 func (w *Writer) inspect(ctx context.Context, cluster string) (survey, error) {
-	v, err := surveyOf(ctx, w.cfg.Store, w.expected()...)
+	v, err := readLocation(ctx, w.cfg.Store, w.expected()...)
 	if err != nil {
 		return v, err
 	}
-	err = v.admit(w.cfg.Store, w.cfg.Policy(cmp.Or(cluster, w.cfg.Cluster)))
+	err = v.checkPolicy(w.cfg.Store, w.cfg.Policy(cmp.Or(cluster, w.cfg.Cluster)))
 	if conflict, ok := errors.AsType[*ConflictError](err); ok {
 		if !conflict.Overridable || !w.mayOverride(v.manifest) {
 			return v, fmt.Errorf("%w; %s", err, conflict.Remedy())
@@ -43,13 +43,13 @@ func (w *Writer) claim(ctx context.Context, v *survey, cluster string) error {
 	if v.manifest != nil {
 		m.Overrides, m.End, m.Base = v.manifest.Overrides, v.manifest.End, v.manifest.Base
 	}
-	m.Damaged = w.knownDamage(v)
+	m.Damaged = w.knownCorrupt(v)
 	if s := v.newest(); s != nil && s.end().after(m.End) {
 		m.End, m.Base = s.end(), s.Bases[len(s.Bases)-1].Name
 	}
 	if w.mayOverride(v.manifest) {
 		m.Overrides = append(slices.Clone(m.Overrides[max(0, len(m.Overrides)+1-keptOverrides):]), w.cfg.Override)
-		if conflict := v.admit(w.cfg.Store, w.cfg.Policy(cluster)); conflict != nil {
+		if conflict := v.checkPolicy(w.cfg.Store, w.cfg.Policy(cluster)); conflict != nil {
 			w.cfg.Log.Warn("overriding the owner or policy of the location, as the operator has ordered", "conflict", conflict)
 		}
 	}
@@ -63,7 +63,7 @@ func (w *Writer) claim(ctx context.Context, v *survey, cluster string) error {
 		err = putBytes(ctx, w.cfg.Store, manifestName, m.encode())
 	}
 	if errors.Is(err, fs.ErrExist) {
-		return errLookAgain
+		return errReload
 	} else if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (w *Writer) renewClaim(ctx context.Context, v *survey) error {
 	}
 	err := w.claim(ctx, v, v.newest().Last.Cluster)
 	switch {
-	case err == nil, errors.Is(err, errLookAgain):
+	case err == nil, errors.Is(err, errReload):
 	case owned:
 		w.cfg.Log.Debug("cannot update the manifest", "error", err)
 		return nil

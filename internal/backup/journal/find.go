@@ -31,7 +31,7 @@ func (r *Reader) Newest() (Point, error) {
 	}
 	p := Point{command.Found{Moment: s.Last}, s}
 	var err *command.Error
-	if missing := r.missingEnd(); len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.stranded, func(f File) bool {
+	if missing := r.missingEnd(); len(r.foreign) > 0 || len(r.Skipped) > 0 || slices.ContainsFunc(r.orphaned, func(f File) bool {
 		return f.compareEnd(&File{Timeline: s.Timeline, To: s.Last}) > 0 && (r.Timeline == 0 || f.Timeline == s.Timeline)
 	}) {
 		errors.As(r.Err(), &err)

@@ -75,10 +75,10 @@ func NewKey() (secret, public string, err error) {
 	return id.String(), id.Recipient().String(), nil
 }
 
-// mark is the name of the file which says that a base is encrypted for just these keys.
-func (r Recipients) mark(base *File) string {
+// markerName is the name of the file which says that a base is encrypted for just these keys.
+func (r Recipients) markerName(base *File) string {
 	sum := sha256.Sum256([]byte(strings.Join(r.sorted(), "\n") + "\n"))
-	return base.as(fmt.Sprintf("%s%x", markFor, sum[:4]))
+	return base.as(fmt.Sprintf("%s%x", markerRecipients, sum[:4]))
 }
 
 func (r Recipients) sorted() (keys []string) {

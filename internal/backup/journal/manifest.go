@@ -98,9 +98,9 @@ type survey struct {
 	manifestErr error
 }
 
-// surveyOf reads a location. A listing that lacks a file is not evidence that the file is gone, so the manifest, the base
+// readLocation reads a location. A listing that lacks a file is not evidence that the file is gone, so the manifest, the base
 // that it names and the expected files are also asked for by name.
-func surveyOf(ctx context.Context, s Store, expected ...string) (v survey, err error) {
+func readLocation(ctx context.Context, s Store, expected ...string) (v survey, err error) {
 	for attempt := 1; ; attempt++ {
 		v.manifest, v.manifestErr = readManifest(ctx, s)
 		if v.Catalog, err = List(ctx, s); err != nil {
@@ -213,17 +213,17 @@ func retention(d time.Duration) string {
 
 // CheckLocation returns a *ConflictError if a location has another owner or a stronger policy. It changes nothing.
 func CheckLocation(ctx context.Context, s Store, p Policy) error {
-	v, err := surveyOf(ctx, s)
+	v, err := readLocation(ctx, s)
 	if errors.Is(err, fs.ErrNotExist) { // a directory that is yet to be made
 		return nil
 	} else if err != nil {
 		return err
 	}
-	return v.admit(s, p)
+	return v.checkPolicy(s, p)
 }
 
-// admit is CheckLocation. A location without a manifest has the cluster and the encryption that its files show.
-func (v *survey) admit(s Store, p Policy) error {
+// checkPolicy is CheckLocation. A location without a manifest has the cluster and the encryption that its files show.
+func (v *survey) checkPolicy(s Store, p Policy) error {
 	conflict := func(overridable bool, format string, args ...any) error {
 		return &ConflictError{s.String() + " " + fmt.Sprintf(format, args...), overridable}
 	}

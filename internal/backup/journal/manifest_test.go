@@ -31,7 +31,7 @@ func TestManifest_RejectsAnotherWriterOrAWeakerPolicy(t *testing.T) {
 		"no encryption":     {journal.Config{Name: "vault", Keep: time.Hour}, "readable form"},
 		"overridden":        {journal.Config{Name: "second", Keep: time.Minute, Override: "id"}, ""},
 	} {
-		play(t, func(t *testing.T, s *scene) {
+		runFixture(t, func(t *testing.T, s *fixture) {
 			_, stop := s.follow(journal.Config{Name: "vault", Keep: time.Hour, Recipients: sealed})
 			s.write(3, 2*time.Second)
 			stop()
@@ -47,7 +47,7 @@ func TestManifest_RejectsAnotherWriterOrAWeakerPolicy(t *testing.T) {
 }
 
 func TestManifest_AnOverrideWorksOnceAndStopsTheFormerOwner(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		first, _ := s.follow(journal.Config{Name: "first", Override: "1"})
 		s.write(2, 2*time.Second)
 		second, _ := s.follow(journal.Config{Name: "second", Override: "2"})
@@ -62,9 +62,9 @@ func TestManifest_AnOverrideWorksOnceAndStopsTheFormerOwner(t *testing.T) {
 }
 
 func TestManifest_OnlyOneOfTwoClustersThatStartTogetherWrites(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.files.Before(func(context.Context, string, string) error { time.Sleep(10 * time.Millisecond); return nil })
-		other := newScene(t, "beef0002")
+		other := newFixture(t, "beef0002")
 		a, _ := s.start(journal.Config{Name: "backup"})
 		b, _ := other.start(journal.Config{Name: "backup", Store: s.files})
 		s.write(2, 2*time.Second)
@@ -78,7 +78,7 @@ func TestManifest_OnlyOneOfTwoClustersThatStartTogetherWrites(t *testing.T) {
 }
 
 func TestManifest_ALocationWithoutOneIsAdoptedAndStaysEncrypted(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		sealed := journal.Recipients{must(age.GenerateX25519Identity()).Recipient()}
 		_, stop := s.follow(journal.Config{Recipients: sealed})
 		s.write(2, 2*time.Second)
@@ -99,11 +99,11 @@ func TestManifest_ALocationWithoutOneIsAdoptedAndStaysEncrypted(t *testing.T) {
 }
 
 func TestManifest_ShowsThatTheLastFilesAreMissing(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		_, stop := s.follow(journal.Config{})
 		s.write(3, 2*time.Second)
 		stop()
-		segments := s.whole(s.files, 1).Spans[0].Segments
+		segments := s.requireComplete(s.files, 1).Spans[0].Segments
 		files := s.files.Files()
 		delete(files, segments[len(segments)-1].Name)
 		short := journaltest.With(files)

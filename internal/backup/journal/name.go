@@ -32,12 +32,12 @@ func (t Timeline) compare(o Timeline) int {
 const (
 	kindBase    = "base"
 	kindSegment = "segment"
-	// markOldest says that all before the base is dropped on purpose.
-	markOldest = "oldest"
-	// markResumed says that an operator knows of the gap before the base.
-	markResumed = "resumed"
-	// markFor, with a digest of public keys, says for which the base is encrypted: age does not tell.
-	markFor = "for-"
+	// markerOldest says that all before the base is dropped on purpose.
+	markerOldest = "oldest"
+	// markerResumed says that an operator knows of the gap before the base.
+	markerResumed = "resumed"
+	// markerRecipients, with a digest of public keys, says for which the base is encrypted: age does not tell.
+	markerRecipients = "for-"
 )
 
 // File is what the name of a file says.
@@ -126,8 +126,8 @@ func parseNameAs(o Object, name string) (f File, ok bool) {
 	return f, strings.HasPrefix(name, f.stem())
 }
 
-// broken is the error for a file that is not what its name says.
-func (f *File) broken(format string, args ...any) error {
+// corruptError is the error for a file that is not what its name says.
+func (f *File) corruptError(format string, args ...any) error {
 	return command.ErrJournal.With("%s: %s", f.Name, fmt.Sprintf(format, args...))
 }
 

@@ -34,7 +34,7 @@ func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) 
 	case again != sum:
 		return fmt.Errorf("read %s: %w", f.Name, errMisread)
 	}
-	return f.broken("it does not have the checksum in its name")
+	return f.corruptError("it does not have the checksum in its name")
 }
 
 // readOnce returns the checksum of what it has read, and the error of use. The checksum is empty if the store has failed.
@@ -60,8 +60,8 @@ func (f *File) readRepeatably(ctx context.Context, from Store, use func(io.Reade
 	}
 }
 
-// intact verifies a file's checksum.
-func (f *File) intact(ctx context.Context, from Store) error {
+// verifyChecksum verifies a file's checksum.
+func (f *File) verifyChecksum(ctx context.Context, from Store) error {
 	return f.readRepeatably(ctx, from, func(io.Reader) error { return nil })
 }
 

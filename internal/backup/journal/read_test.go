@@ -44,11 +44,11 @@ func (g gateway) List(ctx context.Context) ([]journal.Object, error) {
 }
 
 // recorded returns the span of a journal with several bases, whose writer has stopped.
-func (s *scene) recorded() journal.Span {
+func (s *fixture) recorded() journal.Span {
 	_, stop := s.follow(journal.Config{BaseEvery: 5300 * time.Millisecond})
 	s.write(8, 2*time.Second)
 	stop()
-	return s.whole(s.files, 1).Spans[0]
+	return s.requireComplete(s.files, 1).Spans[0]
 }
 
 var badResponses = map[string]func(string) io.Reader{
@@ -62,7 +62,7 @@ var badResponses = map[string]func(string) io.Reader{
 
 func TestReader_GetsOverOneBadResponsePerFile(t *testing.T) {
 	for how, bad := range badResponses {
-		play(t, func(t *testing.T, s *scene) {
+		runFixture(t, func(t *testing.T, s *fixture) {
 			s.recorded()
 			seen := make(chan map[string]bool, 1)
 			seen <- map[string]bool{}
@@ -86,7 +86,7 @@ func TestReader_GetsOverOneBadResponsePerFile(t *testing.T) {
 
 func TestRepair_DestroysNothingWhateverTheStoreReturns(t *testing.T) {
 	for how, bad := range badResponses {
-		play(t, func(t *testing.T, s *scene) {
+		runFixture(t, func(t *testing.T, s *fixture) {
 			s.recorded()
 			r := s.open(gateway{Store: s.files, body: func(_, contents string) io.Reader { return bad(contents) }})
 			if v, err := r.Verify(t.Context()); how != "garbled" && (err == nil || errors.Is(err, command.ErrJournal)) {
@@ -94,7 +94,7 @@ func TestRepair_DestroysNothingWhateverTheStoreReturns(t *testing.T) {
 			}
 		})
 	}
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		hidden := s.recorded().Bases[0].Name
 		before := s.files.Files()
 		r := s.open(gateway{Store: s.files, list: func(all []journal.Object) []journal.Object {
@@ -114,7 +114,7 @@ func TestRepair_DestroysNothingWhateverTheStoreReturns(t *testing.T) {
 }
 
 func TestWriter_DoesNotTakeAnEmptyListingForAnEmptyLocation(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.recorded()
 		before := s.files.Files()
 		w, _ := s.follow(journal.Config{Store: gateway{Store: s.files, list: func([]journal.Object) []journal.Object { return nil }}})
@@ -127,7 +127,7 @@ func TestWriter_DoesNotTakeAnEmptyListingForAnEmptyLocation(t *testing.T) {
 
 func TestWriter_KeepsWritingWhileAListingHidesItsFiles(t *testing.T) {
 	for _, suffix := range []string{".base", ".segment"} {
-		play(t, func(t *testing.T, s *scene) {
+		runFixture(t, func(t *testing.T, s *fixture) {
 			var hide atomic.Bool
 			w, _ := s.follow(journal.Config{Store: gateway{Store: s.files, list: func(all []journal.Object) []journal.Object {
 				return slices.DeleteFunc(all, func(o journal.Object) bool { return hide.Load() && strings.HasSuffix(o.Name, suffix) })
@@ -138,7 +138,7 @@ func TestWriter_KeepsWritingWhileAListingHidesItsFiles(t *testing.T) {
 			if ack, _ := w.Status(); !strings.Contains(ack.Problem, "incomplete") || ack.Durable.Revision != s.Revision() {
 				t.Errorf("with %s hidden: %+v", suffix, ack)
 			}
-			if c := s.whole(s.files, 1); len(c.Spans) != 1 || len(c.Spans[0].Bases) != 1 {
+			if c := s.requireComplete(s.files, 1); len(c.Spans) != 1 || len(c.Spans[0].Bases) != 1 {
 				t.Errorf("with %s hidden it wrote %+v", suffix, c.Spans)
 			}
 		})
@@ -146,7 +146,7 @@ func TestWriter_KeepsWritingWhileAListingHidesItsFiles(t *testing.T) {
 }
 
 func TestReader_DoesNotGuessTheEndWithoutTheManifest(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.recorded()
 		s.files.Before(func(_ context.Context, call, name string) error {
 			return map[string]error{"get manifest.json": fs.ErrPermission}[call+" "+name]
@@ -160,7 +160,7 @@ func TestReader_DoesNotGuessTheEndWithoutTheManifest(t *testing.T) {
 }
 
 func TestWriter_RemembersDamageOverARestart(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		first := s.recorded().Bases[0]
 		w, stop := s.follow(journal.Config{})
 		w.SetDamaged([]string{first.Name})
@@ -173,7 +173,7 @@ func TestWriter_RemembersDamageOverARestart(t *testing.T) {
 }
 
 func TestReader_UsesAnEarlierBaseInPlaceOfADamagedOne(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		bases, files := s.recorded().Bases, s.files.Files()
 		for _, base := range bases[1:] {
 			files[base.Name] = "x" + files[base.Name][1:]
@@ -195,11 +195,11 @@ func TestReader_ReadsOrNamesARenamedFile(t *testing.T) {
 		{func(n string) string { return "Copy of " + n }, false},
 		{func(n string) string { return strings.TrimSuffix(n, "ment") }, false},
 	} {
-		play(t, func(t *testing.T, s *scene) {
+		runFixture(t, func(t *testing.T, s *fixture) {
 			_, stop := s.follow(journal.Config{})
 			s.write(3, 2*time.Second)
 			stop()
-			segments, files := s.whole(s.files, 1).Spans[0].Segments, s.files.Files()
+			segments, files := s.requireComplete(s.files, 1).Spans[0].Segments, s.files.Files()
 			last := segments[len(segments)-1].Name
 			files[test.rename(last)] = files[last]
 			if must(s.open(journaltest.With(maps.Clone(files))).Newest()).Revision != s.Revision() {
@@ -216,7 +216,7 @@ func TestReader_ReadsOrNamesARenamedFile(t *testing.T) {
 }
 
 func TestReader_RejectsATimeAfterTheLastChangeUnlessConfirmed(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.recorded()
 		r := s.open(s.files)
 		if p, err := r.AtTime(t.Context(), time.Now()); !errors.Is(err, command.ErrNoMoment) {
@@ -229,7 +229,7 @@ func TestReader_RejectsATimeAfterTheLastChangeUnlessConfirmed(t *testing.T) {
 }
 
 func TestReader_TellsAWrongKeyFromNone(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{Recipients: journal.Recipients{must(age.GenerateX25519Identity()).Recipient()}})
 		none := s.restore(s.open(s.files), 1)
 		s.ids = journal.Identities{must(age.GenerateX25519Identity())}
@@ -240,14 +240,14 @@ func TestReader_TellsAWrongKeyFromNone(t *testing.T) {
 }
 
 func TestWriter_FetchesLostFilesFromHistoryAgain(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{BaseEvery: 5300 * time.Millisecond})
 		s.write(8, 2*time.Second)
-		span := s.whole(s.files, 1).Spans[0]
+		span := s.requireComplete(s.files, 1).Spans[0]
 		for _, f := range []journal.File{span.Bases[0], span.Segments[0], span.Segments[3]} {
 			must(0, s.files.Delete(t.Context(), f.Name))
 			s.write(6, 2*time.Second)
-			if c := s.whole(s.files, 1); len(c.Spans) != 1 {
+			if c := s.requireComplete(s.files, 1); len(c.Spans) != 1 {
 				t.Errorf("after %s was lost: %s", f.Name, c.Coverage().Describe())
 			}
 		}
@@ -255,7 +255,7 @@ func TestWriter_FetchesLostFilesFromHistoryAgain(t *testing.T) {
 }
 
 func TestWriter_DoesNotRereadAStoreThatRefusesDeletes(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		refuse := func(_ context.Context, call, _ string) error {
 			return map[string]error{"delete": fs.ErrPermission}[call]
 		}
@@ -275,7 +275,7 @@ func TestWriter_DoesNotRereadAStoreThatRefusesDeletes(t *testing.T) {
 		}
 		s.files.Before(nil)
 		time.Sleep(5 * time.Minute)
-		if c := s.whole(s.files, 1); c.Files > 20 {
+		if c := s.requireComplete(s.files, 1); c.Files > 20 {
 			t.Errorf("%d files are left once deletes work", c.Files)
 		}
 	})

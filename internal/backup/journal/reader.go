@@ -23,7 +23,7 @@ import (
 const (
 	holdPrefix  = "hold-"
 	holdRenewal = time.Minute
-	holdLimit   = 10 * time.Minute
+	holdTimeout = 10 * time.Minute
 )
 
 // Reader reads a journal as it was when it was opened, while writers go on. It is for one goroutine.
@@ -50,7 +50,7 @@ func Open(ctx context.Context, s Store, ids Identities) (r *Reader, err error) {
 	r = &Reader{store: s, ids: ids}
 	// The hold comes before the listing, and a writer's mark of the oldest base before its look for holds: one sees the other.
 	r.release, r.Unheld = hold(ctx, s)
-	if r.survey, err = surveyOf(ctx, s); err != nil {
+	if r.survey, err = readLocation(ctx, s); err != nil {
 		r.Close()
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (r *Reader) Archive(ctx context.Context, w io.Writer, p Point, prefix *stri
 // Tolerate calls read, which must be able to start over, until it succeeds or cannot. After a garbled download it tries
 // again. After damage it tries without that file: an earlier base or a duplicate segment may lead to the same point.
 func (r *Reader) Tolerate(read func() error) error {
-	var damage error
+	var corruption error
 	for misreads := 0; ; {
 		err := read()
 		var bad *fileError
@@ -203,10 +203,10 @@ func (r *Reader) Tolerate(read func() error) error {
 		case errors.Is(err, errMisread) && misreads < readAttempts:
 			misreads++
 		case errors.Is(err, command.ErrJournal) && errors.As(err, &bad) && r.has(bad.file.Name):
-			damage, r.Skipped, r.Catalog = cmp.Or(damage, err), append(r.Skipped, err), r.without(bad.file.Name)
+			corruption, r.Skipped, r.Catalog = cmp.Or(corruption, err), append(r.Skipped, err), r.without(bad.file.Name)
 			r.fault("%s", faultOf(err))
 		case errors.Is(err, command.ErrJournal), errors.Is(err, command.ErrNoMoment):
-			return cmp.Or(damage, err)
+			return cmp.Or(corruption, err)
 		default:
 			return err
 		}

@@ -17,7 +17,7 @@ const quarantinePrefix = "quarantine-"
 // verdict may rest on a store that was misbehaving.
 func (r *Reader) Repair(ctx context.Context, v Verdict) error {
 	for _, base := range v.Left.unexplained {
-		if err := putBytes(ctx, r.store, base.as(markResumed), nil); err != nil {
+		if err := putBytes(ctx, r.store, base.as(markerResumed), nil); err != nil {
 			return err
 		}
 	}

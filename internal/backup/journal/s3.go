@@ -24,8 +24,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// stallLimit is how long an object store may move no byte.
-const stallLimit = time.Minute
+// stallTimeout is how long an object store may move no byte.
+const stallTimeout = time.Minute
 
 // bucket is a prefix in an object store as a Store.
 type bucket struct {
@@ -120,12 +120,12 @@ func (b *bucket) dial(ctx context.Context, network, address string) (net.Conn, e
 type watchedConn struct{ net.Conn }
 
 func (c watchedConn) Read(b []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(stallLimit))
+	_ = c.SetDeadline(time.Now().Add(stallTimeout))
 	return c.Conn.Read(b)
 }
 
 func (c watchedConn) Write(b []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(stallLimit))
+	_ = c.SetDeadline(time.Now().Add(stallTimeout))
 	return c.Conn.Write(b)
 }
 
@@ -137,13 +137,13 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 	defer b.sending.Delete(name)
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
 	if _, err := b.client.PutObject(ctx, b.name, b.prefix+name, contents, contents.Size(), o); err != nil {
-		return b.failed("write to", err)
+		return b.wrapError("write to", err)
 	}
 	info, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	if err == nil && info.Size != contents.Size() {
 		err = errors.New("it has another size")
 	}
-	return b.failed("find what was just written to", err)
+	return b.wrapError("find what was just written to", err)
 }
 
 // Create implements creator. A store that does not know conditional writes overwrites the object.
@@ -157,7 +157,7 @@ func (b *bucket) Create(ctx context.Context, name string, contents []byte) error
 	case http.StatusNotImplemented, http.StatusBadRequest:
 		return putBytes(ctx, b, name, contents)
 	}
-	return b.failed("write to", err)
+	return b.wrapError("write to", err)
 }
 
 // Get implements Store.
@@ -180,11 +180,11 @@ func (b *bucket) getFrom(ctx context.Context, name string, offset int64) (body i
 	if strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
 		skipped = offset
 	}
-	return body, skipped, b.failed("read from", err)
+	return body, skipped, b.wrapError("read from", err)
 }
 
-// lacks implements prober.
-func (b *bucket) lacks(ctx context.Context, name string) bool {
+// isMissing implements prober.
+func (b *bucket) isMissing(ctx context.Context, name string) bool {
 	_, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
 	return minio.ToErrorResponse(err).StatusCode == http.StatusNotFound
 }
@@ -201,12 +201,12 @@ func (b *bucket) List(ctx context.Context) (all []Object, err error) {
 		}
 		return ctx.Err() // a cancelled listing ends without an error
 	})
-	return all, b.failed("list", err)
+	return all, b.wrapError("list", err)
 }
 
 // Delete implements Store.
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	return b.failed("delete from", b.retry(ctx, func() error {
+	return b.wrapError("delete from", b.retry(ctx, func() error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	}))
 }

@@ -17,14 +17,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// retryLimit is for how long a request to an object store is repeated after transient errors.
-const retryLimit = 20 * time.Second
+// retryTimeout is for how long a request to an object store is repeated after transient errors.
+const retryTimeout = 20 * time.Second
 
 // retry calls request until it succeeds, fails permanently, or retryLimit has passed.
 func (b *bucket) retry(ctx context.Context, request func() error) error {
 	began, backoff := time.Now(), retry.Backoff{Min: 200 * time.Millisecond, Max: 3 * time.Second}
 	for {
-		if err := request(); err == nil || !b.transient(err) || time.Since(began) > retryLimit || !backoff.Wait(ctx) {
+		if err := request(); err == nil || !b.transient(err) || time.Since(began) > retryTimeout || !backoff.Wait(ctx) {
 			return err
 		}
 	}
@@ -40,8 +40,8 @@ func (b *bucket) transient(err error) bool {
 	return b.reached.Load() && !untrusted
 }
 
-// failed adds to an error what was tried, and where.
-func (b *bucket) failed(what string, err error) error {
+// wrapError adds to an error what was tried, and where.
+func (b *bucket) wrapError(what string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -38,7 +38,7 @@ func TestAnObjectStoreThatRefusesOrOnlyPretends(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	bucket := must(journal.Locate("s3://backups/a/b/?region=here&endpoint=" + server.URL))
 
-	s := newScene(t, "cafe0001")
+	s := newFixture(t, "cafe0001")
 	w, _ := s.start(journal.Config{Store: bucket, Interval: time.Millisecond})
 	await := func(revision uint64, wantStuck bool) {
 		t.Helper()
@@ -63,7 +63,7 @@ func TestAnObjectStoreThatRefusesOrOnlyPretends(t *testing.T) {
 		answer.Store(0)
 		await(s.Revision(), false)
 	}
-	s.whole(bucket, 1)
+	s.requireComplete(bucket, 1)
 	must(0, s.open(bucket).Unheld)
 	if _, err := bucket.Get(t.Context(), "none"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a missing object: %v", err)

@@ -24,7 +24,7 @@ func (b *bucket) abortUploads(ctx context.Context, before time.Time) error {
 	for keyMarker, idMarker := "", ""; ; {
 		page, err := core.ListMultipartUploads(ctx, b.name, b.prefix, keyMarker, idMarker, "", 1000)
 		if err != nil {
-			return b.failed("list the unfinished uploads in", err)
+			return b.wrapError("list the unfinished uploads in", err)
 		}
 		for _, u := range page.Uploads {
 			name := strings.TrimPrefix(u.Key, b.prefix)
@@ -33,7 +33,7 @@ func (b *bucket) abortUploads(ctx context.Context, before time.Time) error {
 				continue
 			}
 			if err := core.AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID); err != nil {
-				return b.failed("abort an unfinished upload in", err)
+				return b.wrapError("abort an unfinished upload in", err)
 			}
 		}
 		if !page.IsTruncated {

@@ -123,13 +123,13 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (al
 	}
 	for len(rest) > 0 {
 		if len(rest) < blockHead || int(binary.BigEndian.Uint32(rest[2*endSize:])) > len(rest)-blockHead {
-			return nil, f.broken("it ends within a block")
+			return nil, f.corruptError("it ends within a block")
 		}
 		size := blockHead + int(binary.BigEndian.Uint32(rest[2*endSize:]))
 		all, rest = append(all, block{end(rest), end(rest[endSize:]), rest[blockHead:size]}), rest[size:]
 	}
 	if len(all) == 0 || all[len(all)-1].to.Lineage != f.To.Lineage {
-		return nil, f.broken("it does not end where its name says")
+		return nil, f.corruptError("it does not end where its name says")
 	}
 	return all, nil
 }
@@ -137,7 +137,7 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (al
 // follows returns an error unless the block goes on from a moment, as far as its ends tell.
 func (b *block) follows(f *File, at command.Moment) error {
 	if b.from.Revision > at.Revision || b.from.Revision == at.Revision && b.from.Lineage != at.Lineage {
-		return f.broken("it does not go on from revision %d of the files before it", at.Revision)
+		return f.corruptError("it does not go on from revision %d of the files before it", at.Revision)
 	}
 	return nil
 }
@@ -162,14 +162,14 @@ func (b *block) replay(f *File, ids Identities, at command.Moment, through uint6
 	}
 	page, err := s2.Decode(nil, packed)
 	if err != nil {
-		return at, f.broken("%v", err)
+		return at, f.corruptError("%v", err)
 	}
 	to, err := store.ReadPage(page, at, through, v.change, v.revision)
 	switch {
 	case errors.Is(err, command.ErrDamaged):
-		err = f.broken("%v", err)
+		err = f.corruptError("%v", err)
 	case err == nil && to.Revision != min(through, b.to.Revision):
-		err = f.broken("a block ends at revision %d, not %d", to.Revision, b.to.Revision)
+		err = f.corruptError("a block ends at revision %d, not %d", to.Revision, b.to.Revision)
 	}
 	return to, err
 }

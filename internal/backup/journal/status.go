@@ -33,11 +33,11 @@ func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 	return ack, w.problems[partStore] != ""
 }
 
-// describe updates the status from a catalog that has a span. The caller holds w.mu.
-func (w *Writer) describe(c *Catalog) {
+// updateStatus updates the status from a catalog that has a span. The caller holds w.mu.
+func (w *Writer) updateStatus(c *Catalog) {
 	intact := c
-	if len(w.damaged) > 0 {
-		intact = c.without(w.damaged...)
+	if len(w.corrupt) > 0 {
+		intact = c.without(w.corrupt...)
 	}
 	a := &w.ack
 	w.listed = c
@@ -51,21 +51,21 @@ func (w *Writer) describe(c *Catalog) {
 // SetDamaged tells the writer which files a check has found damaged, so that its coverage does not count on them.
 func (w *Writer) SetDamaged(names []string) {
 	w.update(func(*command.JournalAck) {
-		if w.damaged, w.checked = names, true; w.listed != nil {
-			w.describe(w.listed)
+		if w.corrupt, w.checked = names, true; w.listed != nil {
+			w.updateStatus(w.listed)
 		}
 	})
 }
 
-// knownDamage returns the damaged files that a location still has. Until there has been a check, the manifest says which.
-func (w *Writer) knownDamage(v *survey) []string {
+// knownCorrupt returns the damaged files that a location still has. Until there has been a check, the manifest says which.
+func (w *Writer) knownCorrupt(v *survey) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.checked && v.manifest != nil {
-		w.damaged = v.manifest.Damaged
+		w.corrupt = v.manifest.Damaged
 	}
-	w.damaged = slices.DeleteFunc(slices.Clone(w.damaged), func(name string) bool { return !v.has(name) })
-	return w.damaged
+	w.corrupt = slices.DeleteFunc(slices.Clone(w.corrupt), func(name string) bool { return !v.has(name) })
+	return w.corrupt
 }
 
 // expected returns the names of the files that the writer has last seen or written.
@@ -88,17 +88,17 @@ func ReportBroken(ctx context.Context, cfg Config, r *Reader, problem error) {
 	w.update(func(a *command.JournalAck) {
 		a.Since, a.Durable = r.newest().First().Revision, r.newest().Last
 		if bad, ok := errors.AsType[*fileError](problem); ok {
-			a.Durable, w.damaged = command.Moment{}, []string{bad.file.Name}
+			a.Durable, w.corrupt = command.Moment{}, []string{bad.file.Name}
 		}
-		w.describe(r.Catalog)
+		w.updateStatus(r.Catalog)
 	})
 	ack, _ := w.Status()
 	ack.Problem = problem.Error()
 	_, _ = cfg.Source.AckJournal(ctx, cfg.Name, ack) // the caller reports the problem in any case
 }
 
-// note records the latest result of one part of the writer, and logs it if it has changed.
-func (w *Writer) note(ctx context.Context, p part, err error) {
+// recordResult records the latest result of one part of the writer, and logs it if it has changed.
+func (w *Writer) recordResult(ctx context.Context, p part, err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
@@ -129,11 +129,11 @@ func (w *Writer) acknowledge(ctx context.Context) {
 		advanced := w.advanced.Wait()
 		ack, _ := w.Status()
 		wanted, err := w.cfg.Source.AckJournal(ctx, w.cfg.Name, ack)
-		if w.note(ctx, partAck, err); err != nil {
+		if w.recordResult(ctx, partAck, err); err != nil {
 			retry.Sleep(ctx, retryPause)
 		} else if wanted > ack.Durable.Revision {
 			w.wanted.Store(wanted)
-			w.hurry.Notify()
+			w.wantedRaised.Notify()
 			retry.SleepOr(ctx, 2*retryPause, advanced)
 		}
 	}

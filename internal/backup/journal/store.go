@@ -38,8 +38,8 @@ type creator interface {
 
 // prober is a Store that can cheaply check for one file.
 type prober interface {
-	// lacks is true only if the store has said that there is no such file.
-	lacks(ctx context.Context, name string) bool
+	// isMissing is true only if the store has said that there is no such file.
+	isMissing(ctx context.Context, name string) bool
 }
 
 // Object is a file of a Store.
@@ -147,7 +147,7 @@ func (d Dir) rename(from, to string) error {
 	return cmp.Or(os.Rename(filepath.Join(string(d), from), filepath.Join(string(d), to)), disk.SyncPath(string(d)))
 }
 
-func (d Dir) lacks(_ context.Context, name string) bool {
+func (d Dir) isMissing(_ context.Context, name string) bool {
 	_, err := os.Stat(filepath.Join(string(d), name))
 	return errors.Is(err, fs.ErrNotExist)
 }

@@ -14,28 +14,28 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-const firstUpkeep = 5 * time.Second
+const firstMaintenance = 5 * time.Second
 
-// keepUp looks after the journal beside the writing, until the writer has to look again.
-func (w *Writer) keepUp(ctx context.Context, t Timeline) error {
+// maintain looks after the journal beside the writing, until the writer has to look again.
+func (w *Writer) maintain(ctx context.Context, t Timeline) error {
 	period := min(max(w.cfg.BaseEvery, time.Second), time.Minute)
 	// A store without conditional writes lets two writers claim a location at once. The loser is to find out soon.
-	for pause := min(period, firstUpkeep); retry.Sleep(ctx, pause); pause = period {
-		err := w.upkeep(ctx, t)
-		if errors.Is(err, errLookAgain) {
+	for pause := min(period, firstMaintenance); retry.Sleep(ctx, pause); pause = period {
+		err := w.maintainOnce(ctx, t)
+		if errors.Is(err, errReload) {
 			w.cfg.Log.Warn("files are missing, or another writer has used the location; reading it again")
 			return err
 		}
-		w.note(ctx, partUpkeep, err)
+		w.recordResult(ctx, partMaintenance, err)
 	}
 	return nil
 }
 
-func (w *Writer) upkeep(ctx context.Context, t Timeline) error {
+func (w *Writer) maintainOnce(ctx context.Context, t Timeline) error {
 	ack, _ := w.Status()
 	v, err := w.inspect(ctx, "")
 	if _, ok := errors.AsType[*ConflictError](err); ok {
-		return errLookAgain
+		return errReload
 	} else if err != nil {
 		return err
 	}
@@ -44,16 +44,16 @@ func (w *Writer) upkeep(ctx context.Context, t Timeline) error {
 	}
 	c, s := v.Catalog, v.newest()
 	if s == nil || s.Timeline != t || s.Last.Revision < ack.Durable.Revision {
-		return errLookAgain
+		return errReload
 	}
 	if err := w.renewClaim(ctx, &v); err != nil {
 		return err
 	}
-	w.update(func(*command.JournalAck) { w.describe(c) })
+	w.update(func(*command.JournalAck) { w.updateStatus(c) })
 	if w.baseDue(s) || w.hasNewKeys(c, s) {
 		err = w.addBase(ctx, command.BaseRequest{Revision: s.Last.Revision}, func(base command.Base) (Timeline, error) {
 			if base.Lineage != s.Last.Lineage {
-				return t, errLookAgain
+				return t, errReload
 			}
 			return t, nil
 		})
@@ -74,7 +74,7 @@ func (w *Writer) baseDue(s *Span) bool {
 // hasNewKeys reports whether changes follow a base that is for other keys than the writer's, which alone restore nothing then.
 func (w *Writer) hasNewKeys(c *Catalog, s *Span) bool {
 	base := s.base(s.Last.Revision)
-	mark := w.cfg.Recipients.mark(base)
+	mark := w.cfg.Recipients.markerName(base)
 	return len(w.cfg.Recipients) > 0 && base.To.Revision < s.Last.Revision &&
 		!slices.ContainsFunc(c.files, func(f File) bool { return f.Name == mark })
 }
@@ -105,7 +105,7 @@ func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
 				}
 				last := i+1 == len(s.Segments) || s.base(f.To.Revision) != s.base(f.From)
 				if size += f.Size; size >= limit || limit == mergeSizes[0] && last && i+1-begin >= mergeCount {
-					first = cmp.Or(first, w.join(ctx, s.Segments[begin:i+1]))
+					first = cmp.Or(first, w.mergeSegments(ctx, s.Segments[begin:i+1]))
 					for ; begin <= i; begin++ {
 						taken[begin] = true
 					}
@@ -117,7 +117,7 @@ func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
 	return first
 }
 
-func (w *Writer) join(ctx context.Context, parts []File) error {
+func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
 	data, at := []byte(segmentMagic), command.Moment{}
 	for _, f := range parts {
 		blocks, err := f.blocks(ctx, w.cfg.Store)
@@ -161,10 +161,10 @@ func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 	if w.cfg.Keep == 0 || oldest == nil || oldest.To.Lineage == c.Spans[0].First().Lineage {
 		return nil
 	}
-	if err := oldest.intact(ctx, w.cfg.Store); err != nil {
+	if err := oldest.verifyChecksum(ctx, w.cfg.Store); err != nil {
 		return err
 	}
-	return putBytes(ctx, w.cfg.Store, oldest.as(markOldest), nil)
+	return putBytes(ctx, w.cfg.Store, oldest.as(markerOldest), nil)
 }
 
 // sweep deletes what has expired, and what is superfluous.
@@ -178,7 +178,7 @@ func (w *Writer) sweep(ctx context.Context) error {
 	if first := &c.Spans[0].Bases[0]; !held && first.compareEnd(&c.oldest) == 0 {
 		err = w.deleteAll(ctx, c, c.expired)
 	}
-	err = cmp.Or(err, w.dropSuperfluous(ctx, c, abandoned))
+	err = cmp.Or(err, w.deleteRedundant(ctx, c, abandoned))
 	w.update(func(a *command.JournalAck) {
 		a.Oldest, a.Files, a.Bytes = c.Spans[0].First().Time, c.Files, c.Bytes
 		if c.Err() == nil { // the merged files are no longer expected
@@ -190,24 +190,24 @@ func (w *Writer) sweep(ctx context.Context) error {
 
 // leftovers returns the holds and temporary files of processes that were killed. held is true while a reader is at work.
 func (w *Writer) leftovers(c *Catalog) (abandoned []File, held bool) {
-	lingering := map[Object]time.Time{}
+	firstSeen := map[Object]time.Time{}
 	for _, o := range c.others {
 		if !leftover.MatchString(o.Name) {
 			continue
 		}
-		if lingering[o] = cmp.Or(w.lingering[o], time.Now()); time.Since(lingering[o]) > holdLimit {
+		if firstSeen[o] = cmp.Or(w.firstSeen[o], time.Now()); time.Since(firstSeen[o]) > holdTimeout {
 			abandoned = append(abandoned, File{Object: o})
 		} else if strings.HasPrefix(o.Name, holdPrefix) {
 			held = true
 		}
 	}
-	w.lingering = lingering
+	w.firstSeen = firstSeen
 	return abandoned, held
 }
 
-// dropSuperfluous deletes duplicates and abandoned files. Finding duplicates means reading files, so while the store
+// deleteRedundant deletes duplicates and abandoned files. Finding duplicates means reading files, so while the store
 // refuses deletes only the refused one is tried again. Such a store is still a good place for a journal.
-func (w *Writer) dropSuperfluous(ctx context.Context, c *Catalog, abandoned []File) error {
+func (w *Writer) deleteRedundant(ctx context.Context, c *Catalog, abandoned []File) error {
 	if w.undeletable != "" {
 		if w.cfg.Store.Delete(ctx, w.undeletable) != nil {
 			return nil
@@ -245,22 +245,22 @@ var leftover = regexp.MustCompile(`^(` + holdPrefix + `|` + tempPrefix + `)[A-Z2
 
 // duplicates are the segments that lie within another one, which has just been read back.
 func (w *Writer) duplicates(ctx context.Context, c *Catalog) (drop []File, first error) {
-	spare := c.spare
+	redundant := c.redundant
 	for _, s := range c.Spans {
 		for _, whole := range s.Segments {
 			n := 0
-			for n < len(spare) && spare[n].Timeline == whole.Timeline && spare[n].To.Revision <= whole.To.Revision {
+			for n < len(redundant) && redundant[n].Timeline == whole.Timeline && redundant[n].To.Revision <= whole.To.Revision {
 				n++
 			}
 			if n == 0 {
 				continue
 			}
-			if err := whole.intact(ctx, w.cfg.Store); err == nil {
-				drop = append(drop, spare[:n]...)
+			if err := whole.verifyChecksum(ctx, w.cfg.Store); err == nil {
+				drop = append(drop, redundant[:n]...)
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				first = cmp.Or(first, err)
 			}
-			spare = spare[n:]
+			redundant = redundant[n:]
 		}
 	}
 	return drop, first

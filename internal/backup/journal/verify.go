@@ -39,7 +39,7 @@ func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
 	} else if r.manifestErr != nil {
 		return v, r.manifestErr
 	}
-	if missing := r.missingEnd(); missing != "" && len(r.stranded) == 0 {
+	if missing := r.missingEnd(); missing != "" && len(r.orphaned) == 0 {
 		v.Faults = append(v.Faults, missing)
 	}
 	for done, misreads := map[string]bool{}, 0; ; {
@@ -49,7 +49,7 @@ func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
 		}
 		var bad *fileError
 		if err == nil {
-			v.Drop = append(v.Drop, v.Left.stranded...)
+			v.Drop = append(v.Drop, v.Left.orphaned...)
 			return v, nil
 		} else if errors.Is(err, errMisread) && misreads < readAttempts {
 			misreads++
@@ -100,7 +100,7 @@ func (r *Reader) verifySpan(ctx context.Context, s *Span, done map[string]bool, 
 			return err
 		}
 		if i+1 < len(s.Bases) && at.Revision == end.Revision && at.Lineage != end.Lineage {
-			return &fileError{s.Bases[i+1], s.Bases[i+1].broken("the files before it lead to another revision %d", end.Revision)}
+			return &fileError{s.Bases[i+1], s.Bases[i+1].corruptError("the files before it lead to another revision %d", end.Revision)}
 		}
 		done[base.Name+end.Lineage] = true
 	}

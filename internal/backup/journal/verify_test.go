@@ -15,17 +15,17 @@ import (
 )
 
 func TestDamageIsFoundNeverRestoredAndRepaired(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
-		other, twin := newScene(t, "beef0002"), newScene(t, "cafe0001 but another")
-		for _, s := range []*scene{s, other, twin} {
+	runFixture(t, func(t *testing.T, s *fixture) {
+		other, twin := newFixture(t, "beef0002"), newFixture(t, "cafe0001 but another")
+		for _, s := range []*fixture{s, other, twin} {
 			_, stop := s.follow(journal.Config{BaseEvery: 5300 * time.Millisecond})
 			s.write(8, 2*time.Second)
 			stop()
 		}
-		span := s.whole(s.files, 1).Spans[0]
-		foreign, similar := other.whole(other.files, 9).Spans[0].Segments[2].Name, twin.whole(twin.files, 9).Spans[0].Segments[2].Name
+		span := s.requireComplete(s.files, 1).Spans[0]
+		foreign, similar := other.requireComplete(other.files, 9).Spans[0].Segments[2].Name, twin.requireComplete(twin.files, 9).Spans[0].Segments[2].Name
 		for _, name := range []string{span.Bases[0].Name, span.Segments[2].Name, span.Segments[6].Name} {
-			for how, damage := range map[string]func(f map[string]string){
+			for how, corruption := range map[string]func(f map[string]string){
 				"gone":    func(f map[string]string) { delete(f, name) },
 				"cut":     func(f map[string]string) { f[name] = f[name][:len(f[name])-1] },
 				"spoilt":  func(f map[string]string) { b := []byte(f[name]); copy(b[len(b)/2:], "damaged"); f[name] = string(b) },
@@ -38,7 +38,7 @@ func TestDamageIsFoundNeverRestoredAndRepaired(t *testing.T) {
 				},
 			} {
 				files := s.files.Files()
-				damage(files)
+				corruption(files)
 				damaged := journaltest.With(files)
 				r := s.open(damaged)
 				for revision := range s.Revision() {
@@ -56,14 +56,14 @@ func TestDamageIsFoundNeverRestoredAndRepaired(t *testing.T) {
 				must(0, r.Repair(t.Context(), v))
 				_, stop := s.follow(journal.Config{Store: damaged})
 				stop()
-				s.whole(damaged, s.Revision())
+				s.requireComplete(damaged, s.Revision())
 			}
 		}
 	})
 }
 
 func TestAStoreThatFailsIsNotTakenForDamage(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{})
 		s.write(3, 2*time.Second)
 		s.files.Before(func(_ context.Context, call, _ string) error { return map[string]error{"get": syscall.EIO}[call] })
@@ -74,11 +74,11 @@ func TestAStoreThatFailsIsNotTakenForDamage(t *testing.T) {
 }
 
 func TestATimelineThatIsGoneAltogetherIsMissed(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		_, stop := s.follow(journal.Config{})
 		s.write(3, 2*time.Second)
 		stop()
-		next := newScene(t, "cafe0001 but another")
+		next := newFixture(t, "cafe0001 but another")
 		next.write(5, time.Second)
 		next.follow(journal.Config{Store: s.files})
 		time.Sleep(5 * time.Second)
@@ -91,6 +91,6 @@ func TestATimelineThatIsGoneAltogetherIsMissed(t *testing.T) {
 			t.Fatalf("%+v", v)
 		}
 		must(0, r.Repair(t.Context(), v))
-		next.whole(left, next.Revision())
+		next.requireComplete(left, next.Revision())
 	})
 }

@@ -73,12 +73,12 @@ const (
 type Writer struct {
 	cfg Config
 	// wanted is the revision that writers wait for, and hurry tells of a higher one.
-	wanted          atomic.Uint64
-	hurry, advanced wake.Signal
-	wantsBase       atomic.Bool
-	abortFailed     atomic.Bool // the last attempt to abort interrupted uploads failed
-	// lingering is since when holds and temporary files have been seen unchanged. Only upkeep uses it.
-	lingering map[Object]time.Time
+	wanted                 atomic.Uint64
+	wantedRaised, advanced wake.Signal
+	wantsBase              atomic.Bool
+	abortFailed            atomic.Bool // the last attempt to abort interrupted uploads failed
+	// firstSeen is since when holds and temporary files have been seen unchanged. Only upkeep uses it.
+	firstSeen map[Object]time.Time
 	// undeletable is a superfluous file that the store has refused to delete. Only upkeep uses it.
 	undeletable string
 
@@ -87,7 +87,7 @@ type Writer struct {
 	growing  bool               // guarded by mu: the last interval of ack.Coverage ends at ack.Durable
 	listed   *Catalog           // guarded by mu: the one that ack describes; nil before the first
 	lastBase string             // guarded by mu: the name of the base that this writer has written last
-	damaged  []string           // guarded by mu: files that do not count for the coverage
+	corrupt  []string           // guarded by mu: files that do not count for the coverage
 	checked  bool               // guarded by mu: damaged is from a check, and not from the manifest
 	problems [parts]string      // guarded by mu
 }
@@ -98,7 +98,7 @@ type part int
 const (
 	partStore part = iota
 	partSource
-	partUpkeep
+	partMaintenance
 	partAck
 	parts
 )
@@ -121,8 +121,8 @@ func NewWriter(cfg Config) *Writer {
 // Rebase has the writer add a base soon, so that the newest moments need none of the present files.
 func (w *Writer) Rebase() { w.wantsBase.Store(true) }
 
-// errLookAgain ends a run of following: the files are not as the writer has left them.
-var errLookAgain = errors.New("the journal has changed under its writer")
+// errReload ends a run of following: the files are not as the writer has left them.
+var errReload = errors.New("the journal has changed under its writer")
 
 // Run follows the cluster until ctx ends. It tries again whatever fails, and tells the cluster of it.
 func (w *Writer) Run(ctx context.Context) {
@@ -131,8 +131,8 @@ func (w *Writer) Run(ctx context.Context) {
 	acking.Go(func() { w.acknowledge(ctx) })
 	defer w.recordEnd(ctx)
 	for ctx.Err() == nil {
-		if err := w.resume(ctx); !errors.Is(err, errLookAgain) {
-			w.note(ctx, partStore, err)
+		if err := w.resume(ctx); !errors.Is(err, errReload) {
+			w.recordResult(ctx, partStore, err)
 			retry.Sleep(ctx, 2*retryPause)
 		}
 	}
@@ -175,13 +175,13 @@ func (w *Writer) resume(ctx context.Context) error {
 	}
 	w.update(func(a *command.JournalAck) {
 		a.Since, a.Durable = s.First().Revision, s.Last
-		w.describe(c)
+		w.updateStatus(c)
 	})
 	g, following := errgroup.WithContext(ctx)
 	pages := make(chan page, 8)
 	g.Go(func() error { w.fetch(following, s.Last, pages); return nil })
 	g.Go(func() error { return w.write(following, s, pages) })
-	g.Go(func() error { return w.keepUp(following, s.Timeline) })
+	g.Go(func() error { return w.maintain(following, s.Timeline) })
 	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {
 		if ctx.Err() == nil && !errors.Is(err, command.ErrJournal) {
 			// A store that is full ends each run before its upkeep, and what has expired would make room.
@@ -215,11 +215,11 @@ func (w *Writer) beginTimeline(ctx context.Context, c *survey) error {
 		}
 		return t, w.claim(ctx, &now, base.Cluster)
 	})
-	if err != nil && !errors.Is(err, errLookAgain) { // a node is not to spend its time on archives that fail
-		w.note(ctx, partStore, err)
+	if err != nil && !errors.Is(err, errReload) { // a node is not to spend its time on archives that fail
+		w.recordResult(ctx, partStore, err)
 		retry.Sleep(ctx, time.Since(began))
 	}
-	return cmp.Or(err, errLookAgain)
+	return cmp.Or(err, errReload)
 }
 
 func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place func(command.Base) (Timeline, error)) error {
@@ -242,7 +242,7 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 		return err
 	})
 	if err == nil && f.Encrypted {
-		err = putBytes(ctx, w.cfg.Store, w.cfg.Recipients.mark(&f), nil)
+		err = putBytes(ctx, w.cfg.Store, w.cfg.Recipients.markerName(&f), nil)
 	}
 	if err == nil {
 		w.update(func(*command.JournalAck) { w.lastBase = f.Name })
@@ -266,11 +266,11 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 			at, err = store.ReadPage(changes, at, math.MaxUint64, nil, nil)
 		}
 		if err != nil && !errors.Is(err, command.ErrCompacted) && !errors.Is(err, command.ErrJournal) {
-			w.note(ctx, partSource, err)
+			w.recordResult(ctx, partSource, err)
 			retry.Sleep(ctx, retryPause)
 			continue
 		}
-		w.note(ctx, partSource, nil)
+		w.recordResult(ctx, partSource, nil)
 		select {
 		case pages <- page{changes, at, err}:
 		case <-ctx.Done():
@@ -278,8 +278,8 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 		if err != nil {
 			return
 		}
-		if hurry := w.hurry.Wait(); len(changes) < blockSize && w.wanted.Load() <= at.Revision {
-			retry.SleepOr(ctx, gatherPause, hurry)
+		if raised := w.wantedRaised.Wait(); len(changes) < blockSize && w.wanted.Load() <= at.Revision {
+			retry.SleepOr(ctx, gatherPause, raised)
 		}
 	}
 }
@@ -289,13 +289,13 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 	segment := newSegment(s.Last, w.cfg.Recipients)
 	var due <-chan time.Time
 	for late := false; ; {
-		hurry := w.hurry.Wait()
+		raised := w.wantedRaised.Wait()
 		awaited := w.wanted.Load() > segment.from.Revision && len(pages) == 0
 		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
 			// A location that was emptied, or has lost its volume, would take a segment that no base leads to.
-			if p, ok := w.cfg.Store.(prober); ok && p.lacks(ctx, s.base(s.Last.Revision).Name) {
+			if p, ok := w.cfg.Store.(prober); ok && p.isMissing(ctx, s.base(s.Last.Revision).Name) {
 				retry.Sleep(ctx, gatherPause)
-				return errLookAgain
+				return errReload
 			}
 			if err := w.put(ctx, segment, s.Timeline); err != nil {
 				return err
@@ -312,13 +312,13 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 				return err
 			}
 			if segment.empty() && end == nil {
-				w.note(ctx, partStore, nil) // it has all there is
+				w.recordResult(ctx, partStore, nil) // it has all there is
 			} else if due == nil {
 				due = time.After(w.cfg.Interval)
 			}
 		case <-due:
 			late = true
-		case <-hurry:
+		case <-raised:
 		case <-ctx.Done():
 			end = ctx.Err()
 		}
@@ -334,7 +334,7 @@ func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline) e
 	}
 	f, err := segment.put(ctx, w.cfg.Store, t)
 	if err == nil {
-		w.note(ctx, partStore, nil)
+		w.recordResult(ctx, partStore, nil)
 		w.update(func(a *command.JournalAck) { a.Durable, a.Files, a.Bytes = f.To, a.Files+1, a.Bytes+uint64(f.Size) })
 	}
 	return err

@@ -26,8 +26,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// scene is a cluster and the store of its journal. Its tests run in virtual time.
-type scene struct {
+// fixture is a cluster and the store of its journal. Its tests run in virtual time.
+type fixture struct {
 	*journaltest.Cluster
 	t      *testing.T
 	files  *journaltest.Memory
@@ -35,12 +35,12 @@ type scene struct {
 	chance *rand.Rand
 }
 
-func newScene(t *testing.T, id string) *scene {
-	return &scene{Cluster: journaltest.NewCluster(t, id), t: t, files: &journaltest.Memory{}, chance: rand.New(rand.NewPCG(1, 2))}
+func newFixture(t *testing.T, id string) *fixture {
+	return &fixture{Cluster: journaltest.NewCluster(t, id), t: t, files: &journaltest.Memory{}, chance: rand.New(rand.NewPCG(1, 2))}
 }
 
-func play(t *testing.T, test func(*testing.T, *scene)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newScene(t, "cafe0001")) })
+func runFixture(t *testing.T, test func(*testing.T, *fixture)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, "cafe0001")) })
 }
 
 func must[T any](v T, err error) T {
@@ -50,7 +50,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func (s *scene) start(cfg journal.Config) (w *journal.Writer, stop func()) {
+func (s *fixture) start(cfg journal.Config) (w *journal.Writer, stop func()) {
 	cfg.Source, cfg.Store, cfg.Now = s.Cluster, cmp.Or[journal.Store](cfg.Store, s.files), s.Now
 	w = journal.NewWriter(cfg)
 	ctx, cancel := context.WithCancel(s.t.Context())
@@ -61,13 +61,13 @@ func (s *scene) start(cfg journal.Config) (w *journal.Writer, stop func()) {
 	return w, stop
 }
 
-func (s *scene) follow(cfg journal.Config) (*journal.Writer, func()) {
+func (s *fixture) follow(cfg journal.Config) (*journal.Writer, func()) {
 	defer synctest.Wait()
 	return s.start(cfg)
 }
 
 // write makes changes of all kinds, with a pause after each.
-func (s *scene) write(n int, pause time.Duration) {
+func (s *fixture) write(n int, pause time.Duration) {
 	for range n {
 		key := fmt.Sprintf("%d/%d", s.chance.IntN(3), s.chance.IntN(4))
 		switch value := fmt.Append(nil, s.chance.Uint64()); s.chance.IntN(8) {
@@ -84,14 +84,14 @@ func (s *scene) write(n int, pause time.Duration) {
 	}
 }
 
-func (s *scene) open(files journal.Store) *journal.Reader {
+func (s *fixture) open(files journal.Store) *journal.Reader {
 	r := must(journal.Open(s.t.Context(), files, s.ids))
 	s.t.Cleanup(r.Close)
 	return r
 }
 
 // restore fails the test if a revision is restored to anything but what the cluster had.
-func (s *scene) restore(r *journal.Reader, revision uint64) error {
+func (s *fixture) restore(r *journal.Reader, revision uint64) error {
 	s.t.Helper()
 	var archive bytes.Buffer
 	p, err := r.AtRevision(s.t.Context(), revision)
@@ -110,8 +110,8 @@ func (s *scene) restore(r *journal.Reader, revision uint64) error {
 	return nil
 }
 
-// whole demands a journal without faults that has every revision from one on.
-func (s *scene) whole(files journal.Store, from uint64) *journal.Catalog {
+// requireComplete demands a journal without faults that has every revision from one on.
+func (s *fixture) requireComplete(files journal.Store, from uint64) *journal.Catalog {
 	s.t.Helper()
 	r := s.open(files)
 	defer r.Close()
@@ -125,14 +125,14 @@ func (s *scene) whole(files journal.Store, from uint64) *journal.Catalog {
 }
 
 func TestEveryMomentIsRestoredThoughTwoWriteAndMerge(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{BaseEvery: 2 * time.Minute})
 		s.write(20, 700*time.Millisecond)
 		early := s.open(s.files)
 		s.follow(journal.Config{Interval: 1700 * time.Millisecond})
 		s.write(200, 700*time.Millisecond)
 		time.Sleep(3 * time.Minute)
-		if c := s.whole(s.files, 1); c.Files > 2*16 || len(c.Spans) != 1 || len(c.Spans[0].Bases) != 2 {
+		if c := s.requireComplete(s.files, 1); c.Files > 2*16 || len(c.Spans) != 1 || len(c.Spans[0].Bases) != 2 {
 			t.Errorf("%d files in %+v", c.Files, c.Spans)
 		}
 		must(0, s.restore(early, 15)) // whose files have been merged since
@@ -148,7 +148,7 @@ func TestEveryMomentIsRestoredThoughTwoWriteAndMerge(t *testing.T) {
 }
 
 func TestATrialRestoreComparesEveryRecord(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{})
 		s.write(30, 2*time.Second)
 		r := s.open(s.files)
@@ -164,7 +164,7 @@ func TestATrialRestoreComparesEveryRecord(t *testing.T) {
 }
 
 func TestRetentionKeepsWhatAMomentOrAReaderNeeds(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{BaseEvery: 10 * time.Minute, Keep: 30 * time.Minute})
 		s.write(5, time.Minute)
 		reading := s.open(s.files)
@@ -178,7 +178,7 @@ func TestRetentionKeepsWhatAMomentOrAReaderNeeds(t *testing.T) {
 		}
 		s.Jump(400 * 24 * time.Hour)
 		s.write(15, time.Minute)
-		c := s.whole(s.files, s.Revision()-30)
+		c := s.requireComplete(s.files, s.Revision()-30)
 		if first := c.Spans[0].First().Revision; first < s.Revision()-45 || len(s.files.Files()) > 55 {
 			t.Errorf("%d files from revision %d to %d are kept", len(s.files.Files()), first, s.Revision())
 		}
@@ -186,7 +186,7 @@ func TestRetentionKeepsWhatAMomentOrAReaderNeeds(t *testing.T) {
 }
 
 func TestAStoreThatRefusesOrForgetsLosesNothingThatHistoryHas(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		w, _ := s.follow(journal.Config{})
 		s.write(5, 2*time.Second)
 		s.files.Before(func(_ context.Context, call, _ string) error { return map[string]error{"put": syscall.ENOSPC}[call] })
@@ -196,9 +196,9 @@ func TestAStoreThatRefusesOrForgetsLosesNothingThatHistoryHas(t *testing.T) {
 		}
 		s.files.Before(nil)
 		s.write(5, 2*time.Second)
-		must(0, s.files.Delete(t.Context(), s.whole(s.files, 1).Spans[0].Segments[2].Name))
+		must(0, s.files.Delete(t.Context(), s.requireComplete(s.files, 1).Spans[0].Segments[2].Name))
 		time.Sleep(3 * time.Minute)
-		s.whole(s.files, 1)
+		s.requireComplete(s.files, 1)
 		if ack, _ := w.Status(); ack.Problem != "" || ack.Durable.Revision != s.Revision() {
 			t.Errorf("in the end: %+v", ack)
 		}
@@ -206,7 +206,7 @@ func TestAStoreThatRefusesOrForgetsLosesNothingThatHistoryHas(t *testing.T) {
 }
 
 func TestAShorterRetentionMakesRoomInAFullStore(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		_, stop := s.follow(journal.Config{BaseEvery: 5 * time.Minute})
 		s.write(20, time.Minute)
 		stop()
@@ -219,12 +219,12 @@ func TestAShorterRetentionMakesRoomInAFullStore(t *testing.T) {
 		})
 		s.follow(journal.Config{Keep: 5 * time.Minute, Override: "once"})
 		s.write(2, time.Minute)
-		s.whole(s.files, s.Revision()-4)
+		s.requireComplete(s.files, s.Revision()-4)
 	})
 }
 
 func TestMomentsThatWereMissedAreRefused(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		_, stop := s.follow(journal.Config{})
 		s.write(5, 2*time.Second)
 		stop()
@@ -234,7 +234,7 @@ func TestMomentsThatWereMissedAreRefused(t *testing.T) {
 		began := s.Do(&command.Compact{Revision: s.Revision()})
 		w, _ := s.follow(journal.Config{})
 		s.write(5, 2*time.Second)
-		if ack, _ := w.Status(); len(s.whole(s.files, began).Spans) != 2 || ack.Since != began {
+		if ack, _ := w.Status(); len(s.requireComplete(s.files, began).Spans) != 2 || ack.Since != began {
 			t.Errorf("it acknowledges %+v", ack)
 		}
 		if p, err := s.open(s.files).AtTime(t.Context(), missed); !errors.Is(err, command.ErrNoMoment) {
@@ -245,7 +245,7 @@ func TestMomentsThatWereMissedAreRefused(t *testing.T) {
 
 func TestTimesAreFoundThoughTheClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{0, 9000 * time.Hour, -9000 * time.Hour} {
-		play(t, func(t *testing.T, s *scene) {
+		runFixture(t, func(t *testing.T, s *fixture) {
 			s.follow(journal.Config{})
 			want := map[time.Time]uint64{}
 			for range 2 {
@@ -270,7 +270,7 @@ func TestTimesAreFoundThoughTheClockJumps(t *testing.T) {
 }
 
 func TestAWriterWithoutTheSecretKeyMergesAndOnlyTheKeyReads(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		secret, public, _ := journal.NewKey()
 		s.follow(journal.Config{Recipients: must(journal.ParseRecipients([]string{public}))})
 		s.Put("password", "swordfish")
@@ -285,12 +285,12 @@ func TestAWriterWithoutTheSecretKeyMergesAndOnlyTheKeyReads(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "key")
 		must(0, os.WriteFile(path, []byte("\ufeff# as saved on Windows\r\n\r\n"+secret+" \r\n"), 0o600))
 		s.ids = must(journal.ReadIdentities(path))
-		s.whole(s.files, 1)
+		s.requireComplete(s.files, 1)
 	})
 }
 
 func TestNewKeysGetABaseAndTheSameOnesDoNot(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		lost, key := must(age.GenerateX25519Identity()), must(age.GenerateX25519Identity())
 		for _, id := range []*age.X25519Identity{lost, key, key} {
 			_, stop := s.follow(journal.Config{Recipients: journal.Recipients{id.Recipient()}})
@@ -298,19 +298,19 @@ func TestNewKeysGetABaseAndTheSameOnesDoNot(t *testing.T) {
 			stop()
 		}
 		s.ids = journal.Identities{key}
-		if bases := s.whole(s.files, s.Revision()).Spans[0].Bases; len(bases) != 2 {
+		if bases := s.requireComplete(s.files, s.Revision()).Spans[0].Bases; len(bases) != 2 {
 			t.Errorf("%d bases", len(bases))
 		}
 	})
 }
 
 func TestWhatIsAcknowledgedIntoAnEmptiedDirectoryCanBeRestored(t *testing.T) {
-	play(t, func(t *testing.T, s *scene) {
+	runFixture(t, func(t *testing.T, s *fixture) {
 		dir := journal.Dir(t.TempDir())
 		w, _ := s.follow(journal.Config{Store: dir})
 		must(0, cmp.Or(os.RemoveAll(string(dir)), dir.Make()))
 		s.write(2, 2*time.Second)
 		ack, _ := w.Status()
-		s.whole(dir, ack.Durable.Revision)
+		s.requireComplete(dir, ack.Durable.Revision)
 	})
 }

@@ -145,17 +145,17 @@ type cursor struct {
 
 var errStopped = errors.New("stopped")
 
-// present is a cursor over the state that an undo compares the past with.
-type present struct {
+// currentCursor is a cursor over the state that an undo compares the past with.
+type currentCursor struct {
 	*cursor
 	// compacted says that history no longer has that state, and that the cursor has continued with the current one.
 	compacted bool
 }
 
-// readPresent reads a prefix at a revision. A large undo can push that revision out of history by its own writes. The rest
+// readCurrent reads a prefix at a revision. A large undo can push that revision out of history by its own writes. The rest
 // is then read from the current state, in which ModifyRevision shows the keys that have changed since.
-func readPresent(ctx context.Context, c Cluster, prefix string, revision uint64) *present {
-	p := &present{}
+func readCurrent(ctx context.Context, c Cluster, prefix string, revision uint64) *currentCursor {
+	p := &currentCursor{}
 	p.cursor = newCursor(func(fn func(command.Record) error) error {
 		after := ""
 		next := func(rec command.Record) error { after = rec.Key; return fn(rec) }

@@ -90,18 +90,18 @@ func TestRun_ListsTheAuthorsWhenNoneMatches(t *testing.T) {
 	}
 }
 
-// forgetful is a cluster that drops all history after each write.
-type forgetful struct{ *journaltest.Cluster }
+// compactingCluster is a cluster that drops all history after each write.
+type compactingCluster struct{ *journaltest.Cluster }
 
-func (c forgetful) Propose(ctx context.Context, w command.Command) (command.Result, error) {
+func (c compactingCluster) Propose(ctx context.Context, w command.Command) (command.Result, error) {
 	res, err := c.Cluster.Propose(ctx, w)
 	c.Do(&command.Compact{Revision: res.Revision})
 	return res, err
 }
 
 func TestRun_ContinuesAfterItsIndexIsCompacted(t *testing.T) {
-	const keys = 4 * pieceKeys
-	fill := func(c forgetful, value string) uint64 {
+	const keys = 4 * batchKeys
+	fill := func(c compactingCluster, value string) uint64 {
 		var many command.PutMany
 		for i := range keys {
 			many.KVs = append(many.KVs, command.KV{Key: fmt.Sprintf("%04d", i), Value: []byte(strings.Repeat(value, 400))})
@@ -109,7 +109,7 @@ func TestRun_ContinuesAfterItsIndexIsCompacted(t *testing.T) {
 		return c.Do(&many)
 	}
 	for _, interrupted := range []bool{false, true} {
-		c := forgetful{journaltest.NewCluster(t, "c")}
+		c := compactingCluster{journaltest.NewCluster(t, "c")}
 		r := Request{To: fill(c, "g"), Index: fill(c, "b"), Force: true, Apply: true}
 		var backup []command.Change
 		if err := History(t.Context(), c, "", r.To, false)(func(ch command.Change) error { backup = append(backup, ch); return nil }); err != nil {

@@ -49,8 +49,8 @@ type Request struct {
 
 // The limits of one transaction.
 const (
-	pieceKeys  = 1024
-	pieceBytes = 512 << 10
+	batchKeys  = 1024
+	batchBytes = 512 << 10
 )
 
 // item is one key on its way.
@@ -72,9 +72,9 @@ type run struct {
 	cluster Cluster
 	report  func([]command.UndoStep) error
 	sum     command.UndoSummary
-	piece   []item
+	batch   []item
 	bytes   int
-	present *present
+	current *currentCursor
 	matched bool      // some change was selected
 	others  authorSet // of the changes in the range that were not
 }
@@ -82,8 +82,8 @@ type run struct {
 // Run finds the difference, and calls report for each piece of it: with Apply, once that is committed. It returns a
 // *NoMatchError if the request has a selection that matches no change.
 func Run(ctx context.Context, c Cluster, req Request, report func([]command.UndoStep) error) (command.UndoSummary, error) {
-	r := &run{Request: req, cluster: c, report: report, present: readPresent(ctx, c, req.Prefix, req.Index)}
-	defer r.present.stop()
+	r := &run{Request: req, cluster: c, report: report, current: readCurrent(ctx, c, req.Prefix, req.Index)}
+	defer r.current.stop()
 	made := func(rec command.Record) error {
 		if r.Sparse || r.Last > 0 || rec.CreateRevision > r.Index {
 			return nil
@@ -92,10 +92,10 @@ func Run(ctx context.Context, c Cluster, req Request, report func([]command.Undo
 	}
 	var it item
 	endKey := func() (err error) {
-		if it.now, err = r.present.seek(it.step.Key, made); err != nil {
+		if it.now, err = r.current.seek(it.step.Key, made); err != nil {
 			return err
 		}
-		it.current = r.present.compacted
+		it.current = r.current.compacted
 		return r.add(ctx, it)
 	}
 	err := req.Past(func(ch command.Change) error {
@@ -105,14 +105,14 @@ func Run(ctx context.Context, c Cluster, req Request, report func([]command.Undo
 			}
 			it = item{step: command.UndoStep{Key: ch.Record.Key}}
 		}
-		r.learn(&it, &ch)
+		r.applyChange(&it, &ch)
 		return nil
 	})
 	if err == nil {
 		err = endKey()
 	}
 	if err == nil && !r.Sparse && r.Last == 0 {
-		err = r.present.rest(made)
+		err = r.current.rest(made)
 	}
 	if err == nil {
 		err = r.flush(ctx)
@@ -123,8 +123,8 @@ func Run(ctx context.Context, c Cluster, req Request, report func([]command.Undo
 	return r.sum, err
 }
 
-// learn applies one change of the past to its key's item.
-func (r *run) learn(it *item, ch *command.Change) {
+// applyChange applies one change of the past to its key's item.
+func (r *run) applyChange(it *item, ch *command.Change) {
 	revision := ch.At.Revision
 	switch {
 	case revision <= r.To && it.step.Index > r.To: // the state at To, repeated for a key that was recreated
@@ -133,7 +133,7 @@ func (r *run) learn(it *item, ch *command.Change) {
 	case revision > max(r.Index, r.Last): // made after the plan, perhaps by an earlier run of this undo
 		return
 	default:
-		it.blame(ch)
+		it.attribute(ch)
 	}
 	inRange := r.To < revision && revision <= r.Last
 	if inRange && (r.Author == "" || it.step.Author.Matches(r.Author)) {
@@ -154,7 +154,7 @@ func (r *run) learn(it *item, ch *command.Change) {
 	}
 }
 
-func (it *item) blame(ch *command.Change) {
+func (it *item) attribute(ch *command.Change) {
 	it.step.Index, it.step.Time, it.step.Author = ch.At.Revision, ch.Wall.UTC(), command.DecodeAuthor(ch.Author)
 }
 
@@ -192,23 +192,23 @@ func (r *run) add(ctx context.Context, it item) error {
 	} else {
 		it.now.Value = nil // a piece is bounded by what it writes
 	}
-	if len(r.piece) == pieceKeys || r.bytes+size > pieceBytes {
+	if len(r.batch) == batchKeys || r.bytes+size > batchBytes {
 		if err := r.flush(ctx); err != nil {
 			return err
 		}
 	}
-	r.piece, r.bytes = append(r.piece, it), r.bytes+size
+	r.batch, r.bytes = append(r.batch, it), r.bytes+size
 	return nil
 }
 
 // flush judges a piece, carries it out and reports it.
 func (r *run) flush(ctx context.Context) error {
-	if len(r.piece) == 0 {
+	if len(r.batch) == 0 {
 		return nil
 	}
 	_, err := r.cluster.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) (err error) {
-		for i := 0; i < len(r.piece) && err == nil; i++ {
-			err = r.judge(v, &r.piece[i])
+		for i := 0; i < len(r.batch) && err == nil; i++ {
+			err = r.checkConflict(v, &r.batch[i])
 		}
 		return err
 	})
@@ -218,9 +218,9 @@ func (r *run) flush(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	steps := make([]command.UndoStep, len(r.piece))
-	for i := range r.piece {
-		switch steps[i] = r.piece[i].step; {
+	steps := make([]command.UndoStep, len(r.batch))
+	for i := range r.batch {
+		switch steps[i] = r.batch[i].step; {
 		case steps[i].Conflict != "":
 			r.sum.Conflicts++
 		case steps[i].Action == command.UndoCreate:
@@ -231,12 +231,12 @@ func (r *run) flush(ctx context.Context) error {
 			r.sum.Deleted++
 		}
 	}
-	r.piece, r.bytes = r.piece[:0], 0
+	r.batch, r.bytes = r.batch[:0], 0
 	return r.report(steps)
 }
 
-// judge finds who has changed a key last, and whether that may be undone.
-func (r *run) judge(v command.View, it *item) error {
+// checkConflict finds who has changed a key last, and whether that may be undone.
+func (r *run) checkConflict(v command.View, it *item) error {
 	s := &it.step
 	if it.now != nil && it.now.ModifyRevision != s.Index {
 		s.Index, s.Time, s.Author = it.now.ModifyRevision, time.Time{}, nil
@@ -244,7 +244,7 @@ func (r *run) judge(v command.View, it *item) error {
 	changedSince := it.now != nil && it.now.ModifyRevision > r.Index
 	err := v.KeyHistory(s.Key, func(ch command.Change) bool {
 		if ch.At.Revision <= r.Index {
-			it.blame(&ch)
+			it.attribute(&ch)
 		} else if it.current && it.now == nil { // deleted after the plan
 			changedSince = true
 		}
@@ -297,8 +297,8 @@ func (r *run) commit(ctx context.Context) error {
 }
 
 func (r *run) operations(v command.View) (ops []command.TxnOp, err error) {
-	for i := range r.piece {
-		it := &r.piece[i]
+	for i := range r.batch {
+		it := &r.batch[i]
 		if it.step.Conflict != "" {
 			continue
 		}

@@ -70,18 +70,18 @@ func TestWhatOthersHaveWrittenIsKept(t *testing.T) {
 	}
 }
 
-// raced has somebody write just before each transaction.
-type raced struct{ *journaltest.Cluster }
+// racingCluster has somebody write just before each transaction.
+type racingCluster struct{ *journaltest.Cluster }
 
-func (c raced) Propose(ctx context.Context, w command.Command) (command.Result, error) {
+func (c racingCluster) Propose(ctx context.Context, w command.Command) (command.Result, error) {
 	c.Put("0007", "new")
 	return c.Cluster.Propose(ctx, w)
 }
 
 func TestALargeUndoGoesOnWhereItBrokeOffAndLosesNoRace(t *testing.T) {
-	c := raced{journaltest.NewCluster(t, "c")}
+	c := racingCluster{journaltest.NewCluster(t, "c")}
 	var many command.PutMany
-	for i := range 3 * pieceKeys {
+	for i := range 3 * batchKeys {
 		many.KVs = append(many.KVs, command.KV{Key: fmt.Sprintf("%04d", i), Value: []byte("old")})
 	}
 	r := Request{To: c.Do(&many), Index: c.Do(&command.DeleteTree{}), Force: true, Apply: true}

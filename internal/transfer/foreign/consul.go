@@ -72,13 +72,13 @@ func (c *consul) do(ctx context.Context, method, path string, body []byte) (*htt
 
 func escapedPath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
 
-// fitsPath reports whether a key can be named in a path. Consul redirects others, and takes them in transactions only.
-func fitsPath(key string) bool {
+// validInPath reports whether a key can be named in a path. Consul redirects others, and takes them in transactions only.
+func validInPath(key string) bool {
 	return key == "" || path.Clean("/kv/"+key) == "/kv/"+strings.TrimSuffix(key, "/")
 }
 
-// said is the beginning of an answer's text.
-func said(res *http.Response) string {
+// responseText is the beginning of an answer's text.
+func responseText(res *http.Response) string {
 	b, _ := io.ReadAll(io.LimitReader(res.Body, 512))
 	return strings.Join(strings.Fields(string(b)), " ")
 }
@@ -105,7 +105,7 @@ func (c *consul) read(ctx context.Context, key, query string, use func(*json.Dec
 	index, noIndex := strconv.ParseUint(res.Header.Get("X-Consul-Index"), 10, 64)
 	switch {
 	case res.StatusCode != http.StatusOK && res.StatusCode != http.StatusNotFound:
-		err = c.failure(res, said(res))
+		err = c.failure(res, responseText(res))
 	case noIndex != nil: // a proxy's 404 must not pass for an empty store
 		err = c.link.Failed(errors.New("it answers " + res.Status + ", and not as Consul would"))
 	case isFiltered(res):
@@ -138,7 +138,7 @@ func (c *consul) probe(ctx context.Context) (index uint64, h http.Header, err er
 // Info implements transfer.Store. Consul names no cluster, so its address stands for it.
 func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	info := transfer.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
-	if !fitsPath(c.names.Prefix) {
+	if !validInPath(c.names.Prefix) {
 		return info, command.ErrInvalidJob.With("the prefix %q cannot be asked of Consul: it has an empty segment, or one of dots", c.names.Prefix)
 	}
 	index, h, err := c.probe(ctx)
@@ -153,7 +153,7 @@ func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	}
 	defer res.Body.Close()
 	if res.StatusCode >= http.StatusInternalServerError {
-		return info, c.failure(res, said(res))
+		return info, c.failure(res, responseText(res))
 	}
 	info.Cluster = cmp.Or(res.Header.Get("X-Holdfast-Cluster"), info.Cluster)
 	// Holdfast filters Consul-style listings without saying so. Its transfer endpoint rejects a token that cannot read the
@@ -193,7 +193,7 @@ func (c *consul) listKeys(ctx context.Context, missing string) (*transfer.Spool,
 	}
 	return transfer.NewSpool(c.dir, func(add func(transfer.Item) error) error {
 		add = c.names.Adding(add)
-		if key := c.names.theirs(missing); key != "" && fitsPath(key) {
+		if key := c.names.toForeign(missing); key != "" && validInPath(key) {
 			if _, _, err := c.read(ctx, key, "", func(d *json.Decoder) error {
 				return eachListed(c.link, d, func(e consulEntry) error { return add(transfer.Item{Key: e.Key}) })
 			}); err != nil {
@@ -301,8 +301,8 @@ func (c *consul) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied,
 func (c *consul) apply(ctx context.Context, b transfer.Batch) (transfer.Applied, error) {
 	return applyInTransactions(b.Items, func(items []transfer.Item) error {
 		err := c.write(ctx, items, b.Mirror == "")
-		if len(items) == 1 && errors.Is(err, refusal("")) {
-			return c.unlessThere(ctx, &items[0])
+		if len(items) == 1 && errors.Is(err, rejection("")) {
+			return c.conflictUnlessApplied(ctx, &items[0])
 		}
 		return err
 	})
@@ -321,17 +321,17 @@ func (c *consul) write(ctx context.Context, items []transfer.Item, conditional b
 	if res.StatusCode == http.StatusOK && path == consulTxnPath {
 		return c.checkResults(res.Body, items)
 	}
-	switch text, status := said(res), res.StatusCode; {
+	switch text, status := responseText(res), res.StatusCode; {
 	case status == http.StatusOK && text == "true":
 		return nil
 	case status == http.StatusOK && text != "false":
 		return c.link.Failed(errUnconfirmedWrite)
 	case strings.Contains(text, "Permission denied"), status == http.StatusRequestEntityTooLarge, status == http.StatusBadRequest:
-		return refusal(cmp.Or(text, res.Status))
+		return rejection(cmp.Or(text, res.Status))
 	case status == http.StatusOK, status == http.StatusConflict && conditional:
-		return refusal("")
+		return rejection("")
 	case status == http.StatusConflict:
-		return refusal(cmp.Or(text, res.Status))
+		return rejection(cmp.Or(text, res.Status))
 	default:
 		return c.failure(res, text)
 	}
@@ -358,7 +358,7 @@ func (c *consul) checkResults(body io.Reader, items []transfer.Item) error {
 	}
 	for _, it := range items {
 		switch {
-		case len(results) > 0 && results[0].KV.Key == c.names.theirs(it.Key):
+		case len(results) > 0 && results[0].KV.Key == c.names.toForeign(it.Key):
 			results = results[1:]
 		case !it.Deleted:
 			return c.link.Failed(errUnconfirmedWrite)
@@ -376,9 +376,9 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 	}
 	var ops []struct{ KV op }
 	for _, it := range items {
-		o := op{Verb: "set", Key: c.names.theirs(it.Key), Value: it.Value, Flags: it.Flags}
+		o := op{Verb: "set", Key: c.names.toForeign(it.Key), Value: it.Value, Flags: it.Flags}
 		if !utf8.ValidString(o.Key) || o.Key == "" {
-			return "", nil, refusal("Consul takes only text as a key")
+			return "", nil, rejection("Consul takes only text as a key")
 		}
 		switch {
 		case conditional && it.Deleted:
@@ -391,8 +391,8 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 		ops = append(ops, struct{ KV op }{o})
 	}
 	if o := ops[0].KV; len(o.Value) > txnBytes { // which comes alone
-		if !fitsPath(o.Key) {
-			return "", nil, refusal("Consul takes such a key only in a transaction, for which the value is too large")
+		if !validInPath(o.Key) {
+			return "", nil, rejection("Consul takes such a key only in a transaction, for which the value is too large")
 		}
 		path = fmt.Sprintf("%s?flags=%d", escapedPath("/v1/kv/"+o.Key), o.Flags)
 		if conditional {
@@ -404,19 +404,19 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 	return consulTxnPath, body, err
 }
 
-// unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
-func (c *consul) unlessThere(ctx context.Context, it *transfer.Item) error {
-	if !fitsPath(c.names.theirs(it.Key)) {
-		return refusal("")
+// conflictUnlessApplied is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
+func (c *consul) conflictUnlessApplied(ctx context.Context, it *transfer.Item) error {
+	if !validInPath(c.names.toForeign(it.Key)) {
+		return rejection("")
 	}
 	var now []consulEntry
-	if _, _, err := c.read(ctx, c.names.theirs(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
+	if _, _, err := c.read(ctx, c.names.toForeign(it.Key), "", func(d *json.Decoder) error { return d.Decode(&now) }); err != nil {
 		return err
 	}
 	if it.Deleted && len(now) == 0 || !it.Deleted && len(now) == 1 && now[0].Flags == it.Flags && bytes.Equal(now[0].Value, it.Value) {
 		return nil
 	}
-	return refusal("")
+	return rejection("")
 }
 
 // LeftBehind implements Store.

@@ -58,7 +58,7 @@ func TestARefusedTransactionCostsOnlyItsCause(t *testing.T) {
 		keys := ""
 		for _, it := range items {
 			if keys += it.Key; it.Key == "bad" {
-				return refusal("no")
+				return rejection("no")
 			}
 		}
 		written = append(written, keys)

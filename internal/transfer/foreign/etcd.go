@@ -15,8 +15,8 @@ import (
 
 const (
 	// etcd bounds a page by keys alone, so their number follows the size of the page before.
-	etcdPageBytes               = 4 << 20
-	etcdLeastKeys, etcdMostKeys = 16, 4096
+	etcdPageBytes                    = 4 << 20
+	etcdMinPageKeys, etcdMaxPageKeys = 16, 4096
 	// etcdListAttempts is how often a listing starts before it reports that compactions keep interrupting it.
 	etcdListAttempts = 3
 )
@@ -36,8 +36,8 @@ type etcd struct {
 	watch *etcdWatch // nil unless a mirror follows the store
 }
 
-// under completes a request for the keys of the prefix from one on.
-func (e *etcd) under(from string, request object) object {
+// withRange completes a request for the keys of the prefix from one on.
+func (e *etcd) withRange(from string, request object) object {
 	end := []byte(e.names.Prefix)
 	if len(end) == 0 {
 		end = []byte{0} // which means that there is no end
@@ -119,9 +119,9 @@ func (e *etcd) Snapshot(ctx context.Context, look transfer.Look) (*transfer.Snap
 func (e *etcd) list(ctx context.Context, options object, createdBy uint64) (*transfer.Spool, error) {
 	return transfer.NewSpool(e.dir, func(add func(transfer.Item) error) error {
 		add = e.names.Adding(add)
-		for from, limit := e.names.Prefix, etcdLeastKeys; ; {
+		for from, limit := e.names.Prefix, etcdMinPageKeys; ; {
 			options["limit"] = limit
-			page, err := e.readRange(ctx, e.under(from, options))
+			page, err := e.readRange(ctx, e.withRange(from, options))
 			if err != nil {
 				return err
 			}
@@ -140,7 +140,7 @@ func (e *etcd) list(ctx context.Context, options object, createdBy uint64) (*tra
 			if !page.More {
 				return nil
 			}
-			limit = min(max(etcdPageBytes/(size/limit+1), etcdLeastKeys), 2*limit, etcdMostKeys)
+			limit = min(max(etcdPageBytes/(size/limit+1), etcdMinPageKeys), 2*limit, etcdMaxPageKeys)
 		}
 	})
 }
@@ -153,7 +153,7 @@ func (e *etcd) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied, e
 	return applyInTransactions(b.Items, func(items []transfer.Item) error {
 		var conditions, writes []object
 		for _, it := range items {
-			key := []byte(e.names.theirs(it.Key))
+			key := []byte(e.names.toForeign(it.Key))
 			if b.Touch {
 				conditions = append(conditions, object{"key": key, "target": "MOD", "result": "GREATER", "mod_revision": 0})
 				writes = append(writes, object{"request_put": object{"key": key, "ignore_value": true, "ignore_lease": true}})
@@ -179,22 +179,22 @@ func (e *etcd) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied, e
 		case r.Succeeded || len(conditions) == 0:
 			return e.link.Failed(errUnconfirmedWrite)
 		case len(items) > 1 || b.Touch:
-			return refusal("")
+			return rejection("")
 		}
-		return e.unlessThere(ctx, &items[0])
+		return e.conflictUnlessApplied(ctx, &items[0])
 	})
 }
 
-// unlessThere is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
-func (e *etcd) unlessThere(ctx context.Context, it *transfer.Item) error {
-	now, err := e.readRange(ctx, object{"key": []byte(e.names.theirs(it.Key))})
+// conflictUnlessApplied is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
+func (e *etcd) conflictUnlessApplied(ctx context.Context, it *transfer.Item) error {
+	now, err := e.readRange(ctx, object{"key": []byte(e.names.toForeign(it.Key))})
 	if err != nil {
 		return err
 	}
 	if it.Deleted && len(now.KVs) == 0 || !it.Deleted && len(now.KVs) == 1 && bytes.Equal(now.KVs[0].Value, it.Value) {
 		return nil
 	}
-	return refusal("")
+	return rejection("")
 }
 
 // LeftBehind implements Store.

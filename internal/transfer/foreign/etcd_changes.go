@@ -123,10 +123,10 @@ func (e *etcd) catchUp(ctx context.Context, w *etcdWatch, q *transfer.ChangeQuer
 //
 // It cannot see a key that was both created and deleted in between. The watch has had etcdProgressWait to deliver these.
 func (e *etcd) proveUnchanged(ctx context.Context, from, to uint64) (bool, error) {
-	before, err := e.readRange(ctx, e.under(e.names.Prefix, object{"revision": from, "count_only": true}))
+	before, err := e.readRange(ctx, e.withRange(e.names.Prefix, object{"revision": from, "count_only": true}))
 	var after etcdRange
 	if err == nil {
-		after, err = e.readRange(ctx, e.under(e.names.Prefix, object{"revision": to, "min_mod_revision": from + 1, "keys_only": true, "limit": 1}))
+		after, err = e.readRange(ctx, e.withRange(e.names.Prefix, object{"revision": to, "min_mod_revision": from + 1, "keys_only": true, "limit": 1}))
 	}
 	if errors.Is(err, command.ErrCompacted) { // the watch may be past the compaction, and reports it otherwise
 		return false, nil

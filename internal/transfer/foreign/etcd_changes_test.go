@@ -162,7 +162,7 @@ func TestEtcdSnapshot_RejectsIncompletePages(t *testing.T) {
 func TestEtcdSnapshot_RestartsAfterCompaction(t *testing.T) {
 	for compactions, want := range map[int]error{1: nil, 1000: command.ErrRemote} {
 		etcd := &fakeEtcd{}
-		for i := range 2 * etcdLeastKeys {
+		for i := range 2 * etcdMinPageKeys {
 			etcd.write(fmt.Sprintf("app/%d=1", i))
 		}
 		left := compactions

@@ -106,7 +106,7 @@ func (e *etcd) responseError(res *http.Response) error {
 		return e.failure(message)
 	}
 	if res.StatusCode == http.StatusRequestEntityTooLarge { // from a proxy
-		return refusal(res.Status)
+		return rejection(res.Status)
 	}
 	text := strings.Join(strings.Fields(string(body)), " ")
 	if text == "" || res.StatusCode == http.StatusNotFound || !strings.HasPrefix(res.Header.Get("Content-Type"), "text/plain") {
@@ -130,9 +130,9 @@ func (e *etcd) failure(message string) error {
 	case has("authentication failed"), has("user name is empty"):
 		return transfer.Forbidden("at %v: %s; etcd's token is USER:PASSWORD", e.link.Endpoint, message)
 	case has("permission denied"):
-		return denied{transfer.Forbidden("at %v: %s", e.link.Endpoint, message), refusal(message)}
+		return denied{transfer.Forbidden("at %v: %s", e.link.Endpoint, message), rejection(message)}
 	case has("too large"), has("larger than max"), has("too many operations"), has("key is not provided"):
-		return refusal(message)
+		return rejection(message)
 	}
 	return e.link.Failed(errors.New(message))
 }
@@ -140,7 +140,7 @@ func (e *etcd) failure(message string) error {
 // denied is command.ErrForbidden to a read, and to a write the refusal of its keys.
 type denied struct {
 	error
-	refusal refusal
+	rejection rejection
 }
 
-func (d denied) Unwrap() []error { return []error{d.error, d.refusal} }
+func (d denied) Unwrap() []error { return []error{d.error, d.rejection} }

@@ -48,8 +48,8 @@ type etcdWatch struct {
 	through uint64
 	bytes   int
 	err     error
-	// heard is when etcd last sent anything, or when the watch was last known to be caught up.
-	heard time.Time
+	// lastActivity is when etcd last sent anything, or when the watch was last known to be caught up.
+	lastActivity time.Time
 	// target is the oldest observed revision of etcd that through has not reached, and asOf the time of the newest
 	// that it has reached.
 	target confirmation
@@ -86,7 +86,7 @@ func (e *etcd) openWatch(after command.Position) *etcdWatch {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &etcdWatch{
 		cancel: cancel, stopped: make(chan struct{}), progress: make(chan struct{}, 1), changed: make(chan struct{}),
-		from: after, through: after.Revision, heard: time.Now(),
+		from: after, through: after.Revision, lastActivity: time.Now(),
 	}
 	if !after.IsEnd() {
 		w.through--
@@ -139,7 +139,7 @@ func (e *etcd) runWatch(ctx context.Context, w *etcdWatch, start uint64) error {
 // requestWatch sends the watch request. If the member's version allows it, the request body stays open, and a goroutine
 // in sending writes a progress request to it for each value from progress.
 func (e *etcd) requestWatch(ctx context.Context, start uint64, progress <-chan struct{}, sending *sync.WaitGroup) (*http.Response, error) {
-	create, err := json.Marshal(object{"create_request": e.under(e.names.Prefix, object{"start_revision": start, "progress_notify": true})})
+	create, err := json.Marshal(object{"create_request": e.withRange(e.names.Prefix, object{"start_revision": start, "progress_notify": true})})
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +218,7 @@ func (e *etcd) deliver(w *etcdWatch, m *etcdWatchMessage) error {
 		}
 		it, ours := event.KV.item(), false
 		it.Deleted = event.Type == "DELETE"
-		if it.Key, ours = e.names.ours(it.Key); ours {
+		if it.Key, ours = e.names.toLocal(it.Key); ours {
 			events = append(events, etcdEvent{at, it})
 		}
 	}
@@ -236,7 +236,7 @@ func (r activityReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
-	r.w.heard = time.Now()
+	r.w.lastActivity = time.Now()
 	return n, err
 }
 
@@ -246,7 +246,7 @@ func (w *etcdWatch) update(fn func()) {
 	defer w.mu.Unlock()
 	fn()
 	if w.target.revision != 0 && w.through >= w.target.revision {
-		w.asOf, w.target, w.heard = w.target.at, confirmation{}, time.Now()
+		w.asOf, w.target, w.lastActivity = w.target.at, confirmation{}, time.Now()
 	}
 	close(w.changed)
 	w.changed = make(chan struct{})
@@ -328,9 +328,9 @@ func (w *etcdWatch) silence() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.bytes >= etcdWatchBuffer {
-		w.heard = time.Now()
+		w.lastActivity = time.Now()
 	}
-	return time.Since(w.heard)
+	return time.Since(w.lastActivity)
 }
 
 // beginProof returns the revision from which to prove that the prefix is unchanged, or false if it is too early for

@@ -69,10 +69,10 @@ const (
 // errUnconfirmedWrite is the cause of a failed write whose response has status 200, as a broken proxy may send.
 var errUnconfirmedWrite = errors.New("the response to a write does not confirm each of its operations")
 
-// refusal is the error of a transaction that was refused for what is in it; empty when a condition failed.
-type refusal string
+// rejection is the error of a transaction that was refused for what is in it; empty when a condition failed.
+type rejection string
 
-func (r refusal) Error() string { return string(r) }
+func (r rejection) Error() string { return string(r) }
 
 // applyInTransactions writes a batch in order by txn, which writes all items or none. Those of a transaction that is
 // refused are tried one by one, to learn which it was for.
@@ -80,26 +80,26 @@ func applyInTransactions(items []transfer.Item, txn func([]transfer.Item) error)
 	for at, singly := 0, 0; at < len(items); {
 		n := 1
 		if at >= singly {
-			n = fitting(items[at:])
+			n = txnSize(items[at:])
 		}
-		var refused refusal
+		var rejected rejection
 		switch err := txn(items[at : at+n]); {
 		case err == nil:
-		case !errors.As(err, &refused):
+		case !errors.As(err, &rejected):
 			return a, err
 		case n > 1:
 			singly = at + n
 			continue
 		default:
-			a.Rejected = append(a.Rejected, transfer.Rejection{Index: at, Reason: string(refused)})
+			a.Rejected = append(a.Rejected, transfer.Rejection{Index: at, Reason: string(rejected)})
 		}
 		at += n
 	}
 	return a, nil
 }
 
-// fitting is how many of the first items go into one transaction, which may name a key once.
-func fitting(items []transfer.Item) int {
+// txnSize is how many of the first items go into one transaction, which may name a key once.
+func txnSize(items []transfer.Item) int {
 	bytes := 0
 	for n, it := range items {
 		bytes += len(it.Key) + len(it.Value)

@@ -29,15 +29,15 @@ type Names struct {
 func (n Names) Adding(add func(transfer.Item) error) func(transfer.Item) error {
 	return func(it transfer.Item) error {
 		var ok bool
-		if it.Key, ok = n.ours(it.Key); !ok {
+		if it.Key, ok = n.toLocal(it.Key); !ok {
 			return nil
 		}
 		return add(it)
 	}
 }
 
-// ours is the job's name of a key; ok is false for one outside the scope.
-func (n Names) ours(theirs string) (key string, ok bool) {
+// toLocal is the job's name of a key; ok is false for one outside the scope.
+func (n Names) toLocal(theirs string) (key string, ok bool) {
 	if key, ok = strings.CutPrefix(theirs, n.Prefix); !ok || n.Excepts(key) {
 		return "", false
 	}
@@ -47,8 +47,8 @@ func (n Names) ours(theirs string) (key string, ok bool) {
 	return key, !n.Excepts(key)
 }
 
-// theirs is the inverse of ours.
-func (n Names) theirs(key string) string {
+// toForeign is the inverse of ours.
+func (n Names) toForeign(key string) string {
 	if plain, ok := n.unescape(key); ok {
 		key = plain
 	}
@@ -80,8 +80,8 @@ func (n Names) escape(key string) (escaped string, odd bool) {
 	full := n.Under + key
 	for i := len(n.Under); i < len(full); {
 		r, size := utf8.DecodeRuneInString(full[i:])
-		unfit := r == utf8.RuneError && size == 1 || unicode.IsControl(r) || r == '/' && i == 0 || r == '.' && inDotSegment(full, i)
-		if odd = odd || unfit; unfit || r == '%' {
+		invalid := r == utf8.RuneError && size == 1 || unicode.IsControl(r) || r == '/' && i == 0 || r == '.' && inDotSegment(full, i)
+		if odd = odd || invalid; invalid || r == '%' {
 			for _, c := range []byte(full[i : i+size]) {
 				fmt.Fprintf(&b, "%%%02X", c)
 			}

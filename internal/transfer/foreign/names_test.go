@@ -15,11 +15,11 @@ var oddKeys = map[string]string{
 
 func TestOnlyOddKeysAreEscaped(t *testing.T) {
 	for theirs, want := range oddKeys {
-		if got, _ := (Names{}).ours(theirs); got != want {
+		if got, _ := (Names{}).toLocal(theirs); got != want {
 			t.Errorf("%q became %q, want %q", theirs, got, want)
 		}
 	}
-	if got, _ := (Names{Under: "app"}).ours("/a"); got != "/a" {
+	if got, _ := (Names{Under: "app"}).toLocal("/a"); got != "/a" {
 		t.Errorf("behind a prefix: %q", got)
 	}
 }
@@ -37,10 +37,10 @@ func FuzzEachKeyComesBackAsItWas(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key string) {
 		key = key[:min(len(key), 600)] // escaped, it is within the limit
 		for _, n := range []Names{{}, {Under: "a"}, {Under: "a/"}} {
-			if ours, _ := n.ours(key); !takes(n.Under+ours) || n.theirs(ours) != key {
-				t.Errorf("in, under %q: %q became %q, and then %q", n.Under, key, ours, n.theirs(ours))
+			if ours, _ := n.toLocal(key); !takes(n.Under+ours) || n.toForeign(ours) != key {
+				t.Errorf("in, under %q: %q became %q, and then %q", n.Under, key, ours, n.toForeign(ours))
 			}
-			if back, _ := n.ours(n.theirs(key)); takes(n.Under+key) && back != key {
+			if back, _ := n.toLocal(n.toForeign(key)); takes(n.Under+key) && back != key {
 				t.Errorf("out, under %q: %q came back as %q", n.Under, key, back)
 			}
 		}

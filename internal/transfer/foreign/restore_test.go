@@ -53,7 +53,7 @@ func advance() {
 
 func untilFinal(ctx context.Context, do func() error) error {
 	for {
-		if err := do(); err == nil || transfer.Final(err) || !retry.Sleep(ctx, time.Second) {
+		if err := do(); err == nil || transfer.IsPermanent(err) || !retry.Sleep(ctx, time.Second) {
 			return err
 		}
 	}

@@ -13,19 +13,19 @@ import (
 
 const (
 	claimEvery = time.Second
-	// leaseLasts is how long after a claim was sent the leader lends the duty to no other voter, nor a learner's to anybody.
-	leaseLasts = 5 * time.Second
+	// leaseDuration is how long after a claim was sent the leader lends the duty to no other voter, nor a learner's to anybody.
+	leaseDuration = 5 * time.Second
 	// A learner that has had no use of the other store for giveUpAfter leaves the duty to others for standAside: its
 	// site may have no way there.
 	giveUpAfter = 30 * time.Second
-	standAside  = 2 * time.Minute
+	yieldPeriod = 2 * time.Minute
 )
 
 // Run takes this node's part in the jobs until ctx ends. Without jobs it only sleeps.
 func (m *Manager) Run(ctx context.Context) {
-	var attending sync.WaitGroup
+	var watchers sync.WaitGroup
 	defer m.forgetRuns(0)
-	defer attending.Wait()
+	defer watchers.Wait()
 	stops := map[string]context.CancelFunc{} // by duty
 	for ctx.Err() == nil {
 		var again <-chan time.Time
@@ -34,7 +34,7 @@ func (m *Manager) Run(ctx context.Context) {
 			again = time.After(claimEvery)
 		} else {
 			m.failedMirrors.Store(countFailedMirrors(records))
-			stops = m.attendAll(ctx, &attending, records, stops)
+			stops = m.watchJobs(ctx, &watchers, records, stops)
 		}
 		select {
 		case <-changed:
@@ -45,16 +45,16 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// attendAll attends to the jobs that are not over, and stops what attends to others.
-func (m *Manager) attendAll(ctx context.Context, attending *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
+// watchJobs attends to the jobs that are not over, and stops what attends to others.
+func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
 	now := map[string]context.CancelFunc{}
 	for _, r := range records {
-		if duty := r.duty(); r.outcome.State.Over() {
+		if duty := r.leaseName(); r.outcome.State.Over() {
 			continue
 		} else if now[duty] = before[duty]; now[duty] == nil {
 			ctx, stop := context.WithCancel(ctx)
 			now[duty] = stop
-			attending.Go(func() { m.attend(ctx, r) })
+			watchers.Go(func() { m.watchJob(ctx, r) })
 		}
 	}
 	for duty, stop := range before {
@@ -65,17 +65,17 @@ func (m *Manager) attendAll(ctx context.Context, attending *sync.WaitGroup, reco
 	return now
 }
 
-// attend asks for the duty of a job, and runs it whenever this node has that.
-func (m *Manager) attend(ctx context.Context, rec *record) {
-	for hasKey := false; !hasKey || rec.due(); {
+// watchJob asks for the duty of a job, and runs it whenever this node has that.
+func (m *Manager) watchJob(ctx context.Context, rec *record) {
+	for hasKey := false; !hasKey || rec.runnable(); {
 		if !hasKey { // fetched early, since the node that has it may be the next to fail
 			_, err := m.keys.open(ctx, rec)
 			hasKey = err == nil
 		}
 		pause, asked := claimEvery, time.Now()
-		if rec.due() && m.mayRun(rec) {
-			if held, _ := m.Node.Claim(ctx, rec.duty(), nil); held && m.hold(ctx, rec, asked) {
-				pause = standAside
+		if rec.runnable() && m.mayRun(rec) {
+			if held, _ := m.Node.Claim(ctx, rec.leaseName(), nil); held && m.runWithLease(ctx, rec, asked) {
+				pause = yieldPeriod
 			}
 		}
 		if !retry.Sleep(ctx, pause) {
@@ -91,19 +91,19 @@ func (m *Manager) mayRun(rec *record) bool {
 	return m.MayRun == nil || m.MayRun(writes)
 }
 
-// hold runs a job for as long as this node keeps its duty, and reports whether it is to leave that alone for a while.
-func (m *Manager) hold(ctx context.Context, rec *record, claimed time.Time) (aside bool) {
+// runWithLease runs a job for as long as this node keeps its duty, and reports whether it is to leave that alone for a while.
+func (m *Manager) runWithLease(ctx context.Context, rec *record, claimed time.Time) (yield bool) {
 	ctx, cancel := context.WithCancel(ctx)
-	before, _ := m.standing(ctx, rec) // at worst the lag is not known at first
+	before, _ := m.withProgress(ctx, rec) // at worst the lag is not known at first
 	r, ended := m.newRun(rec, before[0].Lag, cancel), make(chan struct{})
 	r.renew(claimed)
 	go func() {
 		defer close(ended)
 		if mode := rec.Spec.Mode; before[0].Run != "" && (mode == command.ModeOverwrite || mode == command.ModeRepair) {
-			retry.Sleep(ctx, leaseLasts) // a voter that was relieved may still overwrite keys with an older state
+			retry.Sleep(ctx, leaseDuration) // a voter that was relieved may still overwrite keys with an older state
 		}
 		if r.work(ctx); ctx.Err() == nil {
-			m.conclude(ctx, r)
+			m.storeOutcome(ctx, r)
 		}
 	}()
 	defer func() { cancel(); <-ended; r.ended.Store(true) }()
@@ -112,7 +112,7 @@ func (m *Manager) hold(ctx context.Context, rec *record, claimed time.Time) (asi
 		if !m.mayRun(rec) {
 			return false
 		}
-		switch held, err := m.Node.Claim(ctx, rec.duty(), mustJSON(r.progress())); {
+		switch held, err := m.Node.Claim(ctx, rec.leaseName(), mustJSON(r.progress())); {
 		case held:
 			r.renew(asked)
 		case err == nil:
@@ -129,8 +129,8 @@ func (m *Manager) hold(ctx context.Context, rec *record, claimed time.Time) (asi
 	}
 }
 
-// conclude stores what came of a run, unless an operator has given another order since.
-func (m *Manager) conclude(ctx context.Context, r *run) {
+// storeOutcome stores what came of a run, unless an operator has given another order since.
+func (m *Manager) storeOutcome(ctx context.Context, r *run) {
 	p := r.progress()
 	if p.State == command.JobFailed {
 		m.Log.Error("job has failed", "job", r.record.Spec.ID, "error", p.Problem)
@@ -140,8 +140,8 @@ func (m *Manager) conclude(ctx context.Context, r *run) {
 	}
 	for {
 		now, err := m.record(ctx, r.record.Spec.ID)
-		if err == nil && now.Order == r.record.Order && now.due() {
-			err = m.change(ctx, now.ending(p))
+		if err == nil && now.Order == r.record.Order && now.runnable() {
+			err = m.change(ctx, now.outcomeChange(p))
 		}
 		if err == nil || !retry.Sleep(ctx, claimEvery) {
 			return

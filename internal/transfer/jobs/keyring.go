@@ -40,7 +40,7 @@ func idOf(key []byte) keyID {
 	return sum[:12]
 }
 
-func (id keyID) fits(key []byte) bool { return len(key) == keyBytes && slices.Equal(idOf(key), id) }
+func (id keyID) matches(key []byte) bool { return len(key) == keyBytes && slices.Equal(idOf(key), id) }
 
 var errNoKey = errors.New("no member that answers has the key of the job's credentials: give them again with holdfast jobs resume")
 
@@ -56,7 +56,7 @@ func (k *keyring) path(id keyID) string {
 
 // load returns a key that this node has; nil for others.
 func (k *keyring) load(id keyID) []byte {
-	if key, err := os.ReadFile(k.path(id)); err == nil && id.fits(key) {
+	if key, err := os.ReadFile(k.path(id)); err == nil && id.matches(key) {
 		return key
 	}
 	return nil
@@ -127,7 +127,7 @@ func (r *record) destinations() (b []byte) {
 
 // seal gives a record the credentials of its endpoints, in their order.
 func (k *keyring) seal(r *record, credentials []command.Credentials) error {
-	if !slices.ContainsFunc(credentials, given) {
+	if !slices.ContainsFunc(credentials, isSet) {
 		return nil
 	}
 	key, err := k.anyKey()
@@ -137,7 +137,7 @@ func (k *keyring) seal(r *record, credentials []command.Credentials) error {
 	return err
 }
 
-func given(c command.Credentials) bool { return c != command.Credentials{} }
+func isSet(c command.Credentials) bool { return c != command.Credentials{} }
 
 // open is the inverse of seal. With an error the credentials are all empty.
 func (k *keyring) open(ctx context.Context, r *record) ([]command.Credentials, error) {

@@ -25,7 +25,7 @@ func (m *Manager) List(ctx context.Context) ([]command.Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.standing(ctx, records...)
+	return m.withProgress(ctx, records...)
 }
 
 // Get returns one job.
@@ -34,14 +34,14 @@ func (m *Manager) Get(ctx context.Context, id string) (command.Job, error) {
 	if err != nil {
 		return command.Job{}, err
 	}
-	jobs, err := m.standing(ctx, r)
+	jobs, err := m.withProgress(ctx, r)
 	return jobs[0], err
 }
 
-// standing returns a job for each record, also with an error.
-func (m *Manager) standing(ctx context.Context, records ...*record) (jobs []command.Job, err error) {
+// withProgress returns a job for each record, also with an error.
+func (m *Manager) withProgress(ctx context.Context, records ...*record) (jobs []command.Job, err error) {
 	var duties []command.Duty
-	if slices.ContainsFunc(records, (*record).due) {
+	if slices.ContainsFunc(records, (*record).runnable) {
 		duties, err = m.Node.Duties(ctx)
 	}
 	jobs = make([]command.Job, len(records))
@@ -64,7 +64,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 		credentials, e.Credentials = append(credentials, e.Credentials), command.Credentials{}
 	}
 	r.Spec.Owner.Credentials = command.Credentials{}
-	if err := m.admit(ctx, r); err != nil {
+	if err := m.prepareNew(ctx, r); err != nil {
 		return command.Job{}, err
 	}
 	if err := m.mayChange(ctx, spec.ID); err != nil {
@@ -85,7 +85,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	if r.Stores = transfer.Identify(from, to...); spec.Kind == command.JobMirror {
 		err = m.createMirror(ctx, r, t)
 	} else {
-		err = m.change(ctx, r.ordering(command.JobProgress{})...)
+		err = m.change(ctx, r.newRequest(command.JobProgress{})...)
 	}
 	if err == nil {
 		m.logJob("job created", r, transfer.AuthorFields(by)...)
@@ -108,8 +108,8 @@ func (m *Manager) logJob(message string, r *record, args ...any) {
 	m.Log.Info(message, append(fields, args...)...)
 }
 
-// admit makes room for a new job, and names its mirror.
-func (m *Manager) admit(ctx context.Context, r *record) error {
+// prepareNew makes room for a new job, and names its mirror.
+func (m *Manager) prepareNew(ctx context.Context, r *record) error {
 	all, err := read(ctx, m.Node, command.ReadConsistent, func(v command.View) ([]*record, error) {
 		if id := v.Cluster().ID; r.Spec.Kind == command.JobMirror {
 			r.Mirror = r.Spec.ID + "@" + id[:min(len(id), 8)]
@@ -145,7 +145,7 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 	if err := transfer.Establish(ctx, command.Mirror{ID: r.Mirror, Owner: owner, Forward: r.Spec.Forward}, t.From, target, r.Spec.Replace); err != nil {
 		return err
 	}
-	err = m.change(ctx, r.ordering(command.JobProgress{})...)
+	err = m.change(ctx, r.newRequest(command.JobProgress{})...)
 	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // there is no such job for certain
 		_ = target.Release(ctx, r.Mirror) // else holdfast mirrors shows it there, and releases it
 	}
@@ -180,8 +180,8 @@ func (m *Manager) owner(ctx context.Context, s *command.JobSpec) (command.Endpoi
 	return owner, err
 }
 
-// order changes a job, and has it run anew unless edit says what it stays at.
-func (m *Manager) order(ctx context.Context, id string, edit func(*record) (command.JobProgress, error)) (command.Job, error) {
+// update changes a job, and has it run anew unless edit says what it stays at.
+func (m *Manager) update(ctx context.Context, id string, edit func(*record) (command.JobProgress, error)) (command.Job, error) {
 	r, err := m.record(ctx, id)
 	if err != nil {
 		return command.Job{}, err
@@ -194,15 +194,15 @@ func (m *Manager) order(ctx context.Context, id string, edit func(*record) (comm
 	}
 	progress, err := edit(r)
 	if err == nil {
-		err = m.change(ctx, r.ordering(progress)...)
+		err = m.change(ctx, r.newRequest(progress)...)
 	}
 	return r.job(nil), err
 }
 
 // Pause stops a job soon. The target of a mirror stays read-only.
 func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
-	return m.order(ctx, id, func(r *record) (command.JobProgress, error) {
-		jobs, err := m.standing(ctx, r)
+	return m.update(ctx, id, func(r *record) (command.JobProgress, error) {
+		jobs, err := m.withProgress(ctx, r)
 		p := jobs[0].JobProgress
 		if p.State.Over() {
 			return p, command.ErrInvalidJob.With("%s is %s", id, p.State)
@@ -215,7 +215,7 @@ func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
 // Resume restarts a job with the caller's rights. renewed has one element for all other stores, or one for each.
 func (m *Manager) Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error) {
 	var resumed *record
-	job, err := m.order(ctx, id, func(r *record) (p command.JobProgress, err error) {
+	job, err := m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
 		resumed, r.Author, r.Paused, r.Switch = r, by, false, false
 		if slices.ContainsFunc(renewed, func(n command.JobRenewal) bool { return n != command.JobRenewal{} }) {
 			err = m.renew(ctx, r, renewed)
@@ -230,7 +230,7 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 
 // Switch has a mirror end, and release its target, as soon as a comparison finds both sides equal.
 func (m *Manager) Switch(ctx context.Context, id string) (command.Job, error) {
-	return m.order(ctx, id, func(r *record) (p command.JobProgress, err error) {
+	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
 		if r.Paused, r.Switch = false, true; r.Spec.Kind != command.JobMirror {
 			err = command.ErrInvalidJob.With("%s is no mirror", id)
 		}

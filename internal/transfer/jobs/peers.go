@@ -12,8 +12,8 @@ import (
 // askTimeout is how long a member may take to say whether it has a key. It may be at any site.
 const askTimeout = 2*time.Second + peerproto.MaxRoundTrip
 
-// question is what one member asks another: for a key, or for the results of a run from an offset on.
-type question struct {
+// peerRequest is what one member asks another: for a key, or for the results of a run from an offset on.
+type peerRequest struct {
 	Key    keyID  `json:",omitempty"`
 	Run    string `json:",omitempty"`
 	Offset int64  `json:",omitempty"`
@@ -21,7 +21,7 @@ type question struct {
 
 // Answer serves Node.AskJobs.
 func (m *Manager) Answer(_ context.Context, request []byte) ([]byte, error) {
-	var q question
+	var q peerRequest
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
@@ -44,12 +44,12 @@ func (m *Manager) fetchKey(ctx context.Context, id keyID) []byte {
 	answers := make(chan []byte, len(members))
 	for _, member := range members {
 		asking.Go(func() {
-			key, _ := m.Node.AskJobs(ctx, member.ID, mustJSON(question{Key: id}))
+			key, _ := m.Node.AskJobs(ctx, member.ID, mustJSON(peerRequest{Key: id}))
 			answers <- key
 		})
 	}
 	for range members {
-		if key := <-answers; id.fits(key) {
+		if key := <-answers; id.matches(key) {
 			return key
 		}
 	}

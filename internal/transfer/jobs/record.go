@@ -39,18 +39,18 @@ type outcome struct {
 	command.JobProgress
 }
 
-func (r *record) duty() string { return "job/" + r.Spec.ID + "/" + r.Order }
+func (r *record) leaseName() string { return "job/" + r.Spec.ID + "/" + r.Order }
 
-// due reports whether some node is to run the job.
-func (r *record) due() bool { return !r.Paused && !r.outcome.State.Over() }
+// runnable reports whether some node is to run the job.
+func (r *record) runnable() bool { return !r.Paused && !r.outcome.State.Over() }
 
 // job is the record with what its duty's holder has reported.
 func (r *record) job(duties []command.Duty) command.Job {
 	j := command.Job{JobSpec: r.Spec, Created: r.Created, JobProgress: r.outcome.JobProgress}
-	if !r.due() {
+	if !r.runnable() {
 		return j
 	}
-	if i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == r.duty() }); i >= 0 {
+	if i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == r.leaseName() }); i >= 0 {
 		_ = json.Unmarshal(duties[i].Report, &j.JobProgress) // a new holder has none yet
 		if !duties[i].Held {
 			if j.State = command.JobPending; j.Lag != nil {
@@ -103,18 +103,18 @@ func (m *Manager) record(ctx context.Context, id string) (*record, error) {
 	return read(ctx, m.Node, command.ReadConsistent, func(v command.View) (*record, error) { return readRecord(v, id) })
 }
 
-// ordering are the changes that store the record as a new order.
-func (r *record) ordering(progress command.JobProgress) []command.SettingChange {
+// newRequest are the changes that store the record as a new order.
+func (r *record) newRequest(progress command.JobProgress) []command.SettingChange {
 	r.Order = randomName()
 	r.outcome = outcome{r.Order, progress}
 	return []command.SettingChange{
 		{Name: command.SettingsOfJobs + r.Spec.ID, Value: mustJSON(r), CAS: true, Index: r.revision},
-		r.ending(progress),
+		r.outcomeChange(progress),
 	}
 }
 
-// ending is the change that stores what came of the record's order, unless there is a later one.
-func (r *record) ending(progress command.JobProgress) command.SettingChange {
+// outcomeChange is the change that stores what came of the record's order, unless there is a later one.
+func (r *record) outcomeChange(progress command.JobProgress) command.SettingChange {
 	return command.SettingChange{Name: command.SettingsOfOutcomes + r.Spec.ID, Value: mustJSON(outcome{r.Order, progress}), CAS: true, Index: r.outcomeRevision}
 }
 

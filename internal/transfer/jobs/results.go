@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// resultsRoom is how many bytes of results a run keeps. The second half is for those that are not plain successes.
-	resultsRoom = 128 << 20
-	resultsPage = 512 << 10
+	// maxResultBytes is how many bytes of results a run keeps. The second half is for those that are not plain successes.
+	maxResultBytes = 128 << 20
+	resultsPage    = 512 << 10
 	// resultsTimeout is how long the node that has them may take for a page.
 	resultsTimeout = 10 * time.Second
 )
@@ -32,8 +32,8 @@ var errResultsGone = command.ErrCompacted.With("the node that ran the job no lon
 // resultLog keeps the results of a run as lines of JSON in a file without a name, so that nobody has to keep up with it.
 type resultLog struct {
 	dir string
-	// quiet leaves plain successes out: those of a mirror have no end.
-	quiet bool
+	// skipSuccesses leaves plain successes out: those of a mirror have no end.
+	skipSuccesses bool
 
 	mu      sync.Mutex
 	file    *os.File // nil before the first result
@@ -43,9 +43,9 @@ type resultLog struct {
 }
 
 func (l *resultLog) add(r command.KeyResult) {
-	room := int64(resultsRoom)
+	room := int64(maxResultBytes)
 	if r.Plain() {
-		if room /= 2; l.quiet {
+		if room /= 2; l.skipSuccesses {
 			return
 		}
 	}
@@ -110,7 +110,7 @@ func (m *Manager) Results(ctx context.Context, by command.Author, id, after stri
 	if job.Run == "" {
 		return mustJSON(command.JobResults{Results: []command.KeyResult{}, Next: after}), nil
 	}
-	q := question{Run: job.Run}
+	q := peerRequest{Run: job.Run}
 	if digits, ok := strings.CutPrefix(after, job.Run+"."); ok {
 		offset, _ := strconv.ParseUint(digits, 10, 63)
 		q.Offset = int64(offset)

@@ -34,20 +34,20 @@ type run struct {
 	mirror  *transfer.Mirror // nil for other jobs
 	ended   atomic.Bool
 
-	mu      sync.Mutex
-	leased  time.Time // until when
-	failing int       // calls that are being tried again
-	since   time.Time // when the first of them failed
-	problem error
-	outcome command.JobState // empty until it is over
-	notes   []string
+	mu          sync.Mutex
+	leaseExpiry time.Time // until when
+	failing     int       // calls that are being tried again
+	since       time.Time // when the first of them failed
+	problem     error
+	outcome     command.JobState // empty until it is over
+	notes       []string
 }
 
 func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.CancelFunc) *run {
 	r := &run{m: m, record: rec, name: randomName(), began: time.Now(), stop: stop}
 	r.tally.Each, r.results.dir = r.results.add, m.Dir
 	if rec.Spec.Kind == command.JobMirror {
-		r.results.quiet = true
+		r.results.skipSuccesses = true
 		r.mirror = &transfer.Mirror{ID: rec.Mirror, Retry: r.retry, Tally: &r.tally, Known: rec.Stores, Switch: rec.Switch, Last: *cmp.Or(last, &command.MirrorLag{})}
 	}
 	m.forgetRuns(keptRuns)
@@ -144,8 +144,8 @@ func (r *run) perform(ctx context.Context, t *transfer.Task) error {
 func (r *run) renew(claimed time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.leased.IsZero() || time.Now().Before(r.leased) {
-		r.leased = claimed.Add(leaseLasts)
+	if r.leaseExpiry.IsZero() || time.Now().Before(r.leaseExpiry) {
+		r.leaseExpiry = claimed.Add(leaseDuration)
 	}
 }
 
@@ -154,7 +154,7 @@ func (r *run) renew(claimed time.Time) {
 func (r *run) retry(ctx context.Context, do func() error) error {
 	backoff := retry.Backoff{Min: firstRetry, Max: longestRetry}
 	for failed := false; ; {
-		if r.lapsed() {
+		if r.leaseExpired() {
 			r.stop()
 			return context.Canceled
 		}
@@ -162,12 +162,12 @@ func (r *run) retry(ctx context.Context, do func() error) error {
 		if err == nil {
 			err = do()
 		}
-		if err == nil || transfer.Final(err) || ctx.Err() != nil {
+		if err == nil || transfer.IsPermanent(err) || ctx.Err() != nil {
 			return err
 		}
 		if r.fail(err, !failed); !failed {
 			failed = true
-			defer r.recover()
+			defer r.endRetry()
 		}
 		if !backoff.Wait(ctx) {
 			return ctx.Err()
@@ -190,10 +190,10 @@ func (r *run) checkAuthor(ctx context.Context) error {
 	return err
 }
 
-func (r *run) lapsed() bool {
+func (r *run) leaseExpired() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Now().After(r.leased)
+	return time.Now().After(r.leaseExpiry)
 }
 
 // fail notes the error of a call, and whether that is its first.
@@ -209,8 +209,8 @@ func (r *run) fail(err error, first bool) {
 	}
 }
 
-// recover notes that a call that had failed is tried no more.
-func (r *run) recover() {
+// endRetry notes that a call that had failed is tried no more.
+func (r *run) endRetry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failing--; r.failing == 0 {

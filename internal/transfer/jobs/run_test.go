@@ -20,7 +20,7 @@ func TestRun_MakesNoCallsAfterItsTokenIsDeleted(t *testing.T) {
 		return nil, command.ErrForbidden
 	}
 	m := &Manager{Config: Config{Log: hclog.NewNullLogger(), Server: func(command.Author) *transfer.Server { return &transfer.Server{Who: deleted} }}}
-	r := &run{m: m, record: &record{Author: command.Author{Accessor: command.UUID{1}}}, leased: time.Now().Add(time.Hour)}
+	r := &run{m: m, record: &record{Author: command.Author{Accessor: command.UUID{1}}}, leaseExpiry: time.Now().Add(time.Hour)}
 	err := r.retry(ctx, func() error {
 		t.Error("the job called another store")
 		return nil

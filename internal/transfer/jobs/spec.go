@@ -23,37 +23,37 @@ func Complete(s *command.JobSpec) error {
 	if s.ID = cmp.Or(s.ID, randomName()); send {
 		s.Mode = cmp.Or(s.Mode, command.ModeKeep)
 	}
-	refuse := command.ErrInvalidJob.With
+	reject := command.ErrInvalidJob.With
 	switch {
 	case !validID.MatchString(s.ID):
-		return refuse("an ID has up to 64 letters, digits, dots, dashes and underscores")
+		return reject("an ID has up to 64 letters, digits, dots, dashes and underscores")
 	case !send && !mirror && s.Kind != command.JobCompare:
-		return refuse("the kind %q is not known: there are send, mirror and compare", s.Kind)
+		return reject("the kind %q is not known: there are send, mirror and compare", s.Kind)
 	case send && !slices.Contains(modes, s.Mode):
-		return refuse("the mode %q is not known: there are keep, overwrite, repair and move", s.Mode)
+		return reject("the mode %q is not known: there are keep, overwrite, repair and move", s.Mode)
 	case len(s.To) == 0 || len(s.To) > MaxTargets || len(s.To) > 1 && !send:
-		return refuse("a job has one target, a send up to %d", MaxTargets)
+		return reject("a job has one target, a send up to %d", MaxTargets)
 	case !send && (s.Mode != "" || len(s.Keys) > 0 || ranged):
-		return refuse("only a send has a mode, a list of keys, or revisions")
+		return reject("only a send has a mode, a list of keys, or revisions")
 	case !mirror && (s.Replace || s.Forward || !s.Owner.Local()):
-		return refuse("only a mirror replaces, forwards, or has an owner")
+		return reject("only a mirror replaces, forwards, or has an owner")
 	case len(s.Keys) > 0 && s.FirstRevision != 0:
-		return refuse("keys are chosen by a list or by revisions, not by both")
+		return reject("keys are chosen by a list or by revisions, not by both")
 	case s.LastRevision != 0 && s.FirstRevision > s.LastRevision:
-		return refuse("the first revision is after the last")
+		return reject("the first revision is after the last")
 	case ranged && s.From.System != "":
-		return refuse("only a send from Holdfast has revisions")
+		return reject("only a send from Holdfast has revisions")
 	case s.Forward && (s.From.System != "" || s.To[0].System != ""):
-		return refuse("writes are forwarded only between clusters of Holdfast")
+		return reject("writes are forwarded only between clusters of Holdfast")
 	case s.Rate != 0 && s.Rate < transfer.MinRate:
-		return refuse("the rate must be %d bytes per second or more", transfer.MinRate)
+		return reject("the rate must be %d bytes per second or more", transfer.MinRate)
 	case slices.ContainsFunc(endpoints(s), func(e *command.Endpoint) bool { return e.Local() && e.System != "" }):
-		return refuse("another system needs an address")
+		return reject("another system needs an address")
 	case !s.From.Local() && (len(s.To) > 1 || !s.To[0].Local()):
-		return refuse("this cluster must be the source, or the only target")
+		return reject("this cluster must be the source, or the only target")
 	}
 	if err := command.CheckReason(s.Reason); err != nil {
-		return refuse("the reason cannot be kept: %v", err)
+		return reject("the reason cannot be kept: %v", err)
 	}
 	return nil
 }
