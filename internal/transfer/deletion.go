@@ -15,22 +15,6 @@ type deletionCheck struct {
 	unreliable bool
 }
 
-// confirm reports for each key whether it may be deleted.
-func (d *deletionCheck) confirm(ctx context.Context, keys []string) (confirmed []bool, err error) {
-	if len(keys) > 0 && d.second == nil {
-		if err := d.open(ctx, keys[0]); err != nil {
-			return nil, err
-		}
-	}
-	err = d.second.lookUp(ctx, keys, false, func(items []Item) error {
-		for _, it := range items {
-			confirmed = append(confirmed, it.Deleted && !d.unreliable)
-		}
-		return nil
-	})
-	return confirmed, err
-}
-
 func (d *deletionCheck) open(ctx context.Context, missing string) error {
 	if d.source.relist == nil { // looking the keys up by name is a second read
 		d.second = &Snapshot{read: d.source.read}
@@ -51,16 +35,21 @@ func (d *deletionCheck) open(ctx context.Context, missing string) error {
 
 // filter returns those of a target's extra keys that may be deleted, and counts the others as conflicts.
 func (d *deletionCheck) filter(ctx context.Context, absent []pair, target int, tally *Tally) (deletable []pair, err error) {
-	keys := make([]string, len(absent))
-	for i, p := range absent {
-		keys[i] = p.key()
+	if len(absent) > 0 && d.second == nil {
+		if err := d.open(ctx, absent[0].key()); err != nil {
+			return nil, err
+		}
 	}
-	confirmed, err := d.confirm(ctx, keys)
+	items := make([]Item, len(absent))
+	for i, p := range absent {
+		items[i].Key = p.key()
+	}
+	reread, err := pairUp(ctx, items, d.second)
 	if err != nil {
 		return nil, err
 	}
 	for i, p := range absent {
-		if confirmed[i] {
+		if reread[i].to == nil && !d.unreliable {
 			deletable = append(deletable, p)
 		} else {
 			tally.add(command.KeyResult{
