@@ -15,8 +15,9 @@ import (
 
 const day = 24 * time.Hour
 
-// checkNightly restores the backup on trial: at once unless the leader knows of a good trial, then each day, and after a
-// failure at growing distances.
+// checkNightly tests the backup with a trial restore until ctx is done, and stores each result in
+// last. The first check runs immediately, unless the leader knows of a successful one. Later checks
+// run once a day, or with exponential backoff after a failure.
 func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.Writer, last *atomic.Pointer[command.BackupCheck]) {
 	if b, err := s.Backup(ctx); err == nil && b.Check != nil && b.Check.Problem == "" {
 		last.Store(b.Check)
@@ -29,7 +30,7 @@ func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.
 		}
 		ack, _ := w.Status()
 		if !s.historyContinues(ack.Durable) {
-			continue // the writer has yet to catch up
+			continue // the writer has not caught up yet
 		}
 		began, c := time.Now(), &command.BackupCheck{Time: s.now().UTC()}
 		err := s.check(ctx, p, w, ack.Durable.Revision, c)
@@ -49,7 +50,8 @@ func (s *Service) checkNightly(ctx context.Context, p *backupConfig, w *journal.
 	}
 }
 
-// check verifies all files, since every moment is promised, after it has restored the newest.
+// check runs a trial restore of the given revision and records the result in c. It then verifies
+// all files, because every point in time must be restorable, not only the newest.
 func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer, revision uint64, c *command.BackupCheck) error {
 	r, err := p.open(ctx)
 	if err != nil {
@@ -69,7 +71,7 @@ func (s *Service) check(ctx context.Context, p *backupConfig, w *journal.Writer,
 	return cmp.Or(err, verify(ctx, r, w))
 }
 
-// verify reads all files, and tells the writer which are damaged.
+// verify reads all files of the backup, and reports the corrupt ones to the writer.
 func verify(ctx context.Context, r *journal.Reader, w *journal.Writer) error {
 	v, err := r.Verify(ctx)
 	if err != nil {

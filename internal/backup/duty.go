@@ -15,20 +15,22 @@ import (
 
 const (
 	leaseName = "backup"
-	// A node that has not been able to write for stuckLimit lets others try for yieldFor.
+	// A node that has been unable to write for stuckTimeout gives up the task lease for
+	// yieldPeriod, so that another node can try.
 	stuckTimeout = 30 * time.Second
 	yieldPeriod  = 12 * time.Second
-	// stopTimeout is how long a node waits for a store that hangs when it ends the work.
+	// stopTimeout is how long a node waits for the writer to stop, in case the store hangs.
 	stopTimeout = 3 * time.Second
 )
 
-// leaseReport is what the holder of the duty leaves with the leader.
+// leaseReport is the status that the holder of the backup's task lease sends to the leader.
 type leaseReport struct {
 	Settings *command.BackupSettings
 	Check    *command.BackupCheck
 }
 
-// Run writes the backup whenever there are settings for one and the duty falls to this node, until ctx ends.
+// Run writes the backup whenever one is configured and this node holds the backup's task lease. It
+// returns when ctx is done.
 func (s *Service) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, stop := s.state.Watch(command.Target{Kind: command.TargetSettings})
@@ -49,16 +51,19 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// claimLease asks for the duty if this node's copy is up to date.
+// claimLease acquires or renews the backup's task lease, and reports whether this node holds it. A
+// node whose replica is more than 10 seconds stale does not ask for the lease.
 func (s *Service) claimLease(ctx context.Context, report []byte) bool {
 	if s.awaitReadable(ctx, command.ReadOptions{Mode: command.ReadStale, MaxStale: 10 * time.Second}) != nil {
 		return false
 	}
-	held, _ := s.Claim(ctx, leaseName, report) // without a leader nothing is written that could be missed
+	// The error is ignored: without a leader, there are no new writes that the backup could miss.
+	held, _ := s.Claim(ctx, leaseName, report)
 	return held
 }
 
-// writeBackup does the work for as long as this node has the duty and the settings stay.
+// writeBackup runs the journal writer and the nightly check until this node loses the task lease,
+// the settings change, or the writer is stuck and another node could take over.
 func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSettings) {
 	p, err := parseSettings(settings)
 	if err != nil {
@@ -98,7 +103,8 @@ func (s *Service) writeBackup(ctx context.Context, settings *command.BackupSetti
 // cluster returns the short ID of the cluster.
 func (s *Service) cluster() string { return command.ShortID(s.state.Head().Cluster.ID) }
 
-// start runs functions until stop is called.
+// start runs each function in its own goroutine. stop cancels their context and waits up to
+// stopTimeout for them to return.
 func start(ctx context.Context, all ...func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

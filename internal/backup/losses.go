@@ -10,11 +10,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A location that has been emptied cannot tell that it once had files. So the cluster keeps a replicated record of each
-// journal's coverage, and compares every acknowledgement with it. The record is written only when an interval begins or
-// ends, not as the journal grows.
+// An emptied location shows no trace of the files that it once had. To detect such a loss, the
+// cluster keeps a replicated record of each journal's coverage (the intervals that it can restore),
+// and compares every acknowledgement from the journal with that record. The record is written only
+// when an interval begins or ends, not each time the journal grows.
 
-// Acknowledged records changes of a journal's coverage. The leader calls it for each acknowledgement.
+// Acknowledged updates the replicated record of a journal's coverage if ack shows that the coverage
+// has changed. The leader calls it for each acknowledgement.
 func (s *Service) Acknowledged(ctx context.Context, name string, ack *command.JournalAck) {
 	if err := s.recordCoverage(ctx, name, ack); err != nil && ctx.Err() == nil {
 		s.log.Debug("cannot record the coverage of a journal; the next acknowledgement tries again", "journal", name, "error", err)
@@ -49,7 +51,8 @@ func (s *Service) recordCoverage(ctx context.Context, name string, ack *command.
 	return err
 }
 
-// withSource returns a copy of a journal's coverage that names the journal.
+// withSource returns a copy of c in which each interval is labeled with the named journal as its
+// source.
 func withSource(name string, c command.Coverage) (all command.Coverage) {
 	for _, i := range c {
 		if i.Source, i.Name = command.SourceJournal, name; name == command.BackupJournal {
@@ -60,7 +63,8 @@ func withSource(name string, c command.Coverage) (all command.Coverage) {
 	return all
 }
 
-// storedRecord is a record with the name and the revision of its setting.
+// storedRecord is a coverage record, together with the name and revision of the setting that holds
+// it.
 type storedRecord struct {
 	command.CoverageRecord
 	setting  string
@@ -75,7 +79,7 @@ func (r *storedRecord) source() string {
 	return strings.TrimPrefix(r.setting, command.SettingsOfCoverage)
 }
 
-// records returns those in this node's state.
+// records returns all coverage records in this node's replica.
 func (s *Service) records() (all []storedRecord, err error) {
 	v, err := s.state.View()
 	if err != nil {
@@ -92,8 +96,9 @@ func (s *Service) records() (all []storedRecord, err error) {
 	return all, errors.Join(err, invalid)
 }
 
-// changeRecords applies change to the newest version of each record, and stores those for which it returns true. It calls
-// stored after each.
+// changeRecords calls change with the newest version of each coverage record, and stores the
+// records for which change returns true. It retries if a record was modified concurrently. After
+// each successful write it calls stored with the record's previous value.
 func (s *Service) changeRecords(ctx context.Context, change func(*storedRecord) bool, stored func(was *storedRecord)) error {
 	for again := true; again; {
 		if err := s.awaitReadable(ctx, readConsistent); err != nil {
@@ -138,8 +143,9 @@ func (s *Service) AcknowledgeLosses(ctx context.Context, name string) ([]command
 	return cleared, err
 }
 
-// ForgetCoverage drops what the cluster expects of a journal that is being removed. Its losses stay. The backup is only
-// marked as off, so that its files are still expected if it is turned on at the same location again.
+// ForgetCoverage clears the expected coverage of a journal that is being removed, but keeps its
+// recorded losses. The record of the cluster's own backup is only marked as off, so that its files
+// are still expected if the backup is turned on again at the same location.
 func (s *Service) ForgetCoverage(ctx context.Context, name string) error {
 	return s.changeRecords(ctx, func(r *storedRecord) bool {
 		had := r.setting == command.SettingsOfCoverage+name && r.Location != "" && !r.Off

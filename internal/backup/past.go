@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// FindInHistory finds a point in history by its revision, or by its time if that is 0. It fails with command.ErrCompacted if
-// history begins later, and with command.ErrNoMoment if the time also fits a timeline that the cluster has left.
+// FindInHistory looks up a point in this node's history by revision, or by time if revision is 0.
+// It returns command.ErrCompacted if history starts after that point, and command.ErrNoMoment if
+// the time is ambiguous because it also falls within an earlier timeline of the cluster.
 func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Found, err error) {
 	if revision > 0 {
 		found.Moment, err = s.state.Moment(revision)
@@ -26,9 +27,10 @@ func (s *Service) FindInHistory(revision uint64, at time.Time) (found command.Fo
 	return found, s.checkTimelines(at, found)
 }
 
-// ChangesOfBackup finds a point in the backup, as FindInHistory does in history. It calls use with the state of a prefix at
-// that point, and with all changes up to and including the revision selected. If the backup ends before that revision,
-// history must continue it. It fails with command.ErrNoMoment if there is no backup.
+// ChangesOfBackup looks up a point in the backup by revision or time, as FindInHistory does in
+// history. It calls use with the state of the prefix at that point, plus all changes up to and
+// including the revision selected. If the backup ends before that revision, history must contain
+// the remaining changes. It returns command.ErrNoMoment if the cluster has no backup.
 func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.Time, prefix string, selected uint64, use func(command.Found, undo.Past) error) error {
 	r, err := s.openBackup(ctx)
 	if err != nil {
@@ -46,7 +48,8 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	case selected > last.Revision && !s.historyContinues(last):
 		return command.ErrNoMoment.With("the backup has the changes only up to revision %d (%s), and history does not continue from there: end the range at that revision or earlier", last.Revision, last.Time.Format(time.RFC3339))
 	}
-	// History says who has deleted a key, from where it begins.
+	// Read the backup up to the start of history. From there on, history provides the authors of
+	// deletes.
 	through := min(last.Revision, max(p.Revision+1, selected, s.state.OldestRevision()))
 	failed := false // the last attempt could not read the backup
 	past := s.sorted(ctx, func(fn func(*command.Change) error) error {
@@ -61,7 +64,7 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 		}
 		return undo.HistoryLog(ctx, s, prefix, through, selected, undo.ChangesOnly)(fn)
 	})
-	// The sort reads all files before it passes on the first change, so it can start over.
+	// The sort reads all files before it emits the first change, so it is safe to retry.
 	return use(p.Found, func(fn func(command.Change) error) error {
 		err := r.Tolerate(func() error { return past(fn) })
 		if failed {
@@ -71,24 +74,28 @@ func (s *Service) ChangesOfBackup(ctx context.Context, revision uint64, at time.
 	})
 }
 
-// withOtherSources adds what history and journals can restore to an error which says that the backup cannot.
+// withOtherSources extends a command.ErrNoMoment error from the backup with the intervals that
+// history and other journals can restore. It returns any other error unchanged.
 func (s *Service) withOtherSources(ctx context.Context, err error) error {
 	lacking, ok := errors.AsType[*command.Error](err)
 	if !ok || !errors.Is(err, command.ErrNoMoment) {
 		return err
 	}
-	b, _ := s.Backup(ctx) // without a leader it still has the coverage of history
+	// Even without a leader, the result includes the coverage of history.
+	b, _ := s.Backup(ctx)
 	others := slices.DeleteFunc(b.Coverage, func(i command.Interval) bool { return i.Source == command.SourceBackup })
 	return lacking.With("%s. Other sources: %s", lacking.Detail, others.Describe())
 }
 
-// historyContinues reports whether this node's history has the changes that follow a point of the backup.
+// historyContinues reports whether this node's history contains the point m, and therefore all
+// changes after it.
 func (s *Service) historyContinues(m command.Moment) bool {
 	own, err := s.state.Moment(m.Revision)
 	return err == nil && own.Lineage == m.Lineage
 }
 
-// SortChanges sorts a log by key in temporary files. The log is read to its end before the first change is passed on.
+// SortChanges sorts a log by key, using temporary files. The whole log is read before the first
+// change is emitted.
 func (s *Service) SortChanges(ctx context.Context, log undo.Log) undo.Past {
 	return s.sorted(ctx, store.Replay(log))
 }
@@ -109,7 +116,8 @@ func (s *Service) openBackup(ctx context.Context) (*journal.Reader, error) {
 	return r, wrapReadError(err)
 }
 
-// wrapReadError gives the troubles of stores and keys a code.
+// wrapReadError converts an error that has no API error code, such as a storage or decryption
+// failure, to command.ErrNoMoment.
 func wrapReadError(err error) error {
 	if _, coded := errors.AsType[*command.Error](err); err == nil || coded {
 		return err
@@ -117,7 +125,8 @@ func wrapReadError(err error) error {
 	return command.ErrNoMoment.With("history begins later, and this node cannot read the backup: %v", err)
 }
 
-// PastOfArchive is the past of a folder as an archive has it. It fills in the moment before it gives the first change.
+// PastOfArchive returns the records under prefix in a snapshot file, sorted by key. The returned
+// function sets *moment to the snapshot's point in time before it emits the first change.
 func (s *Service) PastOfArchive(ctx context.Context, archive io.Reader, prefix string, moment *command.Moment) undo.Past {
 	return s.sorted(ctx, func(fn func(*command.Change) error) error {
 		info, err := store.ReplayArchive(archive, store.Under(&prefix, fn))

@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// backupConfig is settings as they are used.
+// backupConfig is the parsed form of command.BackupSettings.
 type backupConfig struct {
 	journal.Config
-	checkAt      time.Duration // after midnight in UTC
+	checkAt      time.Duration // time of the nightly check, as an offset from midnight UTC
 	identityFile string
 }
 
@@ -51,11 +51,12 @@ func parseSettings(s *command.BackupSettings) (p backupConfig, err error) {
 	return p, err
 }
 
-// locationTimeout is how long a node tries to read the manifest when the settings change. The writer checks it in any case.
+// locationTimeout is the timeout for reading the location's manifest when the settings change. A
+// timeout is not an error, because the writer checks the manifest again before it writes.
 const locationTimeout = 3 * time.Second
 
-// CheckSettings fills in the defaults of new settings. It returns an error if they are invalid, or if they need an
-// override and have none.
+// CheckSettings fills in the defaults of new backup settings. It returns an error if the settings
+// are invalid, or if they conflict with the existing backup and do not override it.
 func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSettings) error {
 	next.BaseEvery, next.Keep, next.CheckAt = cmp.Or(next.BaseEvery, "24h"), cmp.Or(next.Keep, "30d"), cmp.Or(next.CheckAt, "03:00")
 	p, err := parseSettings(next)
@@ -63,13 +64,14 @@ func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSetting
 		return err
 	}
 	now, err := s.Backup(ctx)
-	if err != nil { // the write that follows reports it
+	if err != nil { // storing the settings will fail and report the cause
 		now.Settings, _ = s.settings()
 	}
 	if conflict := s.conflict(ctx, &p, now.Settings); conflict != nil && !(conflict.Overridable && next.Override) {
 		return fmt.Errorf("%w; %s", conflict, conflict.Remedy())
 	}
-	// A new time restarts the writer and its check, which is not needed while all is well and nothing changes.
+	// A new Updated time restarts the writer and its check. Keep the old time if the settings are
+	// unchanged and the last check succeeded.
 	next.Updated = s.now().UTC()
 	if was := now.Settings; was != nil && !next.Override && now.Check != nil && now.Check.Problem == "" && sameSettings(*was, *next) {
 		*next = *was
@@ -77,12 +79,13 @@ func (s *Service) CheckSettings(ctx context.Context, next *command.BackupSetting
 	return nil
 }
 
-// conflict compares a plan with the current settings, which may be nil, and with the manifest of its location.
+// conflict compares p with the manifest at its location and with the current settings, which may be
+// nil. It returns nil if it finds no conflict.
 func (s *Service) conflict(ctx context.Context, p *backupConfig, current *command.BackupSettings) (conflict *journal.ConflictError) {
 	ctx, cancel := context.WithTimeout(ctx, locationTimeout)
 	defer cancel()
 	checked := make(chan error, 1)
-	go func() { checked <- journal.CheckLocation(ctx, p.Store, p.Policy(s.cluster())) }() // a directory can hang
+	go func() { checked <- journal.CheckLocation(ctx, p.Store, p.Policy(s.cluster())) }() // a directory can hang and ignore ctx
 	select {
 	case err := <-checked:
 		if errors.As(err, &conflict) {
@@ -97,7 +100,7 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 	if err != nil {
 		return nil
 	}
-	if was.Store.String() != p.Store.String() { // the old files stay, whatever the new retention is
+	if was.Store.String() != p.Store.String() { // a shorter retention does not affect the old location
 		was.Keep = p.Keep
 	}
 	if reasons := p.Policy("").Weakens(was.Policy("")); len(reasons) > 0 {
@@ -106,13 +109,13 @@ func (s *Service) conflict(ctx context.Context, p *backupConfig, current *comman
 	return nil
 }
 
-// sameSettings compares what an operator has chosen.
+// sameSettings reports whether a and b are equal, ignoring Override and Updated.
 func sameSettings(a, b command.BackupSettings) bool {
 	a.Override, a.Updated = b.Override, b.Updated
 	return reflect.DeepEqual(a, b)
 }
 
-// open begins to read the backup.
+// open opens the backup for reading, with the keys from the identity file.
 func (p *backupConfig) open(ctx context.Context) (*journal.Reader, error) {
 	ids, err := journal.ReadIdentities(p.identityFile)
 	if err != nil {
@@ -121,7 +124,7 @@ func (p *backupConfig) open(ctx context.Context) (*journal.Reader, error) {
 	return journal.Open(ctx, p.Store, ids)
 }
 
-// settings are those in this node's state; nil when there is no backup.
+// settings returns the backup settings in this node's replica, or nil if no backup is configured.
 func (s *Service) settings() (settings *command.BackupSettings, err error) {
 	v, err := s.state.View()
 	if err != nil {

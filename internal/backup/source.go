@@ -1,5 +1,9 @@
-// Package backup is a node's part in copies outside the cluster: it feeds journals, writes the cluster's own when that duty
-// falls to it, restores it on trial, and reads from it what history no longer has.
+// Package backup implements a node's side of backups and journals. It serves changes and snapshots
+// to journal writers, writes the cluster's own backup while the node holds that task lease, checks
+// the backup with a nightly trial restore, and reads from the backup when an undo needs changes
+// that history no longer has.
+//
+// The file format, writer and reader are in package journal.
 package backup
 
 import (
@@ -15,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Node is the member that a Service runs in.
+// Node is the interface to the cluster member that a Service runs in.
 type Node interface {
 	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
@@ -26,17 +30,18 @@ type Node interface {
 	Journals(ctx context.Context) ([]command.Journal, error)
 }
 
-// Service is that part of one node.
+// Service provides the backup and journal operations of one node.
 type Service struct {
 	Node
 	state *store.State
 	now   func() time.Time
 	log   hclog.Logger
-	// sorting has room for those who sort a past on this node's disk.
+	// sorting is a semaphore that limits how many requests sort changes on this node's disk at
+	// once.
 	sorting chan struct{}
 }
 
-// New returns the service of a node; now is its wall clock.
+// New returns the backup service of node n. now returns the node's wall clock time.
 func New(n Node, state *store.State, now func() time.Time, log hclog.Logger) *Service {
 	return &Service{Node: n, state: state, now: now, log: log, sorting: make(chan struct{}, 2)}
 }
@@ -47,14 +52,15 @@ var (
 	readConsistent = command.ReadOptions{Mode: command.ReadConsistent}
 )
 
-// awaitReadable returns once the state may be read so.
+// awaitReadable waits until this node's replica is fresh enough for a read with the options o.
 func (s *Service) awaitReadable(ctx context.Context, o command.ReadOptions) error {
 	_, err := s.Read(ctx, o, func(command.View) error { return nil })
 	return err
 }
 
-// JournalChanges implements journal.Source. A node gives what it has, also when it is cut off; but that there is nothing
-// more, or that the past was another one, it says only as the leader would.
+// JournalChanges implements journal.Source. A node returns the changes that it has even when it is
+// cut off from the leader. It needs recent contact with the leader to report that there are no
+// further changes, and a consistent read to report that its history does not continue from after.
 func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]byte, error) {
 	if err := s.awaitReadable(ctx, readStale); err != nil {
 		return nil, err
@@ -66,7 +72,7 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 		return nil, command.ErrFenced.With("the journal is of epoch %d, this node of %d", after.Epoch, own.Epoch)
 	}
 	poll, cancel := context.WithTimeout(ctx, time.Second)
-	_ = s.state.WaitRevision(poll, after.Revision+1) // what follows looks
+	_ = s.state.WaitRevision(poll, after.Revision+1) // a timeout is not an error
 	cancel()
 	if err := s.awaitReadable(ctx, readStale); err != nil {
 		return nil, err
@@ -87,8 +93,9 @@ func (s *Service) JournalChanges(ctx context.Context, after command.Moment) ([]b
 	return page, err
 }
 
-// otherCluster is the error for a journal that another cluster has written. Its code is ErrJournal's, which released
-// writers look for, but nothing is wrong with the files.
+// otherCluster returns the error for a journal that another cluster has written. The files are
+// intact, but the error has the code of command.ErrJournal because writers of earlier releases
+// check for that code.
 func otherCluster(theirs, ours string) error {
 	return &command.Error{
 		Code: command.ErrJournal.Code, Message: "the location belongs to another cluster",

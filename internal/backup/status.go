@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Journals lists the journals as the leader sees them.
+// Journals returns the status of all journals, as known to the leader.
 func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 	all, err := s.Node.Journals(ctx)
 	if err != nil {
@@ -21,9 +21,9 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 		j := &all[i]
 		j.Coverage = withSource(j.Name, j.Coverage)
 		if last := len(j.Coverage) - 1; last >= 0 && j.Lag == 0 && j.Coverage[last].Last.Revision == j.Durable.Revision {
-			j.Coverage[last].Until = s.now().UTC() // nothing has changed since its last revision
+			j.Coverage[last].Until = s.now().UTC() // the last revision is still the current state
 		}
-		// Of a journal that has not reported to this leader, only the record is known.
+		// If a journal has not reported to this leader yet, use its replicated coverage record.
 		if k := slices.IndexFunc(records, func(r storedRecord) bool { return r.source() == j.Name }); k >= 0 && j.Location == "" {
 			j.Coverage = records[k].Coverage
 		}
@@ -31,7 +31,8 @@ func (s *Service) Journals(ctx context.Context) ([]command.Journal, error) {
 	return all, err
 }
 
-// Backup returns the status of the backup as the leader has heard it, and what can be restored from any source.
+// Backup returns the status of the backup as last reported to the leader, and the intervals that
+// can be restored from history, the backup and other journals.
 func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 	if b.Settings, err = s.settings(); err != nil {
 		return b, err
@@ -60,7 +61,7 @@ func (s *Service) Backup(ctx context.Context) (b command.Backup, err error) {
 	return b, s.addWriter(ctx, &b)
 }
 
-// addWriter fills in which node writes the backup, and its last check.
+// addWriter fills in the node that writes the backup and the result of its last check.
 func (s *Service) addWriter(ctx context.Context, b *command.Backup) error {
 	duties, err := s.Duties(ctx)
 	i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == leaseName })
@@ -74,13 +75,13 @@ func (s *Service) addWriter(ctx context.Context, b *command.Backup) error {
 	if json.Unmarshal(duties[i].Report, &r) != nil || r.Settings == nil || !sameSettings(*r.Settings, *b.Settings) {
 		return nil
 	}
-	if r.Settings.Updated.IsZero() || r.Settings.Updated.Equal(b.Settings.Updated) { // released versions do not report it
+	if r.Settings.Updated.IsZero() || r.Settings.Updated.Equal(b.Settings.Updated) { // earlier releases do not report Updated
 		b.Check = r.Check
 	}
 	return nil
 }
 
-// historyCoverage returns what this node's history can restore.
+// historyCoverage returns the interval that this node's history can restore.
 func (s *Service) historyCoverage() (command.Coverage, error) {
 	first, err := s.state.FirstMoment()
 	if err != nil {
@@ -90,14 +91,15 @@ func (s *Service) historyCoverage() (command.Coverage, error) {
 	return command.Coverage{{Source: command.SourceHistory, First: first.Brief(), Last: last.Brief(), Until: s.now().UTC()}}, err
 }
 
-// checkTimelines fails if a time that history has found also fits a timeline that the cluster has left, and that the backup
-// or a journal still has.
+// checkTimelines returns an error if the time at, for which history returned found, is ambiguous.
+// That is the case if the time also falls within an earlier timeline that the backup or a journal
+// still holds.
 func (s *Service) checkTimelines(at time.Time, found command.Found) error {
 	coverage, err := s.historyCoverage()
 	if err != nil {
 		return err
 	}
-	if found.Until.Equal(at) { // it is still the current state
+	if found.Until.Equal(at) { // found is still the current state
 		found.Until = coverage[0].Until
 	}
 	records, err := s.records()
@@ -105,16 +107,19 @@ func (s *Service) checkTimelines(at time.Time, found command.Found) error {
 		return err
 	}
 	for _, r := range records {
-		coverage = append(coverage, r.Coverage[:max(len(r.Coverage)-1, 0)]...) // the last interval is the cluster's timeline
+		coverage = append(coverage, r.Coverage[:max(len(r.Coverage)-1, 0)]...) // skip the last interval, the current timeline
 	}
-	for i := range coverage { // only the searcher finds states; the other intervals can merely contradict it
+	// Clear Until so that only the searcher can produce a match. The other intervals can only make
+	// the match ambiguous.
+	for i := range coverage {
 		coverage[i].Until = time.Time{}
 	}
 	_, _, err = coverage.Find(command.Selector{Time: at}, foundInHistory(found))
 	return err
 }
 
-// foundInHistory is a command.Searcher whose first interval is history, which has been searched, and that reads no other.
+// foundInHistory is a command.Searcher that returns an existing search result for interval 0, which
+// is history, and finds nothing in any other interval.
 type foundInHistory command.Found
 
 func (f foundInHistory) MomentAt(int, uint64) (command.Moment, error) { return f.Moment, nil }

@@ -9,36 +9,38 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Span is a stretch of a timeline of which every moment can be restored.
+// Span is a gapless range of one timeline. Every point in time within it can be restored.
 type Span struct {
 	Timeline Timeline
-	// Bases has at least one. Segments lead from the first to Last, and may overlap.
+	// Bases is never empty. Segments cover the revisions from the first base to Last, and may
+	// overlap.
 	Bases, Segments []File
 	Last            command.Moment
 }
 
-// First is the oldest moment.
+// First returns the oldest point in time of the span.
 func (s *Span) First() command.Moment { return s.Bases[0].To }
 
-// Catalog is what the names of a journal's files say.
+// Catalog describes the contents of a journal. It is derived from the file names alone.
 type Catalog struct {
 	// Spans are in the order in which they were written.
 	Spans []Span
-	// Faults say what is missing or does not belong.
+	// Faults describe files that are missing or do not belong to the journal.
 	Faults []string
 	// Files and Bytes count all bases and segments.
 	Files, Bytes uint64
 
-	files []File // of the journal's cluster, in order
-	// What is in no span: files that no base leads to, those of other clusters, those before the oldest base, and segments
-	// whose revisions others have too.
+	files []File // the files of the journal's own cluster, sorted
+	// These files belong to no span. Orphaned files cannot be reached from any base, foreign files
+	// belong to other clusters, expired files precede the oldest base, and redundant segments hold
+	// only revisions that other segments also hold.
 	orphaned, foreign, expired, redundant []File
-	// unexplained are bases with a gap before them.
+	// unexplained lists the bases that follow a gap which no marker accounts for.
 	unexplained []File
 	others      []Object
-	// lastTimeline is the highest number of a timeline that has a base, or the mark of one.
+	// lastTimeline is the highest timeline number that has a base or a marker.
 	lastTimeline uint64
-	// oldest is the mark before which everything has expired; zero if there is none.
+	// oldest is the marker before which all files have expired, or the zero File if there is none.
 	oldest File
 }
 
@@ -58,7 +60,7 @@ func (c *Catalog) Coverage() command.Coverage {
 	return all
 }
 
-// without returns the catalog that is left when the named files are taken away.
+// without returns the catalog that results from removing the named files.
 func (c *Catalog) without(names ...string) *Catalog {
 	var left []Object
 	for _, f := range c.files {
@@ -74,7 +76,7 @@ func (c *Catalog) has(name string) bool {
 	return other || slices.ContainsFunc(c.files, func(f File) bool { return f.Name == name })
 }
 
-// other finds a file that is not a base, a segment or a mark.
+// other looks up a file that is not a base, a segment or a marker.
 func (c *Catalog) other(name string) (Object, bool) {
 	if i := slices.IndexFunc(c.others, func(o Object) bool { return o.Name == name }); i >= 0 {
 		return c.others[i], true
@@ -94,7 +96,7 @@ func (c *Catalog) needed() (names []string) {
 	return names
 }
 
-// Err is nil for a journal without faults.
+// Err returns a command.ErrJournal that describes the first fault, or nil if there are no faults.
 func (c *Catalog) Err() error {
 	if len(c.Faults) == 0 {
 		return nil
@@ -105,7 +107,7 @@ func (c *Catalog) Err() error {
 	return command.ErrJournal.With("%s", c.Faults[0])
 }
 
-// newest is the span that a writer goes on with; nil when there is none.
+// newest returns the last span, which a writer extends, or nil if there are no spans.
 func (c *Catalog) newest() *Span {
 	if len(c.Spans) == 0 {
 		return nil
@@ -113,8 +115,12 @@ func (c *Catalog) newest() *Span {
 	return &c.Spans[len(c.Spans)-1]
 }
 
-// List reads the names of a journal. A listing that runs beside a merge can miss both the parts and the whole, and one beside
-// a writer a file before the last; so it takes what was there before a listing in which nothing went.
+// List returns the catalog of the journal in s.
+//
+// A listing that is concurrent with a merge can miss both the merged segment and its parts, and a
+// listing that is concurrent with a writer can miss a file but include a later one. List therefore
+// lists the store repeatedly, until no journal file has disappeared between two listings. It
+// reports faults only after the third attempt.
 func List(ctx context.Context, s Store) (*Catalog, error) {
 	before, err := s.List(ctx)
 	for try := 1; err == nil; try++ {
@@ -144,7 +150,7 @@ func catalogOf(objects []Object) *Catalog {
 			c.others = append(c.others, o)
 		}
 	}
-	slices.SortFunc(c.files, func(a, b File) int { // of segments that begin together, the longest first
+	slices.SortFunc(c.files, func(a, b File) int { // if two segments start together, the longer sorts first
 		return cmp.Or(a.Timeline.compare(b.Timeline), cmp.Compare(a.From, b.From), cmp.Compare(b.To.Revision, a.To.Revision), cmp.Compare(a.Name, b.Name))
 	})
 	c.separateForeign()
@@ -178,7 +184,8 @@ func (f *File) compareEnd(o *File) int {
 	return cmp.Or(f.Timeline.compare(o.Timeline), cmp.Compare(f.To.Revision, o.To.Revision))
 }
 
-// findMisnamed reports renamed files, unless their revisions have expired or are in other files too.
+// findMisnamed adds a fault for each renamed file, unless the file's revisions have expired or
+// other files also hold them.
 func (c *Catalog) findMisnamed() {
 	for _, o := range c.others {
 		f, ok := parseMisnamed(o)
@@ -192,7 +199,8 @@ func (c *Catalog) findMisnamed() {
 	}
 }
 
-// separateForeign takes the cluster with most files for the journal's.
+// separateForeign assumes that the cluster with the most files owns the journal, and moves the
+// files of other clusters to c.foreign.
 func (c *Catalog) separateForeign() {
 	count, own := map[string]int{}, ""
 	for _, f := range c.files {
@@ -213,7 +221,7 @@ func (c *Catalog) fault(format string, args ...any) {
 	c.Faults = append(c.Faults, fmt.Sprintf(format, args...))
 }
 
-// addTimeline makes spans of the files of one timeline.
+// addTimeline groups the files of one timeline into spans, and records a fault for each gap.
 func (c *Catalog) addTimeline(files []File) {
 	var bases, segments []File
 	explained := map[uint64]bool{}

@@ -12,11 +12,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// keptOverrides is how many IDs of overrides a manifest remembers.
+// keptOverrides is the number of override IDs that a manifest keeps.
 const keptOverrides = 8
 
-// inspect reads the location, and fails unless this writer may use it. cluster is empty if it is not known yet.
-func (w *Writer) inspect(ctx context.Context, cluster string) (survey, error) {
+// inspect reads the location's manifest and listing, and returns an error unless this writer may
+// use the location. cluster is empty if the cluster ID is not known yet.
+func (w *Writer) inspect(ctx context.Context, cluster string) (locationState, error) {
 	v, err := readLocation(ctx, w.cfg.Store, w.expected()...)
 	if err != nil {
 		return v, err
@@ -31,14 +32,16 @@ func (w *Writer) inspect(ctx context.Context, cluster string) (survey, error) {
 	return v, err
 }
 
-// mayOverride reports whether the writer has an override that it has not used at this location yet. Otherwise two writers
-// with overrides would take the location from each other for ever.
+// mayOverride reports whether the writer has an override that it has not yet used at this location.
+// Each override works only once, because two writers with overrides would otherwise take the
+// location from each other forever.
 func (w *Writer) mayOverride(m *Manifest) bool {
 	return w.cfg.Override != "" && (m == nil || !slices.Contains(m.Overrides, w.cfg.Override))
 }
 
-// claim records this writer as the owner of a location that inspect has admitted it to, and how far the files reach.
-func (w *Writer) claim(ctx context.Context, v *survey, cluster string) error {
+// claim updates the manifest with this writer as the owner and with the current end of the journal.
+// The caller must have checked with inspect that the writer may use the location.
+func (w *Writer) claim(ctx context.Context, v *locationState, cluster string) error {
 	m := &Manifest{Format: manifestFormat, Cluster: cluster, Writer: w.cfg.Name, KeepSeconds: w.cfg.Keep.Seconds(), Recipients: w.cfg.Recipients.sorted()}
 	if v.manifest != nil {
 		m.Overrides, m.End, m.Base = v.manifest.Overrides, v.manifest.End, v.manifest.Base
@@ -74,16 +77,18 @@ func (w *Writer) claim(ctx context.Context, v *survey, cluster string) error {
 	return nil
 }
 
-// owns reports whether a manifest has this writer's name and policy, so that only its End may be out of date.
+// owns reports whether m has this writer's name, retention and recipients. If so, only the
+// manifest's record of the files may be out of date.
 func (w *Writer) owns(m *Manifest) bool {
 	return m != nil && m.Writer == w.cfg.Name && m.KeepSeconds == w.cfg.Keep.Seconds() && slices.Equal(m.Recipients, w.cfg.Recipients.sorted())
 }
 
-// renewClaim is claim for a location with files. It does not fail if only End cannot be updated: a store that is full
-// must not keep the writer from deleting what has expired, and some stores forbid overwriting.
-func (w *Writer) renewClaim(ctx context.Context, v *survey) error {
+// renewClaim calls claim for a location that already has a span. If the writer owns the location
+// already, a failure to update the manifest is not an error: a full store must not keep the writer
+// from deleting expired files, and some stores forbid overwriting.
+func (w *Writer) renewClaim(ctx context.Context, v *locationState) error {
 	owned := w.owns(v.manifest)
-	if !owned { // the files may be another cluster's
+	if !owned { // check that the files belong to this cluster
 		if _, err := w.cfg.Source.JournalChanges(ctx, v.newest().First()); err != nil && !errors.Is(err, command.ErrCompacted) {
 			return err
 		}
@@ -94,7 +99,7 @@ func (w *Writer) renewClaim(ctx context.Context, v *survey) error {
 	case owned:
 		w.cfg.Log.Debug("cannot update the manifest", "error", err)
 		return nil
-	default: // the store may be full, and the new retention may make room
+	default: // the store may be full, and the new retention may free space
 		_ = cmp.Or(w.expire(ctx, v.Catalog), w.sweep(ctx))
 	}
 	return err

@@ -16,9 +16,12 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Compose makes a journal, in a store that has none, of changes that no cluster has made. Neighbours with the same
-// At.Revision other than 0 become one revision; revisions are counted anew. The delete of the empty key deletes
-// all. It keeps the names of the keys in memory. On an error it leaves no file.
+// Compose writes a new journal from changes that did not come from a Holdfast cluster, and returns
+// the journal's last point in time. The store must not hold a journal yet.
+//
+// Consecutive changes with the same nonzero At.Revision become one revision, and revisions are
+// renumbered. A delete of the empty key deletes all keys. Compose keeps all key names in memory. If
+// it fails, it removes the files that it has written.
 func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[command.Change, error]) (last command.Moment, err error) {
 	if c, err := List(ctx, to); err != nil {
 		return last, err
@@ -52,7 +55,8 @@ func Compose(ctx context.Context, to Store, r Recipients, changes iter.Seq2[comm
 	if err := c.flush(ctx); err != nil {
 		return last, err
 	}
-	// The base comes last: what a killed process leaves is a broken journal, not a shorter one.
+	// Write the base last, so that a killed process leaves an invalid journal and not one that
+	// looks complete but is too short.
 	_, err = putBase(ctx, to, store.Scratch{}, r, func(f *File, w io.Writer) error {
 		f.Timeline, f.To = composedTimeline, c.first
 		info := store.ArchiveInfo{Cluster: c.first.Cluster, Revision: 1, Wall: c.first.Time}

@@ -1,10 +1,12 @@
-// Package journal keeps a cluster's changes outside of it, and makes any moment of them an archive again.
+// Package journal stores a cluster's changes outside the cluster, and restores any point in time
+// from them as a snapshot file.
 //
-// A journal is a flat set of files in a Store that are written once and never changed: bases, which are archives, and
-// segments, which hold the revisions between two moments. The names say all that is needed to choose files, so there is no
-// index that could differ from them, and two writers at once only make duplicates. A Manifest beside them says who may write
-// there, and with which retention and encryption. docs/BACKUP.md has the format.
+// A journal is a flat set of immutable files in a Store. A base is a snapshot file, and a segment
+// holds the revisions between two points in time. The file names contain all the information needed
+// to choose files, so there is no index that could become inconsistent, and two concurrent writers
+// merely produce duplicates. A Manifest in the same store records which writer owns the location,
+// and its retention and encryption. docs/BACKUP.md describes the format.
 //
-// A Writer follows a cluster, merges small segments and drops what is too old. A Reader finds and replays moments, and
-// verifies and repairs the whole.
+// A Writer follows a cluster, merges small segments and deletes expired files. A Reader finds and
+// replays points in time, and verifies and repairs a journal.
 package journal

@@ -11,13 +11,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Point is a moment of a journal.
+// Point is a point in time in a journal, together with the span that contains it.
 type Point struct {
 	command.Found
 	Span *Span
 }
 
-// Newest is where the journal ends. It fails if there are signs of later files that cannot be used.
+// Newest returns the last point of the journal. It returns an error if there is evidence of later
+// files that are missing or unusable.
 func (r *Reader) Newest() (Point, error) {
 	s := r.newest()
 	if s == nil {
@@ -46,7 +47,7 @@ func (r *Reader) Newest() (Point, error) {
 	return p, err
 }
 
-// empty is the error for a location without a span.
+// empty returns the error for a location that has no usable span.
 func (r *Reader) empty() error {
 	if missing := r.missingEnd(); missing != "" {
 		return cmp.Or(r.Err(), error(command.ErrJournal.With("%s", missing)))
@@ -57,7 +58,7 @@ func (r *Reader) empty() error {
 // ConfirmEnd tells the reader that the journal's last revision was still the cluster's state at t.
 func (r *Reader) ConfirmEnd(t time.Time) { r.confirmed = t.Add(1) }
 
-// Coverage returns what the journal can restore, as far as the names of its files tell.
+// Coverage returns the intervals that the journal can restore, judging by its file names.
 func (r *Reader) Coverage() command.Coverage {
 	c := r.Catalog.Coverage()
 	if last := len(c) - 1; last >= 0 && r.confirmed.After(c[last].Until) && len(r.Skipped) == 0 {
@@ -66,18 +67,18 @@ func (r *Reader) Coverage() command.Coverage {
 	return c
 }
 
-// AtRevision is Find for a revision.
+// AtRevision returns the point with the given revision. See Find.
 func (r *Reader) AtRevision(ctx context.Context, revision uint64) (Point, error) {
 	return r.Find(ctx, command.Selector{Revision: revision, Timeline: r.Timeline})
 }
 
-// AtTime is Find for a time.
+// AtTime returns the point that was the cluster's state at time t. See Find.
 func (r *Reader) AtTime(ctx context.Context, t time.Time) (Point, error) {
 	return r.Find(ctx, command.Selector{Time: t, Timeline: r.Timeline})
 }
 
-// Find returns the point that a selector names, as command.Coverage decides. If the point is not covered and files are
-// missing, the error names those.
+// Find returns the point that want selects, by the rules of command.Coverage.Find. If the journal
+// does not cover the point and has missing files, the error names them.
 func (r *Reader) Find(ctx context.Context, want command.Selector) (p Point, err error) {
 	err = r.Tolerate(func() error {
 		if len(r.Spans) == 0 || len(r.foreign) > 0 {
@@ -93,7 +94,7 @@ func (r *Reader) Find(ctx context.Context, want command.Selector) (p Point, err 
 	return p, err
 }
 
-// searcher is the command.Searcher of a reader, whose intervals are its spans.
+// searcher implements command.Searcher for a Reader. Each interval is one of the reader's spans.
 type searcher struct {
 	ctx context.Context
 	*Reader

@@ -15,19 +15,22 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// ErrNoKey is the error of reading files that are intact, but that none of the reader's keys decrypts.
+// ErrNoKey is returned when files are intact but encrypted, and the reader has no key that decrypts
+// them.
 var ErrNoKey = errors.New("the files are encrypted")
 
-// ErrWrongKey is the ErrNoKey of a reader that has keys.
+// ErrWrongKey is returned when the reader has keys but none of them matches. It wraps ErrNoKey.
 var ErrWrongKey = fmt.Errorf("%w for a key that is not in the identity file", ErrNoKey)
 
-// Recipients are the public keys that files are encrypted for; none leaves them readable.
+// Recipients are the age public keys that files are encrypted for. If the list is empty, files are
+// not encrypted.
 type Recipients []age.Recipient
 
-// Identities are secret keys.
+// Identities are the age secret keys that a reader decrypts files with.
 type Identities []age.Identity
 
-// ParseRecipients reads public keys. Its error does not repeat one, which may be a secret key given by mistake.
+// ParseRecipients parses age public keys. Its error never includes a key, because the user may have
+// passed a secret key by mistake.
 func ParseRecipients(keys []string) (all Recipients, err error) {
 	for i, key := range keys {
 		r, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(key)))
@@ -36,12 +39,12 @@ func ParseRecipients(keys []string) (all Recipients, err error) {
 		}
 		all = append(all, r[0])
 	}
-	_, err = all.encrypt(io.Discard) // not all kinds go together
+	_, err = all.encrypt(io.Discard) // some key types cannot be combined
 	return all, err
 }
 
-// ReadIdentities reads a file of secret keys as age-keygen writes it; none for an empty path. Its error does not repeat what
-// the file holds.
+// ReadIdentities reads a file of secret keys in the format of age-keygen. It returns no keys if
+// path is empty. Its error never includes the file's contents.
 func ReadIdentities(path string) (Identities, error) {
 	if path == "" {
 		return nil, nil
@@ -66,7 +69,7 @@ func ReadIdentities(path string) (Identities, error) {
 	return all, nil
 }
 
-// NewKey makes a pair of keys.
+// NewKey generates an age key pair.
 func NewKey() (secret, public string, err error) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -75,7 +78,8 @@ func NewKey() (secret, public string, err error) {
 	return id.String(), id.Recipient().String(), nil
 }
 
-// markerName is the name of the file which says that a base is encrypted for just these keys.
+// markerName returns the name of the marker file which records that base is encrypted for exactly
+// these keys.
 func (r Recipients) markerName(base *File) string {
 	sum := sha256.Sum256([]byte(strings.Join(r.sorted(), "\n") + "\n"))
 	return base.as(fmt.Sprintf("%s%x", markerRecipients, sum[:4]))
@@ -111,11 +115,12 @@ func (ids Identities) decrypt(r io.Reader) (io.Reader, error) {
 	return r, err
 }
 
-// Decrypt returns the plain text of a single file, such as a base. A file that is not encrypted is returned as it is.
+// Decrypt returns the plaintext of a single file, such as a base. A file that is not encrypted is
+// returned unchanged.
 func (ids Identities) Decrypt(r io.Reader) (io.Reader, error) {
 	const magic = "age-encryption.org/"
 	buffered := bufio.NewReader(r)
-	if head, _ := buffered.Peek(len(magic)); string(head) != magic { // a read error comes again with the next read
+	if head, _ := buffered.Peek(len(magic)); string(head) != magic { // the next read repeats a read error
 		return buffered, nil
 	}
 	return ids.decrypt(buffered)

@@ -22,13 +22,13 @@ const (
 	manifestLimit  = 1 << 20
 )
 
-// Manifest records who owns a location, and its policy. It is the only file of a journal that is overwritten. A restore
-// does not need it, and released versions ignore it.
+// Manifest records the owner and the policy of a location. It is the only file of a journal that is
+// overwritten. A restore does not need it, and earlier releases ignore it.
 type Manifest struct {
 	Format int
 	// Cluster is the short ID of the cluster, and Writer the name of the journal.
 	Cluster, Writer string
-	// KeepSeconds is the retention; 0 is for ever.
+	// KeepSeconds is the retention period, or 0 to keep everything.
 	KeepSeconds float64
 	// Recipients are the public keys for which files are encrypted.
 	Recipients []string `json:",omitempty"`
@@ -38,11 +38,11 @@ type Manifest struct {
 	End *End `json:",omitempty"`
 	// Base is the name of the newest base at that point. It lets a reader notice a listing that leaves files out.
 	Base string `json:",omitempty"`
-	// Damaged are the files that the last check has found damaged.
+	// Damaged lists the files that the last check found to be corrupt.
 	Damaged []string `json:",omitempty"`
 }
 
-// End is a revision of a timeline.
+// End identifies the last revision of a journal, and its timeline.
 type End struct {
 	Timeline Timeline
 	Revision uint64
@@ -56,16 +56,17 @@ func (e *End) after(o *End) bool {
 
 func (m *Manifest) keep() time.Duration { return time.Duration(m.KeepSeconds * float64(time.Second)) }
 
-// errBadManifest says that the manifest was read, and is not valid.
+// errBadManifest means that the manifest could be read but is not valid.
 var errBadManifest = errors.New(manifestName + " is damaged")
 
-// badManifest is errBadManifest with the number of bytes that were read.
+// badManifest is an errBadManifest that carries the number of bytes that were read.
 type badManifest int64
 
 func (badManifest) Error() string { return errBadManifest.Error() }
 func (badManifest) Unwrap() error { return errBadManifest }
 
-// readManifest returns nil if the location has none.
+// readManifest reads the manifest in s, trying up to three times if it is invalid. It returns nil
+// if there is no manifest.
 func readManifest(ctx context.Context, s Store) (m *Manifest, err error) {
 	for attempt := 1; ; attempt++ {
 		body, err := s.Get(ctx, manifestName)
@@ -86,21 +87,22 @@ func readManifest(ctx context.Context, s Store) (m *Manifest, err error) {
 }
 
 func (m *Manifest) encode() []byte {
-	text, _ := json.MarshalIndent(m, "", "  ") // it has only plain fields
+	text, _ := json.MarshalIndent(m, "", "  ") // plain fields always marshal
 	return append(text, '\n')
 }
 
-// survey is the manifest and the listing of a location.
-type survey struct {
+// locationState holds the manifest and the catalog of a location.
+type locationState struct {
 	*Catalog
 	manifest *Manifest
-	// manifestErr says why the manifest could not be read.
+	// manifestErr is the error from reading the manifest, if any.
 	manifestErr error
 }
 
-// readLocation reads a location. A listing that lacks a file is not evidence that the file is gone, so the manifest, the base
-// that it names and the expected files are also asked for by name.
-func readLocation(ctx context.Context, s Store, expected ...string) (v survey, err error) {
+// readLocation reads the manifest and the catalog of a location. A listing may omit files that
+// exist, so readLocation cross-checks it by requesting the manifest, the base that the manifest
+// names, and the expected files by name.
+func readLocation(ctx context.Context, s Store, expected ...string) (v locationState, err error) {
 	for attempt := 1; ; attempt++ {
 		v.manifest, v.manifestErr = readManifest(ctx, s)
 		if v.Catalog, err = List(ctx, s); err != nil {
@@ -124,11 +126,12 @@ func readLocation(ctx context.Context, s Store, expected ...string) (v survey, e
 	}
 }
 
-// maxProbes bounds how many missing files one survey asks for.
+// maxProbes is the maximum number of unlisted files that one call of unlisted requests by name.
 const maxProbes = 16
 
-// unlisted returns the name of a file that the store has but does not list; "" if it finds none.
-func (v *survey) unlisted(ctx context.Context, s Store, expected []string) string {
+// unlisted returns the name of a file that exists in the store but is missing from the listing, or
+// "" if it finds none.
+func (v *locationState) unlisted(ctx context.Context, s Store, expected []string) string {
 	if v.manifest != nil {
 		if !v.has(manifestName) {
 			return manifestName
@@ -154,8 +157,9 @@ func (v *survey) unlisted(ctx context.Context, s Store, expected []string) strin
 	return ""
 }
 
-// missingEnd describes the files that are missing at the end according to the manifest; "" if none are.
-func (v *survey) missingEnd() string {
+// missingEnd returns a description of the loss if the journal ends before the point that the
+// manifest records, and "" otherwise.
+func (v *locationState) missingEnd() string {
 	if v.manifest == nil || v.manifest.End == nil {
 		return ""
 	}
@@ -165,16 +169,16 @@ func (v *survey) missingEnd() string {
 	return ""
 }
 
-// ConflictError says why a writer may not use a location.
+// ConflictError reports why a writer may not use a location.
 type ConflictError struct {
 	Reason string
-	// Overridable is true if an operator can have the writer go ahead anyway.
+	// Overridable is true if an operator can make the writer use the location anyway.
 	Overridable bool
 }
 
 func (e *ConflictError) Error() string { return e.Reason }
 
-// Remedy says what the operator can do.
+// Remedy returns advice on how the operator can resolve the conflict.
 func (e *ConflictError) Remedy() string {
 	if e.Overridable {
 		return "change the settings or choose another location; if this is intended, give --override"
@@ -182,9 +186,11 @@ func (e *ConflictError) Remedy() string {
 	return "choose a new, empty location; the files in this one can still be restored"
 }
 
-// Policy is what a writer wants of a location.
+// Policy describes a writer and how it protects the data. It is compared with a location's manifest
+// to detect conflicts.
 type Policy struct {
-	// Cluster is the short ID of the cluster; empty if it is not known yet.
+	// Cluster is the short ID of the cluster, or empty if it is not known yet. Writer is the name
+	// of the journal.
 	Cluster, Writer string
 	Keep            time.Duration
 	Encrypted       bool
@@ -214,7 +220,7 @@ func retention(d time.Duration) string {
 // CheckLocation returns a *ConflictError if a location has another owner or a stronger policy. It changes nothing.
 func CheckLocation(ctx context.Context, s Store, p Policy) error {
 	v, err := readLocation(ctx, s)
-	if errors.Is(err, fs.ErrNotExist) { // a directory that is yet to be made
+	if errors.Is(err, fs.ErrNotExist) { // the directory does not exist yet
 		return nil
 	} else if err != nil {
 		return err
@@ -222,8 +228,9 @@ func CheckLocation(ctx context.Context, s Store, p Policy) error {
 	return v.checkPolicy(s, p)
 }
 
-// checkPolicy is CheckLocation. A location without a manifest has the cluster and the encryption that its files show.
-func (v *survey) checkPolicy(s Store, p Policy) error {
+// checkPolicy implements CheckLocation. If the location has no manifest, its cluster and encryption
+// are inferred from its files.
+func (v *locationState) checkPolicy(s Store, p Policy) error {
 	conflict := func(overridable bool, format string, args ...any) error {
 		return &ConflictError{s.String() + " " + fmt.Sprintf(format, args...), overridable}
 	}

@@ -46,7 +46,7 @@ func TestManifest_RejectsAnotherWriterOrAWeakerPolicy(t *testing.T) {
 	}
 }
 
-func TestManifest_AnOverrideWorksOnceAndStopsTheFormerOwner(t *testing.T) {
+func TestManifest_OverrideWorksOnceAndStopsFormerOwner(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		first, _ := s.follow(journal.Config{Name: "first", Override: "1"})
 		s.write(2, 2*time.Second)
@@ -77,7 +77,7 @@ func TestManifest_OnlyOneOfTwoClustersThatStartTogetherWrites(t *testing.T) {
 	})
 }
 
-func TestManifest_ALocationWithoutOneIsAdoptedAndStaysEncrypted(t *testing.T) {
+func TestWriter_AdoptsLocationWithoutManifestAndKeepsEncryption(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		sealed := journal.Recipients{must(age.GenerateX25519Identity()).Recipient()}
 		_, stop := s.follow(journal.Config{Recipients: sealed})

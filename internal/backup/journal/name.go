@@ -16,11 +16,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Timeline names a history without a break. A writer begins the next one when the cluster does not go on from where the
-// journal ends: after a restore, a promotion, or an absence longer than history.
+// Timeline identifies an unbroken sequence of revisions. A writer starts a new timeline when the
+// cluster's history does not continue from the end of the journal. This happens after a restore,
+// after a site promotion, and when the writer was down for longer than history is retained.
 type Timeline struct {
 	Epoch, Number uint64
-	// Start is the revision of its first base, which tells apart those that two writers began at once.
+	// Start is the revision of the timeline's first base. It distinguishes timelines that two
+	// writers started concurrently.
 	Start uint64
 }
 
@@ -28,24 +30,27 @@ func (t Timeline) compare(o Timeline) int {
 	return cmp.Or(cmp.Compare(t.Epoch, o.Epoch), cmp.Compare(t.Number, o.Number), cmp.Compare(t.Start, o.Start))
 }
 
-// The kinds of files. Marks are empty, and have the name of a base.
+// These are the kinds of journal files. A marker is an empty file that is named like a base, but
+// with another extension.
 const (
 	kindBase    = "base"
 	kindSegment = "segment"
-	// markerOldest says that all before the base is dropped on purpose.
+	// markerOldest records that all files before the base have expired and are deleted on purpose.
 	markerOldest = "oldest"
-	// markerResumed says that an operator knows of the gap before the base.
+	// markerResumed records that an operator has accepted the gap before the base.
 	markerResumed = "resumed"
-	// markerRecipients, with a digest of public keys, says for which the base is encrypted: age does not tell.
+	// markerRecipients, followed by a digest of public keys, records which keys the base is
+	// encrypted for. The age format does not reveal this.
 	markerRecipients = "for-"
 )
 
-// File is what the name of a file says.
+// File describes a journal file. All fields except Size are parsed from the file's name.
 type File struct {
 	Object
 	Kind     string
 	Timeline Timeline
-	// From is the revision before a segment's first, or before a base's.
+	// From is the revision before a segment's first revision, or the revision that a base follows.
+	// To is the point at which the file ends.
 	From      uint64
 	To        command.Moment
 	Encrypted bool
@@ -56,19 +61,20 @@ const timeInNames = "20060102T150405.000000000Z"
 
 var namePattern = regexp.MustCompile(`^(.{1,8})-e(\d+)-t(\d+)\.(\d+)-(\d+)-(\d+)-([0-9T.]+Z)-(\d+)s-([0-9a-f]{32})-([0-9a-f]{16})\.([a-z0-9-]+)(\.age)?$`)
 
-// stem is the name before the checksum.
+// stem returns the part of the file's name that precedes the checksum.
 func (f *File) stem() string {
 	return fmt.Sprintf("%s-e%d-t%d.%d-%012d-%012d-%s-%ds-%s", f.To.Cluster, f.Timeline.Epoch, f.Timeline.Number, f.Timeline.Start,
 		f.From, f.To.Revision, f.To.Time.UTC().Format(timeInNames), time.Duration(f.To.Stamp)/time.Second, f.To.Lineage)
 }
 
-// checksum ends the hash of the file's contents. It covers the name too, so a file under another name is a damaged one.
+// checksum returns the file's checksum, given the running hash of its contents. The checksum also
+// covers the stem, so a file with an altered name is detected as corrupt.
 func (f *File) checksum(contents hash.Hash) string {
 	_, _ = io.WriteString(contents, f.stem())
 	return hex.EncodeToString(contents.Sum(nil)[:8])
 }
 
-// name gives the file its name.
+// name sets the file's checksum and name, given the running hash of its contents.
 func (f *File) name(contents hash.Hash) {
 	f.sum = f.checksum(contents)
 	if f.Name = f.as(f.Kind); f.Encrypted {
@@ -84,8 +90,8 @@ func hashOf(b []byte) hash.Hash {
 	return h
 }
 
-// parseName reads the name of a file; ok is false for one that is no part of a journal. It accepts a name whose case
-// has changed, as happens in copies on some file systems.
+// parseName parses the name of a journal file. ok is false if o is not part of a journal. A name
+// whose case has changed is accepted, because copying to some file systems has that effect.
 func parseName(o Object) (f File, ok bool) {
 	if f, ok = parseNameAs(o, o.Name); !ok {
 		f, ok = parseNameAs(o, restoreCase(o.Name))
@@ -118,7 +124,7 @@ func parseNameAs(o Object, name string) (f File, ok bool) {
 	if m == nil {
 		return f, false
 	}
-	at, _ := time.Parse(timeInNames, m[7]) // what is not read right gives another stem
+	at, _ := time.Parse(timeInNames, m[7]) // a parse error fails the stem check below
 	f = File{
 		Object: o, Kind: m[11], Timeline: Timeline{parseNumber(m[2]), parseNumber(m[3]), parseNumber(m[4])}, From: parseNumber(m[5]), Encrypted: m[12] != "", sum: m[10],
 		To: command.Moment{Cluster: m[1], Epoch: parseNumber(m[2]), Revision: parseNumber(m[6]), Lineage: m[9], Time: at, Stamp: command.Stamp(parseNumber(m[8]) * uint64(time.Second))},
@@ -126,7 +132,7 @@ func parseNameAs(o Object, name string) (f File, ok bool) {
 	return f, strings.HasPrefix(name, f.stem())
 }
 
-// corruptError is the error for a file that is not what its name says.
+// corruptError returns the error for a file whose contents do not match its name.
 func (f *File) corruptError(format string, args ...any) error {
 	return command.ErrJournal.With("%s: %s", f.Name, fmt.Sprintf(format, args...))
 }

@@ -13,16 +13,19 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// A store can fail in ways that look like damage: a response that ends early, or a gateway that garbles it. So a file counts
-// as damaged only if two reads, each as long as the listing says, return the same wrong contents.
+// Some failures of a store look like corruption, such as a truncated response or a gateway that
+// garbles the data. A file therefore counts as corrupt only if two reads, both of the listed
+// length, return the same wrong contents.
 
-// readAttempts is how often a read is tried without progress before it fails.
+// readAttempts is the number of attempts without progress after which a read fails.
 const readAttempts = 5
 
-// errMisread says that a read returned wrong contents, and that the next one returned something else.
+// errMisread means that a read returned wrong contents and a second read returned different
+// contents. The store is then at fault, not the file.
 var errMisread = errors.New("the store returned different contents in two reads")
 
-// read calls use with a file's contents, and then verifies them. Damage takes precedence over the error of use.
+// read calls use with the file's contents, and then verifies the checksum. If the file is corrupt,
+// read returns that error instead of the error from use.
 func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) error {
 	sum, err := f.readOnce(ctx, from, use)
 	if sum == "" || sum == f.sum {
@@ -37,7 +40,8 @@ func (f *File) read(ctx context.Context, from Store, use func(io.Reader) error) 
 	return f.corruptError("it does not have the checksum in its name")
 }
 
-// readOnce returns the checksum of what it has read, and the error of use. The checksum is empty if the store has failed.
+// readOnce calls use with the file's contents, and returns their checksum and the error from use.
+// The checksum is empty if the store has failed.
 func (f *File) readOnce(ctx context.Context, from Store, use func(io.Reader) error) (sum string, err error) {
 	d := &download{ctx: ctx, from: from, file: f.Object, sum: sha256.New()}
 	if err := d.open(); err != nil {
@@ -51,7 +55,7 @@ func (f *File) readOnce(ctx context.Context, from Store, use func(io.Reader) err
 	return f.checksum(d.sum), err
 }
 
-// readRepeatably is read for a use that can start over.
+// readRepeatably is like read, but retries after errMisread. use must be safe to call again.
 func (f *File) readRepeatably(ctx context.Context, from Store, use func(io.Reader) error) error {
 	for attempt := 1; ; attempt++ {
 		if err := f.read(ctx, from, use); !errors.Is(err, errMisread) || attempt == readAttempts {
@@ -60,18 +64,20 @@ func (f *File) readRepeatably(ctx context.Context, from Store, use func(io.Reade
 	}
 }
 
-// verifyChecksum verifies a file's checksum.
+// verifyChecksum reads the whole file and verifies its checksum.
 func (f *File) verifyChecksum(ctx context.Context, from Store) error {
 	return f.readRepeatably(ctx, from, func(io.Reader) error { return nil })
 }
 
-// rangeGetter is a Store that can begin to read in the middle of a file.
+// rangeGetter is implemented by a Store that can start reading in the middle of a file.
 type rangeGetter interface {
-	// getFrom returns the offset at which the body really begins: 0 if the server has ignored the range.
+	// getFrom opens a file at offset. skipped is the offset at which body actually starts, which is
+	// 0 if the server ignored the range.
 	getFrom(ctx context.Context, name string, offset int64) (body io.ReadCloser, skipped int64, err error)
 }
 
-// download reads and hashes a file. It resumes where a response broke off, and keeps the error with which it gives up.
+// download reads and hashes a file, and resumes the transfer if a response is interrupted. Once it
+// has given up, every Read returns the same error.
 type download struct {
 	ctx    context.Context
 	from   Store

@@ -20,7 +20,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
 )
 
-// gateway is a store whose responses pass through functions, unless those are nil.
+// gateway is a store that passes file contents through body and listings through list, if those are
+// set.
 type gateway struct {
 	journal.Store
 	body func(name, contents string) io.Reader
@@ -43,7 +44,8 @@ func (g gateway) List(ctx context.Context) ([]journal.Object, error) {
 	return all, err
 }
 
-// recorded returns the span of a journal with several bases, whose writer has stopped.
+// recorded writes a journal with several bases, stops the writer, and returns the journal's only
+// span.
 func (s *fixture) recorded() journal.Span {
 	_, stop := s.follow(journal.Config{BaseEvery: 5300 * time.Millisecond})
 	s.write(8, 2*time.Second)
@@ -60,7 +62,7 @@ var badResponses = map[string]func(string) io.Reader{
 	"garbled": func(c string) io.Reader { return strings.NewReader(c[:len(c)/2] + "##" + c[len(c)/2+2:]) },
 }
 
-func TestReader_GetsOverOneBadResponsePerFile(t *testing.T) {
+func TestReader_ToleratesOneBadResponsePerFile(t *testing.T) {
 	for how, bad := range badResponses {
 		runFixture(t, func(t *testing.T, s *fixture) {
 			s.recorded()
@@ -159,7 +161,7 @@ func TestReader_DoesNotGuessTheEndWithoutTheManifest(t *testing.T) {
 	})
 }
 
-func TestWriter_RemembersDamageOverARestart(t *testing.T) {
+func TestWriter_RemembersCorruptionAcrossRestart(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		first := s.recorded().Bases[0]
 		w, stop := s.follow(journal.Config{})
@@ -172,7 +174,7 @@ func TestWriter_RemembersDamageOverARestart(t *testing.T) {
 	})
 }
 
-func TestReader_UsesAnEarlierBaseInPlaceOfADamagedOne(t *testing.T) {
+func TestReader_FallsBackToEarlierBaseIfBaseIsCorrupt(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		bases, files := s.recorded().Bases, s.files.Files()
 		for _, base := range bases[1:] {
@@ -185,7 +187,7 @@ func TestReader_UsesAnEarlierBaseInPlaceOfADamagedOne(t *testing.T) {
 	})
 }
 
-func TestReader_ReadsOrNamesARenamedFile(t *testing.T) {
+func TestReader_ReadsOrReportsRenamedFile(t *testing.T) {
 	for _, test := range []struct {
 		rename   func(string) string
 		readable bool
@@ -228,7 +230,7 @@ func TestReader_RejectsATimeAfterTheLastChangeUnlessConfirmed(t *testing.T) {
 	})
 }
 
-func TestReader_TellsAWrongKeyFromNone(t *testing.T) {
+func TestReader_DistinguishesWrongKeyFromMissingKey(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{Recipients: journal.Recipients{must(age.GenerateX25519Identity()).Recipient()}})
 		none := s.restore(s.open(s.files), 1)
@@ -254,7 +256,7 @@ func TestWriter_FetchesLostFilesFromHistoryAgain(t *testing.T) {
 	})
 }
 
-func TestWriter_DoesNotRereadAStoreThatRefusesDeletes(t *testing.T) {
+func TestWriter_DoesNotRereadStoreThatRejectsDeletes(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		refuse := func(_ context.Context, call, _ string) error {
 			return map[string]error{"delete": fs.ErrPermission}[call]

@@ -6,17 +6,20 @@ import (
 	"sync"
 )
 
-// readAhead fetches and verifies the next segment while its caller works on one.
+// readAhead fetches and verifies the next segment in the background while the caller processes the
+// current one.
 type readAhead struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	from    Store
 	reading sync.WaitGroup
 
-	name        string // of the segment that was begun
-	read        []block
-	err         error
-	next, given *bytes.Buffer // the memory of read, and of the blocks that the caller has
+	name string // the segment that is being fetched
+	read []block
+	err  error
+	// next is the buffer behind read, and given is the buffer behind the blocks that the caller
+	// holds.
+	next, given *bytes.Buffer
 }
 
 func newReadAhead(ctx context.Context, from Store) *readAhead {
@@ -25,14 +28,14 @@ func newReadAhead(ctx context.Context, from Store) *readAhead {
 	return a
 }
 
-// begin starts on the segment that is likely to be asked for next.
+// begin starts fetching f, the segment that the caller will probably request next.
 func (a *readAhead) begin(f *File) {
 	a.reading.Wait()
 	a.name = f.Name
 	a.reading.Go(func() { a.read, a.err = f.blocksIn(a.ctx, a.from, a.next) })
 }
 
-// blocks are those of a segment, valid until the next call.
+// blocks returns the blocks of segment f. They are valid until the next call of blocks.
 func (a *readAhead) blocks(f *File) ([]block, error) {
 	if a.name != f.Name {
 		a.begin(f)

@@ -18,22 +18,27 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// A reader leaves a file in the journal, and writers drop no moment while there is one. It takes another name every
-// holdRenewal, and a writer removes one that it has seen for holdLimit: so no two clocks are compared.
+// A reader creates a hold file in the journal, and writers delete no expired files while a hold
+// file exists. The reader creates a hold file with a new name every holdRenewal, and a writer
+// deletes a hold file after seeing the same name for holdTimeout. This avoids comparing the clocks
+// of two hosts.
 const (
 	holdPrefix  = "hold-"
 	holdRenewal = time.Minute
 	holdTimeout = 10 * time.Minute
 )
 
-// Reader reads a journal as it was when it was opened, while writers go on. It is for one goroutine.
+// Reader reads a journal as it was when the Reader was opened, even while writers continue. It is
+// not safe for concurrent use.
 type Reader struct {
-	survey
+	locationState
 	// Timeline, unless it is 0, restricts Newest, AtRevision and AtTime to the timeline with that number.
 	Timeline uint64
-	// Skipped are the errors of damaged files that the reader has done without.
+	// Skipped holds the errors of the corrupt files that the reader has skipped.
 	Skipped []error
-	// Unheld is why writers could not be told of the reader, as when it may only read; nil when they were.
+	// Unheld is the error from creating the reader's hold file, for example because the store is
+	// read-only. If it is not nil, writers do not know about the reader and may delete files that
+	// expire meanwhile.
 	Unheld error
 
 	store Store
@@ -45,12 +50,13 @@ type Reader struct {
 	release   func()
 }
 
-// Open begins to read a journal. The reader must be closed.
+// Open opens the journal in s for reading. The caller must close the Reader.
 func Open(ctx context.Context, s Store, ids Identities) (r *Reader, err error) {
 	r = &Reader{store: s, ids: ids}
-	// The hold comes before the listing, and a writer's mark of the oldest base before its look for holds: one sees the other.
+	// The reader creates its hold before it lists the files, and a writer marks the oldest base
+	// before it looks for holds. So either the reader sees the marker, or the writer sees the hold.
 	r.release, r.Unheld = hold(ctx, s)
-	if r.survey, err = readLocation(ctx, s); err != nil {
+	if r.locationState, err = readLocation(ctx, s); err != nil {
 		r.Close()
 		return nil, err
 	}
@@ -58,7 +64,7 @@ func Open(ctx context.Context, s Store, ids Identities) (r *Reader, err error) {
 	return r, nil
 }
 
-// Close lets writers drop what the reader might have needed.
+// Close removes the reader's hold, which allows writers to delete expired files again.
 func (r *Reader) Close() { r.release() }
 
 func hold(ctx context.Context, s Store) (release func(), err error) {
@@ -73,7 +79,7 @@ func hold(ctx context.Context, s Store) (release func(), err error) {
 			if next := holdPrefix + rand.Text(); putBytes(ctx, s, next, nil) == nil {
 				names = append(names, next)
 			}
-			if len(names) > 2 { // one stays throughout any listing
+			if len(names) > 2 { // keep two, so that a concurrent listing sees at least one
 				_ = s.Delete(ctx, names[0])
 				names = names[1:]
 			}
@@ -85,19 +91,20 @@ func hold(ctx context.Context, s Store) (release func(), err error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		for _, name := range names {
-			_ = s.Delete(ctx, name) // else a writer does, later
+			_ = s.Delete(ctx, name) // if this fails, a writer deletes it later
 		}
 	}), nil
 }
 
-// walk visits the revisions of a span behind a moment, up to one.
+// walk visits the revisions of a span after the point at, up to and including revision through. It
+// returns the point that it has reached.
 func (r *Reader) walk(ctx context.Context, s *Span, at command.Moment, through uint64, v visitor) (command.Moment, error) {
 	return r.eachBlock(ctx, s, at, through, func(f *File, b *block, at command.Moment) (command.Moment, error) {
 		return b.replay(f, r.ids, at, through, v)
 	})
 }
 
-// eachBlock calls step for the blocks that lead from a moment to a revision.
+// eachBlock calls step for each block that is needed to get from the point at to revision through.
 func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, through uint64, step func(*File, *block, command.Moment) (command.Moment, error)) (command.Moment, error) {
 	ahead := newReadAhead(ctx, r.store)
 	defer ahead.close()
@@ -114,7 +121,7 @@ func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, thro
 		if err == nil && f.To.Revision < through && len(files) > 0 && files[0].Kind == kindSegment {
 			ahead.begin(&files[0])
 		}
-		if errors.Is(err, fs.ErrNotExist) { // a writer has merged it
+		if errors.Is(err, fs.ErrNotExist) { // a writer has merged the segment into another
 			now, err := List(ctx, r.store)
 			if err != nil {
 				return at, err
@@ -136,7 +143,7 @@ func (r *Reader) eachBlock(ctx context.Context, s *Span, at command.Moment, thro
 	return at, nil
 }
 
-// fileError names the segment at which reading has failed.
+// fileError identifies the file whose read has failed.
 type fileError struct {
 	file File
 	error
@@ -144,7 +151,7 @@ type fileError struct {
 
 func (e *fileError) Unwrap() error { return e.error }
 
-// base is the last one up to a revision.
+// base returns the span's last base at or before revision.
 func (s *Span) base(revision uint64) *File {
 	i := len(s.Bases) - 1
 	for i > 0 && s.Bases[i].To.Revision > revision {
@@ -153,11 +160,12 @@ func (s *Span) base(revision uint64) *File {
 	return &s.Bases[i]
 }
 
-// Replay calls fn for the records of the last base up to a point, and for the changes from there to a revision of its span.
-// With a prefix these are the users' keys under it; with nil all that an archive holds. It returns what the base says of
-// itself.
+// Replay calls fn for each record of the last base at or before p, and then for each change from
+// that base up to revision through, which must be in the same span. If prefix is not nil, only user
+// keys under it are included; otherwise all records that a snapshot file holds are included. Replay
+// returns the base's metadata.
 func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *string, fn func(*command.Change) error) (store.ArchiveInfo, error) {
-	// The spans are others once a damaged file has been skipped.
+	// Look the span up again, because skipping a corrupt file changes the spans.
 	i := slices.IndexFunc(r.Spans, func(s Span) bool {
 		return s.Timeline == p.Span.Timeline && s.First().Revision <= p.Revision && through <= s.Last.Revision
 	})
@@ -173,8 +181,9 @@ func (r *Reader) Replay(ctx context.Context, p Point, through uint64, prefix *st
 	return info, err
 }
 
-// Archive writes an archive of a point; prefix is as for Replay. Unless keep is nil, it selects the records by their keys.
-// Nothing is written before all that the archive needs is verified.
+// Archive writes a snapshot file of the state at p to w. prefix has the same meaning as for Replay.
+// If keep is not nil, only the keys for which it returns true are included. Nothing is written
+// until all the required files have been verified.
 func (r *Reader) Archive(ctx context.Context, w io.Writer, p Point, prefix *string, keep func(key string) bool, tmp store.Scratch) (info store.ArchiveInfo, err error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	err = r.Tolerate(func() error {
@@ -192,8 +201,9 @@ func (r *Reader) Archive(ctx context.Context, w io.Writer, p Point, prefix *stri
 	return info, cmp.Or(err, out.Flush())
 }
 
-// Tolerate calls read, which must be able to start over, until it succeeds or cannot. After a garbled download it tries
-// again. After damage it tries without that file: an earlier base or a duplicate segment may lead to the same point.
+// Tolerate calls read until it succeeds or fails permanently, so read must be safe to call again.
+// After a garbled download, Tolerate simply retries. If a file is corrupt, it retries without that
+// file, because an earlier base or a duplicate segment may lead to the same point.
 func (r *Reader) Tolerate(read func() error) error {
 	var corruption error
 	for misreads := 0; ; {
@@ -213,7 +223,7 @@ func (r *Reader) Tolerate(read func() error) error {
 	}
 }
 
-// faultOf returns the text of an ErrJournal without its general part.
+// faultOf returns the text of a command.ErrJournal without the generic message at its start.
 func faultOf(err error) string {
 	return strings.TrimPrefix(err.Error(), command.ErrJournal.Message+": ")
 }

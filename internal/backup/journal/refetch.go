@@ -10,8 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// fillGaps replaces lost files with what the cluster's history still has, and updates the survey.
-func (w *Writer) fillGaps(ctx context.Context, v *survey) (err error) {
+// fillGaps replaces lost files with changes from the cluster's history, if history still has them,
+// and updates v.
+func (w *Writer) fillGaps(ctx context.Context, v *locationState) (err error) {
 	for range refetchRounds {
 		if wrote, err := w.refetch(ctx, v.Catalog); err != nil || !wrote {
 			return err
@@ -23,7 +24,7 @@ func (w *Writer) fillGaps(ctx context.Context, v *survey) (err error) {
 	return nil
 }
 
-// refetchRounds bounds fillGaps in a store that keeps losing files.
+// refetchRounds limits the iterations of fillGaps, in case the store keeps losing files.
 const refetchRounds = 16
 
 // refetch fills the first gap after each span. It reports whether it has written anything.
@@ -47,12 +48,13 @@ func (w *Writer) refetch(ctx context.Context, c *Catalog) (wrote bool, err error
 
 // gap is a range of revisions that is missing before a file.
 type gap struct {
-	after   *Span // the span before it; nil if its timeline has none, because the first base is missing
+	after   *Span // the preceding span, or nil if the timeline's first base is missing
 	through uint64
 	next    *File
 }
 
-// gaps returns the first gap of each timeline, and the first after each span.
+// gaps returns the gap at the start of each timeline whose first base is missing, and the first gap
+// after each span.
 func (c *Catalog) gaps() (all []gap) {
 	for i := range c.files {
 		f := &c.files[i]
@@ -76,7 +78,7 @@ func (c *Catalog) gaps() (all []gap) {
 	return all
 }
 
-// refetchBase writes the base from which a segment continues.
+// refetchBase writes the missing base that the segment follows.
 func (w *Writer) refetchBase(ctx context.Context, segment *File) error {
 	blocks, err := segment.blocks(ctx, w.cfg.Store)
 	if err != nil {

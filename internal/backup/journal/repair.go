@@ -10,11 +10,12 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// quarantinePrefix begins the names of the files that a repair has set aside. Only an operator deletes them.
+// quarantinePrefix is prepended to the names of the files that Repair quarantines. Only an operator
+// deletes such files.
 const quarantinePrefix = "quarantine-"
 
-// Repair sets aside the files that a verdict names, and accepts the gaps that are left. It destroys nothing, because the
-// verdict may rest on a store that was misbehaving.
+// Repair quarantines the files in v.Drop, and marks the remaining gaps as accepted. It destroys no
+// data, because v may be the result of a temporarily misbehaving store.
 func (r *Reader) Repair(ctx context.Context, v Verdict) error {
 	for _, base := range v.Left.unexplained {
 		if err := putBytes(ctx, r.store, base.as(markerResumed), nil); err != nil {
@@ -27,7 +28,7 @@ func (r *Reader) Repair(ctx context.Context, v Verdict) error {
 		}
 	}
 	m, err := readManifest(ctx, r.store)
-	if err != nil || m == nil || m.Format > manifestFormat || (&survey{Catalog: v.Left, manifest: m}).missingEnd() == "" {
+	if err != nil || m == nil || m.Format > manifestFormat || (&locationState{Catalog: v.Left, manifest: m}).missingEnd() == "" {
 		return err
 	}
 	if m.End = nil; v.Left.newest() != nil {
@@ -36,7 +37,8 @@ func (r *Reader) Repair(ctx context.Context, v Verdict) error {
 	return putBytes(ctx, r.store, manifestName, m.encode())
 }
 
-// Quarantined returns the last revision of a timeline that is in a file which a repair has set aside; 0 if there is none.
+// Quarantined returns the last revision of timeline t that is in a quarantined file, or 0 if there
+// is none.
 func (r *Reader) Quarantined(t Timeline) (revision uint64) {
 	for _, o := range r.listed.others {
 		if name, ok := strings.CutPrefix(o.Name, quarantinePrefix); ok {

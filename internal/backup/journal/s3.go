@@ -24,10 +24,10 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// stallTimeout is how long an object store may move no byte.
+// stallTimeout is how long a connection to an object store may go without transferring any data.
 const stallTimeout = time.Minute
 
-// bucket is a prefix in an object store as a Store.
+// bucket is a Store for a key prefix in an S3-compatible object store.
 type bucket struct {
 	client                 *minio.Client
 	location, name, prefix string
@@ -37,8 +37,9 @@ type bucket struct {
 	reached                atomic.Bool // a connection has been made
 }
 
-// locateBucket reads s3://bucket/prefix?endpoint=URL&region=NAME&profile=NAME. The text is stored and shown, so it has no
-// room for a secret.
+// locateBucket parses a location of the form
+// s3://bucket/prefix?endpoint=URL&region=NAME&profile=NAME. Locations are stored and displayed, so
+// the syntax deliberately cannot carry a secret.
 func locateBucket(location string) (Store, error) {
 	const credentialsHint = "credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the profile that ?profile= names"
 	u, err := url.Parse(location)
@@ -56,7 +57,7 @@ func locateBucket(location string) (Store, error) {
 		if !slices.Contains([]string{"endpoint", "region", "profile", "iam"}, name) {
 			return nil, fmt.Errorf("%q is none of endpoint, region, profile and iam; %s", name, credentialsHint)
 		}
-		if name != "iam" && q.Get(name) == "" { // the default is another server, or another account
+		if name != "iam" && q.Get(name) == "" { // the default would select another server or account
 			return nil, fmt.Errorf("its %s is empty", name)
 		}
 	}
@@ -91,7 +92,8 @@ func locateBucket(location string) (Store, error) {
 	return b, nil
 }
 
-// providerOf says where credentials come from: from the host's metadata service only when told so.
+// providerOf returns the source of credentials that a location's query selects. The host's metadata
+// service is used only if the query asks for it.
 func providerOf(q url.Values) (credentials.Provider, error) {
 	iam, err := strconv.ParseBool(cmp.Or(q.Get("iam"), strconv.FormatBool(q.Has("iam"))))
 	switch {
@@ -116,7 +118,8 @@ func (b *bucket) dial(ctx context.Context, network, address string) (net.Conn, e
 	return watchedConn{c}, nil
 }
 
-// watchedConn ends when nothing moves on it, however long a transfer takes that does.
+// watchedConn is a connection that fails after stallTimeout without progress. It does not limit the
+// duration of a transfer that makes progress.
 type watchedConn struct{ net.Conn }
 
 func (c watchedConn) Read(b []byte) (int, error) {
@@ -131,7 +134,7 @@ func (c watchedConn) Write(b []byte) (int, error) {
 
 func (b *bucket) String() string { return b.location }
 
-// Put implements Store. It asks for the object again before it believes that it is there.
+// Put implements Store. After the upload it checks that the object exists and has the right size.
 func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReader) error {
 	b.sending.Store(name, true)
 	defer b.sending.Delete(name)
@@ -146,7 +149,8 @@ func (b *bucket) Put(ctx context.Context, name string, contents *io.SectionReade
 	return b.wrapError("find what was just written to", err)
 }
 
-// Create implements creator. A store that does not know conditional writes overwrites the object.
+// Create implements creator. If the store does not support conditional writes, Create overwrites
+// the object.
 func (b *bucket) Create(ctx context.Context, name string, contents []byte) error {
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true}
 	o.SetMatchETagExcept("*")

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// retryTimeout is for how long a request to an object store is repeated after transient errors.
+// retryTimeout is how long a request to an object store is retried after transient errors.
 const retryTimeout = 20 * time.Second
 
-// retry calls request until it succeeds, fails permanently, or retryLimit has passed.
+// retry calls request until it succeeds, fails permanently, or retryTimeout has passed.
 func (b *bucket) retry(ctx context.Context, request func() error) error {
 	began, backoff := time.Now(), retry.Backoff{Min: 200 * time.Millisecond, Max: 3 * time.Second}
 	for {
@@ -40,13 +40,13 @@ func (b *bucket) transient(err error) bool {
 	return b.reached.Load() && !untrusted
 }
 
-// wrapError adds to an error what was tried, and where.
+// wrapError adds the operation and the location to err. It returns nil if err is nil.
 func (b *bucket) wrapError(what string, err error) error {
 	if err == nil {
 		return nil
 	}
 	if ofURL, ok := errors.AsType[*url.Error](err); ok {
-		err = ofURL.Err // without the object's name, so that the same trouble has the same words
+		err = ofURL.Err // omit the object's name, so that a recurring error has the same text
 	}
 	switch response := minio.ToErrorResponse(err); {
 	case response.Code == minio.NoSuchKey:

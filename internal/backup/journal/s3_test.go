@@ -21,10 +21,10 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-func TestAnObjectStoreThatRefusesOrOnlyPretends(t *testing.T) {
+func TestWriter_DetectsRejectedAndDiscardedS3Writes(t *testing.T) {
 	objects := s3mem.New()
 	must(0, objects.CreateBucket("backups"))
-	var answer atomic.Int32 // to writes, in the place of the store's
+	var answer atomic.Int32 // if nonzero, the status returned for writes
 	s3 := gofakes3.New(objects).Server()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if status := answer.Load(); status != 0 && r.Method == http.MethodPut {
@@ -70,7 +70,7 @@ func TestAnObjectStoreThatRefusesOrOnlyPretends(t *testing.T) {
 	}
 }
 
-func TestAPlaceHoldsNoSecret(t *testing.T) {
+func TestLocate_RejectsSecretsWithoutEchoingThem(t *testing.T) {
 	for _, place := range []string{"s3://id:hunter2@bucket/a", "s3://bucket/a?secret=hunter2", "s3://bucket?endpoint=https://id:hunter2@host", "ftp://id:hunter2@host", "s3://"} {
 		if _, err := journal.Locate(place); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: %v", place, err)
@@ -106,7 +106,7 @@ func TestBucket_RetriesAndResumesADownload(t *testing.T) {
 			s3.ServeHTTP(whole, r)
 			maps.Copy(w.Header(), whole.Header())
 			_, _ = w.Write(whole.Body.Bytes()[:whole.Body.Len()/2])
-		case n <= 5: // more than the S3 client repeats by itself
+		case n <= 5: // more failures than the S3 client retries by itself
 			w.WriteHeader(http.StatusServiceUnavailable)
 		default:
 			if r.Header.Get("Range") != "" {

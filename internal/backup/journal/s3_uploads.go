@@ -43,8 +43,8 @@ func (b *bucket) abortUploads(ctx context.Context, before time.Time) error {
 	}
 }
 
-// abortUploads removes what killed writers have left in an object store. That needs permissions
-// of its own, so a failure is only logged, once, and the journal stays healthy.
+// abortUploads aborts the unfinished uploads that killed writers have left in an object store. This
+// needs extra permissions, so a failure is only logged, once, and the journal stays healthy.
 func (w *Writer) abortUploads(ctx context.Context) {
 	store, ok := w.cfg.Store.(uploadAborter)
 	if !ok {

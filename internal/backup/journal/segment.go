@@ -16,23 +16,26 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// A segment is its magic, which ends with the version of the format, and blocks:
+// A segment consists of segmentMagic, which ends with the format version, followed by blocks. Each
+// block has this layout, with sizes in bytes:
 //
-//	from: revision (8), lineage (16) | to: the same | length (4) | a page of history, compressed and maybe encrypted
+//	from: revision (8), lineage (16) | to: the same | length (4) | payload
 //
-// Each block stands alone, so a writer that has no secret key can merge segments.
+// The payload is a page of history, compressed and optionally encrypted. Each block is
+// self-contained, so a writer can merge segments without the secret key.
 const (
 	segmentMagic = "HFJOURNAL 1\n"
 	endSize      = 8 + 16
 	blockHead    = 2*endSize + 4
 
-	// blockSize is the size of a page behind which the next block begins, and segmentSize that of a full segment.
+	// A block is finished once its page reaches blockSize, and a segment once it reaches
+	// segmentSize.
 	blockSize   = 1 << 20
 	segmentSize = 16 << 20
 )
 
 type block struct {
-	from, to command.Moment // revision and lineage
+	from, to command.Moment // only Revision and Lineage are stored
 	payload  []byte
 }
 
@@ -43,10 +46,10 @@ func (b *block) append(to []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(to, uint32(len(b.payload))), b.payload...)
 }
 
-// segmentBuilder gathers the pages that follow a moment.
+// segmentBuilder collects consecutive pages of history into a segment.
 type segmentBuilder struct {
 	recipients       Recipients
-	from, sealed, to command.Moment // page has what lies between the last two
+	from, sealed, to command.Moment // page holds the changes from sealed to to
 	data, page       []byte
 }
 
@@ -80,7 +83,7 @@ func (s *segmentBuilder) seal() error {
 	return err
 }
 
-// put writes the segment, and begins the next.
+// put writes the segment to the store, and resets the builder for the next segment.
 func (s *segmentBuilder) put(ctx context.Context, to Store, t Timeline) (File, error) {
 	f := File{Kind: kindSegment, Timeline: t, From: s.from.Revision, To: s.to, Encrypted: len(s.recipients) > 0}
 	if err := s.seal(); err != nil {
@@ -97,15 +100,15 @@ func (f *File) put(ctx context.Context, to Store, data []byte) error {
 	return putBytes(ctx, to, f.Name, data)
 }
 
-// blocks reads a segment.
+// blocks reads and verifies a segment, and returns its blocks.
 func (f *File) blocks(ctx context.Context, from Store) ([]block, error) {
 	return f.blocksIn(ctx, from, new(bytes.Buffer))
 }
 
-// blocksIn reads a segment into data, whose memory the blocks share.
+// blocksIn is like blocks, but reads into data. The returned blocks share data's memory.
 func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (all []block, err error) {
 	if size := int(min(f.Size, 2*segmentSize)) + bytes.MinRead; size > data.Cap() {
-		*data = *bytes.NewBuffer(make([]byte, 0, size+size/8)) // the next may be a little larger
+		*data = *bytes.NewBuffer(make([]byte, 0, size+size/8)) // the next segment may be slightly larger
 	}
 	if err := f.readRepeatably(ctx, from, func(r io.Reader) error {
 		data.Reset()
@@ -115,7 +118,7 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (al
 		return nil, err
 	}
 	rest, ok := bytes.CutPrefix(data.Bytes(), []byte(segmentMagic))
-	if !ok { // it is whole, so no repair may drop it
+	if !ok { // not reported as corruption, or a repair would quarantine an intact file
 		return nil, fmt.Errorf("%s is of a later format than this build knows", f.Name)
 	}
 	end := func(b []byte) command.Moment {
@@ -134,7 +137,7 @@ func (f *File) blocksIn(ctx context.Context, from Store, data *bytes.Buffer) (al
 	return all, nil
 }
 
-// follows returns an error unless the block goes on from a moment, as far as its ends tell.
+// follows returns an error if the block's header shows that it does not continue from the point at.
 func (b *block) follows(f *File, at command.Moment) error {
 	if b.from.Revision > at.Revision || b.from.Revision == at.Revision && b.from.Lineage != at.Lineage {
 		return f.corruptError("it does not go on from revision %d of the files before it", at.Revision)
@@ -142,13 +145,15 @@ func (b *block) follows(f *File, at command.Moment) error {
 	return nil
 }
 
-// visitor gets what a segment holds, as from store.ReadPage.
+// visitor holds the optional callbacks that store.ReadPage calls for each change and each revision
+// of a segment.
 type visitor struct {
 	change   func(*command.Change) error
 	revision func(command.Moment)
 }
 
-// replay verifies and visits a block from a moment on, up to a revision.
+// replay verifies the block and visits its revisions after the point at, up to and including
+// revision through. It returns the point that it has reached.
 func (b *block) replay(f *File, ids Identities, at command.Moment, through uint64, v visitor) (command.Moment, error) {
 	packed := b.payload
 	if f.Encrypted {

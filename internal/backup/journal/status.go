@@ -10,10 +10,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// reportedIntervals bounds the coverage in an acknowledgement.
+// reportedIntervals is the maximum number of coverage intervals in an acknowledgement.
 const reportedIntervals = 64
 
-// Status is what the writer tells the cluster. stuck says that the store takes nothing.
+// Status returns the acknowledgement that the writer sends to the cluster. stuck is true while the
+// writer cannot write to the store.
 func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -33,7 +34,8 @@ func (w *Writer) Status() (ack command.JournalAck, stuck bool) {
 	return ack, w.problems[partStore] != ""
 }
 
-// updateStatus updates the status from a catalog that has a span. The caller holds w.mu.
+// updateStatus updates the writer's status from a catalog, which must have at least one span. The
+// caller must hold w.mu.
 func (w *Writer) updateStatus(c *Catalog) {
 	intact := c
 	if len(w.corrupt) > 0 {
@@ -48,7 +50,8 @@ func (w *Writer) updateStatus(c *Catalog) {
 	}
 }
 
-// SetDamaged tells the writer which files a check has found damaged, so that its coverage does not count on them.
+// SetDamaged tells the writer which files a check has found to be corrupt, so that it excludes them
+// from its coverage.
 func (w *Writer) SetDamaged(names []string) {
 	w.update(func(*command.JournalAck) {
 		if w.corrupt, w.checked = names, true; w.listed != nil {
@@ -57,8 +60,9 @@ func (w *Writer) SetDamaged(names []string) {
 	})
 }
 
-// knownCorrupt returns the damaged files that a location still has. Until there has been a check, the manifest says which.
-func (w *Writer) knownCorrupt(v *survey) []string {
+// knownCorrupt returns the files that are known to be corrupt and still exist at the location.
+// Until the first check, the list comes from the manifest.
+func (w *Writer) knownCorrupt(v *locationState) []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.checked && v.manifest != nil {
@@ -78,8 +82,9 @@ func (w *Writer) expected() []string {
 	return append([]string{w.lastBase}, w.listed.needed()...)
 }
 
-// ReportBroken tells the cluster what a journal can still restore, when its writer does not start because of a problem.
-// It does nothing unless the location belongs to that journal.
+// ReportBroken reports a problem that keeps a journal's writer from starting to the cluster,
+// together with the intervals that the journal can still restore. It does nothing unless the
+// location belongs to the journal cfg.Name.
 func ReportBroken(ctx context.Context, cfg Config, r *Reader, problem error) {
 	if r.manifest == nil || r.manifest.Writer != cfg.Name || r.newest() == nil {
 		return
@@ -123,7 +128,8 @@ func (w *Writer) update(change func(*command.JournalAck)) {
 	w.advanced.Notify()
 }
 
-// acknowledge tells the cluster what is on disk, and learns what writers wait for.
+// acknowledge repeatedly reports the journal's durable revision to the cluster until ctx is done.
+// If the response shows that clients are waiting for a later revision, it wakes the writer.
 func (w *Writer) acknowledge(ctx context.Context) {
 	for ctx.Err() == nil {
 		advanced := w.advanced.Wait()

@@ -16,39 +16,41 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// Store is a place for the files of one journal.
+// Store holds the files of one journal, for example in a directory or an S3 bucket.
 type Store interface {
-	// Put makes a file, whole or not at all, and durable on return.
+	// Put writes a file atomically. The file is durable when Put returns.
 	Put(ctx context.Context, name string, contents *io.SectionReader) error
-	// Get fails with fs.ErrNotExist for a file that is not there.
+	// Get opens a file. It returns fs.ErrNotExist if the file does not exist.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
-	// List may miss files that come or go meanwhile.
+	// List returns all files. It may miss files that are created or deleted concurrently.
 	List(ctx context.Context) ([]Object, error)
-	// Delete succeeds for a file that is not there.
+	// Delete removes a file. It succeeds if the file does not exist.
 	Delete(ctx context.Context, name string) error
-	// String says where it is, without secrets.
+	// String returns the store's location, which contains no secrets.
 	String() string
 }
 
-// creator is a Store that can make a file on the condition that there is none of that name.
+// creator is implemented by a Store that can create a file only if it does not exist yet.
 type creator interface {
-	// Create fails with fs.ErrExist if there is one.
+	// Create writes a new file. It returns fs.ErrExist if the file exists.
 	Create(ctx context.Context, name string, contents []byte) error
 }
 
-// prober is a Store that can cheaply check for one file.
+// prober is implemented by a Store that can cheaply check whether a file exists.
 type prober interface {
-	// isMissing is true only if the store has said that there is no such file.
+	// isMissing reports whether the store confirms that the file does not exist. It returns false
+	// if the check fails.
 	isMissing(ctx context.Context, name string) bool
 }
 
-// Object is a file of a Store.
+// Object is the name and size of a file in a Store.
 type Object struct {
 	Name string
 	Size int64
 }
 
-// Locate returns the store at a directory or at s3://bucket/prefix. It does not touch it.
+// Locate returns the Store for a location, which is a directory or s3://bucket/prefix. It does not
+// access the location.
 func Locate(location string) (Store, error) {
 	switch scheme, rest, ok := strings.Cut(location, "://"); {
 	case location == "":
@@ -64,15 +66,16 @@ func Locate(location string) (Store, error) {
 	}
 }
 
-// Dir is a directory as a Store.
+// Dir is a Store that keeps its files in the named directory.
 type Dir string
 
-// tempPrefix begins the names of files that are being written.
+// tempPrefix is the name prefix of files that are still being written.
 const tempPrefix = "tmp-"
 
 func (d Dir) String() string { return string(d) }
 
-// Make makes the directory, but none above it: a volume that is not mounted must not be filled in for.
+// Make creates the directory if it does not exist. It does not create parent directories, so that a
+// backup never goes to the local disk when its volume is not mounted.
 func (d Dir) Make() error {
 	if err := os.Mkdir(string(d), 0o700); errors.Is(err, fs.ErrExist) {
 		return nil
@@ -111,7 +114,8 @@ func (d Dir) share(f *os.File) error {
 	return f.Chmod(0o660)
 }
 
-// write writes a temporary file, and has publish give it its name.
+// write writes contents to a temporary file and syncs it, and then calls publish to give the file
+// its final name.
 func (d Dir) write(name string, contents io.Reader, publish func(temporary, final string) error) error {
 	f, err := os.OpenFile(filepath.Join(string(d), tempPrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
@@ -124,7 +128,7 @@ func (d Dir) write(name string, contents io.Reader, publish func(temporary, fina
 		}
 	}
 	if ofPath, ok := errors.AsType[*fs.PathError](err); ok {
-		ofPath.Path = string(d) // so that the same trouble has the same words
+		ofPath.Path = string(d) // omit the random name, so that a recurring error has the same text
 	}
 	if err != nil {
 		return err
@@ -158,7 +162,9 @@ func (d Dir) List(context.Context) (all []Object, err error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = disk.SyncPath(string(d)) // a writer may have been killed before it did; a read-only volume needs none
+	// A writer may have been killed before it synced the directory. The error is ignored because a
+	// read-only volume needs no sync.
+	_ = disk.SyncPath(string(d))
 	for _, e := range entries {
 		if info, err := os.Stat(filepath.Join(string(d), e.Name())); err == nil && info.Mode().IsRegular() {
 			all = append(all, Object{e.Name(), info.Size()})

@@ -16,10 +16,13 @@ import (
 
 const firstMaintenance = 5 * time.Second
 
-// maintain looks after the journal beside the writing, until the writer has to look again.
+// maintain periodically writes bases, merges segments and deletes expired files, concurrently with
+// the writing of new segments. It returns when ctx is done, or with errReload if the writer must
+// read the location again.
 func (w *Writer) maintain(ctx context.Context, t Timeline) error {
 	period := min(max(w.cfg.BaseEvery, time.Second), time.Minute)
-	// A store without conditional writes lets two writers claim a location at once. The loser is to find out soon.
+	// On a store without conditional writes, two writers can claim a location at the same time. The
+	// first round comes early so that the loser notices soon.
 	for pause := min(period, firstMaintenance); retry.Sleep(ctx, pause); pause = period {
 		err := w.maintainOnce(ctx, t)
 		if errors.Is(err, errReload) {
@@ -59,7 +62,8 @@ func (w *Writer) maintainOnce(ctx context.Context, t Timeline) error {
 		})
 		w.wantsBase.Store(err != nil)
 	}
-	// None waits for another to succeed: a full store needs the last most.
+	// Run each step even if an earlier one has failed, because a full store needs the last step
+	// most.
 	err = cmp.Or(err, w.merge(ctx, c), w.expire(ctx, c), w.sweep(ctx))
 	w.abortUploads(ctx)
 	return cmp.Or(c.Err(), err)
@@ -71,7 +75,9 @@ func (w *Writer) baseDue(s *Span) bool {
 	return age >= w.cfg.BaseEvery || w.wantsBase.Load() || !base.Encrypted && len(w.cfg.Recipients) > 0
 }
 
-// hasNewKeys reports whether changes follow a base that is for other keys than the writer's, which alone restore nothing then.
+// hasNewKeys reports whether there are changes after the span's last base, and that base is
+// encrypted for other keys than the writer's. The writer's current keys alone could not restore
+// anything then, so a new base is needed.
 func (w *Writer) hasNewKeys(c *Catalog, s *Span) bool {
 	base := s.base(s.Last.Revision)
 	mark := w.cfg.Recipients.markerName(base)
@@ -79,15 +85,16 @@ func (w *Writer) hasNewKeys(c *Catalog, s *Span) bool {
 		!slices.ContainsFunc(c.files, func(f File) bool { return f.Name == mark })
 }
 
-// Neighbours below one of these sizes are merged once they reach it together, so a change is copied a few times at most. The
-// smallest are merged by their number, too.
+// Adjacent segments that are each smaller than one of the mergeSizes are merged once their total
+// reaches that size, so each change is copied only a few times. Segments in the smallest class are
+// also merged once there are mergeCount of them.
 var mergeSizes = []int64{64 << 10, 1 << 20, segmentSize}
 
 const mergeCount = 16
 
-// merge writes segments that hold the revisions of several. sweep then deletes these.
+// merge combines runs of small segments into larger ones. sweep deletes the originals later.
 func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
-	if w.undeletable != "" { // the parts would stay beside the whole
+	if w.undeletable != "" { // the originals could not be deleted
 		return nil
 	}
 	for _, s := range c.Spans {
@@ -99,7 +106,8 @@ func (w *Writer) merge(ctx context.Context, c *Catalog) (first error) {
 					begin, size = i+1, 0
 					continue
 				}
-				// What lies before a base expires before what follows it.
+				// Never merge across a base, because the segments before a base expire earlier than
+				// those after it.
 				if head := s.Segments[begin]; s.base(f.From) != s.base(head.From) || f.Encrypted != head.Encrypted {
 					begin, size = i, 0
 				}
@@ -122,7 +130,7 @@ func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
 	for _, f := range parts {
 		blocks, err := f.blocks(ctx, w.cfg.Store)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // another writer was first; else the next look finds the gap
+			return nil // another writer has merged it, or the next round finds the gap
 		} else if err != nil {
 			return err
 		}
@@ -141,8 +149,9 @@ func (w *Writer) mergeSegments(ctx context.Context, parts []File) error {
 	return whole.put(ctx, w.cfg.Store, data)
 }
 
-// expire marks the last base that is older than Keep as the oldest. The wall clock and cluster time must agree on its age,
-// so that a clock that jumps ahead drops nothing.
+// expire marks the newest base that is older than Keep as the journal's oldest base, which allows
+// sweep to delete earlier files. The base must be that old by both the wall clock and cluster time,
+// so that a clock that jumps ahead expires nothing.
 func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 	old := func(m command.Moment) bool {
 		return w.cfg.Now().Sub(m.Time) > w.cfg.Keep && time.Duration(c.newest().Last.Stamp)-time.Duration(m.Stamp) > w.cfg.Keep
@@ -167,14 +176,14 @@ func (w *Writer) expire(ctx context.Context, c *Catalog) error {
 	return putBytes(ctx, w.cfg.Store, oldest.as(markerOldest), nil)
 }
 
-// sweep deletes what has expired, and what is superfluous.
+// sweep deletes expired, redundant and abandoned files.
 func (w *Writer) sweep(ctx context.Context) error {
 	c, err := List(ctx, w.cfg.Store)
 	if err != nil || len(c.Spans) == 0 {
 		return err
 	}
 	abandoned, held := w.leftovers(c)
-	// What has expired goes only while the base that replaces it is there.
+	// Delete expired files only if the base that replaces them exists and no reader has a hold.
 	if first := &c.Spans[0].Bases[0]; !held && first.compareEnd(&c.oldest) == 0 {
 		err = w.deleteAll(ctx, c, c.expired)
 	}
@@ -188,7 +197,8 @@ func (w *Writer) sweep(ctx context.Context) error {
 	return err
 }
 
-// leftovers returns the holds and temporary files of processes that were killed. held is true while a reader is at work.
+// leftovers returns the hold files and temporary files of killed processes. held is true if a
+// reader is still active.
 func (w *Writer) leftovers(c *Catalog) (abandoned []File, held bool) {
 	firstSeen := map[Object]time.Time{}
 	for _, o := range c.others {
@@ -205,8 +215,9 @@ func (w *Writer) leftovers(c *Catalog) (abandoned []File, held bool) {
 	return abandoned, held
 }
 
-// deleteRedundant deletes duplicates and abandoned files. Finding duplicates means reading files, so while the store
-// refuses deletes only the refused one is tried again. Such a store is still a good place for a journal.
+// deleteRedundant deletes duplicate segments and abandoned files. A store that rejects deletes is
+// still usable for a journal. Finding duplicates requires reading files, so with such a store only
+// the rejected delete is retried until it succeeds.
 func (w *Writer) deleteRedundant(ctx context.Context, c *Catalog, abandoned []File) error {
 	if w.undeletable != "" {
 		if w.cfg.Store.Delete(ctx, w.undeletable) != nil {
@@ -227,7 +238,7 @@ func (w *Writer) deleteRedundant(ctx context.Context, c *Catalog, abandoned []Fi
 	return unread
 }
 
-// deleteAll deletes files, and takes them off a catalog's totals.
+// deleteAll deletes files, and subtracts them from the totals in c.
 func (w *Writer) deleteAll(ctx context.Context, c *Catalog, files []File) error {
 	for _, f := range files {
 		if err := w.cfg.Store.Delete(ctx, f.Name); err != nil {
@@ -240,10 +251,12 @@ func (w *Writer) deleteAll(ctx context.Context, c *Catalog, files []File) error 
 	return nil
 }
 
-// leftover matches what a reader or writer that was killed leaves behind, and no file of anybody else's.
+// leftover matches the names of hold files and temporary files. It is strict so that files of other
+// programs are never deleted.
 var leftover = regexp.MustCompile(`^(` + holdPrefix + `|` + tempPrefix + `)[A-Z2-7]{26}$`)
 
-// duplicates are the segments that lie within another one, which has just been read back.
+// duplicates returns the segments whose revisions are all contained in another segment. It first
+// reads the containing segment back to verify its checksum.
 func (w *Writer) duplicates(ctx context.Context, c *Catalog) (drop []File, first error) {
 	redundant := c.redundant
 	for _, s := range c.Spans {

@@ -9,23 +9,25 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Verdict is what reading a whole journal has found.
+// Verdict is the result of verifying a whole journal.
 type Verdict struct {
 	Faults []string
-	// Sealed: files are encrypted for others, so only their checksums and their ends were verified.
+	// Sealed is true if the reader had no key for some files, so that only their checksums and
+	// block headers were verified.
 	Sealed bool
-	// Drop are the files that a repair sets aside: damaged ones, those of other clusters, and those that no base leads to then.
+	// Drop lists the files that Repair would quarantine: corrupt files, files of other clusters,
+	// and files that can no longer be reached from a base.
 	Drop []File
-	// Damaged are the names of the damaged files.
+	// Damaged lists the names of the corrupt files.
 	Damaged []string
-	// Quarantined counts the files that earlier repairs have set aside.
+	// Quarantined is the number of files that earlier repairs have quarantined.
 	Quarantined int
-	// Left is the journal without them.
+	// Left is the catalog of the journal without the corrupt files.
 	Left *Catalog
 }
 
-// Verify reads every file that a restore might. Its error says that this could not be done; what is wrong with the files is
-// in the verdict.
+// Verify reads and checks every file that a restore might need. Problems with the files are
+// reported in the result. An error means that the verification could not be completed.
 func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
 	r.Catalog, r.Skipped = r.listed, nil
 	v := Verdict{Faults: slices.Clone(r.Faults), Left: r.Catalog, Drop: slices.Clone(r.foreign)}
@@ -57,16 +59,18 @@ func (r *Reader) Verify(ctx context.Context) (Verdict, error) {
 		} else if !errors.Is(err, command.ErrJournal) || !errors.As(err, &bad) {
 			return v, err
 		}
-		if !v.Left.has(bad.file.Name) { // it has come since the listing
+		if !v.Left.has(bad.file.Name) { // the file was created after the listing
 			return v, err
 		}
-		// Without that file the spans are others, and a spare may take its place.
+		// Start over without that file. The spans change, and a redundant segment may replace the
+		// file.
 		v.Faults, v.Drop, v.Left = append(v.Faults, faultOf(err)), append(v.Drop, bad.file), v.Left.without(bad.file.Name)
 		v.Damaged = append(v.Damaged, bad.file.Name)
 	}
 }
 
-// verifySpan reads the files of a span, but for bases, and stretches behind bases, that are done.
+// verifySpan verifies each base of a span and the segments that follow it. It skips the work that
+// is recorded in done, and adds its own. It sets *sealed if it lacks the key for a file.
 func (r *Reader) verifySpan(ctx context.Context, s *Span, done map[string]bool, sealed *bool) error {
 	opened := func(err error) error {
 		if errors.Is(err, ErrNoKey) {
@@ -107,7 +111,8 @@ func (r *Reader) verifySpan(ctx context.Context, s *Span, done map[string]bool, 
 	return nil
 }
 
-// VerifyNewest reads what a restore of the newest moment needs, as far as its keys let it.
+// VerifyNewest verifies the files that a restore of the newest point in time needs. For files that
+// the reader cannot decrypt, it verifies only checksums and block headers.
 func (r *Reader) VerifyNewest(ctx context.Context) error {
 	if r.newest() == nil {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
 )
 
-func TestDamageIsFoundNeverRestoredAndRepaired(t *testing.T) {
+func TestReader_DetectsAndRepairsCorruptionAndNeverRestoresIt(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		other, twin := newFixture(t, "beef0002"), newFixture(t, "cafe0001 but another")
 		for _, s := range []*fixture{s, other, twin} {
@@ -62,7 +62,7 @@ func TestDamageIsFoundNeverRestoredAndRepaired(t *testing.T) {
 	})
 }
 
-func TestAStoreThatFailsIsNotTakenForDamage(t *testing.T) {
+func TestVerify_DoesNotReportStoreFailureAsCorruption(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{})
 		s.write(3, 2*time.Second)
@@ -73,7 +73,7 @@ func TestAStoreThatFailsIsNotTakenForDamage(t *testing.T) {
 	})
 }
 
-func TestATimelineThatIsGoneAltogetherIsMissed(t *testing.T) {
+func TestVerify_ReportsMissingTimeline(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		_, stop := s.follow(journal.Config{})
 		s.write(3, 2*time.Second)

@@ -20,79 +20,91 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Source is the cluster as a journal uses it: the client has these methods, and so has a node for its own backup.
+// Source is the cluster that a Writer follows. The HTTP client implements it for external journals,
+// and a node implements it for the cluster's own backup.
 type Source interface {
-	// JournalChanges returns the next page, and an empty one after a second without any. With command.ErrCompacted the cluster
-	// does not go on from the moment; with command.ErrJournal it is another cluster.
+	// JournalChanges returns the next page of history after the given point, or an empty page if
+	// nothing changes for a second. It returns command.ErrCompacted if the cluster's history does
+	// not continue from that point, and command.ErrJournal if the point belongs to another cluster.
 	JournalChanges(ctx context.Context, after command.Moment) ([]byte, error)
 	JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error
-	// AckJournal returns the revision that writers wait for: as soon as the journal lacks it, else after a second.
+	// AckJournal reports the journal's status, and returns the revision that clients are waiting
+	// for the journal to store. It returns as soon as that revision is ahead of the journal, and
+	// otherwise after a second.
 	AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error)
 }
 
-// What Config has by default.
+// These are the defaults for Config.Interval and Config.BaseEvery.
 const (
 	DefaultInterval  = time.Second
 	DefaultBaseEvery = 24 * time.Hour
 )
 
-// Config says how a journal is written.
+// Config configures a Writer.
 type Config struct {
 	Name       string
 	Source     Source
 	Store      Store
 	Recipients Recipients
-	// Interval is for how long changes are gathered into one segment, unless a writer waits for one.
+	// Interval is how long changes are collected into one segment. The segment is written sooner if
+	// a client is waiting for one of its changes.
 	Interval time.Duration
-	// BaseEvery is the time between bases, and Keep for how long every moment stays; 0 is for ever.
+	// BaseEvery is the time between bases. Keep is how long each point in time stays restorable, or
+	// 0 to keep everything.
 	BaseEvery, Keep time.Duration
 	// Cluster is the short ID of the source's cluster, if the caller knows it.
 	Cluster string
 	// Override, unless it is empty, lets the writer take over a location that has another writer or a stronger policy.
 	// It is an ID that works once at a location.
 	Override string
-	// Scratch gives the place where a base waits until it is whole; nil is the system's.
+	// Scratch returns the place where a base is spooled until it is complete. If it is nil, the
+	// system's temporary directory is used.
 	Scratch func() (store.Scratch, error)
-	// Now is the wall clock; nil is the host's.
+	// Now returns the wall clock time. If it is nil, time.Now is used.
 	Now func() time.Time
 	Log hclog.Logger
 }
 
-// Policy returns what the writer wants of its location.
+// Policy returns the policy of a writer that has this configuration and follows the given cluster.
 func (c *Config) Policy(cluster string) Policy {
 	return Policy{Cluster: cluster, Writer: c.Name, Keep: c.Keep, Encrypted: len(c.Recipients) > 0}
 }
 
 const (
-	// gatherPause lies between two requests for changes while nobody waits, so that a node does not answer one for each write.
+	// gatherPause is the pause between two requests for changes while no client is waiting. It
+	// saves the node from serving one request per write.
 	gatherPause = 50 * time.Millisecond
 	retryPause  = 500 * time.Millisecond
 )
 
-// Writer follows a cluster into a journal.
+// Writer follows a cluster's changes and writes them to a journal.
 type Writer struct {
 	cfg Config
-	// wanted is the revision that writers wait for, and hurry tells of a higher one.
+	// wanted is the revision that clients are waiting for. wantedRaised fires when wanted is ahead
+	// of the journal, and advanced fires when the status changes.
 	wanted                 atomic.Uint64
 	wantedRaised, advanced wake.Signal
 	wantsBase              atomic.Bool
 	abortFailed            atomic.Bool // the last attempt to abort interrupted uploads failed
-	// firstSeen is since when holds and temporary files have been seen unchanged. Only upkeep uses it.
+	// firstSeen records when each hold file and temporary file was first listed with its current
+	// size. Only maintenance uses it.
 	firstSeen map[Object]time.Time
-	// undeletable is a superfluous file that the store has refused to delete. Only upkeep uses it.
+	// undeletable is the name of a redundant file whose deletion the store has rejected. Only
+	// maintenance uses it.
 	undeletable string
 
 	mu       sync.Mutex
 	ack      command.JournalAck // guarded by mu
 	growing  bool               // guarded by mu: the last interval of ack.Coverage ends at ack.Durable
-	listed   *Catalog           // guarded by mu: the one that ack describes; nil before the first
+	listed   *Catalog           // guarded by mu: the catalog that ack describes; initially nil
 	lastBase string             // guarded by mu: the name of the base that this writer has written last
-	corrupt  []string           // guarded by mu: files that do not count for the coverage
-	checked  bool               // guarded by mu: damaged is from a check, and not from the manifest
+	corrupt  []string           // guarded by mu: files that are excluded from the coverage
+	checked  bool               // guarded by mu: corrupt comes from a check, not from the manifest
 	problems [parts]string      // guarded by mu
 }
 
-// part is a side of the work, which has its own trouble and recovers by itself.
+// part identifies one of the writer's activities. Each part fails and recovers independently, and
+// has its own entry in Writer.problems.
 type part int
 
 const (
@@ -103,7 +115,7 @@ const (
 	parts
 )
 
-// NewWriter returns a writer that has not begun.
+// NewWriter returns a Writer for cfg. The Writer does nothing until Run is called.
 func NewWriter(cfg Config) *Writer {
 	cfg.Interval, cfg.BaseEvery = cmp.Or(cfg.Interval, DefaultInterval), cmp.Or(cfg.BaseEvery, DefaultBaseEvery)
 	if cfg.Scratch == nil {
@@ -118,13 +130,16 @@ func NewWriter(cfg Config) *Writer {
 	return &Writer{cfg: cfg, ack: command.JournalAck{Location: cfg.Store.String()}}
 }
 
-// Rebase has the writer add a base soon, so that the newest moments need none of the present files.
+// Rebase asks the writer to add a base soon, so that the newest points in time no longer depend on
+// any existing file.
 func (w *Writer) Rebase() { w.wantsBase.Store(true) }
 
-// errReload ends a run of following: the files are not as the writer has left them.
+// errReload means that the files are not as the writer left them. The writer must read the location
+// again before it continues.
 var errReload = errors.New("the journal has changed under its writer")
 
-// Run follows the cluster until ctx ends. It tries again whatever fails, and tells the cluster of it.
+// Run follows the cluster until ctx is done. It retries after every failure, and reports failures
+// to the cluster.
 func (w *Writer) Run(ctx context.Context) {
 	var acking sync.WaitGroup
 	defer acking.Wait()
@@ -150,7 +165,9 @@ func (w *Writer) recordEnd(ctx context.Context) {
 	}
 }
 
-// resume goes on where the files end. What a store has lost is so fetched again, as long as history has it.
+// resume reads the location and continues writing where the files end, or starts a new timeline if
+// it cannot. Changes that the store has lost are therefore fetched again, as long as history has
+// them.
 func (w *Writer) resume(ctx context.Context) error {
 	if dir, ok := w.cfg.Store.(Dir); ok {
 		if err := dir.Make(); err != nil {
@@ -184,7 +201,8 @@ func (w *Writer) resume(ctx context.Context) error {
 	g.Go(func() error { return w.maintain(following, s.Timeline) })
 	if err = g.Wait(); !errors.Is(err, command.ErrCompacted) {
 		if ctx.Err() == nil && !errors.Is(err, command.ErrJournal) {
-			// A store that is full ends each run before its upkeep, and what has expired would make room.
+			// A full store makes each run fail before maintenance starts, so delete expired files
+			// here to free space.
 			_ = cmp.Or(w.expire(ctx, c), w.sweep(ctx))
 		}
 		return err
@@ -193,7 +211,7 @@ func (w *Writer) resume(ctx context.Context) error {
 	return w.beginTimeline(ctx, &v)
 }
 
-func (w *Writer) beginTimeline(ctx context.Context, c *survey) error {
+func (w *Writer) beginTimeline(ctx context.Context, c *locationState) error {
 	began := time.Now()
 	err := w.addBase(ctx, command.BaseRequest{Earliest: len(c.files) > 0}, func(base command.Base) (Timeline, error) {
 		t := Timeline{Epoch: base.Epoch, Number: 1, Start: base.Revision}
@@ -203,19 +221,19 @@ func (w *Writer) beginTimeline(ctx context.Context, c *survey) error {
 			}
 			t.Number = max(t.Number, f.Timeline.Number+1)
 		}
-		// Another writer may have come while the archive was made.
+		// Another writer may have claimed the location while the snapshot was being taken.
 		now, err := w.inspect(ctx, base.Cluster)
 		if err != nil {
 			return t, err
 		}
 		if m := now.manifest; m != nil && m.Cluster != base.Cluster {
 			m.End = nil
-		} else if m != nil && m.End != nil && c.missingEnd() != "" { // the number of a lost timeline is not used again
+		} else if m != nil && m.End != nil && c.missingEnd() != "" { // never reuse a lost timeline's number
 			t.Number = max(t.Number, m.End.Timeline.Number+1)
 		}
 		return t, w.claim(ctx, &now, base.Cluster)
 	})
-	if err != nil && !errors.Is(err, errReload) { // a node is not to spend its time on archives that fail
+	if err != nil && !errors.Is(err, errReload) { // back off, because snapshots are expensive for the node
 		w.recordResult(ctx, partStore, err)
 		retry.Sleep(ctx, time.Since(began))
 	}
@@ -223,12 +241,13 @@ func (w *Writer) beginTimeline(ctx context.Context, c *survey) error {
 }
 
 func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place func(command.Base) (Timeline, error)) error {
-	// A store that takes nothing must not cost the cluster an archive at each try.
+	// Check that the store accepts writes first, so that a broken store does not cost the cluster a
+	// snapshot on each attempt.
 	probe := tempPrefix + rand.Text()
 	if err := putBytes(ctx, w.cfg.Store, probe, []byte(segmentMagic)); err != nil {
 		return err
 	}
-	_ = w.cfg.Store.Delete(ctx, probe) // else upkeep does
+	_ = w.cfg.Store.Delete(ctx, probe) // if this fails, maintenance deletes it
 	tmp, err := w.cfg.Scratch()
 	if err != nil {
 		return err
@@ -251,14 +270,15 @@ func (w *Writer) addBase(ctx context.Context, want command.BaseRequest, place fu
 	return err
 }
 
-// page is verified changes, maybe none; or why no more follow.
+// page holds verified changes, possibly none, or the error that ends the stream of changes.
 type page struct {
 	changes []byte
 	to      command.Moment
 	end     error
 }
 
-// fetch asks the cluster for what follows a moment.
+// fetch sends the cluster's changes after the point at to pages, until ctx is done or the cluster
+// cannot continue the journal.
 func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page) {
 	for ctx.Err() == nil {
 		changes, err := w.cfg.Source.JournalChanges(ctx, at)
@@ -284,7 +304,7 @@ func (w *Writer) fetch(ctx context.Context, at command.Moment, pages chan<- page
 	}
 }
 
-// write makes segments of pages.
+// write collects pages into segments that extend the span s, and stores them.
 func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end error) {
 	segment := newSegment(s.Last, w.cfg.Recipients)
 	var due <-chan time.Time
@@ -292,7 +312,8 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 		raised := w.wantedRaised.Wait()
 		awaited := w.wanted.Load() > segment.from.Revision && len(pages) == 0
 		if !segment.empty() && (late || awaited || segment.full() || end != nil) {
-			// A location that was emptied, or has lost its volume, would take a segment that no base leads to.
+			// Check that the base still exists. A location that was emptied or has lost its volume
+			// would accept a segment that could never be restored.
 			if p, ok := w.cfg.Store.(prober); ok && p.isMissing(ctx, s.base(s.Last.Revision).Name) {
 				retry.Sleep(ctx, gatherPause)
 				return errReload
@@ -312,7 +333,7 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 				return err
 			}
 			if segment.empty() && end == nil {
-				w.recordResult(ctx, partStore, nil) // it has all there is
+				w.recordResult(ctx, partStore, nil) // the journal is caught up
 			} else if due == nil {
 				due = time.After(w.cfg.Interval)
 			}
@@ -325,7 +346,8 @@ func (w *Writer) write(ctx context.Context, s *Span, pages <-chan page) (end err
 	}
 }
 
-// put writes a segment; when the writer is told to stop, within a short time.
+// put writes a segment and updates the status. If ctx is already done, it still tries for two
+// seconds, so that a stopping writer stores its last changes.
 func (w *Writer) put(ctx context.Context, segment *segmentBuilder, t Timeline) error {
 	if ctx.Err() != nil {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)

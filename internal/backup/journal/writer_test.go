@@ -26,7 +26,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// fixture is a cluster and the store of its journal. Its tests run in virtual time.
+// fixture is a cluster and the store of its journal. Tests that use it run in virtual time.
 type fixture struct {
 	*journaltest.Cluster
 	t      *testing.T
@@ -66,7 +66,7 @@ func (s *fixture) follow(cfg journal.Config) (*journal.Writer, func()) {
 	return s.start(cfg)
 }
 
-// write makes changes of all kinds, with a pause after each.
+// write makes n changes of various kinds, with a pause after each.
 func (s *fixture) write(n int, pause time.Duration) {
 	for range n {
 		key := fmt.Sprintf("%d/%d", s.chance.IntN(3), s.chance.IntN(4))
@@ -90,7 +90,8 @@ func (s *fixture) open(files journal.Store) *journal.Reader {
 	return r
 }
 
-// restore fails the test if a revision is restored to anything but what the cluster had.
+// restore restores a revision, and fails the test if the result differs from the cluster's state at
+// that revision.
 func (s *fixture) restore(r *journal.Reader, revision uint64) error {
 	s.t.Helper()
 	var archive bytes.Buffer
@@ -110,7 +111,8 @@ func (s *fixture) restore(r *journal.Reader, revision uint64) error {
 	return nil
 }
 
-// requireComplete demands a journal without faults that has every revision from one on.
+// requireComplete fails the test unless the journal has no faults and can restore every revision at
+// or above from.
 func (s *fixture) requireComplete(files journal.Store, from uint64) *journal.Catalog {
 	s.t.Helper()
 	r := s.open(files)
@@ -124,7 +126,7 @@ func (s *fixture) requireComplete(files journal.Store, from uint64) *journal.Cat
 	return r.Catalog
 }
 
-func TestEveryMomentIsRestoredThoughTwoWriteAndMerge(t *testing.T) {
+func TestWriter_TwoConcurrentWritersKeepEveryRevisionRestorable(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{BaseEvery: 2 * time.Minute})
 		s.write(20, 700*time.Millisecond)
@@ -135,7 +137,7 @@ func TestEveryMomentIsRestoredThoughTwoWriteAndMerge(t *testing.T) {
 		if c := s.requireComplete(s.files, 1); c.Files > 2*16 || len(c.Spans) != 1 || len(c.Spans[0].Bases) != 2 {
 			t.Errorf("%d files in %+v", c.Files, c.Spans)
 		}
-		must(0, s.restore(early, 15)) // whose files have been merged since
+		must(0, s.restore(early, 15)) // this reader's files have been merged since
 		early.Close()
 		s.files.Before(func(_ context.Context, call, name string) error {
 			if call != "list" && (call != "get" || name != "manifest.json") {
@@ -147,7 +149,7 @@ func TestEveryMomentIsRestoredThoughTwoWriteAndMerge(t *testing.T) {
 	})
 }
 
-func TestATrialRestoreComparesEveryRecord(t *testing.T) {
+func TestTrialRestore_ComparesEveryRecord(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{})
 		s.write(30, 2*time.Second)
@@ -163,14 +165,14 @@ func TestATrialRestoreComparesEveryRecord(t *testing.T) {
 	})
 }
 
-func TestRetentionKeepsWhatAMomentOrAReaderNeeds(t *testing.T) {
+func TestRetention_KeepsFilesForRetainedRevisionsAndOpenReaders(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		s.follow(journal.Config{BaseEvery: 10 * time.Minute, Keep: 30 * time.Minute})
 		s.write(5, time.Minute)
 		reading := s.open(s.files)
 		s.write(80, time.Minute)
 		must(0, s.restore(reading, 3))
-		for name := range s.files.Files() { // it is killed
+		for name := range s.files.Files() { // leave a hold behind, as a killed reader would
 			if strings.HasPrefix(name, "hold-") {
 				reading.Close()
 				must(0, s.files.Put(t.Context(), name, io.NewSectionReader(nil, 0, 0)))
@@ -185,7 +187,7 @@ func TestRetentionKeepsWhatAMomentOrAReaderNeeds(t *testing.T) {
 	})
 }
 
-func TestAStoreThatRefusesOrForgetsLosesNothingThatHistoryHas(t *testing.T) {
+func TestWriter_RecoversFromRejectedWritesAndLostFiles(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		w, _ := s.follow(journal.Config{})
 		s.write(5, 2*time.Second)
@@ -205,7 +207,7 @@ func TestAStoreThatRefusesOrForgetsLosesNothingThatHistoryHas(t *testing.T) {
 	})
 }
 
-func TestAShorterRetentionMakesRoomInAFullStore(t *testing.T) {
+func TestRetention_ShorterPeriodFreesSpaceInFullStore(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		_, stop := s.follow(journal.Config{BaseEvery: 5 * time.Minute})
 		s.write(20, time.Minute)
@@ -223,7 +225,7 @@ func TestAShorterRetentionMakesRoomInAFullStore(t *testing.T) {
 	})
 }
 
-func TestMomentsThatWereMissedAreRefused(t *testing.T) {
+func TestReader_RejectsTimeInGapBetweenTimelines(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		_, stop := s.follow(journal.Config{})
 		s.write(5, 2*time.Second)
@@ -243,7 +245,7 @@ func TestMomentsThatWereMissedAreRefused(t *testing.T) {
 	})
 }
 
-func TestTimesAreFoundThoughTheClockJumps(t *testing.T) {
+func TestReader_FindsTimesDespiteClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{0, 9000 * time.Hour, -9000 * time.Hour} {
 		runFixture(t, func(t *testing.T, s *fixture) {
 			s.follow(journal.Config{})
@@ -269,7 +271,7 @@ func TestTimesAreFoundThoughTheClockJumps(t *testing.T) {
 	}
 }
 
-func TestAWriterWithoutTheSecretKeyMergesAndOnlyTheKeyReads(t *testing.T) {
+func TestEncryption_WriterMergesWithoutSecretKeyButReaderNeedsIt(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		secret, public, _ := journal.NewKey()
 		s.follow(journal.Config{Recipients: must(journal.ParseRecipients([]string{public}))})
@@ -289,7 +291,7 @@ func TestAWriterWithoutTheSecretKeyMergesAndOnlyTheKeyReads(t *testing.T) {
 	})
 }
 
-func TestNewKeysGetABaseAndTheSameOnesDoNot(t *testing.T) {
+func TestWriter_AddsBaseOnlyWhenRecipientsChange(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		lost, key := must(age.GenerateX25519Identity()), must(age.GenerateX25519Identity())
 		for _, id := range []*age.X25519Identity{lost, key, key} {
@@ -304,7 +306,7 @@ func TestNewKeysGetABaseAndTheSameOnesDoNot(t *testing.T) {
 	})
 }
 
-func TestWhatIsAcknowledgedIntoAnEmptiedDirectoryCanBeRestored(t *testing.T) {
+func TestWriter_AcknowledgesOnlyRestorableRevisionsAfterDirectoryIsEmptied(t *testing.T) {
 	runFixture(t, func(t *testing.T, s *fixture) {
 		dir := journal.Dir(t.TempDir())
 		w, _ := s.follow(journal.Config{Store: dir})

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// NoMatchError is the result of an undo whose selection matches no change. Nothing was written.
+// NoMatchError is returned by Run if the request's range and author match no change. Nothing was
+// written.
 type NoMatchError struct {
 	req    Request
 	others authorSet
@@ -33,12 +34,12 @@ const maxListedAuthors = 20
 // authorSet collects authors for an error message.
 type authorSet struct {
 	names []string
-	// more says that names is incomplete, and unrecorded that some change has no author.
+	// more is set if names was truncated, and unrecorded if some change has no author.
 	more, unrecorded bool
 }
 
-// add notes an author by its most readable name. An author without a token is also listed by reason, because many
-// clients may share an address.
+// add records an author by its most readable name. An author without a token is listed by both
+// address and reason, because many clients may share an address.
 func (s *authorSet) add(a *command.Author) {
 	names := a.Names()
 	if len(names) == 0 {

@@ -11,34 +11,37 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Past calls fn for changes under a folder in the order of their keys, those of one key the oldest first. It has at least what
-// each key was at the revision to go back to, and all changes in the range of a selection. Later deletes say who made them.
+// Past calls fn for changes under a prefix, sorted by key and, for each key, from oldest to newest.
+// It must include each key's state at Request.To and all changes in the selected range, if there is
+// one. It may include later deletes, which supply the author of the deletion.
 type Past func(fn func(command.Change) error) error
 
-// Log calls fn for changes in any order of keys, but for those of one key the oldest first. Sorting it by key gives a Past.
-// A change is only valid during the call.
+// Log calls fn for a sequence of changes. Keys may come in any order, but the changes of each key
+// must come from oldest to newest. Sorting a Log by key gives a Past. A change is valid only during
+// the call to fn.
 type Log func(fn func(*command.Change) error) error
 
-// Detail says what HistoryLog includes.
+// Detail selects which changes HistoryLog includes.
 type Detail int
 
 const (
-	// ChangesOnly is every change in the range.
+	// ChangesOnly includes every change in the range.
 	ChangesOnly Detail = iota
-	// ChangesAndBase adds the state that each changed key had before the range.
+	// ChangesAndBase also includes the state that each changed key had before the range.
 	ChangesAndBase
-	// BaseOnly is that state, and each key's first change without its value. This is enough to go back to a point in time.
+	// BaseOnly includes each changed key's state before the range, and its first change without the
+	// value. This is enough to roll back to a point in time.
 	BaseOnly
 )
 
-// The limits of one read of history, which must not hold its view for long.
+// These limits bound one read of history, so that it does not keep a view open for long.
 const (
 	pageRevisions = 1 << 12
 	pageBytes     = 1 << 20
 )
 
-// HistoryLog reads from history the changes under a prefix after one revision, up to and including another. It omits keys
-// that have not changed, so it needs Request.Sparse.
+// HistoryLog returns the changes under prefix in the revisions from after+1 to through, read from
+// history. It omits keys that have not changed, so the caller must set Request.Sparse.
 func HistoryLog(ctx context.Context, c Reader, prefix string, after, through uint64, detail Detail) Log {
 	return func(fn func(*command.Change) error) error {
 		for at := command.EndOf(after); at.Before(command.EndOf(through)); {
@@ -57,7 +60,7 @@ func HistoryLog(ctx context.Context, c Reader, prefix string, after, through uin
 	}
 }
 
-// logPage is one read of HistoryLog.
+// logPage holds the arguments and the result of one of HistoryLog's reads.
 type logPage struct {
 	prefix        string
 	base, through uint64
@@ -99,14 +102,16 @@ func (p *logPage) take(v command.View, ch command.Change) error {
 	return nil
 }
 
-// add copies a change out of the view.
+// add appends a copy of ch that remains valid after the view is closed.
 func (p *logPage) add(ch command.Change) {
 	rec := &ch.Record
 	rec.Key, rec.Session, rec.Value, ch.Author = strings.Clone(rec.Key), strings.Clone(rec.Session), bytes.Clone(rec.Value), bytes.Clone(ch.Author)
 	p.changes, p.bytes = append(p.changes, ch), p.bytes+rec.Cost()
 }
 
-// History is the past as the cluster keeps it: a folder at a revision, and with change what the next one has done to it.
+// History returns all records under prefix as of the given revision, read from the cluster's
+// history. If change is true, it also includes the changes that the next revision made to the
+// prefix.
 func History(ctx context.Context, c Cluster, prefix string, revision uint64, change bool) Past {
 	return func(fn func(command.Change) error) error {
 		put := func(rec command.Record) error {
@@ -134,7 +139,7 @@ func History(ctx context.Context, c Cluster, prefix string, revision uint64, cha
 	}
 }
 
-// cursor goes through the records of a folder at one revision.
+// cursor iterates over the records under a prefix in key order.
 type cursor struct {
 	next func() (command.Record, bool)
 	stop func()
@@ -145,15 +150,18 @@ type cursor struct {
 
 var errStopped = errors.New("stopped")
 
-// currentCursor is a cursor over the state that an undo compares the past with.
+// currentCursor iterates over the state at Request.Index, which an undo compares with the earlier
+// state.
 type currentCursor struct {
 	*cursor
-	// compacted says that history no longer has that state, and that the cursor has continued with the current one.
+	// compacted is set once that revision has been compacted and the cursor has switched to the
+	// latest state.
 	compacted bool
 }
 
-// readCurrent reads a prefix at a revision. A large undo can push that revision out of history by its own writes. The rest
-// is then read from the current state, in which ModifyRevision shows the keys that have changed since.
+// readCurrent returns a cursor over a prefix at a revision. The writes of a large undo can cause
+// that revision to be compacted. The cursor then reads the remaining keys from the latest state,
+// where ModifyRevision identifies the keys that have changed since.
 func readCurrent(ctx context.Context, c Cluster, prefix string, revision uint64) *currentCursor {
 	p := &currentCursor{}
 	p.cursor = newCursor(func(fn func(command.Record) error) error {
@@ -178,7 +186,8 @@ func readCurrent(ctx context.Context, c Cluster, prefix string, revision uint64)
 	return p
 }
 
-// scanPage returns the next records under a prefix in the current state, and none at its end.
+// scanPage returns the next page of records under prefix in the latest state, starting after the
+// key after. The page is empty at the end of the prefix.
 func scanPage(ctx context.Context, c Reader, prefix, after string) (page []command.Record, err error) {
 	_, err = c.Read(ctx, command.ReadOptions{Mode: command.ReadStale}, func(v command.View) error {
 		var size int64
@@ -206,7 +215,8 @@ func newCursor(records func(fn func(command.Record) error) error) *cursor {
 	return r
 }
 
-// seek calls passed for the records before a key, and returns that of the key; nil when there is none.
+// seek advances the cursor past key and returns the key's record, or nil if it has none. It calls
+// passed for each record that it skips.
 func (r *cursor) seek(key string, passed func(command.Record) error) (*command.Record, error) {
 	for r.more && r.head.Key <= key {
 		rec := r.head

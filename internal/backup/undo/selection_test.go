@@ -90,7 +90,7 @@ func TestRun_ListsTheAuthorsWhenNoneMatches(t *testing.T) {
 	}
 }
 
-// compactingCluster is a cluster that drops all history after each write.
+// compactingCluster is a cluster that compacts all history after each write.
 type compactingCluster struct{ *journaltest.Cluster }
 
 func (c compactingCluster) Propose(ctx context.Context, w command.Command) (command.Result, error) {
@@ -127,7 +127,7 @@ func TestRun_ContinuesAfterItsIndexIsCompacted(t *testing.T) {
 				return err
 			}
 		}
-		// The plan has shown none of these writes, so they stay.
+		// These writes come after the plan was made, so the undo must keep them.
 		c.Put("4000", "later")
 		c.Put("later", "later")
 		sum, err := Run(t.Context(), c, r, discard)

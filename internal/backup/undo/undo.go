@@ -1,7 +1,10 @@
-// Package undo takes a folder back to an earlier state while the cluster serves.
+// Package undo rolls a key prefix back to an earlier state while the cluster keeps serving
+// requests.
 //
-// It goes through the past and the present side by side, in the order of keys, so memory does not grow with the folder. Each
-// write is conditional on the state that the difference was made of: a run can be repeated, and does what is left.
+// It walks the earlier state and the current state side by side in key order, so its memory use
+// does not grow with the size of the prefix. Each write is conditional on the state from which the
+// difference was computed. An interrupted undo can therefore be repeated, and then writes only the
+// remaining keys.
 package undo
 
 import (
@@ -19,51 +22,57 @@ type Reader interface {
 	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 }
 
-// Cluster is a node as the one who asks may use it.
+// Cluster gives access to a node with the permissions of the client that requested the undo.
 type Cluster interface {
 	Reader
 	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 }
 
-// Request says what is to be undone.
+// Request describes an undo.
 type Request struct {
 	Prefix string
 	Past   Past
-	// Sparse says that Past omits keys that have not changed since To. Otherwise a key that it omits did not exist then.
+	// Sparse is true if Past omits keys that have not changed since To. Otherwise, a key that Past
+	// omits did not exist at To.
 	Sparse bool
-	// To is the revision to go back to, and Index that of the present which it is compared with.
+	// To is the revision to roll back to. Index is the revision of the current state that To is
+	// compared with.
 	To, Index uint64
-	// Last, unless zero, selects the changes after To up to and including this revision, and Author, unless empty, only
-	// those by that author. Each key goes back to its state before its first selected change. It is a conflict if the key
-	// has had any change since then that is not selected.
+	// Last, if nonzero, selects the changes after To up to and including revision Last. Author, if
+	// not empty, narrows the selection to the changes by that author. Each key is rolled back to
+	// its state before its first selected change. The key is a conflict if it has had an unselected
+	// change since then.
 	Last   uint64
 	Author string
-	// Values are overwritten only with Force, or if Who (zero without a token) or the revision Mistake has written them.
+	// An existing value is overwritten only if Force is set, if the token with the accessor Who
+	// wrote it, or if it was written at revision Mistake. Who is zero for a request without a
+	// token.
 	Force   bool
 	Who     command.UUID
 	Mistake uint64
-	// Apply carries the steps out.
+	// Apply makes Run write the changes. Otherwise Run only reports them.
 	Apply bool
 }
 
-// The limits of one transaction.
+// These limits bound the size of one transaction.
 const (
 	batchKeys  = 1024
 	batchBytes = 512 << 10
 )
 
-// item is one key on its way.
+// item holds the state of one key while the undo processes it.
 type item struct {
 	step      command.UndoStep
 	then, now *command.Record
 	// last is the key's last selected change, or nil if it has none.
 	last *command.Change
-	// followed says that a change that is not selected came after a selected one.
+	// followed is set if an unselected change came after a selected one.
 	followed bool
-	// intact says that no such change is known, and that the key has the value that last gave it.
+	// intact is set if followed is false and the key still has the value that last gave it.
 	intact bool
-	// current says that now was read from the current state, because Request.Index is no longer in history.
+	// current is set if now was read from the latest state because Request.Index has been
+	// compacted.
 	current bool
 }
 
@@ -76,11 +85,12 @@ type run struct {
 	bytes   int
 	current *currentCursor
 	matched bool      // some change was selected
-	others  authorSet // of the changes in the range that were not
+	others  authorSet // authors of the unselected changes in the range
 }
 
-// Run finds the difference, and calls report for each piece of it: with Apply, once that is committed. It returns a
-// *NoMatchError if the request has a selection that matches no change.
+// Run computes the steps that undo the requested changes, and calls report for each batch of steps.
+// If req.Apply is set, it commits each batch before reporting it. It returns a *NoMatchError if the
+// request has a selection that matches no change.
 func Run(ctx context.Context, c Cluster, req Request, report func([]command.UndoStep) error) (command.UndoSummary, error) {
 	r := &run{Request: req, cluster: c, report: report, current: readCurrent(ctx, c, req.Prefix, req.Index)}
 	defer r.current.stop()
@@ -123,7 +133,7 @@ func Run(ctx context.Context, c Cluster, req Request, report func([]command.Undo
 	return r.sum, err
 }
 
-// applyChange applies one change of the past to its key's item.
+// applyChange updates a key's item with the next of the key's changes from Request.Past.
 func (r *run) applyChange(it *item, ch *command.Change) {
 	revision := ch.At.Revision
 	switch {
@@ -178,7 +188,7 @@ func (r *run) add(ctx context.Context, it item) error {
 	}
 	if it.last != nil {
 		it.intact = !it.followed && (it.last.Deleted && it.now == nil || !it.last.Deleted && same(&it.last.Record, it.now))
-		it.last = &command.Change{At: it.last.At} // without the value, as below
+		it.last = &command.Change{At: it.last.At} // drop the value to bound memory
 	}
 	it.step.Then, it.step.Now, it.step.Action = describe(it.then), describe(it.now), command.UndoRevert
 	size := len(it.step.Key)
@@ -190,7 +200,7 @@ func (r *run) add(ctx context.Context, it item) error {
 	if it.now == nil {
 		it.step.Action = command.UndoCreate
 	} else {
-		it.now.Value = nil // a piece is bounded by what it writes
+		it.now.Value = nil // the batch limit counts only values to be written
 	}
 	if len(r.batch) == batchKeys || r.bytes+size > batchBytes {
 		if err := r.flush(ctx); err != nil {
@@ -201,7 +211,7 @@ func (r *run) add(ctx context.Context, it item) error {
 	return nil
 }
 
-// flush judges a piece, carries it out and reports it.
+// flush checks the current batch for conflicts, commits it if Apply is set, and reports it.
 func (r *run) flush(ctx context.Context) error {
 	if len(r.batch) == 0 {
 		return nil
@@ -235,7 +245,8 @@ func (r *run) flush(ctx context.Context) error {
 	return r.report(steps)
 }
 
-// checkConflict finds who has changed a key last, and whether that may be undone.
+// checkConflict finds the author of the key's last change, and sets the step's Conflict if the undo
+// must not overwrite that change.
 func (r *run) checkConflict(v command.View, it *item) error {
 	s := &it.step
 	if it.now != nil && it.now.ModifyRevision != s.Index {
@@ -263,14 +274,16 @@ func (r *run) checkConflict(v command.View, it *item) error {
 		if !it.intact || s.Index != it.last.At.Revision {
 			s.Conflict = command.ConflictOthers
 		}
-	case it.now == nil, s.Index == r.Mistake: // to bring a key back overwrites nothing
+	case it.now == nil, s.Index == r.Mistake: // recreating a key overwrites nothing
 	case r.Who == (command.UUID{}) || s.Author == nil || s.Author.Accessor != r.Who:
 		s.Conflict = command.ConflictOthers
 	}
 	return nil
 }
 
-// commit writes the keys of a piece that are still as they were at Index. Each try has fewer of them than the one before.
+// commit writes those keys of the batch that have not changed since Index. If the transaction
+// fails, commit retries without the keys that have changed meanwhile. It gives up if a retry would
+// have no fewer keys.
 func (r *run) commit(ctx context.Context) error {
 	tried, why := -1, ""
 	for {
@@ -317,7 +330,7 @@ func (r *run) operations(v command.View) (ops []command.TxnOp, err error) {
 			return nil, err
 		}
 		switch {
-		case same(is, it.then): // an earlier run has done it
+		case same(is, it.then): // already undone by an earlier run
 		case rec.ModifyRevision != op.Index:
 			it.step.Conflict = command.ConflictMeanwhile
 		default:
@@ -327,8 +340,9 @@ func (r *run) operations(v command.View) (ops []command.TxnOp, err error) {
 	return ops, nil
 }
 
-// OnlyChange is the one revision that has changed a folder between two; 0 when there are more, or none. Who takes the folder
-// back can only mean that one, whoever has made it.
+// OnlyChange returns the revision that changed the prefix in the range from after+1 to through, if
+// exactly one did, and 0 otherwise. A user who rolls the prefix back over that range must mean to
+// undo that revision, regardless of its author.
 func OnlyChange(ctx context.Context, c Cluster, prefix string, after, through uint64) (only uint64, err error) {
 	for several := false; after < through; {
 		var reached uint64

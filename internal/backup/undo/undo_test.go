@@ -19,7 +19,7 @@ func contents(t *testing.T, c Cluster, revision uint64) string {
 	return strings.Join(all, " ")
 }
 
-func TestWhatOthersHaveWrittenIsKept(t *testing.T) {
+func TestRun_KeepsWritesByOtherAuthors(t *testing.T) {
 	me, other := command.UUID{1}, command.UUID{2}
 	for name, test := range map[string]struct {
 		Request
@@ -70,7 +70,7 @@ func TestWhatOthersHaveWrittenIsKept(t *testing.T) {
 	}
 }
 
-// racingCluster has somebody write just before each transaction.
+// racingCluster is a cluster on which another client writes a key just before each transaction.
 type racingCluster struct{ *journaltest.Cluster }
 
 func (c racingCluster) Propose(ctx context.Context, w command.Command) (command.Result, error) {
@@ -78,7 +78,7 @@ func (c racingCluster) Propose(ctx context.Context, w command.Command) (command.
 	return c.Cluster.Propose(ctx, w)
 }
 
-func TestALargeUndoGoesOnWhereItBrokeOffAndLosesNoRace(t *testing.T) {
+func TestRun_ResumesAfterInterruptionAndKeepsConcurrentWrites(t *testing.T) {
 	c := racingCluster{journaltest.NewCluster(t, "c")}
 	var many command.PutMany
 	for i := range 3 * batchKeys {

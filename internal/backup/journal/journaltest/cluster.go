@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Cluster is a real state and state machine as a journal.Source and an undo.Cluster. One goroutine at a time proposes.
+// Cluster implements journal.Source and undo.Cluster with a real store and state machine, but
+// without Raft. Only one goroutine at a time may propose commands.
 type Cluster struct {
 	*store.State
 	t     testing.TB
@@ -24,7 +25,7 @@ type Cluster struct {
 	skew  atomic.Int64
 }
 
-// NewCluster returns one that ends with the test.
+// NewCluster returns a Cluster with the given ID. It is closed when the test finishes.
 func NewCluster(t testing.TB, id string) *Cluster {
 	s, err := store.OpenState(store.StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
 	if err != nil {
@@ -36,10 +37,10 @@ func NewCluster(t testing.TB, id string) *Cluster {
 	return c
 }
 
-// Jump moves the wall clock.
+// Jump moves the cluster's wall clock by the given duration.
 func (c *Cluster) Jump(by time.Duration) { c.skew.Add(int64(by)) }
 
-// Now is the wall clock.
+// Now returns the time of the cluster's wall clock.
 func (c *Cluster) Now() time.Time { return time.Now().Add(time.Duration(c.skew.Load())) }
 
 // Propose applies a command.
@@ -59,7 +60,7 @@ func (c *Cluster) Do(w command.Command) uint64 {
 	return res.Revision
 }
 
-// Put is Do for one key.
+// Put writes one key, and returns the new revision.
 func (c *Cluster) Put(key, value string) uint64 {
 	return c.Do(&command.Put{Key: key, Value: []byte(value)})
 }
@@ -87,7 +88,8 @@ func (c *Cluster) JournalBase(ctx context.Context, want command.BaseRequest, beg
 	return c.Base(ctx, want, begin)
 }
 
-// AckJournal implements journal.Source: nobody ever waits.
+// AckJournal implements journal.Source. It blocks until ctx is done, because no client ever waits
+// for the journal.
 func (*Cluster) AckJournal(ctx context.Context, _ string, _ command.JournalAck) (uint64, error) {
 	<-ctx.Done()
 	return 0, ctx.Err()

@@ -1,4 +1,5 @@
-// Package journaltest has what tests of journals need: a store in memory that fails on request, and a cluster without Raft.
+// Package journaltest provides helpers for testing journals: an in-memory store with injectable
+// failures, and a cluster without Raft.
 package journaltest
 
 import (
@@ -14,14 +15,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 )
 
-// Memory is a journal.Store. The zero value is empty.
+// Memory is an in-memory journal.Store. The zero value is an empty store.
 type Memory struct {
 	mu     sync.Mutex
 	files  map[string]string // guarded by mu
 	before atomic.Pointer[func(ctx context.Context, call, name string) error]
 }
 
-// Before has fn called before each "put", "get", "list" and "delete", which fails with its error.
+// Before sets a function that is called before each "put", "get", "list" and "delete". If fn
+// returns an error, the operation fails with that error.
 func (m *Memory) Before(fn func(ctx context.Context, call, name string) error) { m.before.Store(&fn) }
 
 func (m *Memory) may(ctx context.Context, call, name string) error {
@@ -31,14 +33,14 @@ func (m *Memory) may(ctx context.Context, call, name string) error {
 	return nil
 }
 
-// Files are those that the store has now.
+// Files returns a copy of the store's files, as a map from name to contents.
 func (m *Memory) Files() map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.files)
 }
 
-// With returns a store that has some files.
+// With returns a store that holds the given files.
 func With(files map[string]string) *Memory {
 	return &Memory{files: files}
 }
@@ -90,7 +92,7 @@ func (m *Memory) Delete(ctx context.Context, name string) error {
 	return err
 }
 
-// Create makes a file unless there is one of that name, as stores with conditional writes do.
+// Create writes a file unless it exists already, as stores with conditional writes do.
 func (m *Memory) Create(ctx context.Context, name string, contents []byte) error {
 	if err := m.may(ctx, "put", name); err != nil {
 		return err
