@@ -89,7 +89,7 @@ func TestMirror_SkipsEmptyFolderKeyAtRoot(t *testing.T) {
 	})
 }
 
-func TestSend_RefusesFolderKeyWithValueAtRoot(t *testing.T) {
+func TestSend_RejectsFolderKeyWithValueAtRoot(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	a.put("team/=data")
 	if got := send(t, command.JobSpec{Mode: command.ModeKeep}, a.under("team/"), b.under("")); got != "refused:" {
@@ -111,7 +111,7 @@ func startMirror(t *testing.T, from Store, to Target) *Mirror {
 	return m
 }
 
-func TestMirror_LagCountsRefusedKeys(t *testing.T) {
+func TestMirror_LagCountsRejectedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, "a"), newNode(t, "b")
 		must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under("team/"), b.under(""), false))

@@ -6,38 +6,41 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A list of changes ends between two revisions once it has changesBytes or changesItems, so that a transaction arrives
-// in one step. Only a revision that brings it to oversize times as much is cut.
+// Once a list of changes has reached changesBytes or changesItems, it ends at the next revision
+// boundary, so that a transaction reaches the target in one step. A revision is split only if it
+// would grow the list beyond oversize times those limits.
 const (
 	changesBytes = 512 << 10
 	changesItems = 2048
 	oversize     = 8
 )
 
-// ChangeQuery asks for the changes behind a position.
+// ChangeQuery requests the changes after a position.
 type ChangeQuery struct {
 	After Position
-	// Wait is how long to wait while there is none.
+	// Wait is how long to wait if there are no changes yet.
 	Wait time.Duration `json:",omitempty"`
-	// CountOnly leaves out the items.
+	// CountOnly requests only the number of changes, without the items.
 	CountOnly bool `json:",omitempty"`
 }
 
-// Changes is a stretch of history.
+// Changes is the response to a ChangeQuery: a consecutive range of a store's history.
 type Changes struct {
 	Items []Item `json:"-"`
 	Count int
-	// First is when the first of them was made; zero when that is not known.
+	// First is the time of the first change, or zero if it is unknown.
 	First time.Time `json:",omitzero"`
-	// Reached is where the stretch ends, and More whether history goes on behind that.
+	// Reached is the position at which the range ends. More is true if history continues after that
+	// position.
 	Reached Position
 	More    bool
 	// Unconfirmed means that the source could not confirm that Reached is its newest change. AsOf is then the last time
 	// at which that was known to be true, or zero.
 	Unconfirmed bool      `json:"-"`
 	AsOf        time.Time `json:"-"`
-	// Interruptions is set by a source that cannot tell whether it was restored; see Link.Interruptions. Whenever it
-	// changes, the caller must verify that the source's state at the query's position is still the one that it knows.
+	// Interruptions is set by a source that cannot detect whether it was restored from a backup;
+	// see Link.Interruptions. Whenever the number changes, the caller must verify that the source's
+	// state at the query's position is still the state that the caller saw.
 	Interruptions uint64 `json:"-"`
 
 	bytes uint64

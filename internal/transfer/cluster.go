@@ -8,18 +8,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Cluster is a scope in a cluster of Holdfast. It implements Target.
+// Cluster is a Store for a scope of keys in a Holdfast cluster. It also implements Target.
 type Cluster struct {
 	Scope command.Scope
-	// Call is Server.Serve for the node's own cluster, and Link.Call for another.
+	// Call sends a request. It is Server.Serve for the node's own cluster, and Link.Call for
+	// another cluster.
 	Call func(context.Context, *Request) (*Reply, error)
-	// Stale lets a node without a leader answer for Info.
+	// Stale allows a node to serve Info from its own replica, even without a leader.
 	Stale bool
 
-	info atomic.Pointer[Info] // the last one
+	info atomic.Pointer[Info] // the last result of Info
 }
 
-// call insists on the cluster that answered first: an address may come to lead to another one.
+// call sends r with the store's scope. It also sends the cluster ID that Info returned, so that the
+// request is rejected if the address now leads to a different cluster.
 func (c *Cluster) call(ctx context.Context, r Request) (*Reply, error) {
 	r.Scope = c.Scope
 	if info := c.info.Load(); info != nil {
@@ -41,7 +43,8 @@ func (c *Cluster) Info(ctx context.Context) (Info, error) {
 	return r.Info, err
 }
 
-// Snapshot implements Store. It holds nothing at the cluster: each read names the revision, so any node can answer.
+// Snapshot implements Store. The snapshot holds no resources in the cluster. Each read names the
+// revision, so any node can serve it.
 func (c *Cluster) Snapshot(ctx context.Context, look Look) (*Snapshot, error) {
 	s := &Snapshot{}
 	if !look.Live {
@@ -69,7 +72,8 @@ func (c *Cluster) Changes(ctx context.Context, q ChangeQuery) (Changes, error) {
 	return r.Changes, err
 }
 
-// Apply implements Store. Of a value that the cluster will refuse only the size travels.
+// Apply implements Store. If a value exceeds the cluster's limit, only its size is sent, which is
+// enough for the cluster to reject it.
 func (c *Cluster) Apply(ctx context.Context, b Batch) (Applied, error) {
 	info := c.info.Load()
 	tooLarge := func(it Item) bool { return it.Size > info.MaxValue }

@@ -8,16 +8,18 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// MinRate is the lowest rate in bytes per second at which the batches in flight all arrive before their target gives up.
+// MinRate is the lowest allowed rate limit, in bytes per second. At a lower rate, the target could
+// time out before all batches in flight have arrived.
 const MinRate = 16 << 10
 
-// How much a connection moves at once, with a limit and without.
+// These are the maximum sizes of one read or write on a connection, with and without a rate limit.
 const (
 	limitedChunkSize = 8 << 10
 	chunkSize        = 256 << 10
 )
 
-// NewLimit returns what keeps connections within so many bytes per second: nothing for 0.
+// NewLimit returns the limiters for a rate in bytes per second, for use in Network.Limits. It
+// returns nil for 0, which means no limit.
 func NewLimit(perSecond int64) []*rate.Limiter {
 	if perSecond <= 0 {
 		return nil
@@ -44,8 +46,9 @@ func (n *Network) dial(ctx context.Context, address string, stall time.Duration)
 	return c, nil
 }
 
-// shapedConn counts its bytes, keeps them within limits, and fails when none moves for a while. A deadline for whole
-// requests would not fit slow lines.
+// shapedConn is a connection that counts its bytes, applies rate limits, and fails if it makes no
+// progress for the duration stall. A deadline for the whole request would not suit low-bandwidth
+// links.
 type shapedConn struct {
 	net.Conn
 	network *Network
@@ -66,7 +69,7 @@ func (c *shapedConn) Write(b []byte) (done int, err error) {
 	for done < len(b) && err == nil {
 		n := min(len(b)-done, c.chunk)
 		c.account(n)
-		_ = c.SetDeadline(time.Now().Add(c.stall)) // also of the read that waits for the answer
+		_ = c.SetDeadline(time.Now().Add(c.stall)) // also extends the pending read of the response
 		n, err = c.Conn.Write(b[done : done+n])
 		done += n
 	}
@@ -87,8 +90,8 @@ func (c *shapedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Throttle limits the keys and values that pass through call, in both directions. It is for a store that is reached
-// without a connection.
+// Throttle wraps call so that the keys and values of requests and replies count against limits. It
+// is used for a store in the same process, where there is no connection to limit.
 func Throttle(call func(context.Context, *Request) (*Reply, error), limits []*rate.Limiter) func(context.Context, *Request) (*Reply, error) {
 	wait := func(ctx context.Context, items []Item) error {
 		bytes := 0

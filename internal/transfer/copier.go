@@ -10,19 +10,21 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A batch fills one log entry, and few are under way: so the writes of the target's own clients wait behind little.
+// A batch fills one Raft log entry, and only a few batches are in flight at a time, so that they
+// delay the writes of the target's own clients only briefly.
 const (
 	batchBytes      = command.MaxEntry
 	batchItems      = 1000
 	batchesInFlight = 6
 )
 
-// copier writes to a target what a differ finds.
+// copier writes the differences that a differ finds to a target.
 type copier struct {
 	from *Snapshot
 	to   recipient
 	mode command.SendMode
-	// next is the batch being filled. Those of a mirror all have its fence.
+	// next is the batch that is being filled. For a mirror, it also carries the mirror's ID and
+	// expected cursor, which all batches share.
 	next  Batch
 	bytes uint64
 
@@ -30,7 +32,8 @@ type copier struct {
 	deletions deletionCheck
 }
 
-// run has compare use a differ on the target as it is now, and returns when all that it found is written.
+// run calls compare with a differ between the source and the target's live state, and writes the
+// differences that it finds. It returns when all writes have finished.
 func (c *copier) run(ctx context.Context, rules equality, compare func(context.Context, *differ) error) error {
 	target, err := c.to.Snapshot(ctx, Look{Live: true})
 	if err != nil {
@@ -47,7 +50,8 @@ func (c *copier) run(ctx context.Context, rules equality, compare func(context.C
 	})
 }
 
-// batching runs fill, which calls add, and returns when no batch is under way any more.
+// batching calls fill, which queues writes with add, and then waits until all batches have been
+// written.
 func (c *copier) batching(ctx context.Context, fill func(context.Context) error) error {
 	c.flight, ctx = errgroup.WithContext(ctx)
 	c.flight.SetLimit(batchesInFlight)
@@ -61,18 +65,19 @@ func (c *copier) batching(ctx context.Context, fill func(context.Context) error)
 	return err
 }
 
-// resolve does what the mode wants about some differences.
+// resolve handles differing keys according to the send mode: it copies them, deletes them, or
+// reports them as conflicts.
 func (c *copier) resolve(ctx context.Context, pairs []pair) error {
 	var (
-		keys   []string // whose values are still to be read
-		seen   []*Item  // what the target has of these
+		keys   []string // keys whose values must still be read
+		seen   []*Item  // the target's item for each of those keys
 		absent []pair   // the keys that the source did not list
 	)
 	for _, p := range pairs {
 		switch {
 		case p.from == nil && c.mode == command.ModeRepair:
 			absent = append(absent, p)
-		case p.from == nil: // the target's own
+		case p.from == nil: // keep the target's extra key
 		case p.to != nil && (c.mode == command.ModeKeep || c.mode == command.ModeMove):
 			c.to.tally.add(p.result(c.to.index, command.OutcomeConflict), 0)
 		case p.from.loaded():
@@ -96,8 +101,8 @@ func (c *copier) resolve(ctx context.Context, pairs []pair) error {
 	})
 }
 
-// deleteConfirmed deletes those of the target's keys that a second read of the source does not find either. The others
-// are conflicts.
+// deleteConfirmed deletes the target's extra keys if a second read confirms that the source lacks
+// them. It reports the remaining keys as conflicts.
 func (c *copier) deleteConfirmed(ctx context.Context, absent []pair) error {
 	deletable, err := c.deletions.filter(ctx, absent, c.to.index, c.to.tally)
 	for _, p := range deletable {
@@ -106,7 +111,8 @@ func (c *copier) deleteConfirmed(ctx context.Context, absent []pair) error {
 	return err
 }
 
-// add writes an item in the place of what the target was seen to have.
+// add queues a write of it. seen is the item that the target had for the key, or nil. Except in a
+// mirror, the write is conditional on the key being unchanged since then.
 func (c *copier) add(ctx context.Context, it Item, seen *Item) {
 	if it.Revision = 0; seen != nil && c.next.Mirror == "" {
 		it.Revision = seen.Revision
@@ -127,7 +133,7 @@ func (c *copier) flush(ctx context.Context) {
 	}
 }
 
-// result names a difference.
+// result returns the KeyResult that describes how the pair differs.
 func (p pair) result(target int, outcome command.Outcome) command.KeyResult {
 	r := command.KeyResult{Key: p.key(), Target: target, Outcome: outcome, From: p.from.version(), To: p.to.version()}
 	switch {

@@ -8,20 +8,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Cursor says how far a mirror is. The target stores it in one step with the writes that it speaks of.
+// Cursor records the progress of a mirror. The target stores it atomically with the writes that it
+// covers.
 type Cursor struct {
-	// At is the source's position that the target shows; zero while all keys are compared.
+	// At is the source position that the target has reached. It is zero during a resync.
 	At Position `json:",omitzero"`
-	// Incomplete: the target has refused keys since they were last compared.
+	// Incomplete is true if the target has rejected keys since the start of the last resync.
 	Incomplete bool `json:",omitempty"`
-	// Origins are all the places that the keys have come through.
+	// Origins lists every store that the keys have passed through. It is used to detect cycles of
+	// mirrors.
 	Origins []Origin `json:",omitempty"`
 	Updated time.Time
-	// Nonce makes each stored cursor differ from all before it.
+	// Nonce makes each stored cursor unique.
 	Nonce string
 }
 
-// stored is the cursor as a target keeps it that has rejected some of the batch, or none.
+// stored encodes the cursor for the target to store. rejected reports whether the target has
+// rejected any item of the batch.
 func (c Cursor) stored(rejected bool) []byte {
 	c.Incomplete, c.Updated, c.Nonce = c.Incomplete || rejected, time.Now().UTC(), rand.Text()
 	b, err := json.Marshal(c)
@@ -31,7 +34,8 @@ func (c Cursor) stored(rejected bool) []byte {
 	return b
 }
 
-// decodeCursor reads a stored cursor. One that cannot be read is as none: the mirror compares all keys.
+// decodeCursor decodes a stored cursor. It returns the zero Cursor for invalid data, which makes
+// the mirror resync.
 func decodeCursor(stored []byte) (c Cursor) {
 	if json.Unmarshal(stored, &c) != nil {
 		return Cursor{}
@@ -39,20 +43,22 @@ func decodeCursor(stored []byte) (c Cursor) {
 	return c
 }
 
-// Status is the mirror as the API shows it.
+// Status returns the mirror's status in the form that the API reports.
 func (o *Owned) Status() command.MirrorStatus {
 	c := decodeCursor(o.Cursor)
 	return command.MirrorStatus{Mirror: o.Mirror, Revision: c.At.Revision, Updated: c.Updated, Incomplete: c.Incomplete}
 }
 
-// Origin says that the keys under Under, named as a store names them, are those of a scope in some cluster.
+// Origin records that a store's keys under the relative prefix Under are a copy of the given Scope
+// in the given Cluster.
 type Origin struct {
 	Under   string `json:",omitempty"`
 	Cluster string
 	command.Scope
 }
 
-// origins lists where a store's keys are, and where mirrors have brought them from, over any number of steps.
+// origins returns the store's own scope, followed by all scopes from which mirrors have copied its
+// keys, directly or through other mirrors.
 func (i *Info) origins() []Origin {
 	all := []Origin{{Cluster: i.Cluster, Scope: i.Scope}}
 	for _, m := range i.Mirrors {
@@ -69,7 +75,8 @@ func (i *Info) origins() []Origin {
 	return all
 }
 
-// checkCircle refuses a mirror that would overwrite keys which its own source is made of.
+// checkCircle rejects a mirror that would form a cycle, by overwriting keys from which its own
+// source is mirrored.
 func checkCircle(from, to *Info) error {
 	for _, o := range from.origins() {
 		if o.Cluster == to.Cluster && o.Overlaps(to.Scope) {

@@ -16,7 +16,7 @@ type deletionCheck struct {
 }
 
 func (d *deletionCheck) open(ctx context.Context, missing string) error {
-	if d.source.relist == nil { // looking the keys up by name is a second read
+	if d.source.relist == nil { // a lookup by name serves as the second read
 		d.second = &Snapshot{read: d.source.read}
 		return nil
 	}
@@ -33,7 +33,8 @@ func (d *deletionCheck) open(ctx context.Context, missing string) error {
 	return err
 }
 
-// filter returns those of a target's extra keys that may be deleted, and counts the others as conflicts.
+// filter returns the pairs in absent whose keys may be deleted at the target, and counts the others
+// as conflicts.
 func (d *deletionCheck) filter(ctx context.Context, absent []pair, target int, tally *Tally) (deletable []pair, err error) {
 	if len(absent) > 0 && d.second == nil {
 		if err := d.open(ctx, absent[0].key()); err != nil {

@@ -8,12 +8,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// pair is one key on two sides; nil where it is absent.
+// pair holds the source's and the target's item for one key. An item is nil if that side lacks the
+// key.
 type pair struct{ from, to *Item }
 
 func (p pair) key() string { return cmp.Or(p.from, p.to).Key }
 
-// same reports whether both sides agree. Where both have the key, the items must have their hashes.
+// same reports whether both sides agree. If both sides have the key, Sum must be set in both items.
 func (p pair) same(noFlags bool) bool {
 	if p.from == nil || p.to == nil {
 		return p.from == p.to
@@ -21,7 +22,7 @@ func (p pair) same(noFlags bool) bool {
 	return p.from.Sum == p.to.Sum && (noFlags || p.from.Flags == p.to.Flags)
 }
 
-// nilIfDeleted is nil for an item that says that its key is absent.
+// nilIfDeleted returns nil if the item represents an absent key, and the item itself otherwise.
 func nilIfDeleted(it *Item) *Item {
 	if it.Deleted {
 		return nil
@@ -29,7 +30,8 @@ func nilIfDeleted(it *Item) *Item {
 	return it
 }
 
-// equality says which differences between two stores do not count, because one of them cannot represent them.
+// equality lists the differences between two stores that are ignored because one of the stores
+// cannot represent them.
 type equality struct {
 	noFlags bool
 	// noFolderMarker is set if one side is the root of a store, which cannot hold the key of the prefix itself.
@@ -45,14 +47,16 @@ func (e equality) skips(p pair) bool {
 	return e.noFolderMarker && (p.from == nil || p.to == nil) && cmp.Or(p.from, p.to).isFolderMarker()
 }
 
-// differ finds the keys in which two snapshots differ, holding a page of each at most.
+// differ finds the keys in which two snapshots differ. It holds at most one page of each in memory.
 type differ struct {
 	from, to *Snapshot
 	equality
-	// values: found will want the source's values, so they are read at once where the target has nothing.
+	// values is set if found needs the source's values. For a range in which the target has no
+	// keys, the values are then read along with the keys.
 	values bool
 	tally  *Tally
-	// found gets the differences in the order of their keys. It may write these keys to a target that is read live.
+	// found is called with the differences, in key order. It may write those keys to the target,
+	// even if the target is being read live.
 	found func([]pair) error
 }
 
@@ -74,7 +78,9 @@ func (d *differ) all(ctx context.Context) error {
 	}
 }
 
-// parts compares a page of parts by their hashes, and returns where it ends.
+// parts compares one page of parts by their hashes, starting at the bound from, and then compares
+// the differing parts key by key. It returns the bound at which the page ends, or "" after the last
+// page.
 func (d *differ) parts(ctx context.Context, from string) (end string, err error) {
 	ours, err := d.from.read(ctx, Query{Range: Range{From: from}, Split: true, NoFlags: d.noFlags})
 	if err != nil {
@@ -92,7 +98,7 @@ func (d *differ) parts(ctx context.Context, from string) (end string, err error)
 		case theirs.Same[i]:
 			d.tally.equal(part.Keys)
 		case i+1 < len(ours.Parts) && !theirs.Same[i+1]:
-			continue // neighbours are listed together
+			continue // list adjacent differing parts together
 		default:
 			if err := d.merge(ctx, &listing{s: d.from, q: q}, &listing{s: d.to, q: q}); err != nil {
 				return "", err
@@ -132,7 +138,7 @@ func (d *differ) merge(ctx context.Context, from, to *listing) error {
 	}
 }
 
-// comparePairs counts the pairs that agree, and passes the others on.
+// comparePairs counts the equal pairs, and passes the others to d.found.
 func (d *differ) comparePairs(pairs []pair) error {
 	pairs = slices.DeleteFunc(pairs, d.skips)
 	different := pairs[:0]
@@ -145,7 +151,8 @@ func (d *differ) comparePairs(pairs []pair) error {
 	return d.found(different)
 }
 
-// pairUp finds what the target has for each of the source's items.
+// pairUp looks up the key of each item in the snapshot to, and returns the resulting pairs in the
+// same order.
 func pairUp(ctx context.Context, items []Item, to *Snapshot) (pairs []pair, err error) {
 	keys := make([]string, len(items))
 	for i := range items {
@@ -160,9 +167,10 @@ func pairUp(ctx context.Context, items []Item, to *Snapshot) (pairs []pair, err 
 	return pairs, err
 }
 
-// lookUp gives fn one item for each key, page by page.
+// lookUp reads the given keys, and calls fn for each page of results. There is one item for each
+// key, in order; an absent key is marked Deleted.
 func (s *Snapshot) lookUp(ctx context.Context, keys []string, values bool, fn func([]Item) error) error {
-	const most = 512 // of the longest keys, escaped, fit into a request
+	const most = 512 // this many keys of maximum length fit into a request, even if escaped
 	for ask := most; len(keys) > 0; {
 		p, err := s.read(ctx, Query{Keys: keys[:min(ask, len(keys))], Values: values})
 		if err != nil {
@@ -185,10 +193,10 @@ type listing struct {
 	s     *Snapshot
 	q     Query
 	items []Item
-	ended bool // nothing follows items
+	ended bool // items is the last page
 }
 
-// ready reports whether the next item, or that there is none, is known.
+// ready reports whether the listing has a buffered item or has reached its end.
 func (l *listing) ready() bool { return l.ended || len(l.items) > 0 }
 
 func (l *listing) fill(ctx context.Context) error {

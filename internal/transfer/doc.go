@@ -1,20 +1,26 @@
 // Package transfer compares, copies and mirrors keys between two stores.
 //
-// A Store is a prefix in a cluster of Holdfast (Cluster), in another system (package foreign) or in a file (Spool). Keys
-// are named without that prefix. Everything rests on one comparison (diff.go): the source cuts its keys into ranges and
-// hashes each, the target says which of its own ranges have the same hash, and only the others are listed. So work that
-// was interrupted needs no checkpoint: it begins anew, and passes over what is there.
+// A Store is a key prefix in a Holdfast cluster (Cluster), in Consul or etcd (package foreign), or
+// in a file (Spool). Keys are named relative to that prefix. All operations are built on one
+// comparison (diff.go). The source splits its keys into ranges and hashes each range, the target
+// reports which ranges have the same hash on its side, and only the other ranges are listed.
+// Interrupted work therefore needs no checkpoint: it restarts and skips the keys that are already
+// equal.
 //
-//	Task.Compare  names the differences, or previews a send
-//	Task.Send     writes them to the target, each on the condition that the key is still as it was seen
-//	Mirror.Run    does the same once, then follows the source's history behind a cursor that the target keeps
+//   - Task.Compare reports the differences, or previews a send.
+//   - Task.Send writes the differences to the target. Each write is conditional on the key being
+//     unchanged since it was compared.
+//   - Mirror.Run makes the target equal to the source once, and then follows the source's history,
+//     using a cursor that the target stores.
 //
-// A key that a source does not list is deleted at a target only after a second read (deletion.go), and a mirror reports
-// no lag only while its source confirms that there are no further changes (meter.go).
+// A key that the source does not list is deleted at the target only after a second read confirms
+// that it is absent (deletion.go). A mirror reports zero lag only while its source confirms that
+// there are no further changes (meter.go).
 //
-// Clusters talk by Request and Reply (wire.go). Server answers them from a node's state, for other clusters and for
-// the node's own jobs alike, and is the one place where a token's rights are judged.
+// Clusters communicate with Request and Reply messages (wire.go). Server serves these from a node's
+// state, both for other clusters and for the node's own jobs. It is the only place where this
+// package checks a token's permissions.
 //
-// Goroutines: a send has one for each target and one for each batch in flight; a mirror has one more that measures its
-// lag. All have ended when the call that began them returns.
+// A send runs one goroutine for each target and one for each batch in flight. A mirror runs one
+// more, which measures its lag. All of them have exited when the call that started them returns.
 package transfer

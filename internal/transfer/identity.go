@@ -2,11 +2,13 @@ package transfer
 
 import "github.com/holdfast-db/holdfast/command"
 
-// Identity says which keys a store is. An address may come to lead to another cluster, and a new token may have another
-// root; a job that went on there would overwrite and delete keys that nobody has meant.
+// Identity identifies the keys of a store by cluster ID and full prefix. A job checks it because an
+// address may later lead to another cluster, and a new token may have another root prefix. If the
+// job continued in that case, it would overwrite and delete the wrong keys.
 type Identity struct{ Cluster, Prefix string }
 
-// Identities are those of a job's source and targets when it was made; empty when they are not known.
+// Identities holds the identities that a job's source and targets had when the job was created, in
+// that order. It is empty if they are unknown.
 type Identities []Identity
 
 // Identify returns the identities of a source and its targets.
@@ -17,7 +19,7 @@ func Identify(from Info, to ...Info) (all Identities) {
 	return all
 }
 
-// check refuses stores that are not the known ones.
+// check returns an error if the stores differ from the known identities.
 func (known Identities) check(from Info, to ...Info) error {
 	now, side := Identify(from, to...), "source"
 	for i, then := range known {

@@ -24,38 +24,42 @@ import (
 
 const (
 	dialTimeout = 3 * time.Second
-	// stallTimeout is how long a connection to Holdfast may stand still; a node waits 7 s for a leader by itself. Other
-	// systems make a whole listing before they send its first byte.
+	// stallTimeout is how long a connection to Holdfast may make no progress. It exceeds the 7 s
+	// for which a node waits for a leader. foreignStallTimeout is longer, because Consul and etcd
+	// build a whole listing before they send its first byte.
 	stallTimeout        = 15 * time.Second
 	foreignStallTimeout = 2 * time.Minute
-	// maxReply is far above a page with the largest value that a node can be set to take.
+	// maxReply limits the size of a reply. It is well above the size of a page that holds the
+	// largest value that a node can be configured to accept.
 	maxReply = 256 << 20
 )
 
-// Network says how a Link reaches servers. The zero value is TCP, at any rate.
+// Network configures how a Link connects to servers. The zero value uses TCP without a rate limit.
 type Network struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// TLS, when set, counts where the endpoint says nothing.
+	// TLS, if set, provides defaults for the TLS settings that the endpoint does not specify.
 	TLS *tls.Config
-	// Limits each bound the bytes in both directions together; see NewLimit.
+	// Limits are the rate limits. Each applies to the sum of both directions; see NewLimit.
 	Limits []*rate.Limiter
-	// Count is told of these bytes.
+	// Count, if set, is called with the number of bytes of each read and write.
 	Count func(bytes int)
-	// Reason is what the other side's history keeps with changes.
+	// Reason is recorded with each change in the other cluster's history.
 	Reason string
 }
 
-// Link is the way to the servers of an endpoint. It stays with one until that fails.
+// Link is an HTTP client for the servers of an endpoint. It keeps using one server until that
+// server fails.
 type Link struct {
 	command.Endpoint
 	reason string
 	client *http.Client
-	at     atomic.Int64 // index of that server
+	at     atomic.Int64 // index of the current server in Addresses
 
 	interruptions atomic.Uint64
 }
 
-// NewLink makes no connection; an error means that the endpoint is unusable.
+// NewLink returns a Link to the endpoint, or an error if the endpoint's settings are invalid. It
+// does not connect.
 func NewLink(e command.Endpoint, n Network) (*Link, error) {
 	for _, a := range e.Addresses {
 		if u, err := url.Parse(a); err != nil || u.Hostname() == "" || a != "http://"+u.Host && a != "https://"+u.Host {
@@ -82,7 +86,7 @@ func NewLink(e command.Endpoint, n Network) (*Link, error) {
 			},
 			TLSClientConfig: conf, MaxIdleConnsPerHost: 2 * batchesInFlight, IdleConnTimeout: stallTimeout / 2,
 		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // it would get the token
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // a redirect would leak the token
 	}
 	return l, nil
 }
@@ -139,11 +143,12 @@ func tlsConfig(e *command.Endpoint, base *tls.Config) (*tls.Config, error) {
 // Close drops idle connections.
 func (l *Link) Close() { l.client.CloseIdleConnections() }
 
-// Failed is the error of a server of the link.
+// Failed wraps err in a command.ErrRemote that names the link's endpoint.
 func (l *Link) Failed(err error) error { return command.ErrRemote.With("%v: %v", l.Endpoint, err) }
 
-// Do sends a request to the servers in turn, until one responds with a status below 500 other than 429, or all were asked.
-// So the request must be safe to repeat. Headers with an empty value are left out.
+// Do sends a request to each server in turn, until one responds with a status below 500 other than
+// 429, or until all have been tried. The request must therefore be safe to repeat. Headers with an
+// empty value are omitted.
 func (l *Link) Do(ctx context.Context, method, path string, header map[string]string, body []byte) (res *http.Response, err error) {
 	first, n := l.at.Load(), int64(len(l.Addresses))
 	for i := range n {
@@ -160,7 +165,7 @@ func (l *Link) Do(ctx context.Context, method, path string, header map[string]st
 		if failed != nil {
 			if ctx.Err() != nil {
 				if i == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-					l.at.CompareAndSwap(at, (at+1)%n) // the server may hang, and the next caller is no more patient
+					l.at.CompareAndSwap(at, (at+1)%n) // the server may hang, so start the next request elsewhere
 				}
 				err = ctx.Err()
 				break
@@ -176,7 +181,7 @@ func (l *Link) Do(ctx context.Context, method, path string, header map[string]st
 			break
 		}
 	}
-	if res != nil { // which tells more than silence
+	if res != nil { // an error response is more informative than a network error
 		return res, nil
 	}
 	return nil, err
@@ -207,7 +212,7 @@ func setHeaders(req *http.Request, header map[string]string) {
 	}
 }
 
-// Call sends a request to a cluster of Holdfast.
+// Call sends a transfer request to a Holdfast cluster, and returns its reply.
 func (l *Link) Call(ctx context.Context, r *Request) (*Reply, error) {
 	res, err := l.Do(ctx, http.MethodPost, Path, map[string]string{
 		"Content-Type": ContentType, "Accept": "application/json", "X-Consul-Token": l.Credentials.Token, "X-Holdfast-Reason": l.reason,
@@ -238,8 +243,10 @@ type unsupported struct{ error }
 
 func (u unsupported) Unwrap() []error { return []error{u.error, ErrNoTransfers} }
 
-// Refusal is the error that a node of Holdfast has answered with. Only those that a job acts on keep their code: that
-// the other cluster has no leader must not pass for news of this one. Of other servers only the status is told.
+// Refusal converts an error response from a Holdfast node to an error. Only the errors that a job
+// acts on keep their code, and the rest become command.ErrRemote. Otherwise an error such as "no
+// leader" would appear to be about the local cluster. If the response is not from Holdfast, the
+// error includes only its status.
 func (l *Link) Refusal(res *http.Response) error {
 	var said struct{ Error, Message string }
 	if json.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&said) != nil || said.Error == "" {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestLink_LeavesAServerThatCannotServe(t *testing.T) {
+func TestLink_FailsOverFromRateLimitedOrSilentServer(t *testing.T) {
 	good := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer good.Close()
 	for name, handler := range map[string]http.HandlerFunc{

@@ -13,23 +13,24 @@ import (
 
 const (
 	measureEvery = time.Second
-	// measurementTTL is how long a measurement counts while the source does not answer.
+	// measurementTTL is how long a measurement stays valid while the source does not respond.
 	measurementTTL = 5 * time.Second
 )
 
-// meter measures the lag of a mirror. It reads the source's history by itself, since the mirror stands still just when
-// its lag matters, and counts each change once.
+// meter measures the lag of a mirror. It reads the source's history independently of the mirror,
+// because the lag matters most when the mirror is stalled. It counts each change only once.
 type meter struct {
 	mu      sync.Mutex
-	applied Position // zero: not known
-	// pending are the stretches of history from applied to counted.
+	applied Position // the target's position, or zero if unknown
+	// pending holds the ranges of history between applied and counted.
 	pending []pendingRange
 	counted Position
-	// measured is when counted was last the end of history, and levelled when applied was.
+	// measured is the last time at which counted was the end of the source's history. caughtUp is
+	// the same for applied.
 	measured, caughtUp time.Time
 	// complete is like measured, but is not reset when a measurement fails.
 	complete time.Time
-	// incompleteSince is when the target first refused a key that it still lacks, or zero.
+	// incompleteSince is when the target first rejected a key that it still lacks, or zero.
 	incompleteSince time.Time
 	// progressed is when applied or keysDone last grew.
 	progressed time.Time
@@ -45,7 +46,7 @@ type pendingRange struct {
 	since   time.Time
 }
 
-// setApplied notes where the target is.
+// setApplied records the position that the target has reached.
 func (m *meter) setApplied(at Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,14 +64,14 @@ func (m *meter) setApplied(at Position) {
 	}
 }
 
-// setCaughtUp notes that the target has all that the source had at some time.
+// setCaughtUp records that the target has all changes that the source had at the given time.
 func (m *meter) setCaughtUp(at time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.caughtUp, m.complete, m.progressed = at, at, time.Now()
 }
 
-// setIncomplete notes whether the target lacks keys because it has refused them.
+// setIncomplete records whether the target lacks keys because it has rejected them.
 func (m *meter) setIncomplete(incomplete bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -87,8 +88,9 @@ func (m *meter) isIncomplete() bool {
 	return !m.incompleteSince.IsZero()
 }
 
-// stalled reports whether the lag has reached StallTimeout, and neither the position nor keysDone, the number of keys
-// that the mirror has written or compared, has changed for as long.
+// stalled reports whether the lag has reached StallTimeout and the mirror has made no progress for
+// as long. Progress is a change of the target's position or of keysDone, the number of keys that
+// the mirror has written or compared.
 func (m *meter) stalled(keysDone uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -111,7 +113,8 @@ func (m *meter) run(ctx context.Context, source Store) {
 	}
 }
 
-// count counts the next stretch, and reports whether another follows.
+// count counts the changes in the next range of the source's history, and reports whether more
+// follow.
 func (m *meter) count(ctx context.Context, source Store) (more bool) {
 	m.mu.Lock()
 	after, asked := m.counted, time.Now()
@@ -151,7 +154,8 @@ func (m *meter) count(ctx context.Context, source Store) (more bool) {
 	return false
 }
 
-// needsVerification reports whether the changes may come from another history than the one that the target has.
+// needsVerification reports whether the source may have been restored since the target was last
+// verified against it.
 func (m *meter) needsVerification(c *Changes) bool {
 	return c.Interruptions != 0 && c.Interruptions != m.verified.Load()
 }
@@ -166,7 +170,8 @@ func (m *meter) status() (lag command.MirrorLag, note string) {
 	return lag, m.note
 }
 
-// lagLocked returns the lag behind the source's history, without regard to refused keys.
+// lagLocked returns the lag behind the source's history, ignoring rejected keys. The caller must
+// hold m.mu.
 func (m *meter) lagLocked() (lag command.MirrorLag) {
 	lag.Revision = m.applied.Revision
 	switch {

@@ -18,14 +18,15 @@ import (
 const (
 	// followWait is how long a mirror waits for a change in one call.
 	followWait = time.Second
-	// inspectEvery is how often it looks whether either side has become another: restored, released, or part of a circle.
+	// inspectEvery is how often a mirror checks whether either side has been restored or replaced,
+	// whether the target has been released, and whether mirrors form a cycle.
 	inspectEvery = 5 * time.Second
-	// idleCursorEvery is how often it stores a cursor that only changes of other keys have moved. Without that, history
-	// would leave a quiet mirror behind.
+	// idleCursorEvery is how often a mirror stores its cursor when only keys outside its scope have
+	// changed. Without this, the source would eventually compact the position of an idle mirror.
 	idleCursorEvery = 30 * time.Second
-	// incompleteEvery is how often it tries again what the target has refused.
+	// incompleteEvery is how often a mirror retries the keys that the target has rejected.
 	incompleteEvery = time.Minute
-	// restartPause lies between two runs of follow, which may each compare all keys.
+	// restartPause is the pause between two runs of follow, each of which may compare all keys.
 	restartPause = 200 * time.Millisecond
 	// longestRestartPause limits the pause before a source without history is read again. The pause is as long as the
 	// last resync took, so that a busy source spends at most half of its time on the mirror's listings.
@@ -34,15 +35,17 @@ const (
 	StallTimeout = 30 * time.Second
 )
 
-// Target is a store that a mirror can own keys of.
+// Target is a Store whose keys a mirror can own.
 type Target interface {
 	Store
-	// Own makes the store's keys those of a mirror, and Release gives them back to its clients.
+	// Own assigns the store's keys to the mirror m, which makes them read-only for other clients.
+	// Release makes them writable again.
 	Own(ctx context.Context, m command.Mirror) error
 	Release(ctx context.Context, id string) error
 }
 
-// Establish makes a target that of a mirror. Unless replace allows it, the target must have nothing to lose.
+// Establish assigns the target's keys to the mirror m. Unless replace is true, the target must be
+// empty.
 func Establish(ctx context.Context, m command.Mirror, source Store, target Target, replace bool) error {
 	t := Task{From: source, To: []Store{target}}
 	from, to, err := t.Check(ctx)
@@ -64,12 +67,12 @@ func Establish(ctx context.Context, m command.Mirror, source Store, target Targe
 	}
 	m.OwnerCluster = from.Cluster
 	if m.Forward {
-		m.Owner.Prefix = from.Scope.Prefix // with the root of the job's token, which clients' tokens do not have
+		m.Owner.Prefix = from.Scope.Prefix // the full prefix: clients' tokens lack the root of the job's token
 	}
 	if err := target.Own(ctx, m); err != nil {
 		return err
 	}
-	// From here on a mirror in the other direction sees the circle.
+	// Store the origins now, so that a mirror in the opposite direction detects the cycle.
 	_, err = target.Apply(ctx, Batch{Mirror: m.ID, Cursor: &Cursor{Origins: from.origins()}})
 	return err
 }
@@ -88,10 +91,11 @@ func firstItem(ctx context.Context, store Store) (*Item, error) {
 	return &p.Items[0], err
 }
 
-// Mirror keeps an established target equal to its source.
+// Mirror keeps a target equal to its source. The target must have been set up with Establish.
 //
-// Every write is conditional on the target's cursor. So any number of nodes may run one mirror, and requests may arrive
-// twice or late: each change is applied once and in order.
+// Every write is conditional on the cursor that the target stores. Each change is therefore applied
+// once and in order, even if several nodes run the same mirror, or if requests arrive twice or
+// late.
 type Mirror struct {
 	ID    string
 	From  Store
@@ -99,20 +103,22 @@ type Mirror struct {
 	Retry Retry
 	Tally *Tally
 	Known Identities
-	// Switch has Run release the target and return, once a comparison finds both sides equal.
+	// Switch makes Run release the target and return as soon as a comparison finds both sides
+	// equal.
 	Switch bool
-	// Last is the lag that the run before has reported. It is counted on from there while the target does not answer.
+	// Last is the lag that the previous run reported. Until the target responds, the lag is counted
+	// on from this value.
 	Last command.MirrorLag
 
-	from, to    Store // with Retry
+	from, to    Store // From and To, wrapped with Retry
 	fromInfo    Info
 	toInfo      Info
 	cursor      Cursor
-	stored      []byte        // cursor, as the target has it
-	written     time.Time     // when this run last stored it
+	stored      []byte        // the encoded cursor that the target stores
+	written     time.Time     // when this run last stored the cursor
 	compared    time.Time     // when this run last compared all keys
 	resyncTook  time.Duration // the duration of the last resync
-	needsResync bool          // the cursor is of no use
+	needsResync bool          // the cursor cannot be trusted
 	following   atomic.Bool
 	meter       meter
 }
@@ -126,7 +132,8 @@ var (
 		"restore the source and resume the job, or end the job and delete the target's keys if the source is meant to be empty")
 )
 
-// Run mirrors until ctx ends, or it cannot go on.
+// Run mirrors the source until ctx is done or a permanent error occurs. If Switch is set, it also
+// returns once the switchover is complete.
 func (m *Mirror) Run(ctx context.Context) error {
 	m.from, m.to = retrying{m.From, m.Retry}, retrying{m.To, m.Retry}
 	var measuring sync.WaitGroup
@@ -144,7 +151,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 			m.needsResync, pause = true, min(max(m.resyncTook, restartPause), longestRestartPause)
 		case errors.Is(err, command.ErrCompacted):
 			m.requestResync("the source's history does not lead on from what the target has (%v)", err)
-		case err == errReleased && m.Switch: // by a run that ended before it could say so
+		case err == errReleased && m.Switch: // an earlier run released it, but stopped before reporting that
 			return m.compare(ctx)
 		default:
 			return err
@@ -155,20 +162,23 @@ func (m *Mirror) Run(ctx context.Context) error {
 	}
 }
 
-// Status says how far the mirror is behind, and why it last had to compare all keys. It may be called at any time.
+// Status returns the mirror's lag, and a note on why it last had to resync. It is safe to call
+// concurrently with Run.
 func (m *Mirror) Status() (lag command.MirrorLag, note string) { return m.meter.status() }
 
-// Incomplete reports whether the target has refused keys. It may be called at any time.
+// Incomplete reports whether the target has rejected keys. It is safe to call concurrently with
+// Run.
 func (m *Mirror) Incomplete() bool { return m.meter.isIncomplete() }
 
-// Stalled reports whether the mirror has lagged for StallTimeout without applying or comparing any key. The first copy
-// is exempt, because listing a large source takes long. It may be called at any time.
+// Stalled reports whether the mirror has lagged for StallTimeout without applying or comparing any
+// key. The initial copy is exempt, because listing a large source takes a long time. Stalled is
+// safe to call concurrently with Run.
 func (m *Mirror) Stalled() bool {
 	c := m.Tally.Counts()
 	return m.meter.stalled(c.Sent+c.Deleted+c.Equal) && m.Following()
 }
 
-// Following reports whether the first copy is complete. It may be called at any time.
+// Following reports whether the initial copy is complete. It is safe to call concurrently with Run.
 func (m *Mirror) Following() bool { return m.following.Load() }
 
 func (m *Mirror) requestResync(format string, args ...any) {
@@ -176,7 +186,8 @@ func (m *Mirror) requestResync(format string, args ...any) {
 	m.meter.setNote(time.Now().UTC().Format(time.RFC3339) + " compared all keys: " + fmt.Sprintf(format, args...))
 }
 
-// follow passes changes on from where the target says it is. It returns nil only after a switch.
+// follow applies the source's changes to the target, starting at the target's cursor. It returns
+// nil only after a switchover.
 func (m *Mirror) follow(ctx context.Context) error {
 	for inspected := (time.Time{}); ; {
 		if time.Since(inspected) >= inspectEvery {
@@ -203,7 +214,8 @@ func (m *Mirror) follow(ctx context.Context) error {
 	}
 }
 
-// inspect reads what both sides are now, and the cursor.
+// inspect reloads the Info of both sides and the target's cursor, and checks that the mirror is
+// still valid.
 func (m *Mirror) inspect(ctx context.Context) (err error) {
 	if m.toInfo, err = m.to.Info(ctx); err != nil {
 		return err
@@ -237,7 +249,7 @@ func (m *Mirror) inspect(ctx context.Context) (err error) {
 func (m *Mirror) adopt(stored []byte) {
 	m.stored, m.cursor = stored, decodeCursor(stored)
 	m.meter.setApplied(m.cursor.At)
-	if m.cursor.At.Revision != 0 { // during a resync, the result of the previous one stands
+	if m.cursor.At.Revision != 0 { // during a resync, keep the previous resync's result
 		m.meter.setIncomplete(m.cursor.Incomplete)
 	}
 }
@@ -246,7 +258,7 @@ func (m *Mirror) recipient() recipient {
 	return recipient{Store: m.to, noFlags: m.toInfo.NoFlags, tally: m.Tally}
 }
 
-// advance writes items, and the cursor that they lead to.
+// advance atomically writes items and moves the target's cursor to next.
 func (m *Mirror) advance(ctx context.Context, items []Item, next Cursor) error {
 	next.Origins = m.fromInfo.origins()
 	applied, err := m.recipient().write(ctx, Batch{Items: items, Mirror: m.ID, Expect: m.stored, Cursor: &next})
@@ -257,7 +269,8 @@ func (m *Mirror) advance(ctx context.Context, items []Item, next Cursor) error {
 	return err
 }
 
-// step passes on the next changes; quiet says that there were none for a while.
+// step applies the next changes from the source. quiet is true if the source confirmed that there
+// were none during the wait.
 func (m *Mirror) step(ctx context.Context) (quiet bool, err error) {
 	wait := followWait
 	if !m.Switch {
@@ -327,8 +340,9 @@ func (m *Mirror) checkNotRebuilt(ctx context.Context, source *Info) error {
 	return errSourceRebuilt
 }
 
-// resync makes the target equal to the source's present state. The cursor is cleared before that state is chosen: so it
-// is newer than whatever anybody else has written, and no key goes back.
+// resync compares all keys and makes the target equal to the source's current state. It clears the
+// cursor before it takes the source snapshot. That fences other nodes that run this mirror, so the
+// snapshot is newer than anything they have written, and no key reverts to an older value.
 func (m *Mirror) resync(ctx context.Context) error {
 	source, err := m.from.Info(ctx)
 	if err != nil {

@@ -23,7 +23,7 @@ func forever(ctx context.Context, do func() error) error {
 	}
 }
 
-// runMirror runs one until the test ends, and tells how it has ended.
+// runMirror runs a mirror until the test finishes. The channel receives the result of Run.
 func runMirror(t *testing.T, id string, from Store, to Target) <-chan error {
 	ended := make(chan error, 1)
 	var running sync.WaitGroup
@@ -40,7 +40,7 @@ func mirror(t *testing.T, id string, from, to *Cluster) <-chan error {
 	return runMirror(t, id, from, to)
 }
 
-// steps lists the changes of keys behind a revision, with a bar between revisions.
+// steps lists the key changes after a revision, with "|" before each revision.
 func (n *testNode) steps(after uint64) (all []string) {
 	_, err := n.Read(n.t.Context(), readStale, func(v command.View) error {
 		return v.ChangesAfter("", command.EndOf(after), v.Revision(), func(c command.Change) bool {
@@ -55,7 +55,8 @@ func (n *testNode) steps(after uint64) (all []string) {
 	return all
 }
 
-// unreliable loses some answers, and delivers some requests again much later.
+// unreliable returns a cluster that loses some replies, and delivers some requests a second time
+// much later.
 func unreliable(t *testing.T, c *Cluster) *Cluster {
 	var late sync.WaitGroup
 	t.Cleanup(late.Wait)
@@ -71,7 +72,7 @@ func unreliable(t *testing.T, c *Cluster) *Cluster {
 	}}
 }
 
-func TestEachChangeArrivesOnceThoughTwoNodesRunTheMirror(t *testing.T) {
+func TestMirror_AppliesEachChangeOnceWhenTwoNodesRunIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, "a"), newNode(t, "b")
 		must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under(""), b.under(""), false))
@@ -92,7 +93,7 @@ func TestEachChangeArrivesOnceThoughTwoNodesRunTheMirror(t *testing.T) {
 	})
 }
 
-func TestOnlyAHugeRevisionArrivesInParts(t *testing.T) {
+func TestMirror_SplitsOnlyOversizedRevisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, "a"), newNode(t, "b")
 		mirror(t, "m", a.under(""), b.under(""))
@@ -108,10 +109,10 @@ func TestOnlyAHugeRevisionArrivesInParts(t *testing.T) {
 	})
 }
 
-func TestCirclesAreRefusedAndChainsAreNot(t *testing.T) {
+func TestEstablish_RejectsCyclesButAllowsChains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, c := newNode(t, "a"), newNode(t, "b"), newNode(t, "c")
-		mirror(t, "bc", b.under("in/"), c.under("far/")) // before it has anything of a's
+		mirror(t, "bc", b.under("in/"), c.under("far/")) // created before b has any keys from a
 		mirror(t, "ab", a.under("x/"), b.under("in/a/"))
 		a.put("x/k=1")
 		time.Sleep(2 * inspectEvery)
@@ -135,7 +136,7 @@ func TestCirclesAreRefusedAndChainsAreNot(t *testing.T) {
 	})
 }
 
-func TestACircleThatWasMadeAtOneMomentFails(t *testing.T) {
+func TestMirror_FailsOnCycleCreatedConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, "a").under(""), newNode(t, "b").under("")
 		must(t, errors.Join(a.Own(t.Context(), command.Mirror{ID: "m"}), b.Own(t.Context(), command.Mirror{ID: "m"})))
@@ -151,7 +152,7 @@ func TestACircleThatWasMadeAtOneMomentFails(t *testing.T) {
 	})
 }
 
-func TestAnEmptyClusterInTheSourcesPlaceDeletesNothing(t *testing.T) {
+func TestMirror_DeletesNothingIfSourceIsReplacedByEmptyCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, "a"), newNode(t, "b")
 		b.put("k=1")
@@ -167,7 +168,7 @@ func TestAnEmptyClusterInTheSourcesPlaceDeletesNothing(t *testing.T) {
 }
 
 // The job names app/, and its token at the source has the root team/.
-func TestWritesAreForwardedToTheKeysThatAreMirrored(t *testing.T) {
+func TestEstablish_ForwardsWritesToFullSourcePrefix(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	m := command.Mirror{ID: "m", Forward: true, Owner: command.Endpoint{Addresses: []string{"http://a"}, Prefix: "app/"}}
 	must(t, Establish(t.Context(), m, a.under("team/app/"), b.under("app/"), false))

@@ -17,14 +17,15 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// testNode is a cluster without Raft: a real state and state machine, behind the real encoding of requests.
+// testNode is a cluster without Raft. It has a real store and state machine, and its requests go
+// through the real wire encoding.
 type testNode struct {
 	*store.State
 	t     *testing.T
 	fsm   *fsm.FSM
-	index chan uint64 // of the last entry; who has it applies
+	index chan uint64 // holds the last entry's index; also serves as the lock for applying
 	wire  atomic.Int64
-	// before, when set, sees each request first.
+	// before, if set, is called before each request is served.
 	before func(*Request)
 }
 

@@ -10,71 +10,79 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// What one query may cost. A view of a node's state is open for that long.
+// These limits bound the cost of one query, and so how long it keeps a view of the node's state
+// open.
 const (
-	// A part is what one hash stands for: some 100 bytes on the wire when it is equal, a list of its keys when not.
+	// A part is a range of keys that one hash covers. It costs about 100 bytes on the wire if both
+	// sides are equal, and a listing of its keys otherwise.
 	partKeys  = 1024
 	partBytes = 2 << 20
 	pageParts = 16
 
 	pageKeys  = 4096
-	pageBytes = 1 << 20 // that a page carries
+	pageBytes = 1 << 20 // bytes of keys and values in one page
 	readBytes = pageParts * partBytes
 )
 
-// Range is the keys above one key and up to another. Each bound is that key followed by a zero byte, or empty for none:
-// the empty key is a key, too, that of the prefix itself.
+// Range selects the keys from the bound From (inclusive) to the bound Before (exclusive). A bound
+// is a key followed by a zero byte, so it falls just after that key. An empty bound means no limit.
+// The zero byte keeps that apart from the empty key, which is valid and names the prefix itself.
 type Range struct {
 	From   string `json:",omitempty"`
 	Before string `json:",omitempty"`
 }
 
-// boundAfter is the bound that follows a key.
+// boundAfter returns the Range bound that falls just after key.
 func boundAfter(key string) string { return key + "\x00" }
 
 func (r Range) endsBefore(key string) bool { return r.Before != "" && key >= r.Before }
 
-// Query is one read of a snapshot. Without Split, Match or Keys it lists the range.
+// Query is one read of a snapshot. If none of Split, Match and Keys is set, it lists the keys in
+// the range.
 type Query struct {
 	Range
-	// Split asks for the parts from From on, and Match which of these parts, from From on, are the same here.
+	// Split requests the hashed parts that start at From. Match passes such parts from the other
+	// store, and asks which of them have the same hash in this store.
 	Split bool   `json:",omitempty"`
 	Match []Part `json:",omitempty"`
-	// NoFlags leaves flags out of the hashes of parts.
+	// NoFlags excludes flags from the hashes of parts.
 	NoFlags bool `json:",omitempty"`
-	// Keys asks for these, in this order. One that is absent comes as Deleted.
+	// Keys requests the given keys, in the given order. An absent key is returned as an item with
+	// Deleted set.
 	Keys []string `json:",omitempty"`
-	// Values asks for values instead of their hashes.
+	// Values requests values instead of their hashes.
 	Values bool `json:",omitempty"`
-	// Limit, unless 0, bounds the items.
+	// Limit, if nonzero, is the maximum number of items.
 	Limit int `json:",omitempty"`
 }
 
-// Page answers a Query.
+// Page is the response to a Query.
 type Page struct {
 	Items []Item `json:"-"`
-	// More: the page was full before all items were in it.
+	// More is true if further items did not fit into the page.
 	More  bool   `json:",omitempty"`
 	Parts []Part `json:",omitempty"`
 	Same  []bool `json:",omitempty"`
 }
 
-// Part is the keys from where the part before it ends. That of the last keys has no Before.
+// Part is a range of keys with its key count and hash. It starts where the previous part ends.
+// Before is empty in the last part of a store.
 type Part struct {
 	Before string `json:",omitempty"`
 	Keys   uint64
 	Sum    []byte
 }
 
-// table is keys in order. The values it gives are valid until it is asked again.
+// table is a sorted set of keys that a Query can be evaluated on. The values that it returns are
+// valid only until the next call.
 type table interface {
-	// scan calls fn for each item from a bound on, until fn returns false.
+	// scan calls fn for each item at or above the bound from, until fn returns false.
 	scan(from string, fn func(*Item) bool) error
-	// get returns the item of a key; Deleted when there is none.
+	// get returns the item for key, with Deleted set if the key does not exist.
 	get(key string) (Item, error)
 }
 
-// evaluate evaluates a query.
+// evaluate runs the query on t.
 func (q *Query) evaluate(t table) (Page, error) {
 	switch {
 	case q.Split:
@@ -128,7 +136,8 @@ func (q *Query) split(t table) (p Page, err error) {
 	return p, err
 }
 
-// match reads no more of a range than a part can hold, however much this side has there.
+// match compares the hashes in q.Match with those of the same ranges in t. It reads at most one
+// part's worth of keys from each range, even if t has many more there.
 func (q *Query) match(t table) (p Page, err error) {
 	if len(q.Match) > pageParts {
 		return p, command.ErrInvalidJob.With("%d parts in one query, %d are allowed", len(q.Match), pageParts)
@@ -153,11 +162,10 @@ func (q *Query) match(t table) (p Page, err error) {
 	return p, nil
 }
 
-// partHash is the first 16 bytes of SHA-256 over, for each item,
+// partHash computes the hash of a part: the first 16 bytes of the SHA-256 of all its items. Each
+// item is encoded as follows, with numbers as uvarints:
 //
 //	length of key | key | flags | length of value | value
-//
-// with numbers as uvarints.
 type partHash struct {
 	hash        hash.Hash
 	noFlags     bool
@@ -179,7 +187,7 @@ func (h *partHash) add(it *Item) {
 
 func (h *partHash) full() bool { return h.keys >= partKeys || h.bytes >= partBytes }
 
-// end returns the part so far, and begins the next.
+// end returns the finished part, and resets h for the next one.
 func (h *partHash) end(before string) Part {
 	p := Part{Before: before, Keys: h.keys, Sum: h.hash.Sum(nil)[:16]}
 	h.hash.Reset()

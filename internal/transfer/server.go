@@ -11,41 +11,42 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// MaxExcept is how many prefixes a scope may leave out.
+// MaxExcept is the maximum number of prefixes that a scope may exclude.
 const MaxExcept = 64
 
-// Node is what a Server needs of the member it runs in; the methods are those of http.Node.
+// Node is the interface to the cluster member that a Server runs in. Its methods are a subset of
+// http.Node.
 type Node interface {
 	Propose(ctx context.Context, c command.Command) (command.Result, error)
 	Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error)
 	Watch(t command.Target) (changed <-chan struct{}, stop func())
 }
 
-// Server answers the requests of one client from a node's state.
+// Server serves the transfer requests of one client from a node's state.
 type Server struct {
 	Node Node
-	// Who finds the client's rights as they are now; nil without access control.
+	// Who returns the client's current identity and permissions. It is nil if ACLs are disabled.
 	Who    func(context.Context) (*acl.Identity, error)
 	Author command.Author
-	// MaxValue and CheckKey say what the node takes from clients.
+	// MaxValue and CheckKey are the node's limits on the values and keys that clients write.
 	MaxValue uint64
 	CheckKey func(key string) error
-	// Slots has room for as many as may read pages at once.
+	// Slots is a semaphore that limits the number of concurrent page reads.
 	Slots chan struct{}
 	// Log, if set, records destructive writes and changes of ownership.
 	Log hclog.Logger
 }
 
-// call is one request under way.
+// call holds the state of one request.
 type call struct {
 	*Server
-	who     *acl.Identity // nil: may do everything
-	scope   command.Scope // with the token's root
+	who     *acl.Identity // nil if everything is allowed
+	scope   command.Scope // includes the token's root prefix
 	cluster string
 }
 
-// Serve answers a request. The client must be allowed to read its whole scope: a key that was left out in silence would
-// pass for absent, and be deleted on the other side.
+// Serve handles one request. The client must be allowed to read its whole scope. If unreadable keys
+// were silently omitted, the client would take them for absent and delete them on the other side.
 func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error) {
 	c := &call{Server: s, scope: r.Scope, cluster: r.Cluster}
 	if err := c.authorize(ctx); err != nil {
@@ -71,7 +72,7 @@ func (s *Server) Serve(ctx context.Context, r *Request) (reply *Reply, err error
 		reply.Info, err = c.info(ctx, r.Stale)
 	}
 	if err == nil && len(reply.Items) > 0 {
-		err = c.mayRead(ctx) // the token may have ended while the read waited
+		err = c.mayRead(ctx) // the token may have expired while the read waited
 	}
 	return reply, err
 }
@@ -104,7 +105,8 @@ func (c *call) mayRead(ctx context.Context) (err error) {
 	return c.requireAccess(acl.Read, c.scope)
 }
 
-// requireAccess refuses a client without some access to all of a scope, and names the rule that is in the way.
+// requireAccess returns an error unless the client has the given access to the whole scope. The
+// error names the rule that denies it.
 func (c *call) requireAccess(access acl.Access, scope command.Scope) error {
 	if c.who == nil {
 		return nil
@@ -120,14 +122,14 @@ func (c *call) requireAccess(access acl.Access, scope command.Scope) error {
 	return Forbidden("token %s may not %v all keys under %q: %s", c.who.Accessor, access, scope.Prefix, why)
 }
 
-// Forbidden is command.ErrForbidden with the hint that fits a job.
+// Forbidden returns a command.ErrForbidden with a hint for users of transfer jobs.
 func Forbidden(format string, args ...any) error {
 	err := command.ErrForbidden.With(format, args...)
 	err.Hint = "use a token that may, or leave those keys out with --except"
 	return err
 }
 
-// view calls fn with a state of the cluster that the client means.
+// view calls fn with a view of the node's state. It fails if the request names a different cluster.
 func (c *call) view(ctx context.Context, o command.ReadOptions, fn func(command.View) error) error {
 	_, err := c.Node.Read(ctx, o, func(v command.View) error {
 		if id := v.Cluster().ID; c.cluster != "" && c.cluster != id {
@@ -157,7 +159,7 @@ func (c *call) info(ctx context.Context, stale bool) (info Info, err error) {
 	return info, err
 }
 
-// Mirrors lists those that a cluster is the target of.
+// Mirrors returns the mirrors whose target is this cluster.
 func Mirrors(v command.View) (all []Owned, err error) {
 	setting, _, err := v.Setting(command.SettingMirrors)
 	if err != nil {
@@ -174,7 +176,8 @@ func Mirrors(v command.View) (all []Owned, err error) {
 	return all, err
 }
 
-// CheckLevel refuses what a member of the cluster could not apply.
+// CheckLevel returns an error if any member's command level is too low to apply the commands of
+// jobs and mirrors.
 func CheckLevel(v command.View) error {
 	members, err := v.Members()
 	for _, m := range members {

@@ -15,14 +15,17 @@ import (
 )
 
 const (
-	// longestWait bounds the wait for a change, and so how long a node that stops waits for the request.
+	// longestWait limits the wait for a change, and thus how long the request can delay a node's
+	// shutdown.
 	longestWait = 2 * time.Second
-	// searchRevisions is how many revisions one call looks through for changes of its scope.
+	// searchRevisions is the maximum number of revisions that one call scans for changes in its
+	// scope.
 	searchRevisions = 1 << 14
 )
 
-// viewAt calls fn with a state that has a position in its past: command.ErrCompacted when no state ever will. A position
-// without a lineage is taken on trust.
+// viewAt calls fn with a view whose history contains the position at. It returns
+// command.ErrCompacted if the position is not part of this cluster's history. If the position has
+// no lineage, only its revision is checked.
 func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, fn func(command.View) error) error {
 	err := c.view(ctx, o, func(v command.View) error {
 		if at.Revision > v.Revision() {
@@ -37,13 +40,14 @@ func (c *call) viewAt(ctx context.Context, o command.ReadOptions, at Position, f
 		}
 		return fn(v)
 	})
-	if errors.Is(err, command.ErrCompacted) && o == readStale { // which may just be behind
+	if errors.Is(err, command.ErrCompacted) && o == readStale { // the local replica may just be lagging
 		return c.viewAt(ctx, readConsistent, at, fn)
 	}
 	return err
 }
 
-// withLineage is a position with its lineage.
+// withLineage returns the position at together with the lineage of its revision, which is blinded
+// if all members support that.
 func withLineage(v command.View, at command.Position) (Position, error) {
 	lineage, err := v.LineageAt(at.Revision)
 	if err != nil {
@@ -56,8 +60,9 @@ func withLineage(v command.View, at command.Position) (Position, error) {
 	return Position{at, blindLineage(lineage)}, err
 }
 
-// blindLineage returns a hash that identifies a lineage to clients. The lineage itself covers keys outside of a client's scope,
-// and two consecutive ones would confirm a guessed value. The next lineage cannot be computed from a blinded one.
+// blindLineage returns a hash that identifies a lineage to clients. The lineage itself covers keys
+// outside a client's scope, so a client could use two consecutive lineages to confirm a guessed
+// value. The next lineage cannot be computed from a blinded one.
 func blindLineage(lineage command.Lineage) []byte {
 	sum := sha256.Sum256(append([]byte("holdfast transfer position\x00"), lineage[:]...))
 	return sum[:len(lineage)]
@@ -76,7 +81,7 @@ func (c *call) position(ctx context.Context, look Look) (at Position, err error)
 }
 
 func (c *call) query(ctx context.Context, at Position, q *Query) (page Page, err error) {
-	// Whatever has to be waited for is waited for before a slot is taken.
+	// Wait for the replica to catch up before taking a slot, so that no slot is held while waiting.
 	o := readStale
 	if at.Revision == 0 {
 		o = readConsistent
@@ -104,7 +109,7 @@ func (c *call) changes(ctx context.Context, q *ChangeQuery) (found Changes, err 
 		found, err = (&viewTable{view: v, scope: c.scope}).changes(q)
 		return err
 	}
-	// Only the leader can say that there is nothing new.
+	// Use a consistent read, because only the leader can confirm that there are no new changes.
 	if err := c.viewAt(ctx, readConsistent, q.After, gather); err != nil || found.Count > 0 || found.More || q.Wait <= 0 {
 		return found, err
 	}
@@ -118,13 +123,13 @@ func (c *call) changes(ctx context.Context, q *ChangeQuery) (found Changes, err 
 	return found, err
 }
 
-// viewTable is a scope of a node's state at a revision.
+// viewTable is a table over one scope of a node's state at one revision.
 type viewTable struct {
 	view     command.View
 	scope    command.Scope
 	revision uint64
 
-	// The author that was decoded last, and its time.
+	// author and written cache the most recently decoded author and its original write time.
 	author  []byte
 	written time.Time
 }
@@ -144,7 +149,8 @@ func (t *viewTable) item(ch *command.Change) Item {
 	return it
 }
 
-// scan jumps over what the scope leaves out, which may be most of the store.
+// scan implements table. It seeks past excluded prefixes instead of reading them, because they may
+// hold most of the store.
 func (t *viewTable) scan(from string, fn func(*Item) bool) error {
 	var (
 		after string
@@ -173,7 +179,7 @@ func (t *viewTable) scan(from string, fn func(*Item) bool) error {
 
 func (t *viewTable) get(key string) (Item, error) {
 	it, full := Item{Key: key, Deleted: true}, t.scope.Prefix+key
-	if full == "" || full[0] == 0 || t.scope.Excepts(key) { // a zero byte begins the cluster's own records
+	if full == "" || full[0] == 0 || t.scope.Excepts(key) { // system records start with a zero byte
 		return it, nil
 	}
 	err := t.view.ScanChangesAt(full, "", t.revision, func(ch command.Change) bool {

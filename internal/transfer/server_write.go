@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 )
 
-// maxMirror bounds the description of a mirror in bytes.
+// maxMirror is the maximum size of a mirror's JSON description, in bytes.
 const maxMirror = 32 << 10
 
 func (c *call) propose(ctx context.Context, cmd command.Command) (command.Result, error) {
@@ -29,7 +29,7 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 		}
 	}
 	t := &command.Transfer{Mirror: b.Mirror, Expect: b.Expect, Writes: make([]command.TransferWrite, 0, len(items))}
-	indexes := make([]int, 0, len(items)) // of the item of each write
+	indexes := make([]int, 0, len(items)) // maps each write to its index in items
 	for i := range items {
 		it := &items[i]
 		key := c.scope.Prefix + it.Key
@@ -61,8 +61,9 @@ func (c *call) apply(ctx context.Context, b *Batch, items []Item) (a Applied, fe
 	return a, false, nil
 }
 
-// logDestructive logs a batch that has deleted or overwritten keys. It leaves out the changes that a mirror replays from
-// its source's history, and a mirror's overwrites, which cannot be told from new keys.
+// logDestructive logs a batch that has deleted or overwritten keys. It omits the changes that a
+// mirror replays from its source's history. It also omits a mirror's overwrites, which cannot be
+// distinguished from new keys.
 func (c *call) logDestructive(b *Batch, items []Item, rejected []Rejection) {
 	if b.Touch || b.Cursor != nil {
 		return
@@ -106,7 +107,7 @@ func AuthorFields(a command.Author) (fields []any) {
 	return fields
 }
 
-// rejectReason says why the node does not take an item; empty when it does.
+// rejectReason returns the reason why the node rejects an item, or "" if it accepts the item.
 func (c *call) rejectReason(key string, it *Item) string {
 	switch err := c.CheckKey(key); {
 	case err != nil:
@@ -123,12 +124,13 @@ func (c *call) rejectReason(key string, it *Item) string {
 	return ""
 }
 
-// mayMirror reports whether the scope is that of a mirror, and fails unless the client may write all of it.
+// mayMirror reports whether the mirror id exists and has exactly the request's scope. It returns an
+// error unless the client may write the whole scope.
 func (c *call) mayMirror(ctx context.Context, id string) (known bool, err error) {
 	if err := c.requireAccess(acl.Write, c.scope); err != nil {
 		return false, err
 	}
-	for _, stale := range []bool{true, false} { // it may be too new for this copy
+	for _, stale := range []bool{true, false} { // the local replica may not have the mirror yet
 		info, err := c.info(ctx, stale)
 		if err != nil || slices.ContainsFunc(info.Mirrors, func(m Owned) bool {
 			return m.ID == id && m.Prefix == c.scope.Prefix && slices.Equal(m.Except, c.scope.Except)

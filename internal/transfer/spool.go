@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// spoolBatch is about how many bytes of its index a spool gathers in memory.
+// spoolBatch is the approximate number of index bytes that a spool buffers in memory.
 const spoolBatch = 16 << 20
 
 // A spool may share its disk with a node. It checks the free space every spoolCheckEvery bytes, and
@@ -28,11 +28,13 @@ const (
 
 var spoolBucket = []byte("keys")
 
-// Spool puts items in order on disk, for sources that cannot be asked for a range: files, and other systems. Items lie in
-// one file as they came, and bbolt has the place of each key's last one. Neither file has a name, so they go with the
-// process. Once it is filled, a spool is a Store that cannot be written.
+// Spool sorts items on disk. It is used for sources that cannot serve ranges in key order: files,
+// Consul and etcd. Once filled, a Spool is a read-only Store.
+//
+// Items are appended to a data file in arrival order, and a bbolt index maps each key to its last
+// item. Both files are unlinked, so they disappear when the process exits.
 type Spool struct {
-	// NoFlags is as in Info.
+	// NoFlags has the same meaning as Info.NoFlags.
 	NoFlags bool
 
 	data    *os.File
@@ -46,22 +48,23 @@ type Spool struct {
 	checked uint64                 // the size at the last call of free
 }
 
-// indexEntry is where a key's item lies; of a deleted key size is 0.
+// indexEntry is the location of a key's item in the data file. size is 0 for a deleted key.
 type indexEntry struct {
 	key          string
 	offset, size uint64
 }
 
-// TempFile creates a file without a name in dir, or if that is empty in the system's directory for such.
+// TempFile creates an unlinked file in dir, or in the system's temporary directory if dir is empty.
 func TempFile(dir string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, ".move-*")
 	if err == nil {
-		_ = os.Remove(f.Name()) // at worst it stays
+		_ = os.Remove(f.Name()) // at worst, the file is left behind
 	}
 	return f, err
 }
 
-// NewSpool makes a spool in a directory, and has fill add its items. Of several for one key the last counts.
+// NewSpool creates a spool in dir, and calls fill to add its items. If a key is added more than
+// once, its last item wins.
 func NewSpool(dir string, fill func(add func(Item) error) error) (*Spool, error) {
 	data, err := TempFile(dir)
 	if err != nil {
@@ -87,13 +90,13 @@ func NewSpool(dir string, fill func(add func(Item) error) error) (*Spool, error)
 	return s, nil
 }
 
-// Close gives the space back.
+// Close closes the spool's files, which frees their disk space.
 func (s *Spool) Close() {
 	_ = s.index.Close()
 	_ = s.data.Close()
 }
 
-// indexKey is never empty, which bbolt would refuse.
+// indexKey returns the index key for key. It adds a prefix because bbolt rejects empty keys.
 func indexKey(key string) []byte { return []byte("/" + key) }
 
 func (s *Spool) add(it Item) error {
@@ -191,8 +194,9 @@ func (s *Spool) read(ctx context.Context, q Query) (Page, error) {
 	return q.evaluate(s)
 }
 
-// As returns the spool as another store's state at a position. Closing the snapshot closes the spool. relist reads the
-// store's keys a second time; it is called before a key is deleted elsewhere because the spool lacks it.
+// As returns the spool as a snapshot of another store at the given position. Closing the snapshot
+// closes the spool. relist lists that store's keys a second time. It is called before a key is
+// deleted at a target because the spool lacks it.
 func (s *Spool) As(at Position, relist Relist) *Snapshot {
 	return &Snapshot{At: at, read: s.read, close: s.Close, relist: relist}
 }

@@ -9,40 +9,46 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Store is the keys of a scope in some system. Its methods may be called concurrently, and again after they have failed.
+// Store gives access to the keys of one scope in a Holdfast cluster, another system or a file. Its
+// methods are safe for concurrent use, and may be retried after a failure.
 type Store interface {
-	// Info says what the store is. It fails when the credentials do not allow reading all of the scope.
+	// Info describes the store. It fails if the credentials do not allow reading the whole scope.
 	Info(ctx context.Context) (Info, error)
-	// Snapshot returns a state to read. It holds every write that was acknowledged before the call.
+	// Snapshot returns a state of the store for reading. By default, it includes every write that
+	// was acknowledged before the call.
 	Snapshot(ctx context.Context, look Look) (*Snapshot, error)
-	// Changes returns what happened next: command.ErrCompacted when the position is no longer kept or is of another
-	// past, ErrNoHistory when something has happened and the store cannot say what.
+	// Changes returns the changes after a position. It returns command.ErrCompacted if the position
+	// has been compacted or belongs to a different history, and ErrNoHistory if the store has
+	// changed but cannot list its changes.
 	Changes(ctx context.Context, q ChangeQuery) (Changes, error)
-	// Apply writes a batch. On return what it did not reject is durable.
+	// Apply writes a batch. All items that were not rejected are durable when it returns.
 	Apply(ctx context.Context, b Batch) (Applied, error)
 }
 
 var (
-	// ErrNoHistory says that the store has changed, and keeps no list of its changes.
+	// ErrNoHistory means that the store has changed, but keeps no record of its changes.
 	ErrNoHistory = errors.New("the source keeps no history")
-	// errFenced: the mirror's cursor is not the expected one. Nothing was written.
+	// errFenced means that the target's cursor is not the one that the mirror expected. Nothing was
+	// written.
 	errFenced = errors.New("the mirror's cursor has moved")
 )
 
-// Item is a key as it stands, or one change of it.
+// Item is the state of a key, or one change to a key.
 type Item struct {
 	Key string
-	// Value has Size bytes. Where it was not asked for it is empty, and Sum is its hash.
+	// Value holds Size bytes. If the query did not request values, Value is empty and Sum holds the
+	// value's hash.
 	Value []byte
 	Size  uint64
 	Sum   [16]byte
 	Flags uint64
-	// Revision is that of the change; in a Batch it is as in command.TransferWrite.
+	// Revision is the revision of the change. In a Batch, it is the write's condition, as in
+	// command.TransferWrite.
 	Revision uint64
-	// Written is when the change was first made, in nanoseconds since 1970; 0 when that is not known.
+	// Written is the time of the original write in Unix nanoseconds, or 0 if it is unknown.
 	Written int64
 	Deleted bool
-	// Held: a session or lease has the key.
+	// Held is true if the key is locked by a session or attached to an etcd lease.
 	Held bool
 }
 
@@ -52,10 +58,10 @@ func (it *Item) loaded() bool { return uint64(len(it.Value)) == it.Size }
 // keys for folders.
 func (it *Item) isFolderMarker() bool { return it.Key == "" && it.Size == 0 && it.Flags == 0 }
 
-// bytes is the size of key and value.
+// bytes returns the combined size of the key and the value.
 func (it *Item) bytes() uint64 { return uint64(len(it.Key)) + it.Size }
 
-// version describes an item for people; nil for none.
+// version returns the item's metadata for display in a result, or nil if the item is nil.
 func (it *Item) version() *command.KeyVersion {
 	if it == nil {
 		return nil
@@ -67,29 +73,32 @@ func (it *Item) version() *command.KeyVersion {
 	return v
 }
 
-// Position is a place in a store's history. Lineage tells pasts apart that have the same revisions.
+// Position is a position in a store's history. Lineage distinguishes histories that have the same
+// revision numbers, such as those before and after a restore.
 type Position struct {
 	command.Position
 	Lineage []byte `json:",omitempty"`
 }
 
-// EndOf is the position behind all changes of a revision.
+// EndOf returns the position after all changes of a revision.
 func EndOf(revision uint64) Position { return Position{Position: command.EndOf(revision)} }
 
-// Info says what a store is.
+// Info describes a store.
 type Info struct {
-	// Cluster identifies the store; empty for a file. Scope names the keys in full.
+	// Cluster identifies the cluster, and is empty for a file. Scope has the full prefix, including
+	// the token's root.
 	Cluster string
 	Scope   command.Scope
-	// Revision is its newest; 0 for a store that cannot touch keys.
+	// Revision is the store's newest revision, or 0 if the store does not support Batch.Touch.
 	Revision uint64 `json:",omitempty"`
-	// MaxValue is the largest value it takes; 0 when that is not known.
+	// MaxValue is the size of the largest value that the store accepts, or 0 if it is unknown.
 	MaxValue uint64 `json:",omitempty"`
-	// NoFlags: its keys have none.
+	// NoFlags is true if the store's keys have no flags.
 	NoFlags bool `json:",omitempty"`
-	// Mirrors are those that own keys of the scope.
+	// Mirrors lists the mirrors that own keys in the scope.
 	Mirrors []Owned `json:",omitempty"`
-	// MinWait is the shortest ChangeQuery.Wait with which to follow the store, if each query is expensive for it.
+	// MinWait is the minimum ChangeQuery.Wait that a mirror should use. It is set by stores for
+	// which each query is expensive.
 	MinWait time.Duration `json:"-"`
 	// Index is the newest revision of the whole store, and Interruptions is as in Link.Interruptions. Only Consul and etcd
 	// set them, because they have no lineage that would reveal a restore.
@@ -99,25 +108,26 @@ type Info struct {
 // isRoot reports whether the scope is a whole store, in which the key of the prefix itself would have no name.
 func (i *Info) isRoot() bool { return i.Cluster != "" && i.Scope.Prefix == "" }
 
-// Owned is a mirror at its target.
+// Owned describes a mirror as its target stores it.
 type Owned struct {
 	command.Mirror
-	// Cursor is a Cursor as it is stored.
+	// Cursor is the mirror's Cursor in its stored encoding.
 	Cursor []byte `json:",omitempty"`
 }
 
-// Look says which state a snapshot is to show. The zero value is the newest.
+// Look selects the state that a snapshot shows. The zero value selects the newest state.
 type Look struct {
-	// Revision, unless 0, is a past one.
+	// Revision, if nonzero, selects a past revision.
 	Revision uint64 `json:",omitempty"`
-	// Stale takes the asked node's own copy, whatever its age.
+	// Stale reads the replica of the node that receives the request, however stale it is.
 	Stale bool `json:",omitempty"`
-	// Live allows each read to see a newer state than the one before. Who writes much to a store reads it so, since
-	// its own writes push history out.
+	// Live allows each read to see a newer state than the previous read. A caller that writes
+	// heavily to the store needs this, because its own writes could cause a fixed revision to be
+	// compacted.
 	Live bool `json:"-"`
 }
 
-// Snapshot is one state of a store. It must be closed.
+// Snapshot is a readable state of a store. It must be closed.
 type Snapshot struct {
 	At    Position
 	read  func(context.Context, Query) (Page, error)
@@ -130,47 +140,51 @@ type Snapshot struct {
 // filter its listings also reads that key directly.
 type Relist func(ctx context.Context, missing string) (*Spool, error)
 
-// Close gives back what the snapshot holds.
+// Close releases the snapshot's resources.
 func (s *Snapshot) Close() {
 	if s.close != nil {
 		s.close()
 	}
 }
 
-// Batch is writes that travel together. Their conditions are those of command.Transfer.
+// Batch is a group of writes that are sent in one request. Mirror, Expect and Cursor make the
+// writes conditional, as in command.Transfer.
 type Batch struct {
 	Items  []Item  `json:"-"`
 	Mirror string  `json:",omitempty"`
 	Expect []byte  `json:",omitempty"`
 	Cursor *Cursor `json:",omitempty"`
-	// Touch only gives the keys a new revision, and rejects those that are absent.
+	// Touch gives the keys a new revision without changing their values. Absent keys are rejected.
 	Touch bool `json:",omitempty"`
 }
 
-// Applied is what came of a Batch.
+// Applied is the result of applying a Batch.
 type Applied struct {
 	Rejected []Rejection `json:",omitempty"`
-	// Cursor is the batch's as it was stored: Incomplete, if anything was rejected.
+	// Cursor is the batch's cursor as the target stored it. It is marked Incomplete if any item was
+	// rejected.
 	Cursor []byte `json:",omitempty"`
 }
 
-// Rejection is an item of a batch that was not written.
+// Rejection identifies an item of a batch that was not written.
 type Rejection struct {
 	Index int
-	// Reason is why the store does not take it; empty when its condition failed.
+	// Reason explains why the store does not accept the item. It is empty if the item's condition
+	// failed.
 	Reason string `json:",omitempty"`
 }
 
-// Retry calls do until it succeeds, or there is no point in it.
+// Retry calls do until it succeeds, or until the implementation decides to give up.
 type Retry func(ctx context.Context, do func() error) error
 
-// IsPermanent reports whether a call that failed so will fail in the same way again.
+// IsPermanent reports whether a call that failed with err would fail in the same way if it were
+// retried.
 func IsPermanent(err error) bool {
 	permanent := []error{command.ErrCompacted, command.ErrInvalidJob, command.ErrMirrored, ErrNoHistory, errFenced}
 	return slices.ContainsFunc(permanent, func(e error) bool { return errors.Is(err, e) })
 }
 
-// retrying is a store all of whose calls go through retry.
+// retrying is a Store that runs each call to the underlying store through retry.
 type retrying struct {
 	store Store
 	retry Retry

@@ -8,23 +8,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Tally counts what a task does. Its methods may be called concurrently.
+// Tally counts the results of a task or mirror. Its methods are safe for concurrent use.
 type Tally struct {
-	// Each, when set, gets every result, one at a time.
+	// Each, if set, is called for every result. Calls are never concurrent.
 	Each func(command.KeyResult)
 
 	mu     sync.Mutex
 	counts command.JobCounts
 }
 
-// Counts are those so far.
+// Counts returns the current counts.
 func (t *Tally) Counts() command.JobCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.counts
 }
 
-// Wire counts bytes that went over a connection.
+// Wire adds to the count of bytes sent or received over the network.
 func (t *Tally) Wire(bytes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -37,7 +37,7 @@ func (t *Tally) equal(keys uint64) {
 	t.counts.Equal += keys
 }
 
-// resetComparison forgets what another comparison of the same keys will find again.
+// resetComparison resets the counts that another comparison of the same keys would produce again.
 func (t *Tally) resetComparison() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -69,16 +69,16 @@ func (t *Tally) add(r command.KeyResult, bytes uint64) {
 	}
 }
 
-// recipient is a store that a task writes to, as its results name it.
+// recipient is a store that a task writes to, with the details needed to report the results.
 type recipient struct {
 	Store
-	index   int  // among the targets
-	source  bool // it is the source of a move
+	index   int  // index in Task.To
+	source  bool // the store is the source of a move
 	noFlags bool
 	tally   *Tally
 }
 
-// write applies a batch, and counts what came of each item.
+// write applies a batch, and counts the outcome of each item.
 func (to recipient) write(ctx context.Context, b Batch) (Applied, error) {
 	applied, err := to.Apply(ctx, b)
 	if err != nil {

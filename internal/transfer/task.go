@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Task is a job with its stores.
+// Task is a comparison or a send, together with its open stores.
 type Task struct {
 	Spec  command.JobSpec
 	From  Store
@@ -20,7 +20,7 @@ type Task struct {
 	Known Identities
 }
 
-// UseRetry has all calls of the task's stores go through retry.
+// UseRetry wraps the task's stores so that all their calls go through retry.
 func (t *Task) UseRetry(retry Retry) {
 	t.From = retrying{t.From, retry}
 	for i := range t.To {
@@ -28,8 +28,8 @@ func (t *Task) UseRetry(retry Retry) {
 	}
 }
 
-// Check asks all stores what they are, and refuses a send that would write to its own source, to a mirror, or twice
-// to the same keys.
+// Check returns the Info of each store. It rejects a send whose target overlaps its source, a
+// mirror's keys, or another target. It also rejects stores whose identities differ from Known.
 func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
 	if from, err = t.From.Info(ctx); err != nil {
 		return from, nil, err
@@ -54,13 +54,15 @@ func (t *Task) Check(ctx context.Context) (from Info, to []Info, err error) {
 	return from, to, t.Known.check(from, to...)
 }
 
-// compareAttempts is how often a comparison starts before a compaction of the state that it reads is an error.
+// compareAttempts is the maximum number of times that a comparison starts if the revision that it
+// reads keeps being compacted.
 const compareAttempts = 5
 
-// Compare names each key in which the source and the first target differ. Two nodes of one cluster are read at one
-// revision, unless look allows each its own. If a store compacts that revision, the comparison restarts at the newest.
+// Compare reports each key in which the source and the first target differ. If both are in the same
+// cluster, they are read at the same revision, unless look.Stale is set. If a store compacts the
+// revision being read, the comparison restarts at the newest revision.
 //
-// If the spec has a mode, Compare previews that send instead.
+// If the spec has a send mode, Compare previews that send instead.
 func (t *Task) Compare(ctx context.Context, look Look) error {
 	compare := func(ctx context.Context, from *Snapshot, fromInfo Info, toInfo []Info) error {
 		return t.compareOnce(ctx, look, from, fromInfo, toInfo)
@@ -109,8 +111,8 @@ func (t *Task) compareOnce(ctx context.Context, look Look, from *Snapshot, fromI
 	return d.all(ctx)
 }
 
-// Send brings one state of the source to all targets. When history drops that state meanwhile it begins again with the
-// newest, unless revisions were asked for.
+// Send copies one state of the source to all targets. If the source compacts that state meanwhile,
+// Send restarts with the newest state, unless the spec names revisions.
 func (t *Task) Send(ctx context.Context) error {
 	for {
 		err := t.withSource(ctx, Look{Revision: t.Spec.LastRevision}, t.sendOnce)
@@ -126,7 +128,7 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 		return command.ErrInvalidJob.With("revision %d was never given by the source, which is at %d", first, from.At.Revision)
 	}
 	mode := t.effectiveMode()
-	if mode == command.ModeMove { // secure needs the targets' revisions as they are now
+	if mode == command.ModeMove { // touchCopies needs target revisions from after the snapshot
 		if _, toInfo, err = t.Check(ctx); err != nil {
 			return err
 		}
@@ -144,8 +146,8 @@ func (t *Task) sendOnce(ctx context.Context, from *Snapshot, fromInfo Info, toIn
 	return t.deleteMoved(ctx, from, toInfo)
 }
 
-// effectiveMode returns the mode in which differences are settled. An overwrite of a range of revisions includes the
-// deletes in that range.
+// effectiveMode returns the mode in which differences are resolved. Overwriting a range of
+// revisions also applies the deletes in that range, so it uses repair mode.
 func (t *Task) effectiveMode() command.SendMode {
 	if t.Spec.Mode == command.ModeOverwrite && t.Spec.FirstRevision != 0 {
 		return command.ModeRepair
@@ -153,7 +155,7 @@ func (t *Task) effectiveMode() command.SendMode {
 	return t.Spec.Mode
 }
 
-// compareSelected compares the keys that the job is about with one target.
+// compareSelected compares the keys that the spec selects with one target.
 func (t *Task) compareSelected(ctx context.Context, d *differ, target int) error {
 	if len(t.Spec.Keys) == 0 && t.Spec.FirstRevision == 0 {
 		return d.all(ctx)
@@ -176,7 +178,8 @@ func (t *Task) compareSelected(ctx context.Context, d *differ, target int) error
 	})
 }
 
-// eachSelected gives fn the source's items that the job is about, with hashes.
+// eachSelected calls fn for each page of the source's items that the spec selects. The items have
+// hashes instead of values.
 func (t *Task) eachSelected(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
 	switch {
 	case len(t.Spec.Keys) > 0:
@@ -195,8 +198,9 @@ func (t *Task) eachSelected(ctx context.Context, from *Snapshot, fn func([]Item)
 	return nil
 }
 
-// eachChanged gives fn the items of a snapshot that changed from FirstRevision on. A key comes when history reaches its
-// last change, so none has to be remembered.
+// eachChanged calls fn for the items of a snapshot that changed at or after FirstRevision. It
+// passes each key when the scan of history reaches the key's last change, so it does not need to
+// remember the keys that it has seen.
 func (t *Task) eachChanged(ctx context.Context, from *Snapshot, fn func([]Item) error) error {
 	for at := EndOf(t.Spec.FirstRevision - 1); at.Before(from.At.Position); {
 		changes, err := t.From.Changes(ctx, ChangeQuery{After: at})

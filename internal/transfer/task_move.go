@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// deleteMoved ends a move. It reads each key back from all targets, and deletes it at the source if they have it and
-// the source's has not changed since. toInfo was read after from was chosen.
+// deleteMoved completes a move. It reads each key back from all targets, and deletes the key at the
+// source if every target has it and the source's key is unchanged. toInfo must have been read after
+// the snapshot from was taken.
 func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) error {
 	var targets []*Snapshot
 	for _, target := range t.To {
@@ -31,7 +32,7 @@ func (t *Task) deleteMoved(ctx context.Context, from *Snapshot, toInfo []Info) e
 	})
 }
 
-// safeToDelete returns those of the source's items that are safe at all targets, and that nobody holds.
+// safeToDelete returns the source items that have an equal copy at every target and are not locked.
 func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapshot, toInfo []Info) ([]Item, error) {
 	for i, target := range targets {
 		pairs, err := pairUp(ctx, items, target)
@@ -57,11 +58,13 @@ func (t *Task) safeToDelete(ctx context.Context, items []Item, targets []*Snapsh
 	return items, nil
 }
 
-// touchCopies returns the source's items of those pairs whose copy at a target is younger than the state that is moved. It
-// touches the copies that are not: those up to the revision old.
+// touchCopies makes sure that each pair's copy at the target is newer than the source snapshot, and
+// returns the source items for which that holds. It gives a new revision to each copy whose
+// revision is at or below old.
 //
-// A move deletes a key only at the revision that it has read. So one that deletes such a copy has chosen its state
-// after this one, and moves in a circle cannot all rely on each other.
+// This keeps concurrent moves in opposite directions from deleting every copy of a key. A move
+// deletes a key only at the revision that it has read. So another move can delete a touched copy
+// only if it took its snapshot after this move did, and moves in a cycle cannot all have done so.
 func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []pair) (safe []Item, err error) {
 	for len(pairs) > 0 {
 		some := firstBatch(pairs)
@@ -96,7 +99,8 @@ func (t *Task) touchCopies(ctx context.Context, target int, old uint64, pairs []
 	return safe, nil
 }
 
-// firstBatch is as many pairs as one batch may touch. No value travels, but the target writes each anew.
+// firstBatch returns as many leading pairs as one batch may touch. Values count toward the limit
+// although they are not sent, because the target rewrites each of them.
 func firstBatch(pairs []pair) []pair {
 	n := 0
 	for bytes := uint64(0); n < min(len(pairs), batchItems) && bytes < batchBytes; n++ {

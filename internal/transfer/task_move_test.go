@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A whole move back comes before each request of a move in turn.
-func TestMovesInBothDirectionsLeaveACopy(t *testing.T) {
+// The test runs a complete move in the opposite direction before one request of a move, and repeats
+// this for each request.
+func TestMove_OppositeMovesLeaveOneCopy(t *testing.T) {
 	spec := command.JobSpec{Mode: command.ModeMove}
 	a, b := newNode(t, "a"), newNode(t, "b")
 	for turn, requests := 1, 1; turn <= requests; turn++ {
@@ -31,7 +32,7 @@ func TestMovesInBothDirectionsLeaveACopy(t *testing.T) {
 	}
 }
 
-func TestASendWritesOnlyToTheStoresThatWereMeant(t *testing.T) {
+func TestSend_RejectsOverlappingTargetsAndChangedIdentities(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	b.put("x/y/k=1")
 	for name, task := range map[string]Task{

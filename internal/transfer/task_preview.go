@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// WouldMove is the detail of a previewed change that is made at the source, not at a target.
+// WouldMove is the Detail of a preview result for a key that a move would delete at the source.
 const WouldMove = "would be deleted at the source"
 
 // preview reports each change that Send would make now, and writes nothing.
@@ -36,7 +36,8 @@ func (t *Task) preview(ctx context.Context, from *Snapshot, fromInfo Info, toInf
 	return t.eachSelected(ctx, from, func(items []Item) error { return t.previewMoved(ctx, items, targets) })
 }
 
-// previewPairs reports what copier.settle would do about some differences. Like settle, it confirms deletes first.
+// previewPairs reports how copier.resolve would handle the differing pairs. Like resolve, it
+// confirms deletes with a second read.
 func (t *Task) previewPairs(ctx context.Context, target int, pairs []pair, deletions *deletionCheck) error {
 	var absent []pair
 	for _, p := range pairs {
@@ -53,7 +54,7 @@ func (t *Task) previewPairs(ctx context.Context, target int, pairs []pair, delet
 	return cmp.Or(err, ctx.Err())
 }
 
-// previewPair reports the change that settles a difference.
+// previewPair reports the change that would resolve one difference.
 func (t *Task) previewPair(target int, p pair) {
 	r := p.result(target, command.OutcomeDifferent)
 	switch mode := t.effectiveMode(); {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// send returns the results in order, such as "conflict:a sent:b".
+// send runs a send and returns its sorted results, such as "conflict:a sent:b".
 func send(t *testing.T, spec command.JobSpec, from Store, to ...Store) string {
 	t.Helper()
 	var results []string
@@ -23,7 +23,7 @@ func send(t *testing.T, spec command.JobSpec, from Store, to ...Store) string {
 	return strings.Join(results, " ")
 }
 
-func TestEachModeAndChoiceOfKeys(t *testing.T) {
+func TestSend_ModesAndKeySelections(t *testing.T) {
 	const source = "same=1 other=1 new=1"
 	type spec = command.JobSpec
 	for _, c := range []struct {
@@ -56,7 +56,7 @@ func TestEachModeAndChoiceOfKeys(t *testing.T) {
 	}
 }
 
-func TestAMoveLosesNoWriteThatComesInBetween(t *testing.T) {
+func TestMove_LosesNoConcurrentWrite(t *testing.T) {
 	a, b, c := newNode(t, "a"), newNode(t, "b"), newNode(t, "c")
 	a.put("plain=1 here=1 there=1")
 	a.do(&command.SessionCreate{Session: command.Session{ID: "s"}})
@@ -75,7 +75,7 @@ func TestAMoveLosesNoWriteThatComesInBetween(t *testing.T) {
 	c.want("plain=1 here=1 there=2 locked=")
 }
 
-func TestASendBeginsAgainWhenHistoryDropsItsState(t *testing.T) {
+func TestSend_RestartsAfterCompaction(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	a.put("k=1")
 	a.before = func(r *Request) {
@@ -88,7 +88,7 @@ func TestASendBeginsAgainWhenHistoryDropsItsState(t *testing.T) {
 	b.want("k=2")
 }
 
-func TestASendToItselfOrToAMirrorIsRefused(t *testing.T) {
+func TestSend_RejectsTargetThatOverlapsSourceOrMirror(t *testing.T) {
 	a, b := newNode(t, "a"), newNode(t, "b")
 	must(t, Establish(t.Context(), command.Mirror{ID: "m"}, a.under("x/"), b.under("x/"), false))
 	for target, want := range map[Store]error{a.under("x/y/"): command.ErrInvalidJob, b.under("x/"): command.ErrMirrored, a.under("y/"): nil} {
@@ -99,8 +99,9 @@ func TestASendToItselfOrToAMirrorIsRefused(t *testing.T) {
 	}
 }
 
-// Differences lie at the edges of parts and pages, alone and in runs longer than these.
-func TestAComparisonFindsExactlyWhatDiffers(t *testing.T) {
+// The differences are placed at the boundaries of parts and pages, both singly and in runs that are
+// longer than a page.
+func TestCompare_FindsExactlyTheDifferingKeys(t *testing.T) {
 	for seed, count := range []int{0, 1, partKeys, 3*partKeys + 1, pageParts * partKeys, pageParts*partKeys + 2*pageKeys} {
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
 		sides := [2]map[string]string{numbered(count), numbered(count)}
@@ -166,7 +167,7 @@ func spoolOf(t *testing.T, pairs map[string]string) *Spool {
 	return s
 }
 
-func TestWhatIsEqualDoesNotTravel(t *testing.T) {
+func TestSend_DoesNotTransmitEqualKeys(t *testing.T) {
 	large := numbered(100)
 	for key := range large {
 		large[key] = strings.Repeat(key, 10<<10)
@@ -186,7 +187,7 @@ func TestWhatIsEqualDoesNotTravel(t *testing.T) {
 	}
 }
 
-func TestTheClustersOwnRecordsCannotBeAskedFor(t *testing.T) {
+func TestQuery_CannotReadSystemRecords(t *testing.T) {
 	a := newNode(t, "a")
 	a.do(&command.SettingPut{Name: "s", Value: []byte("1")})
 	s, err := a.under("").Snapshot(t.Context(), Look{})
@@ -212,7 +213,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func TestASendFromAFutureRevisionIsRefused(t *testing.T) {
+func TestSend_RejectsFutureFirstRevision(t *testing.T) {
 	a := newNode(t, "a")
 	next := a.put("a/k=1") + 1
 	for first, want := range map[uint64]error{next: nil, next + 1: command.ErrInvalidJob} {
@@ -223,7 +224,7 @@ func TestASendFromAFutureRevisionIsRefused(t *testing.T) {
 	}
 }
 
-func TestAKeyThatCameAndWentIsNotCounted(t *testing.T) {
+func TestSend_IgnoresKeyCreatedAndDeletedInRange(t *testing.T) {
 	a := newNode(t, "a")
 	first := a.put("a/k=1")
 	a.do(&command.Delete{Key: "a/k"})

@@ -8,9 +8,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// AsTarget returns a store as the target of one mirror. Where the store can keep no cursor, as other systems cannot, it
-// is kept in memory: each run begins with a comparison, and so does what follows a failed call or an
-// interruption, after which the store may have been restored. Nothing keeps such a store's clients from writing.
+// AsTarget returns s as the Target of one mirror. If the store cannot hold a cursor, as with Consul
+// and etcd, the cursor is kept in memory. The mirror then resyncs at the start of each run, after a
+// failed call, and after an interruption, since the store may have been restored. Nothing prevents
+// other clients from writing to such a store.
 func AsTarget(s Store, mirror string) Target {
 	if t, ok := s.(Target); ok {
 		return t
@@ -53,7 +54,7 @@ func (u *unfenced) Apply(ctx context.Context, b Batch) (Applied, error) {
 	}
 	applied, err := u.Store.Apply(ctx, b)
 	if b.Cursor != nil {
-		if err == nil { // else some may be written, and to repeat them would take keys back
+		if err == nil { // after a failure, drop the cursor: replaying a partly written batch would revert keys
 			applied.Cursor = b.Cursor.stored(len(applied.Rejected) > 0)
 		}
 		u.mu.Lock()

@@ -10,12 +10,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A request or reply is one line of JSON, followed by its items. An item is
+// A request or reply is one line of JSON, followed by its items. Each item has this layout:
 //
 //	bits (1) | key | flags | revision | written | size | value, or its hash (16)
 //
-// with numbers as uvarints and the key behind its length. Revision and written are varints of the difference to the item
-// before: neighbours are often of one write.
+// Numbers are uvarints, and the key is prefixed with its length. Revision and written are stored as
+// signed differences from the previous item, because adjacent items often come from the same write.
 const (
 	bitDeleted = 1 << iota
 	bitHeld
@@ -23,25 +23,29 @@ const (
 )
 
 const (
-	// Path is where a node takes requests, by POST, and ContentType what they and replies are.
+	// Path is the HTTP path at which a node accepts transfer requests by POST. ContentType is the
+	// media type of requests and replies.
 	Path        = "/v1/transfer"
 	ContentType = "application/vnd.holdfast.transfer"
-	// MaxRequest bounds a request in bytes, beside one value.
+	// MaxRequest is the maximum size of a request in bytes, not counting one value of the maximum
+	// size.
 	MaxRequest = 8 << 20
 
 	maxItems = oversize * changesItems
 )
 
-// Request is one call of a Store. With none of the calls set it asks for Info.
+// Request is the wire form of one call of a Store or Target method. The field that is set selects
+// the method. If none is set, the request calls Info.
 type Request struct {
 	command.Scope
-	// Cluster, unless empty, is the one that the caller has spoken to so far.
+	// Cluster, if not empty, is the ID of the cluster that the caller expects. Any other cluster
+	// rejects the request.
 	Cluster string `json:",omitempty"`
-	// Stale lets the node answer for Info from its own copy.
+	// Stale allows the node to serve Info from its own replica.
 	Stale bool `json:",omitempty"`
 
 	Snapshot *Look `json:",omitempty"`
-	// Query reads the state at At, or without that the newest.
+	// Query reads the state at the position At, or the newest state if At is zero.
 	Query   *Query          `json:",omitempty"`
 	At      Position        `json:",omitzero"`
 	Changes *ChangeQuery    `json:",omitempty"`
@@ -52,20 +56,21 @@ type Request struct {
 	Items []Item `json:"-"`
 }
 
-// Reply answers a Request.
+// Reply is the response to a Request.
 type Reply struct {
 	Info    Info     `json:",omitzero"`
 	At      Position `json:",omitzero"`
 	Page    Page     `json:",omitzero"`
 	Changes Changes  `json:",omitzero"`
 	Applied Applied  `json:",omitzero"`
-	// Fenced: the cursor of the batch's mirror is not the expected one.
+	// Fenced is true if the batch was not applied because the mirror's cursor was not the expected
+	// one.
 	Fenced bool `json:",omitempty"`
 
 	Items []Item `json:"-"`
 }
 
-// Encode makes a message of a request or reply and its items.
+// Encode encodes a message. head is the Request or Reply, and items are its items.
 func Encode(head any, items []Item) []byte {
 	line, err := json.Marshal(head)
 	if err != nil {

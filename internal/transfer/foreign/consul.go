@@ -24,20 +24,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// consul is a prefix of Consul's KV store. Consul has no history: to follow it is to wait for its index to change, and
-// to compare again.
+// consul is a Store for a prefix of Consul's KV store. Consul keeps no history, so a mirror waits
+// for the prefix's index to change and then compares all keys again.
 type consul struct {
 	link  *transfer.Link
 	names Names
 	dir   string
-	// counted is when a count of all keys last agreed with a position.
+	// counted is the last time at which a count of all keys matched the count in a position.
 	counted atomic.Pointer[time.Time]
 	// confirmed is the last position that a query found unchanged.
 	confirmed atomic.Pointer[confirmation]
 	newest    highWater
 }
 
-// confirmation records that a revision was the newest at some time.
+// confirmation records that a revision was the store's newest at a given time.
 type confirmation struct {
 	revision uint64
 	at       time.Time
@@ -46,14 +46,15 @@ type confirmation struct {
 // consulWait is the duration of a mirror's blocking queries. Each query makes Consul's leader load the whole prefix.
 const consulWait = 10 * time.Second
 
-// The index of a prefix can hide deletes: it falls back when Consul drops their tombstones, after 15 minutes, and the
-// delete of a folder above leaves none under the prefix. So a position has the number of keys as its lineage, and
-// Changes counts them again every recountEvery.
+// Consul's index for a prefix can hide deletes. The index drops back when Consul removes their
+// tombstones after 15 minutes, and deleting a parent prefix leaves no tombstone under this one. A
+// position therefore carries the number of keys as its lineage, and Changes counts the keys again
+// every recountEvery.
 const recountEvery = time.Minute
 
 func lineageOf(keys uint64) []byte { return binary.AppendUvarint(nil, keys) }
 
-// consulEntry is a key, in the API and in snapshots.
+// consulEntry is a KV entry, as encoded in Consul's API and in its snapshots.
 type consulEntry struct {
 	Key, Session       string
 	Value              []byte
@@ -72,12 +73,13 @@ func (c *consul) do(ctx context.Context, method, path string, body []byte) (*htt
 
 func escapedPath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
 
-// validInPath reports whether a key can be named in a path. Consul redirects others, and takes them in transactions only.
+// validInPath reports whether a key can be used in a URL path. Consul redirects requests for other
+// keys, and accepts those keys only in transactions.
 func validInPath(key string) bool {
 	return key == "" || path.Clean("/kv/"+key) == "/kv/"+strings.TrimSuffix(key, "/")
 }
 
-// responseText is the beginning of an answer's text.
+// responseText returns the start of a response body, with whitespace collapsed.
 func responseText(res *http.Response) string {
 	b, _ := io.ReadAll(io.LimitReader(res.Body, 512))
 	return strings.Join(strings.Fields(string(b)), " ")
@@ -95,7 +97,8 @@ func isFiltered(res *http.Response) bool {
 	return res.Header.Get("X-Consul-Results-Filtered-By-Acls") == "true"
 }
 
-// read asks the leader for a key or prefix, and has use, if set, read what there is.
+// read makes a consistent read of a key or prefix. If there are results and use is not nil, it
+// calls use to decode them.
 func (c *consul) read(ctx context.Context, key, query string, use func(*json.Decoder) error) (at transfer.Position, h http.Header, err error) {
 	res, err := c.do(ctx, http.MethodGet, escapedPath("/v1/kv/"+key)+"?consistent"+query, nil)
 	if err != nil {
@@ -106,19 +109,19 @@ func (c *consul) read(ctx context.Context, key, query string, use func(*json.Dec
 	switch {
 	case res.StatusCode != http.StatusOK && res.StatusCode != http.StatusNotFound:
 		err = c.failure(res, responseText(res))
-	case noIndex != nil: // a proxy's 404 must not pass for an empty store
+	case noIndex != nil: // do not mistake a proxy's 404 for an empty store
 		err = c.link.Failed(errors.New("it answers " + res.Status + ", and not as Consul would"))
 	case isFiltered(res):
 		err = transfer.Forbidden("at %v: Consul hides some of the keys from the token", c.link.Endpoint)
 	case res.StatusCode == http.StatusOK && use != nil:
 		err = use(json.NewDecoder(res.Body))
 	default:
-		_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be used again
+		_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be reused
 	}
 	return transfer.EndOf(max(index, 1)), res.Header, err
 }
 
-// topLevel is the cheapest read that has the index of a whole prefix.
+// topLevel is the query for the cheapest read that returns the index of a whole prefix.
 const topLevel = "&keys&separator=/"
 
 // probe reads a key that is unlikely to exist, and returns the index of the whole store, which Consul reports for a
@@ -135,7 +138,7 @@ func (c *consul) probe(ctx context.Context) (index uint64, h http.Header, err er
 	return index, h, nil
 }
 
-// Info implements transfer.Store. Consul names no cluster, so its address stands for it.
+// Info implements transfer.Store. Consul has no cluster ID, so its address serves as the ID.
 func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	info := transfer.Info{Cluster: "consul at " + c.link.Addresses[0], Scope: c.names.Scope, MinWait: consulWait}
 	if !validInPath(c.names.Prefix) {
@@ -146,7 +149,8 @@ func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	if err != nil || h.Get("X-Holdfast-Node") == "" {
 		return info, err
 	}
-	// Holdfast speaks this dialect, too, and a move to itself would delete all.
+	// The server is Holdfast, serving the Consul API. Use its real cluster ID, because an
+	// undetected move from a cluster to itself would delete all keys.
 	res, err := c.do(ctx, http.MethodGet, "/v1/changes/?from=1&to=0", nil)
 	if err != nil {
 		return info, err
@@ -164,7 +168,8 @@ func (c *consul) Info(ctx context.Context) (transfer.Info, error) {
 	return info, nil
 }
 
-// Snapshot implements transfer.Store. One listing is of one state.
+// Snapshot implements transfer.Store. It spools a single listing, which Consul serves from one
+// consistent state.
 func (c *consul) Snapshot(ctx context.Context, _ transfer.Look) (*transfer.Snapshot, error) {
 	var (
 		at   transfer.Position
@@ -181,7 +186,7 @@ func (c *consul) Snapshot(ctx context.Context, _ transfer.Look) (*transfer.Snaps
 		return nil, err
 	}
 	at.Lineage = lineageOf(keys)
-	c.counted.Store(nil) // so that the next query for changes checks the listing's length
+	c.counted.Store(nil) // make the next call of Changes verify the key count
 	return spool.As(at, c.listKeys), nil
 }
 
@@ -210,7 +215,8 @@ func (c *consul) listKeys(ctx context.Context, missing string) (*transfer.Spool,
 // Close implements Store.
 func (*consul) Close() {}
 
-// distinct refuses keys that have become one: Consul's JSON has U+FFFD for each byte that is not UTF-8.
+// distinct wraps add so that it rejects different keys that Consul lists under the same name. This
+// happens because Consul's JSON replaces each invalid UTF-8 byte with U+FFFD.
 func distinct(add func(transfer.Item) error) func(transfer.Item) error {
 	seen := map[string]bool{}
 	return func(it transfer.Item) error {
@@ -224,7 +230,8 @@ func distinct(add func(transfer.Item) error) func(transfer.Item) error {
 	}
 }
 
-// eachListed reads a listing entry by entry, to its end.
+// eachListed decodes a JSON array and calls fn for each element. It fails if the array is
+// truncated.
 func eachListed[E any](link *transfer.Link, d *json.Decoder, fn func(E) error) error {
 	if first, err := d.Token(); err != nil {
 		return link.Failed(err)
@@ -246,8 +253,8 @@ func eachListed[E any](link *transfer.Link, d *json.Decoder, fn func(E) error) e
 	return nil
 }
 
-// Changes implements transfer.Store. A query that only counts is answered from the result of the last other one, so that
-// measuring the lag puts no load on Consul.
+// Changes implements transfer.Store. A CountOnly query is served from the result of the last
+// regular query, so that measuring the lag puts no load on Consul.
 func (c *consul) Changes(ctx context.Context, q transfer.ChangeQuery) (transfer.Changes, error) {
 	if q.CountOnly {
 		changes := transfer.Changes{Reached: q.After, Unconfirmed: true}
@@ -367,7 +374,9 @@ func (c *consul) checkResults(body io.Reader, items []transfer.Item) error {
 	return nil
 }
 
-// request is a transaction, which takes keys as they are; or a plain put of a value that in base64 would not fit into one.
+// request returns the path and body of the request that writes items. This is normally a
+// transaction, which accepts any text as a key. A value that would be too large for a transaction
+// in base64 is written with a plain PUT.
 func (c *consul) request(items []transfer.Item, conditional bool) (path string, body []byte, err error) {
 	type op struct {
 		Verb, Key    string
@@ -390,7 +399,7 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 		}
 		ops = append(ops, struct{ KV op }{o})
 	}
-	if o := ops[0].KV; len(o.Value) > txnBytes { // which comes alone
+	if o := ops[0].KV; len(o.Value) > txnBytes { // such a value is always the only item
 		if !validInPath(o.Key) {
 			return "", nil, rejection("Consul takes such a key only in a transaction, for which the value is too large")
 		}
@@ -404,7 +413,9 @@ func (c *consul) request(items []transfer.Item, conditional bool) (path string, 
 	return consulTxnPath, body, err
 }
 
-// conflictUnlessApplied is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
+// conflictUnlessApplied handles an item whose condition has failed. It returns nil if the key
+// already has the desired state, for example from an earlier attempt, and an empty rejection
+// otherwise.
 func (c *consul) conflictUnlessApplied(ctx context.Context, it *transfer.Item) error {
 	if !validInPath(c.names.toForeign(it.Key)) {
 		return rejection("")
@@ -437,7 +448,8 @@ func (c *consul) LeftBehind(ctx context.Context) []string {
 	return left.lines()
 }
 
-// list reads what a path lists; nothing where the feature is off.
+// list decodes the JSON response for path into the given value. It leaves the value unchanged if
+// the feature is disabled.
 func (c *consul) list(ctx context.Context, path string, into any) error {
 	res, err := c.do(ctx, http.MethodGet, path, nil)
 	if err != nil {

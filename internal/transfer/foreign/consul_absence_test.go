@@ -76,7 +76,7 @@ func (f *fakeConsul) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(listing)
 }
 
-func TestRepair_DeletesOnlyWhatTwoListingsLack(t *testing.T) {
+func TestRepair_DeletesOnlyKeysMissingFromTwoListings(t *testing.T) {
 	for name, c := range map[string]struct {
 		listings, deleted []string
 		direct            int
@@ -115,7 +115,7 @@ func TestRepair_DeletesOnlyWhatTwoListingsLack(t *testing.T) {
 	}
 }
 
-// elsewhere gives a fake a cluster name of its own, because all fakes have the same address.
+// elsewhere gives a fake store a distinct cluster name, because all fakes have the same address.
 type elsewhere struct{ transfer.Store }
 
 func (e elsewhere) Info(ctx context.Context) (transfer.Info, error) {

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// A snapshot of Consul is a gzipped tar file. Its state.bin is a header in MessagePack, and then records: a byte for the
-// kind, and one value in MessagePack.
+// A Consul snapshot is a gzipped tar file. Its member state.bin holds a MessagePack header followed
+// by records. Each record is one byte for its kind and one MessagePack value.
 const (
 	consulState = "state.bin"
 	consulSums  = "SHA256SUMS"
@@ -29,13 +29,14 @@ const (
 	consulDefault = "default"
 )
 
-// consulKinds are the other records that people have made. The rest is Consul's bookkeeping.
+// consulKinds names the other kinds of records that users create. All remaining kinds are internal
+// to Consul.
 var consulKinds = map[byte]string{
 	3: "sessions", 7: "prepared queries", 12: "intentions", 17: "ACL tokens", 19: "ACL policies", 22: "config entries", 23: "ACL roles",
 }
 
-// IsConsulSnapshot reports whether r begins as what consul snapshot save writes. Holdfast's archives have the same
-// wrapping, and other contents.
+// IsConsulSnapshot reports whether r starts like a file written by "consul snapshot save". It
+// inspects state.bin, because Holdfast's snapshot files use the same container format.
 func IsConsulSnapshot(r io.Reader) bool {
 	z, err := gzip.NewReader(r)
 	if err != nil {
@@ -46,7 +47,7 @@ func IsConsulSnapshot(r io.Reader) bool {
 	if seek(files, consulState) == nil {
 		_, _ = io.ReadFull(files, first[:])
 	}
-	return first[0]&0xf0 == 0x80 // a small map
+	return first[0]&0xf0 == 0x80 // a MessagePack fixmap
 }
 
 func seek(files *tar.Reader, name string) error {
@@ -86,7 +87,7 @@ func ReadConsulSnapshot(r io.Reader, add func(transfer.Item) error) (leftBehind 
 var errChecksum = errors.New("it does not match its checksum")
 
 func readConsulState(r *bufio.Reader, add func(transfer.Item) error, left leftovers) error {
-	d := codec.NewDecoder(r, &codec.MsgpackHandle{}) // which reads no byte ahead
+	d := codec.NewDecoder(r, &codec.MsgpackHandle{}) // this decoder does not read ahead
 	if err := d.Decode(&struct{ LastIndex uint64 }{}); err != nil {
 		return err
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// A mirror deletes what a listing lacks.
-func TestOnlyAWholeListingCounts(t *testing.T) {
+// An incomplete listing must be an error, because a mirror deletes the keys that a listing lacks.
+func TestConsulSnapshot_RejectsIncompleteListing(t *testing.T) {
 	for name, c := range map[string]struct {
 		status                int
 		index, filtered, body string
@@ -39,7 +39,7 @@ func TestOnlyAWholeListingCounts(t *testing.T) {
 			_, _ = io.WriteString(w, c.body)
 		}))
 		link, err := transfer.NewLink(command.Endpoint{System: command.SystemConsul, Addresses: []string{server.URL}}, transfer.Network{
-			Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // however long it takes
+			Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // no dial timeout
 		})
 		must(t, err)
 		s, err := (&consul{link: link, dir: t.TempDir()}).Snapshot(t.Context(), transfer.Look{})
@@ -52,7 +52,7 @@ func TestOnlyAWholeListingCounts(t *testing.T) {
 	}
 }
 
-func TestARefusedTransactionCostsOnlyItsCause(t *testing.T) {
+func TestApplyInTransactions_RejectsOnlyTheOffendingItem(t *testing.T) {
 	var written []string
 	applied, err := applyInTransactions([]transfer.Item{{Key: "a"}, {Key: "bad"}, {Key: "b"}, {Key: "a"}, {Key: "c"}}, func(items []transfer.Item) error {
 		keys := ""
@@ -69,7 +69,8 @@ func TestARefusedTransactionCostsOnlyItsCause(t *testing.T) {
 	}
 }
 
-// consulWith serves keys of the folder f/, always with the same index, until set gives it others.
+// consulWith serves the given keys under the prefix f/, always with the same index. set replaces
+// the keys.
 func consulWith(t *testing.T, keys ...string) (c *consul, set func(...string)) {
 	var now atomic.Value
 	now.Store(keys)
@@ -93,13 +94,13 @@ func consulWith(t *testing.T, keys ...string) (c *consul, set func(...string)) {
 	}))
 	t.Cleanup(server.Close)
 	link, err := transfer.NewLink(command.Endpoint{System: command.SystemConsul, Addresses: []string{server.URL}}, transfer.Network{
-		Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // however long it takes
+		Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // no dial timeout
 	})
 	must(t, err)
 	return &consul{link: link, dir: t.TempDir()}, func(keys ...string) { now.Store(keys) }
 }
 
-func TestDeletesThatConsulsIndexHidesAreFound(t *testing.T) {
+func TestConsulChanges_DetectsDeletesThatIndexHides(t *testing.T) {
 	c, set := consulWith(t, "a", "b", "left out")
 	c.names.Except = []string{"f/left"}
 	s, err := c.Snapshot(t.Context(), transfer.Look{})
@@ -124,7 +125,7 @@ func TestDeletesThatConsulsIndexHidesAreFound(t *testing.T) {
 	}
 }
 
-func TestKeysThatConsulListsUnderOneNameAreRefused(t *testing.T) {
+func TestConsulSnapshot_RejectsKeysListedUnderOneName(t *testing.T) {
 	c, _ := consulWith(t, "gr\xf6n", "gr\xfcn")
 	if _, err := c.Snapshot(t.Context(), transfer.Look{}); !errors.Is(err, command.ErrInvalidJob) {
 		t.Error(err)

@@ -14,21 +14,23 @@ import (
 )
 
 const (
-	// etcd bounds a page by keys alone, so their number follows the size of the page before.
+	// etcd limits a page only by its number of keys. To get pages of about etcdPageBytes, the limit
+	// is adjusted based on the size of the previous page.
 	etcdPageBytes                    = 4 << 20
 	etcdMinPageKeys, etcdMaxPageKeys = 16, 4096
-	// etcdListAttempts is how often a listing starts before it reports that compactions keep interrupting it.
+	// etcdListAttempts is the maximum number of times that a listing starts if compactions keep
+	// interrupting it.
 	etcdListAttempts = 3
 )
 
-// etcd is a prefix of etcd's keys.
+// etcd is a Store for a key prefix in etcd.
 type etcd struct {
 	link  *transfer.Link
 	names Names
 	dir   string
 	// token is the result of the last login: nil before the first, and empty if authentication is disabled.
 	token atomic.Pointer[string]
-	// cluster is the ID of the one that answered first.
+	// cluster is the ID of the etcd cluster that sent the first response.
 	cluster atomic.Uint64
 	newest  highWater
 
@@ -36,20 +38,21 @@ type etcd struct {
 	watch *etcdWatch // nil unless a mirror follows the store
 }
 
-// withRange completes a request for the keys of the prefix from one on.
+// withRange sets the key range of request to the keys of the prefix at or above from, and returns
+// request.
 func (e *etcd) withRange(from string, request object) object {
 	end := []byte(e.names.Prefix)
 	if len(end) == 0 {
-		end = []byte{0} // which means that there is no end
+		end = []byte{0} // etcd's notation for no upper bound
 	} else {
-		end[len(end)-1]++ // text has no 0xff
+		end[len(end)-1]++ // cannot overflow, because UTF-8 never contains 0xff
 	}
 	request["key"], request["range_end"] = []byte(cmp.Or(from, "\x00")), end
 	return request
 }
 
-// header is that of the newest state. It fails when a revision other than 0 cannot be read, and when the address
-// has come to lead to another cluster.
+// header returns the response header for etcd's newest state. It fails if revision is nonzero and
+// cannot be read, or if the address now leads to another cluster.
 func (e *etcd) header(ctx context.Context, revision uint64) (etcdHeader, error) {
 	r, err := e.readRange(ctx, object{"key": []byte(e.names.Prefix + "-"), "count_only": true, "revision": revision})
 	return r.Header, err
@@ -61,7 +64,8 @@ func (e *etcd) readRange(ctx context.Context, request object) (r etcdRange, err 
 	return r, err
 }
 
-// callKV is call for a request about keys. It checks h, the header of the response, and notes its revision.
+// callKV is like call, but for KV requests. h must point to the header within response. callKV
+// checks the header and records its revision.
 func (e *etcd) callKV(ctx context.Context, path string, request, response any, h *etcdHeader) error {
 	observe := e.newest.expect(e.link)
 	if err := e.call(ctx, path, request, response); err != nil {
@@ -185,7 +189,9 @@ func (e *etcd) Apply(ctx context.Context, b transfer.Batch) (transfer.Applied, e
 	})
 }
 
-// conflictUnlessApplied is the conflict of an item whose condition failed, unless the key is as wanted: by an earlier try, say.
+// conflictUnlessApplied handles an item whose condition has failed. It returns nil if the key
+// already has the desired state, for example from an earlier attempt, and an empty rejection
+// otherwise.
 func (e *etcd) conflictUnlessApplied(ctx context.Context, it *transfer.Item) error {
 	now, err := e.readRange(ctx, object{"key": []byte(e.names.toForeign(it.Key))})
 	if err != nil {

@@ -10,15 +10,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// A mirror follows etcd through one long-lived watch, because etcd reads every revision of every key, and blocks its
-// writers meanwhile, to start a watch in the past.
+// A mirror follows etcd through one long-lived watch. Starting a watch in the past is expensive,
+// because etcd reads every revision of every key and blocks its writers meanwhile.
 //
-// A silent watch proves nothing. The position advances only on one of these:
+// A silent watch does not prove that nothing has changed. The position advances only on one of
+// these:
 //
 //   - An event. etcd sends events in order, and never splits a revision.
-//   - A progress notification. etcd sends one in line with the events once the watch has caught up. Periodic ones come
-//     every ten minutes by default, so they are also requested, from versions that order requested ones correctly.
-//   - Range requests that show that the prefix is unchanged (see proveUnchanged), if no notification arrives.
+//   - A progress notification. etcd sends it in order with the events once the watch has caught up.
+//     Periodic notifications come only every ten minutes by default, so they are also requested, if
+//     the etcd version orders requested notifications correctly.
+//   - Range requests that show that the prefix is unchanged (see proveUnchanged), if no
+//     notification arrives.
 
 const (
 	// etcdProgressWait is how long Changes waits for the watch to reach etcd's current revision.
@@ -32,7 +35,8 @@ const (
 	etcdWatchTimeout = time.Minute
 )
 
-// Changes implements transfer.Store. A query that only counts reads from the watch of the other queries, and does not move it.
+// Changes implements transfer.Store. A CountOnly query reads from the watch that regular queries
+// have opened, and does not advance it.
 func (e *etcd) Changes(ctx context.Context, q transfer.ChangeQuery) (transfer.Changes, error) {
 	unknown, asked := transfer.Changes{Reached: q.After, Unconfirmed: true}, time.Now()
 	h, err := e.header(ctx, 0)
@@ -66,9 +70,9 @@ func (e *etcd) Changes(ctx context.Context, q transfer.ChangeQuery) (transfer.Ch
 	return changes, err
 }
 
-// watchFor returns a watch that has all changes after the query's position. It opens one if needed, and discards the
-// changes before that position. For a query that only counts it does neither, and may return nil; the changes that
-// such a query misses have been delivered already.
+// watchFor returns a watch that has all changes after the query's position. It opens a watch if
+// needed, and discards the changes before that position. For a CountOnly query it does neither, and
+// may return nil. Any changes that such a query misses have already been delivered.
 func (e *etcd) watchFor(q *transfer.ChangeQuery) *etcdWatch {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -83,7 +87,7 @@ func (e *etcd) watchFor(q *transfer.ChangeQuery) *etcdWatch {
 	return e.watch
 }
 
-// Close implements Store. It ends the watch; a later call of Changes opens another.
+// Close implements Store. It closes the watch; a later call of Changes opens a new one.
 func (e *etcd) Close() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -128,7 +132,7 @@ func (e *etcd) proveUnchanged(ctx context.Context, from, to uint64) (bool, error
 	if err == nil {
 		after, err = e.readRange(ctx, e.withRange(e.names.Prefix, object{"revision": to, "min_mod_revision": from + 1, "keys_only": true, "limit": 1}))
 	}
-	if errors.Is(err, command.ErrCompacted) { // the watch may be past the compaction, and reports it otherwise
+	if errors.Is(err, command.ErrCompacted) { // not an error: the watch reports the compaction if it is affected
 		return false, nil
 	}
 	return err == nil && len(after.KVs) == 0 && !after.More && after.Count == before.Count, err

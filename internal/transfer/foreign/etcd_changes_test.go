@@ -34,7 +34,7 @@ func (f *follower) step() (err error) {
 	return err
 }
 
-// run follows for a stretch of virtual time.
+// run follows the store for the duration d of virtual time.
 func (f *follower) run(d time.Duration) {
 	f.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {

@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// What etcd's JSON gateway takes and gives: bytes in base64, numbers of 64 bits as strings.
+// These are the messages of etcd's JSON gateway. It encodes bytes in base64, and 64-bit numbers as
+// strings.
 type (
 	object = map[string]any
 
@@ -48,7 +49,8 @@ var (
 	errEtcdAuthDisabled = errors.New("authentication is not enabled in etcd")
 )
 
-// call sends a request and decodes the response. It logs in when it has to.
+// call sends a request and decodes the response. It logs in first if it has no token yet, and again
+// if the token is rejected.
 func (e *etcd) call(ctx context.Context, path string, request, response any) error {
 	user, password, _ := strings.Cut(e.link.Credentials.Token, ":")
 	if e.token.Load() != nil || user == "" {
@@ -101,7 +103,7 @@ func (e *etcd) responseError(res *http.Response) error {
 		call   struct{ Message string }
 		stream struct{ Error struct{ Message string } }
 	)
-	_, _ = json.Unmarshal(body, &call), json.Unmarshal(body, &stream) // at most one of them fits
+	_, _ = json.Unmarshal(body, &call), json.Unmarshal(body, &stream) // at most one of the two formats matches
 	if message := cmp.Or(call.Message, stream.Error.Message); message != "" {
 		return e.failure(message)
 	}
@@ -115,7 +117,7 @@ func (e *etcd) responseError(res *http.Response) error {
 	return e.link.Failed(fmt.Errorf("%s: %.300s", res.Status, text))
 }
 
-// failure names an error by its text, as etcd's own client does.
+// failure classifies an etcd error by its message, as etcd's own client does.
 func (e *etcd) failure(message string) error {
 	has := func(text string) bool { return strings.Contains(message, text) }
 	switch {
@@ -137,7 +139,8 @@ func (e *etcd) failure(message string) error {
 	return e.link.Failed(errors.New(message))
 }
 
-// denied is command.ErrForbidden to a read, and to a write the refusal of its keys.
+// denied is a permission error. It matches command.ErrForbidden, which fails a read, and rejection,
+// which makes a write reject only the affected keys.
 type denied struct {
 	error
 	rejection rejection

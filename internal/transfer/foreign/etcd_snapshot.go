@@ -17,27 +17,28 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A snapshot of etcd is a bbolt file followed by its SHA-256. The bucket "key" has each kept change under its revision,
-// in 17 bytes; a delete has one more.
+// An etcd snapshot is a bbolt file followed by its SHA-256. The bucket "key" holds each retained
+// change, keyed by its revision in 17 bytes. The key of a delete has one extra byte.
 const (
 	boltMagic, boltMagicAt = 0xED0CDAED, 16
 	etcdRevisionBytes      = 17
 )
 
-// IsEtcdSnapshot reports whether r begins as what etcdctl snapshot save writes.
+// IsEtcdSnapshot reports whether r starts like a file written by "etcdctl snapshot save".
 func IsEtcdSnapshot(r io.ReaderAt) bool {
 	var magic [4]byte
 	_, _ = r.ReadAt(magic[:], boltMagicAt)
 	return binary.LittleEndian.Uint32(magic[:]) == boltMagic
 }
 
-// ReadEtcdSnapshot calls add for each change in a snapshot, in order, and lists what else it has.
+// ReadEtcdSnapshot calls add for each change in a snapshot, in order, and returns descriptions of
+// the data that it skipped, such as leases and users.
 func ReadEtcdSnapshot(f *os.File, add func(transfer.Item) error) (leftBehind []string, err error) {
-	if err := checkEtcdSum(f); err != nil { // first: bbolt trusts its file
+	if err := checkEtcdSum(f); err != nil { // verify first, because bbolt does not validate its file
 		return nil, err
 	}
 	db, err := bbolt.Open(f.Name(), 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: func(name string, _ int, _ os.FileMode) (*os.File, error) {
-		fd, err := syscall.Dup(int(f.Fd())) // the file may have no name, and bbolt closes what it gets
+		fd, err := syscall.Dup(int(f.Fd())) // the file may be unlinked, and bbolt closes the descriptor
 		return os.NewFile(uintptr(fd), name), err
 	}})
 	if err != nil {
@@ -90,8 +91,8 @@ func checkEtcdSum(f *os.File) error {
 	return nil
 }
 
-// decodeEtcdKV reads mvccpb.KeyValue in the encoding of Protocol Buffers: each field is a number or a string, behind a
-// tag that says which field it is, and which of the two.
+// decodeEtcdKV decodes an mvccpb.KeyValue from Protocol Buffers. Each field is a varint or a
+// length-prefixed string, preceded by a tag that holds the field number and the wire type.
 func decodeEtcdKV(b []byte) (kv etcdKV, err error) {
 	const number, text = 0, 2
 	f := bytesutil.Fields{Left: b}

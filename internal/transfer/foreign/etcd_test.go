@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-func TestAnotherEtcdAtTheAddressIsNotWrittenTo(t *testing.T) {
+func TestEtcdApply_RejectsDifferentClusterAtSameAddress(t *testing.T) {
 	var cluster atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintf(w, `{"header":{"cluster_id":"%d","revision":"1"},"succeeded":true,"responses":[{}]}`, cluster.Load())
 	}))
 	defer server.Close()
 	link, err := transfer.NewLink(command.Endpoint{System: command.SystemEtcd, Addresses: []string{server.URL}}, transfer.Network{
-		Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // however long it takes
+		Dial: func(_ context.Context, address string) (net.Conn, error) { return net.Dial("tcp", address) }, // no dial timeout
 	})
 	must(t, err)
 	e := &etcd{link: link}

@@ -21,13 +21,14 @@ import (
 const (
 	// etcdWatchBuffer is the size of undelivered changes, in bytes, at which a watch stops reading from etcd.
 	etcdWatchBuffer = 16 << 20
-	// etcdEventOverhead is the memory that a buffered change takes beside its key and value.
+	// etcdEventOverhead is the memory that a buffered change uses in addition to its key and value.
 	etcdEventOverhead = 128
 	// etcdDuplexWait is how long the body of a watch request stays open without a response. A proxy that buffers requests
 	// forwards the watch only after its body has ended.
 	etcdDuplexWait = 3 * time.Second
-	// etcdWatchSettled is the age from which a watch that loses its connection is reopened without reporting an error.
-	// Proxies and the link's own timeout close idle connections.
+	// etcdWatchSettled is the minimum age at which a watch that loses its connection is reopened
+	// without reporting an error. Proxies and the link's own timeout routinely close idle
+	// connections.
 	etcdWatchSettled = 10 * time.Second
 )
 
@@ -48,13 +49,15 @@ type etcdWatch struct {
 	through uint64
 	bytes   int
 	err     error
-	// lastActivity is when etcd last sent anything, or when the watch was last known to be caught up.
+	// lastActivity is when etcd last sent anything, or when the watch was last known to be caught
+	// up.
 	lastActivity time.Time
-	// target is the oldest observed revision of etcd that through has not reached, and asOf the time of the newest
-	// that it has reached.
+	// target is the oldest observed revision of etcd that through has not reached yet. asOf is when
+	// etcd was seen at the last such revision that through has reached.
 	target confirmation
 	asOf   time.Time
-	// proving is set while range requests are under way, and nextProof is the earliest time for more.
+	// proving is set while proveUnchanged is running, and nextProof is the earliest time for the
+	// next proof.
 	proving   bool
 	nextProof time.Time
 }
@@ -207,7 +210,8 @@ func (e *etcd) deliver(w *etcdWatch, m *etcdWatchMessage) error {
 		w.add(nil, r.Header.Revision)
 		return nil
 	}
-	// The header of a message with events may be ahead of them.
+	// Advance only to the last event's revision, because the header's revision may be ahead of the
+	// events.
 	var (
 		events []etcdEvent
 		at     command.Position
@@ -252,8 +256,8 @@ func (w *etcdWatch) update(fn func()) {
 	w.changed = make(chan struct{})
 }
 
-// wait blocks until done, which is called with the lock held, returns true, or until the watch fails or ctx ends. It
-// returns false if the timeout passes first.
+// wait blocks until done returns true, the watch fails, or ctx is done. It returns false if the
+// timeout passes first. done is called with the lock held.
 func (w *etcdWatch) wait(ctx context.Context, timeout time.Duration, done func() bool) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -293,13 +297,13 @@ func (w *etcdWatch) add(events []etcdEvent, through uint64) {
 	})
 }
 
-// fail ends the watch with an error, unless it has one already.
+// fail stops the watch, and records err unless the watch already has an error.
 func (w *etcdWatch) fail(err error) {
 	w.update(func() { w.err = cmp.Or(w.err, err) })
 	w.cancel()
 }
 
-// close ends the watch and waits for its goroutine. It accepts a nil watch.
+// close stops the watch and waits for its goroutine. It does nothing if w is nil.
 func (w *etcdWatch) close() {
 	if w != nil {
 		w.fail(errWatchEnded)
@@ -314,7 +318,8 @@ func (w *etcdWatch) requestProgress() {
 	}
 }
 
-// observeHead records etcd's current revision, so that the watch can later tell as of when it is complete.
+// observeHead records etcd's current revision, so that the watch can later report the time up to
+// which it has received all changes.
 func (w *etcdWatch) observeHead(head confirmation) {
 	w.update(func() {
 		if w.target.revision == 0 {
@@ -384,8 +389,8 @@ func (w *etcdWatch) hasChangesAfter(at transfer.Position) bool {
 	return w.indexAfter(at.Position) < len(w.events)
 }
 
-// read answers a query from the buffer. head is etcd's revision when the query began. The watch's error is returned
-// only after everything that it received has been read.
+// read serves a query from the buffer. head is etcd's revision when the query began. The watch's
+// error is returned only after all buffered changes have been read.
 func (w *etcdWatch) read(q *transfer.ChangeQuery, head uint64) (transfer.Changes, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -60,7 +60,8 @@ type fakeEtcd struct {
 	cluster int // 7 unless set
 	// scanTime is how long a watch takes to catch up.
 	scanTime time.Duration
-	// overtaking makes it answer progress requests at once, as etcd did before 3.4.25 and 3.5.8.
+	// overtaking makes the fake respond to progress requests ahead of pending events, as etcd did
+	// before 3.4.25 and 3.5.8.
 	overtaking bool
 	// editPage, if set, may change a page of keys before it is sent. It is called with the lock held.
 	editPage func(page object)
@@ -231,7 +232,8 @@ func (f *fakeEtcd) serveWatch(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// nextMessage returns what a watch at a revision sends next, or nil, and the watch's new revision.
+// nextMessage returns the next message, or nil, for a watch that has reached the revision next. It
+// also returns the watch's new revision.
 func (f *fakeEtcd) nextMessage(q *fakeRequest, next int, synced, requested bool) (object, int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

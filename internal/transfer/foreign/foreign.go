@@ -1,7 +1,9 @@
-// Package foreign has Consul and etcd as stores that keys move from and to, by their HTTP APIs, and reads their snapshots.
+// Package foreign implements transfer.Store for Consul and etcd through their HTTP APIs, and reads
+// their snapshot files.
 //
-// Neither can hash a range, and escaped keys (names.go) sort otherwise than theirs. So a snapshot of one is a copy of the
-// whole scope in a transfer.Spool.
+// Neither system can hash a range of keys, and escaped keys (names.go) sort differently from the
+// originals. A transfer.Snapshot of such a store is therefore a copy of the whole scope in a
+// transfer.Spool.
 package foreign
 
 import (
@@ -17,16 +19,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// Store is a running system.
+// Store is a transfer.Store for a running Consul or etcd cluster.
 type Store interface {
 	transfer.Store
-	// LeftBehind lists, for people, what the system has beside keys.
+	// LeftBehind returns human-readable descriptions of the data other than keys, such as services
+	// or users, which a transfer does not copy.
 	LeftBehind(ctx context.Context) []string
 	// Close stops the store's background work. It does not close the link.
 	Close()
 }
 
-// Open returns the store that a link leads to. Its snapshots lie in dir.
+// Open returns the Store for the system at the other end of link. Its snapshots are spooled in dir.
 func Open(link *transfer.Link, names Names, dir string) (Store, error) {
 	switch link.System {
 	case command.SystemConsul:
@@ -37,14 +40,15 @@ func Open(link *transfer.Link, names Names, dir string) (Store, error) {
 	return nil, command.ErrInvalidJob.With("the system %q is not known: there are consul and etcd", link.System)
 }
 
-// highWater is the highest revision that a store has reported.
+// highWater tracks the highest revision that a store has reported.
 type highWater struct {
 	mu       sync.Mutex
 	revision uint64
 }
 
-// expect is called before a linearizable request, and the function that it returns with the revision of the response. A
-// revision below one that was known before the request means that the store was restored, which the link is told.
+// expect must be called before a linearizable request. The caller then passes the response's
+// revision to observe. A revision lower than one known before the request means that the store was
+// restored, and observe then calls link.Interrupt.
 func (h *highWater) expect(link *transfer.Link) (observe func(revision uint64)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +64,7 @@ func (h *highWater) expect(link *transfer.Link) (observe func(revision uint64)) 
 	}
 }
 
-// What both systems take in one transaction unless they are set otherwise.
+// These transaction limits are within the default limits of both Consul and etcd.
 const (
 	txnItems = 64
 	txnBytes = 256 << 10
@@ -69,13 +73,15 @@ const (
 // errUnconfirmedWrite is the cause of a failed write whose response has status 200, as a broken proxy may send.
 var errUnconfirmedWrite = errors.New("the response to a write does not confirm each of its operations")
 
-// rejection is the error of a transaction that was refused for what is in it; empty when a condition failed.
+// rejection is the error for a transaction that the store rejected because of its contents. It is
+// empty if a condition failed.
 type rejection string
 
 func (r rejection) Error() string { return string(r) }
 
-// applyInTransactions writes a batch in order by txn, which writes all items or none. Those of a transaction that is
-// refused are tried one by one, to learn which it was for.
+// applyInTransactions writes items in order by calling txn, which must write either all of its
+// items or none. If a transaction is rejected, its items are retried one by one to find those that
+// caused the rejection.
 func applyInTransactions(items []transfer.Item, txn func([]transfer.Item) error) (a transfer.Applied, err error) {
 	for at, singly := 0, 0; at < len(items); {
 		n := 1
@@ -98,7 +104,8 @@ func applyInTransactions(items []transfer.Item, txn func([]transfer.Item) error)
 	return a, nil
 }
 
-// txnSize is how many of the first items go into one transaction, which may name a key once.
+// txnSize returns how many leading items fit into one transaction. A transaction may contain each
+// key only once.
 func txnSize(items []transfer.Item) int {
 	bytes := 0
 	for n, it := range items {
@@ -110,12 +117,12 @@ func txnSize(items []transfer.Item) int {
 	return len(items)
 }
 
-// leftovers gathers what has no counterpart in Holdfast, by kind.
+// leftovers collects the objects that a transfer does not copy, grouped by kind.
 type leftovers map[string]*leftover
 
 type leftover struct {
 	count int
-	names []string // the first few
+	names []string // the first namesShown names
 	err   error
 }
 
@@ -131,7 +138,7 @@ func (l leftovers) add(kind, name string) {
 	}
 }
 
-// unknown notes that a kind could not be listed, if err is an error.
+// unknown records that objects of a kind could not be listed. It does nothing if err is nil.
 func (l leftovers) unknown(kind string, err error) {
 	if err != nil {
 		l[kind] = &leftover{err: err}

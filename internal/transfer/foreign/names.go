@@ -11,21 +11,24 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// Names turns the keys of another system into those of a job, and back.
+// Names converts between the keys of Consul or etcd and the relative, escaped keys that a job uses.
 //
-// Holdfast takes no control characters, no bytes that are not UTF-8, no segments "." and "..", and no leading slash. In
-// a key that has any, these bytes and all percent signs are written as %XX. Other keys stay as they are, unless they
-// look like such an escaped one: then they are escaped, too. So no two keys become one, and each comes back as it was.
+// Holdfast does not accept keys with control characters, invalid UTF-8, the segments "." and "..",
+// or a leading slash. In such a key, the offending bytes and all percent signs are escaped as %XX.
+// Other keys are unchanged, unless they look like the result of this escaping, in which case they
+// are escaped too. The mapping is therefore one-to-one, and every key survives a round trip.
 type Names struct {
-	// Scope is the keys in the other system.
+	// Scope selects the keys in the other system.
 	command.Scope
-	// Under is the prefix that they have in Holdfast.
+	// Under is the prefix of those keys in Holdfast.
 	Under string
-	// MayBeOurs leaves keys alone that only look escaped: an export may be Consul's or Holdfast's.
+	// MayBeOurs leaves keys unchanged if they merely look escaped. It is set for export files,
+	// which may come from either Consul or Holdfast.
 	MayBeOurs bool
 }
 
-// Adding returns a function that passes on the items of the scope, under the job's names.
+// Adding wraps add so that it skips items outside the scope, and converts the keys of all other
+// items.
 func (n Names) Adding(add func(transfer.Item) error) func(transfer.Item) error {
 	return func(it transfer.Item) error {
 		var ok bool
@@ -36,7 +39,8 @@ func (n Names) Adding(add func(transfer.Item) error) func(transfer.Item) error {
 	}
 }
 
-// toLocal is the job's name of a key; ok is false for one outside the scope.
+// toLocal converts a key of the other system to the job's key. ok is false if the key is outside
+// the scope.
 func (n Names) toLocal(theirs string) (key string, ok bool) {
 	if key, ok = strings.CutPrefix(theirs, n.Prefix); !ok || n.Excepts(key) {
 		return "", false
@@ -47,7 +51,7 @@ func (n Names) toLocal(theirs string) (key string, ok bool) {
 	return key, !n.Excepts(key)
 }
 
-// toForeign is the inverse of ours.
+// toForeign is the inverse of toLocal.
 func (n Names) toForeign(key string) string {
 	if plain, ok := n.unescape(key); ok {
 		key = plain
@@ -63,17 +67,18 @@ func (n Names) needsEscape(key string) bool {
 	return escaped
 }
 
-// unescape returns the key that escaping has made this one of, if there is any.
+// unescape returns the original key if key is the result of escaping. Otherwise ok is false.
 func (n Names) unescape(key string) (plain string, ok bool) {
 	plain, err := url.PathUnescape(key)
-	if err != nil || plain == key || len(key) > command.MaxKey { // which no escape helps
+	if err != nil || plain == key || len(key) > command.MaxKey { // escaping cannot make an overlong key valid
 		return "", false
 	}
 	again, _ := n.escape(plain)
 	return plain, again == key && n.needsEscape(plain)
 }
 
-// escape also reports whether the key has anything that Holdfast does not take.
+// escape returns the escaped form of key. odd reports whether the key contains anything that
+// Holdfast does not accept.
 func (n Names) escape(key string) (escaped string, odd bool) {
 	var b strings.Builder
 	b.Grow(len(key))

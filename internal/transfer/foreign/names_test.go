@@ -13,7 +13,7 @@ var oddKeys = map[string]string{
 	"/a/b": "%2Fa/b", "a/../5%": "a/%2E%2E/5%25", "a\x00\xff\u0085": "a%00%FF%C2%85", "a%00": "a%2500", "a%2500": "a%252500",
 }
 
-func TestOnlyOddKeysAreEscaped(t *testing.T) {
+func TestNames_EscapesOnlyInvalidOrAmbiguousKeys(t *testing.T) {
 	for theirs, want := range oddKeys {
 		if got, _ := (Names{}).toLocal(theirs); got != want {
 			t.Errorf("%q became %q, want %q", theirs, got, want)
@@ -30,12 +30,12 @@ func takes(key string) bool {
 		!slices.Contains(segments, ".") && !slices.Contains(segments, "..")
 }
 
-func FuzzEachKeyComesBackAsItWas(f *testing.F) {
+func FuzzNames_RoundTrip(f *testing.F) {
 	for key := range oddKeys {
 		f.Add(key)
 	}
 	f.Fuzz(func(t *testing.T, key string) {
-		key = key[:min(len(key), 600)] // escaped, it is within the limit
+		key = key[:min(len(key), 600)] // so that the escaped key is within the length limit
 		for _, n := range []Names{{}, {Under: "a"}, {Under: "a/"}} {
 			if ours, _ := n.toLocal(key); !takes(n.Under+ours) || n.toForeign(ours) != key {
 				t.Errorf("in, under %q: %q became %q, and then %q", n.Under, key, ours, n.toForeign(ours))

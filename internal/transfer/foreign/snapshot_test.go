@@ -25,7 +25,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// state is what a snapshot leaves of each key.
+// state maps each key to its final state after a snapshot has been read.
 type state map[string]string
 
 func (s state) add(it transfer.Item) error {
@@ -35,7 +35,8 @@ func (s state) add(it transfer.Item) error {
 	return nil
 }
 
-// consulSnapshot writes one after the description of the format; spoil changes the state behind its checksum.
+// consulSnapshot builds a snapshot according to the description of Consul's format. spoil may
+// modify the state after its checksum has been computed.
 func consulSnapshot(t *testing.T, spoil func([]byte) []byte) []byte {
 	var bin, out bytes.Buffer
 	e := codec.NewEncoder(&bin, &codec.MsgpackHandle{})
@@ -66,7 +67,7 @@ func consulSnapshot(t *testing.T, spoil func([]byte) []byte) []byte {
 	return out.Bytes()
 }
 
-func TestASnapshotOfConsul(t *testing.T) {
+func TestReadConsulSnapshot_ReadsKeysAndRejectsCorruption(t *testing.T) {
 	whole, keys := consulSnapshot(t, bytes.Clone), state{}
 	left, err := ReadConsulSnapshot(bytes.NewReader(whole), keys.add)
 	const want = `map[a:"\x00\xff" 18446744073709551615 true folder/:"" 0 false] [ACL tokens stay behind: 1 ` +
@@ -85,9 +86,9 @@ func TestASnapshotOfConsul(t *testing.T) {
 	}
 }
 
-// The file is what etcdctl snapshot save wrote of etcd 3.4.23, after: put /a 1, put /a 2, put gone 1, del gone, and a put
-// with a lease.
-func TestASnapshotOfEtcd(t *testing.T) {
+// The test file was written by "etcdctl snapshot save" with etcd 3.4.23, after these commands: put
+// /a 1, put /a 2, put gone 1, del gone, and a put with a lease.
+func TestReadEtcdSnapshot_ReadsKeysAndRejectsCorruption(t *testing.T) {
 	packed, err := os.ReadFile("testdata/etcd.db.gz")
 	must(t, err)
 	z, err := gzip.NewReader(bytes.NewReader(packed))

@@ -13,20 +13,22 @@ import (
 
 const (
 	claimEvery = time.Second
-	// leaseDuration is how long after a claim was sent the leader lends the duty to no other voter, nor a learner's to anybody.
+	// leaseDuration is how long a task lease lasts after the claim was sent. During that time the
+	// leader does not grant the lease to another voter, or to any other node if a learner holds it.
 	leaseDuration = 5 * time.Second
-	// A learner that has had no use of the other store for giveUpAfter leaves the duty to others for standAside: its
-	// site may have no way there.
+	// A learner that cannot reach the remote store for giveUpAfter leaves the job to other nodes
+	// for yieldPeriod, because its site may have no route to that store.
 	giveUpAfter = 30 * time.Second
 	yieldPeriod = 2 * time.Minute
 )
 
-// Run takes this node's part in the jobs until ctx ends. Without jobs it only sleeps.
+// Run watches the cluster's jobs and runs those whose task lease this node acquires, until ctx is
+// done. It is idle while there are no jobs.
 func (m *Manager) Run(ctx context.Context) {
 	var watchers sync.WaitGroup
 	defer m.forgetRuns(0)
 	defer watchers.Wait()
-	stops := map[string]context.CancelFunc{} // by duty
+	stops := map[string]context.CancelFunc{} // keyed by lease name
 	for ctx.Err() == nil {
 		var again <-chan time.Time
 		changed, stop := m.Node.Watch(command.Target{Kind: command.TargetSettings})
@@ -45,7 +47,9 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// watchJobs attends to the jobs that are not over, and stops what attends to others.
+// watchJobs starts a watchJob goroutine for each unfinished job that has none in before, and stops
+// the goroutines of all other jobs. It returns the cancel functions of the goroutines that are now
+// running.
 func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, records []*record, before map[string]context.CancelFunc) map[string]context.CancelFunc {
 	now := map[string]context.CancelFunc{}
 	for _, r := range records {
@@ -65,10 +69,11 @@ func (m *Manager) watchJobs(ctx context.Context, watchers *sync.WaitGroup, recor
 	return now
 }
 
-// watchJob asks for the duty of a job, and runs it whenever this node has that.
+// watchJob repeatedly claims a job's task lease, and runs the job whenever this node holds the
+// lease.
 func (m *Manager) watchJob(ctx context.Context, rec *record) {
 	for hasKey := false; !hasKey || rec.runnable(); {
-		if !hasKey { // fetched early, since the node that has it may be the next to fail
+		if !hasKey { // fetch the key early, in case the only node that has it fails
 			_, err := m.keys.open(ctx, rec)
 			hasKey = err == nil
 		}
@@ -91,16 +96,19 @@ func (m *Manager) mayRun(rec *record) bool {
 	return m.MayRun == nil || m.MayRun(writes)
 }
 
-// runWithLease runs a job for as long as this node keeps its duty, and reports whether it is to leave that alone for a while.
+// runWithLease runs a job for as long as this node keeps its task lease. It reports whether the
+// node should wait for yieldPeriod before it claims the lease again.
 func (m *Manager) runWithLease(ctx context.Context, rec *record, claimed time.Time) (yield bool) {
 	ctx, cancel := context.WithCancel(ctx)
-	before, _ := m.withProgress(ctx, rec) // at worst the lag is not known at first
+	before, _ := m.withProgress(ctx, rec) // on error, the lag is merely unknown at first
 	r, ended := m.newRun(rec, before[0].Lag, cancel), make(chan struct{})
 	r.renew(claimed)
 	go func() {
 		defer close(ended)
 		if mode := rec.Spec.Mode; before[0].Run != "" && (mode == command.ModeOverwrite || mode == command.ModeRepair) {
-			retry.Sleep(ctx, leaseDuration) // a voter that was relieved may still overwrite keys with an older state
+			// Wait for the previous run's lease to expire. A voter that has lost the lease may
+			// still be overwriting keys with an older state.
+			retry.Sleep(ctx, leaseDuration)
 		}
 		if r.work(ctx); ctx.Err() == nil {
 			m.storeOutcome(ctx, r)
@@ -124,12 +132,13 @@ func (m *Manager) runWithLease(ctx context.Context, rec *record, claimed time.Ti
 		select {
 		case <-time.After(claimEvery):
 		case <-ended:
-			return ctx.Err() == nil // this node's copy will say that it is over
+			return ctx.Err() == nil // yield until the local replica shows the job as finished
 		}
 	}
 }
 
-// storeOutcome stores what came of a run, unless an operator has given another order since.
+// storeOutcome stores the outcome of a finished run, unless an operator has changed the job since
+// the run started. It retries until it succeeds or ctx is done.
 func (m *Manager) storeOutcome(ctx context.Context, r *run) {
 	p := r.progress()
 	if p.State == command.JobFailed {

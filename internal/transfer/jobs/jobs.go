@@ -1,10 +1,13 @@
-// Package jobs runs sends, mirrors and comparisons in the background of a cluster.
+// Package jobs runs sends, mirrors and comparisons as background jobs of a cluster.
 //
-// A job is two settings: what it is to do, and what came of it. Every node watches these, and asks the leader for the duty
-// of each job that is to run; the holder runs it with package move, and reports once a second. Neither a report nor a
-// checkpoint goes through the log.
+// A job is stored as two replicated settings: its record, which describes the work, and its
+// outcome. Every node watches these settings, and asks the leader for the task lease of each
+// runnable job. The lease holder runs the job with package transfer, and reports its progress to
+// the leader once a second. Progress reports do not go through the Raft log, and there are no
+// checkpoints.
 //
-// Goroutines: Run has one for each job that is to run (attend), and that has one while this node holds the duty.
+// Manager.Run starts one goroutine for each unfinished job (watchJob), which starts one more while
+// this node holds the job's lease.
 package jobs
 
 import (
@@ -20,43 +23,47 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// Node is what jobs need of the member they run in.
+// Node is the interface to the cluster member that a Manager runs in.
 type Node interface {
 	transfer.Node
 	Claim(ctx context.Context, duty string, report []byte) (held bool, err error)
 	Duties(ctx context.Context) ([]command.Duty, error)
-	// AskJobs calls Manager.Answer on a member.
+	// AskJobs sends a request to the Manager of the given member, and returns its response.
 	AskJobs(ctx context.Context, member string, question []byte) ([]byte, error)
 }
 
-// Config is what a Manager works with.
+// Config configures a Manager.
 type Config struct {
 	Node Node
 	Self command.Member
-	// Server returns what reads and writes this cluster with the rights of an author's token.
+	// Server returns a transfer.Server that accesses this cluster with the permissions of the
+	// author's token.
 	Server func(command.Author) *transfer.Server
-	// MayRun, unless nil, says whether this node may run a job at present; writes is true if the job changes this cluster.
+	// MayRun, if set, reports whether this node may currently run a job. writes is true if the job
+	// writes to this cluster.
 	MayRun func(writes bool) bool
-	// Dir has the keys of credentials, and temporary files.
+	// Dir is the directory for temporary files and for the keys that encrypt credentials.
 	Dir string
-	// Dial reaches other stores, and WANRate bounds the bytes per second to and from each; 0 is no bound.
+	// Dial connects to remote stores. WANRate limits the traffic to and from each remote store, in
+	// bytes per second; 0 means no limit.
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	WANRate int64
 	Log     hclog.Logger
 }
 
-// Manager is the jobs as one node has to do with them.
+// Manager serves the job API on one node, and runs the jobs that are leased to that node.
 type Manager struct {
 	Config
 	keys          keyring
 	failedMirrors atomic.Int64
 
 	mu   sync.Mutex
-	runs []*run                     // those under way here, and the last that have ended
-	wan  map[string][]*rate.Limiter // by a store's first address
+	runs []*run                     // active runs on this node, and the most recently finished ones
+	wan  map[string][]*rate.Limiter // keyed by the store's lowest address
 }
 
-// New returns a manager that answers at once, and runs jobs during Run.
+// New returns a Manager. It can serve requests immediately, but runs jobs only while Run is
+// running.
 func New(cfg Config) *Manager {
 	m := &Manager{Config: cfg, wan: map[string][]*rate.Limiter{}}
 	m.keys = keyring{dir: cfg.Dir, fetch: m.fetchKey}

@@ -19,16 +19,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
-// Credentials are replicated encrypted, with AES-GCM. The keys never enter the log, so no archive, journal or backup has
-// them: each lies in a file that only the node's user reads, and members fetch those they lack from each other.
+// Job credentials are encrypted with AES-GCM before they are replicated. The encryption keys never
+// enter the Raft log, so no snapshot file, journal or backup contains them. Each key is stored in a
+// file that only the node's user can read, and members fetch missing keys from each other.
 const (
 	keyFilePrefix = ".job-key-"
 	keyBytes      = 32
 )
 
-// sealed is the credentials of a job's endpoints, encrypted.
+// sealed holds the encrypted credentials of a job's endpoints.
 type sealed struct {
-	// Key is the beginning of the key's hash.
+	// Key identifies the encryption key by a prefix of its hash.
 	Key  keyID
 	Data []byte
 }
@@ -46,7 +47,7 @@ var errNoKey = errors.New("no member that answers has the key of the job's crede
 
 type keyring struct {
 	dir string
-	// fetch asks the other members; nil when none has the key.
+	// fetch requests a key from the other members. It returns nil if none of them has the key.
 	fetch func(context.Context, keyID) []byte
 }
 
@@ -54,7 +55,8 @@ func (k *keyring) path(id keyID) string {
 	return filepath.Join(k.dir, keyFilePrefix+hex.EncodeToString(id))
 }
 
-// load returns a key that this node has; nil for others.
+// load returns the key with the given ID from this node's disk, or nil if the node does not have
+// it.
 func (k *keyring) load(id keyID) []byte {
 	if key, err := os.ReadFile(k.path(id)); err == nil && id.matches(key) {
 		return key
@@ -62,7 +64,8 @@ func (k *keyring) load(id keyID) []byte {
 	return nil
 }
 
-// save keeps a key durably. A file that was cut short does not fit its name, and counts as none.
+// save stores a key durably. The write need not be atomic, because a truncated file does not match
+// the hash in its name and load ignores it.
 func (k *keyring) save(key []byte) error {
 	f, err := os.OpenFile(k.path(idOf(key)), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
@@ -75,7 +78,7 @@ func (k *keyring) save(key []byte) error {
 	return atomicfile.Sync(k.dir)
 }
 
-// get returns a key, which it fetches if it has to.
+// get returns the key with the given ID, and fetches it from another member if necessary.
 func (k *keyring) get(ctx context.Context, id keyID) ([]byte, error) {
 	if key := k.load(id); key != nil {
 		return key, nil
@@ -86,7 +89,7 @@ func (k *keyring) get(ctx context.Context, id keyID) ([]byte, error) {
 	return nil, errNoKey
 }
 
-// anyKey returns one that this node has, or a new one.
+// anyKey returns any key that this node has. It generates and saves a key if the node has none.
 func (k *keyring) anyKey() ([]byte, error) {
 	files, err := os.ReadDir(k.dir)
 	if err != nil {
@@ -108,16 +111,17 @@ func (k *keyring) anyKey() ([]byte, error) {
 func cipherOf(key []byte) cipher.AEAD {
 	block, err := aes.NewCipher(key)
 	if err != nil {
-		panic(err) // keys have keyBytes
+		panic(err) // keys always have a valid length
 	}
 	aead, err := cipher.NewGCMWithRandomNonce(block)
 	if err != nil {
-		panic(err) // the block is one of AES
+		panic(err) // GCM always accepts an AES block
 	}
 	return aead
 }
 
-// destinations are authenticated with the credentials, so that these open for no other servers.
+// destinations returns the addresses of the job's endpoints. They are the additional authenticated
+// data for the credentials, so the credentials cannot be decrypted for use with other servers.
 func (r *record) destinations() (b []byte) {
 	for _, e := range endpoints(&r.Spec) {
 		b = append(b, strings.Join(e.Addresses, ",")+"\n"...)
@@ -125,7 +129,8 @@ func (r *record) destinations() (b []byte) {
 	return b
 }
 
-// seal gives a record the credentials of its endpoints, in their order.
+// seal encrypts credentials, which has one element for each endpoint in order, and stores the
+// result in r.
 func (k *keyring) seal(r *record, credentials []command.Credentials) error {
 	if !slices.ContainsFunc(credentials, isSet) {
 		return nil
@@ -139,7 +144,8 @@ func (k *keyring) seal(r *record, credentials []command.Credentials) error {
 
 func isSet(c command.Credentials) bool { return c != command.Credentials{} }
 
-// open is the inverse of seal. With an error the credentials are all empty.
+// open decrypts the record's credentials. If it returns an error, it also returns empty credentials
+// for each endpoint.
 func (k *keyring) open(ctx context.Context, r *record) ([]command.Credentials, error) {
 	credentials := make([]command.Credentials, 1+len(r.Spec.To))
 	if r.Credentials.Key == nil {

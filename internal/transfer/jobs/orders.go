@@ -13,13 +13,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// A cluster has up to maxJobs. Each new one removes those that are done, but for the last keptDone.
+// A cluster can have up to maxJobs jobs. Creating a job removes all completed jobs except the
+// newest keptDone.
 const (
 	maxJobs  = 256
 	keptDone = 32
 )
 
-// List returns all jobs, the oldest first.
+// List returns all jobs, oldest first.
 func (m *Manager) List(ctx context.Context) ([]command.Job, error) {
 	records, err := read(ctx, m.Node, command.ReadConsistent, readRecords)
 	if err != nil {
@@ -38,7 +39,8 @@ func (m *Manager) Get(ctx context.Context, id string) (command.Job, error) {
 	return jobs[0], err
 }
 
-// withProgress returns a job for each record, also with an error.
+// withProgress returns the job for each record, including the progress last reported to the leader.
+// The result has one job per record even if there is an error.
 func (m *Manager) withProgress(ctx context.Context, records ...*record) (jobs []command.Job, err error) {
 	var duties []command.Duty
 	if slices.ContainsFunc(records, (*record).runnable) {
@@ -51,8 +53,9 @@ func (m *Manager) withProgress(ctx context.Context, records ...*record) (jobs []
 	return jobs, err
 }
 
-// Create makes a job with the rights of who asks. It tries all stores first, so that a wrong address or token is said at
-// once, and takes the target of a mirror over.
+// Create creates a job that runs with the permissions of the author by. It contacts all stores
+// first, so that a wrong address or token is reported immediately. For a mirror, it also takes
+// ownership of the target's keys.
 func (m *Manager) Create(ctx context.Context, by command.Author, spec command.JobSpec) (command.Job, error) {
 	spec.Reason = cmp.Or(spec.Reason, by.Reason)
 	if err := Complete(&spec); err != nil {
@@ -93,7 +96,7 @@ func (m *Manager) Create(ctx context.Context, by command.Author, spec command.Jo
 	return r.job(nil), err
 }
 
-// logJob logs an event in the life of a job that writes.
+// logJob logs a lifecycle event of a job. Comparisons are not logged, because they write nothing.
 func (m *Manager) logJob(message string, r *record, args ...any) {
 	s := &r.Spec
 	if s.Kind == command.JobCompare {
@@ -108,7 +111,8 @@ func (m *Manager) logJob(message string, r *record, args ...any) {
 	m.Log.Info(message, append(fields, args...)...)
 }
 
-// prepareNew makes room for a new job, and names its mirror.
+// prepareNew checks that a new job can be added, removes old completed jobs, and sets r.Mirror if
+// the job is a mirror.
 func (m *Manager) prepareNew(ctx context.Context, r *record) error {
 	all, err := read(ctx, m.Node, command.ReadConsistent, func(v command.View) ([]*record, error) {
 		if id := v.Cluster().ID; r.Spec.Kind == command.JobMirror {
@@ -146,13 +150,13 @@ func (m *Manager) createMirror(ctx context.Context, r *record, t *task) error {
 		return err
 	}
 	err = m.change(ctx, r.newRequest(command.JobProgress{})...)
-	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // there is no such job for certain
-		_ = target.Release(ctx, r.Mirror) // else holdfast mirrors shows it there, and releases it
+	if err != nil && err != errChanged && !errors.Is(err, command.ErrOutcomeUnknown) { // the job was definitely not created
+		_ = target.Release(ctx, r.Mirror) // if this fails, "holdfast mirrors" can release it at the target
 	}
 	return err
 }
 
-// owner is where the target of a mirror sends its clients.
+// owner returns the endpoint to which a mirror's target refers or forwards its clients' writes.
 func (m *Manager) owner(ctx context.Context, s *command.JobSpec) (command.Endpoint, error) {
 	owner := s.From
 	owner.CA, owner.ServerName = ownerTLS(s)
@@ -180,7 +184,8 @@ func (m *Manager) owner(ctx context.Context, s *command.JobSpec) (command.Endpoi
 	return owner, err
 }
 
-// update changes a job, and has it run anew unless edit says what it stays at.
+// update applies edit to a job's record, and stores the record as a new request. The job then
+// restarts, unless edit pauses it. edit returns the progress to store with the job.
 func (m *Manager) update(ctx context.Context, id string, edit func(*record) (command.JobProgress, error)) (command.Job, error) {
 	r, err := m.record(ctx, id)
 	if err != nil {
@@ -199,7 +204,8 @@ func (m *Manager) update(ctx context.Context, id string, edit func(*record) (com
 	return r.job(nil), err
 }
 
-// Pause stops a job soon. The target of a mirror stays read-only.
+// Pause pauses a job. The running node stops shortly afterwards. The target of a mirror stays
+// read-only.
 func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (command.JobProgress, error) {
 		jobs, err := m.withProgress(ctx, r)
@@ -212,7 +218,8 @@ func (m *Manager) Pause(ctx context.Context, id string) (command.Job, error) {
 	})
 }
 
-// Resume restarts a job with the caller's rights. renewed has one element for all other stores, or one for each.
+// Resume restarts a job with the permissions of the author by. renewed may hold new credentials and
+// TLS settings: either one element that applies to all remote stores, or one element for each.
 func (m *Manager) Resume(ctx context.Context, by command.Author, id string, renewed []command.JobRenewal) (command.Job, error) {
 	var resumed *record
 	job, err := m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
@@ -228,7 +235,8 @@ func (m *Manager) Resume(ctx context.Context, by command.Author, id string, rene
 	return job, err
 }
 
-// Switch has a mirror end, and release its target, as soon as a comparison finds both sides equal.
+// Switch requests the switchover of a mirror. The mirror releases its target and finishes as soon
+// as a comparison finds both sides equal.
 func (m *Manager) Switch(ctx context.Context, id string) (command.Job, error) {
 	return m.update(ctx, id, func(r *record) (p command.JobProgress, err error) {
 		if r.Paused, r.Switch = false, true; r.Spec.Kind != command.JobMirror {
@@ -238,7 +246,8 @@ func (m *Manager) Switch(ctx context.Context, id string) (command.Job, error) {
 	})
 }
 
-// End stops a job and forgets it. The target of a mirror is released first, unless abandon says to leave it read-only.
+// End stops a job and deletes it. For a mirror, it first releases the target, unless abandon is
+// true, in which case the target stays read-only.
 func (m *Manager) End(ctx context.Context, by command.Author, id string, abandon bool) error {
 	r, err := m.record(ctx, id)
 	if err != nil {

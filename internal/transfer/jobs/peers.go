@@ -9,17 +9,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// askTimeout is how long a member may take to say whether it has a key. It may be at any site.
+// askTimeout is the timeout for requesting a key from the other members, which may be at any site.
 const askTimeout = 2*time.Second + peerproto.MaxRoundTrip
 
-// peerRequest is what one member asks another: for a key, or for the results of a run from an offset on.
+// peerRequest is a request from one member to another. It asks either for an encryption key, or for
+// the results of a run starting at an offset.
 type peerRequest struct {
 	Key    keyID  `json:",omitempty"`
 	Run    string `json:",omitempty"`
 	Offset int64  `json:",omitempty"`
 }
 
-// Answer serves Node.AskJobs.
+// Answer handles a request that a member has sent with Node.AskJobs.
 func (m *Manager) Answer(_ context.Context, request []byte) ([]byte, error) {
 	var q peerRequest
 	if err := json.Unmarshal(request, &q); err != nil {
@@ -36,7 +37,7 @@ func (m *Manager) Answer(_ context.Context, request []byte) ([]byte, error) {
 }
 
 func (m *Manager) fetchKey(ctx context.Context, id keyID) []byte {
-	members, _ := m.members(ctx) // without them there is nobody to ask
+	members, _ := m.members(ctx) // on error there are no members to ask
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	var asking sync.WaitGroup
 	defer asking.Wait()

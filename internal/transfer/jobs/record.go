@@ -15,25 +15,27 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// record is a job as the cluster keeps it.
+// record is the replicated definition of a job. Its exported fields are stored as JSON.
 type record struct {
 	Spec    command.JobSpec // without credentials
 	Created time.Time
-	// Author is whose rights the job has in this cluster.
+	// Author is the identity whose permissions the job has in this cluster.
 	Author      command.Author
 	Credentials sealed              `json:",omitzero"`
 	Stores      transfer.Identities `json:",omitempty"`
-	// Mirror is the ID by which the target knows a mirror.
+	// Mirror is the ID under which the target stores the mirror.
 	Mirror         string `json:",omitempty"`
 	Paused, Switch bool
-	// Order is drawn anew with each order of an operator. Duty and outcome are those of one order.
+	// Order is a random ID that changes with each operator request, such as a pause or resume. The
+	// task lease and the outcome each belong to one request.
 	Order string
 
 	revision, outcomeRevision uint64
 	outcome                   outcome
 }
 
-// outcome is what came of an order; it has no State while that is still to be carried out.
+// outcome is the stored result of the request identified by Order. State is empty until the job has
+// finished or is paused.
 type outcome struct {
 	Order string
 	command.JobProgress
@@ -41,17 +43,18 @@ type outcome struct {
 
 func (r *record) leaseName() string { return "job/" + r.Spec.ID + "/" + r.Order }
 
-// runnable reports whether some node is to run the job.
+// runnable reports whether the job should be running on some node.
 func (r *record) runnable() bool { return !r.Paused && !r.outcome.State.Over() }
 
-// job is the record with what its duty's holder has reported.
+// job returns the API form of the record, with the progress that the job's lease holder has
+// reported in duties.
 func (r *record) job(duties []command.Duty) command.Job {
 	j := command.Job{JobSpec: r.Spec, Created: r.Created, JobProgress: r.outcome.JobProgress}
 	if !r.runnable() {
 		return j
 	}
 	if i := slices.IndexFunc(duties, func(d command.Duty) bool { return d.Name == r.leaseName() }); i >= 0 {
-		_ = json.Unmarshal(duties[i].Report, &j.JobProgress) // a new holder has none yet
+		_ = json.Unmarshal(duties[i].Report, &j.JobProgress) // a new holder has not reported yet
 		if !duties[i].Held {
 			if j.State = command.JobPending; j.Lag != nil {
 				j.Lag.Changes, j.Lag.Seconds = -1, j.Lag.Seconds+duties[i].Silent.Seconds()
@@ -75,11 +78,11 @@ func readRecord(v command.View, id string) (*record, error) {
 		return nil, fmt.Errorf("job %s: %w", id, err)
 	}
 	value, r.outcomeRevision, err = v.Setting(command.SettingsOfOutcomes + id)
-	_ = json.Unmarshal(value, &r.outcome) // without one the job runs again
+	_ = json.Unmarshal(value, &r.outcome) // without a valid outcome, the job runs again
 	return r, err
 }
 
-// readRecords lists all jobs, the oldest first.
+// readRecords returns all job records, oldest first.
 func readRecords(v command.View) (all []*record, err error) {
 	var ids []string
 	if err := v.Settings(command.SettingsOfJobs, "", func(s command.Setting) bool {
@@ -103,7 +106,8 @@ func (m *Manager) record(ctx context.Context, id string) (*record, error) {
 	return read(ctx, m.Node, command.ReadConsistent, func(v command.View) (*record, error) { return readRecord(v, id) })
 }
 
-// newRequest are the changes that store the record as a new order.
+// newRequest gives the record a new request ID, and returns the setting changes that store the
+// record and its progress.
 func (r *record) newRequest(progress command.JobProgress) []command.SettingChange {
 	r.Order = randomName()
 	r.outcome = outcome{r.Order, progress}
@@ -113,7 +117,8 @@ func (r *record) newRequest(progress command.JobProgress) []command.SettingChang
 	}
 }
 
-// outcomeChange is the change that stores what came of the record's order, unless there is a later one.
+// outcomeChange returns the setting change that stores progress as the outcome of the record's
+// request. The change fails if the outcome has been modified since the record was read.
 func (r *record) outcomeChange(progress command.JobProgress) command.SettingChange {
 	return command.SettingChange{Name: command.SettingsOfOutcomes + r.Spec.ID, Value: mustJSON(outcome{r.Order, progress}), CAS: true, Index: r.outcomeRevision}
 }
@@ -135,8 +140,9 @@ func (m *Manager) change(ctx context.Context, changes ...command.SettingChange) 
 	return err
 }
 
-// mayChange returns the error with which the leader would reject a change of a job. An order asks before it touches another
-// store, so that a rejected one changes nothing. The change that it proposes has a condition that cannot hold.
+// mayChange returns the error, if any, with which the leader would reject a change to a job.
+// Requests call it before they modify another store, so that a rejected request has no side
+// effects. It works by proposing a change whose condition can never hold.
 func (m *Manager) mayChange(ctx context.Context, id string) error {
 	err := m.change(ctx, command.SettingChange{Name: command.SettingsOfJobs + id, Delete: true, CAS: true, Index: math.MaxInt64})
 	if err == errChanged {

@@ -12,7 +12,7 @@ import (
 // renew replaces the credentials and TLS settings in a record. After an error the record must not be stored.
 func (m *Manager) renew(ctx context.Context, r *record, renewed []command.JobRenewal) error {
 	oldCA, oldName := ownerTLS(&r.Spec)
-	credentials, _ := m.keys.open(ctx, r) // they may be renewed because they are lost
+	credentials, _ := m.keys.open(ctx, r) // the old credentials may be lost, which is a reason to renew
 	others := 0
 	for i, e := range endpoints(&r.Spec) {
 		if e.Local() {

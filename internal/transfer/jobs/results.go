@@ -20,19 +20,21 @@ import (
 )
 
 const (
-	// maxResultBytes is how many bytes of results a run keeps. The second half is for those that are not plain successes.
+	// maxResultBytes limits the size of the results that a run keeps. The second half is reserved
+	// for results other than plain successes.
 	maxResultBytes = 128 << 20
 	resultsPage    = 512 << 10
-	// resultsTimeout is how long the node that has them may take for a page.
+	// resultsTimeout is the timeout for fetching a page of results from the node that has them.
 	resultsTimeout = 10 * time.Second
 )
 
 var errResultsGone = command.ErrCompacted.With("the node that ran the job no longer has its results; holdfast compare names what differs now")
 
-// resultLog keeps the results of a run as lines of JSON in a file without a name, so that nobody has to keep up with it.
+// resultLog stores the results of a run as JSON lines in an unlinked file, so that clients can read
+// them at their own pace.
 type resultLog struct {
 	dir string
-	// skipSuccesses leaves plain successes out: those of a mirror have no end.
+	// skipSuccesses omits plain successes. It is set for mirrors, which produce them indefinitely.
 	skipSuccesses bool
 
 	mu      sync.Mutex
@@ -68,13 +70,13 @@ func (l *resultLog) write(line []byte) (err error) {
 	return err
 }
 
-// page is the command.JobResults from an offset on, in JSON.
+// page returns the results that start at offset, as a JSON-encoded command.JobResults.
 func (l *resultLog) page(run string, offset int64) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	lines := make([]byte, min(max(l.size-offset, 0), resultsPage))
 	if len(lines) > 0 {
-		_ = l.out.Flush() // what is on disk can be had all the same
+		_ = l.out.Flush() // on error, serve the results that are already on disk
 		n, err := l.file.ReadAt(lines, offset)
 		if err != nil && err != io.EOF {
 			return nil, err
@@ -93,8 +95,10 @@ func (l *resultLog) close() {
 	}
 }
 
-// Results returns, as command.JobResults in JSON, the page behind the one whose Next is after. A place of an earlier run
-// stands for the beginning of the present one. Results name keys, so who asks must be allowed to read these.
+// Results returns a page of a job's results as a JSON-encoded command.JobResults. after is the Next
+// token of the previous page. A token from an earlier run selects the first page of the current
+// run. Results contain key names, so the author by must be allowed to read the job's keys in this
+// cluster.
 func (m *Manager) Results(ctx context.Context, by command.Author, id, after string) (json.RawMessage, error) {
 	job, err := m.Get(ctx, id)
 	if err != nil {

@@ -18,11 +18,11 @@ import (
 
 const (
 	firstRetry, longestRetry = 100 * time.Millisecond, 2 * time.Second
-	// keptRuns is how many runs that have ended a node keeps the results of.
+	// keptRuns is the number of finished runs whose results a node keeps.
 	keptRuns = 8
 )
 
-// run is a job while one node holds its duty.
+// run is one execution of a job, on the node that holds the job's task lease.
 type run struct {
 	m       *Manager
 	record  *record
@@ -31,15 +31,15 @@ type run struct {
 	stop    context.CancelFunc
 	tally   transfer.Tally
 	results resultLog
-	mirror  *transfer.Mirror // nil for other jobs
+	mirror  *transfer.Mirror // nil unless the job is a mirror
 	ended   atomic.Bool
 
 	mu          sync.Mutex
-	leaseExpiry time.Time // until when
-	failing     int       // calls that are being tried again
-	since       time.Time // when the first of them failed
+	leaseExpiry time.Time // when the task lease expires
+	failing     int       // number of calls that are being retried
+	since       time.Time // when failing last became nonzero
 	problem     error
-	outcome     command.JobState // empty until it is over
+	outcome     command.JobState // empty until the run has finished
 	notes       []string
 }
 
@@ -57,7 +57,7 @@ func (m *Manager) newRun(rec *record, last *command.MirrorLag, stop context.Canc
 	return r
 }
 
-// forgetRuns drops the runs that have ended, but for the last so many.
+// forgetRuns discards all finished runs except the newest keep.
 func (m *Manager) forgetRuns(keep int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,7 +92,8 @@ func (m *Manager) Running() (all []command.JobProgress) {
 	return all
 }
 
-// FailedMirrors counts the cluster's mirrors that have failed. No node runs them, and their targets fall behind.
+// FailedMirrors returns the number of the cluster's mirrors that have failed. No node runs them, so
+// their targets fall behind.
 func (m *Manager) FailedMirrors() int64 { return m.failedMirrors.Load() }
 
 func countFailedMirrors(records []*record) (n int64) {
@@ -104,7 +105,7 @@ func countFailedMirrors(records []*record) (n int64) {
 	return n
 }
 
-// work does the job, and notes what came of it unless ctx has ended.
+// work executes the job and records its outcome. It records no outcome if ctx is canceled.
 func (r *run) work(ctx context.Context) {
 	var t *task
 	err := r.retry(ctx, func() (err error) { t, err = r.m.open(ctx, r.record, &r.tally); return err })
@@ -140,7 +141,8 @@ func (r *run) perform(ctx context.Context, t *transfer.Task) error {
 	return t.Send(ctx)
 }
 
-// renew notes that the leader has granted a claim that was sent at some time. A lease that had lapsed by then stays so.
+// renew extends the lease after the leader has granted a claim that was sent at the time claimed. A
+// lease that has already expired stays expired.
 func (r *run) renew(claimed time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -149,8 +151,9 @@ func (r *run) renew(claimed time.Time) {
 	}
 }
 
-// retry implements transfer.Retry. It waits for a full disk, a lost leader or a new token for any time. It ends the run once
-// the lease has lapsed: another node may have sent a newer state since.
+// retry implements transfer.Retry. It retries indefinitely on errors such as a full disk, a missing
+// leader or an expired token. It stops the run once the lease has expired, because another node may
+// have sent a newer state since then.
 func (r *run) retry(ctx context.Context, do func() error) error {
 	backoff := retry.Backoff{Min: firstRetry, Max: longestRetry}
 	for failed := false; ; {
@@ -196,7 +199,7 @@ func (r *run) leaseExpired() bool {
 	return time.Now().After(r.leaseExpiry)
 }
 
-// fail notes the error of a call, and whether that is its first.
+// fail records the error of a call. first is true for the call's first failure.
 func (r *run) fail(err error, first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -209,7 +212,7 @@ func (r *run) fail(err error, first bool) {
 	}
 }
 
-// endRetry notes that a call that had failed is tried no more.
+// endRetry records that a failing call is no longer being retried.
 func (r *run) endRetry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -218,7 +221,8 @@ func (r *run) endRetry() {
 	}
 }
 
-// stuck says since when the run waits, and for what; nil when it does not.
+// stuck returns the time since which the run has been retrying, and the latest error. The error is
+// nil if no call is failing.
 func (r *run) stuck() (time.Time, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

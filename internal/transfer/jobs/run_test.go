@@ -16,7 +16,7 @@ func TestRun_MakesNoCallsAfterItsTokenIsDeleted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	deleted := func(context.Context) (*acl.Identity, error) {
-		cancel() // end the retries
+		cancel() // stop the retries
 		return nil, command.ErrForbidden
 	}
 	m := &Manager{Config: Config{Log: hclog.NewNullLogger(), Server: func(command.Author) *transfer.Server { return &transfer.Server{Who: deleted} }}}

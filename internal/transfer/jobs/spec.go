@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// MaxTargets is the number of targets that a send may have.
+// MaxTargets is the maximum number of targets of a send.
 const MaxTargets = 16
 
 var (
@@ -17,7 +17,7 @@ var (
 	modes   = []command.SendMode{command.ModeKeep, command.ModeOverwrite, command.ModeRepair, command.ModeMove}
 )
 
-// Complete fills in the defaults of a job, and says what is wrong with it whatever the stores hold.
+// Complete fills in the defaults of a job spec and validates it, without contacting any store.
 func Complete(s *command.JobSpec) error {
 	send, mirror, ranged := s.Kind == command.JobSend || s.IsPreview(), s.Kind == command.JobMirror, s.FirstRevision != 0 || s.LastRevision != 0
 	if s.ID = cmp.Or(s.ID, randomName()); send {
@@ -58,7 +58,7 @@ func Complete(s *command.JobSpec) error {
 	return nil
 }
 
-// endpoints are the source and the targets.
+// endpoints returns the job's source, followed by its targets.
 func endpoints(s *command.JobSpec) []*command.Endpoint {
 	all := []*command.Endpoint{&s.From}
 	for i := range s.To {

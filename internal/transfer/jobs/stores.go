@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
-// task is a job with its stores open.
+// task is a transfer.Task together with the functions that close its stores.
 type task struct {
 	transfer.Task
 	closers []func()
@@ -24,7 +24,7 @@ func (t *task) close() {
 	}
 }
 
-// open makes the stores of a job. It connects to none.
+// open creates the stores of a job. It does not connect to them.
 func (m *Manager) open(ctx context.Context, r *record, tally *transfer.Tally) (*task, error) {
 	credentials, err := m.keys.open(ctx, r)
 	if err != nil {
@@ -37,7 +37,7 @@ func (m *Manager) open(ctx context.Context, r *record, tally *transfer.Tally) (*
 		e, scope := *e, command.Scope{Prefix: e.Prefix, Except: r.Spec.Except}
 		if e.Local() {
 			call := m.Server(author).Serve
-			if i > 0 && r.Spec.From.Local() { // no connection lies between the source and this target
+			if i > 0 && r.Spec.From.Local() { // both sides are local, so no connection applies the rate limit
 				call = transfer.Throttle(call, ownLimit)
 			}
 			stores = append(stores, &transfer.Cluster{Scope: scope, Call: call})
@@ -63,7 +63,8 @@ func (m *Manager) open(ctx context.Context, r *record, tally *transfer.Tally) (*
 	return t, nil
 }
 
-// local is the side of a job that this cluster is.
+// local returns the job's endpoint in this cluster: the source if it is local, and otherwise the
+// only target.
 func local(s *command.JobSpec) *command.Endpoint {
 	if s.From.Local() {
 		return &s.From
@@ -71,11 +72,12 @@ func local(s *command.JobSpec) *command.Endpoint {
 	return &s.To[0]
 }
 
-// maxWANLimits limits the stores whose rate limiters are kept. A full table is emptied: running jobs keep
-// their limiters, but do not share them with later jobs.
+// maxWANLimits is the maximum number of stores whose rate limiters are kept. A full table is
+// emptied. Running jobs then keep their limiters, but do not share them with later jobs.
 const maxWANLimits = 4096
 
-// wanLimit is what all jobs of this node share on the way to a store.
+// wanLimit returns the rate limiters that all jobs on this node share for traffic with the store at
+// e.
 func (m *Manager) wanLimit(e *command.Endpoint) []*rate.Limiter {
 	m.mu.Lock()
 	defer m.mu.Unlock()
