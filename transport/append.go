@@ -7,19 +7,22 @@ import (
 )
 
 const (
-	// distantRoundTrip is the round trip from which a peer at another site counts as distant.
+	// distantRoundTrip is the round-trip time at or above which a peer at another site counts as
+	// distant.
 	distantRoundTrip = 20 * time.Millisecond
-	// maxExtended is how many entries an extended request may have.
+	// maxExtended is the maximum number of entries in a request that prepareAppend has extended.
 	maxExtended = 4096
 )
 
-// ReadEntriesFrom gives the transport this node's log, so that it can add entries to the requests
-// for distant peers. Raft puts only a few dozen entries into a request, and sends a peer that is
-// behind one request per round trip. Over a long link such a peer would never catch up.
+// ReadEntriesFrom gives the transport access to this node's log, so that it can add entries to
+// requests for distant peers. hashicorp/raft puts only a few dozen entries into a request, and
+// sends a lagging peer one request per round trip. Over a high-latency link, such a peer would
+// never catch up.
 func (t *Transport) ReadEntriesFrom(log raft.LogStore) { t.entries.Store(&log) }
 
-// prepareAppend fits a request to the link to a peer, and returns its kind and how many bytes of
-// entries it has. It keeps at least one entry. Raft goes by the entries that args holds afterwards.
+// prepareAppend trims or extends args.Entries to suit the link to p, always keeping at least one
+// entry. It returns the message kind and the total size of the entries in bytes. Changing args is
+// safe because Raft reads args.Entries after the call to learn which entries were sent.
 func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kind raftKind, bytes int) {
 	if len(args.Entries) == 0 {
 		return raftBare, 0
@@ -36,12 +39,12 @@ func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kin
 	if log == nil || p.measuredRoundTrip() < distantRoundTrip {
 		return raftAppend, bytes
 	}
-	// Only committed entries are added. Others may be replaced while they are read, if this node
-	// loses its leadership.
+	// Add only committed entries. Uncommitted ones could be overwritten while they are being read,
+	// if this node loses leadership.
 	for next := args.Entries[len(args.Entries)-1].Index + 1; next <= args.LeaderCommitIndex && len(args.Entries) < maxExtended && bytes < most; next++ {
 		e := new(raft.Log)
 		if err := (*log).GetLog(next, e); err != nil || bytes+entryBytes(e) > most {
-			break // Raft meets the same error with its next request, and handles it
+			break // Raft hits the same error on its next request, and handles it
 		}
 		args.Entries, bytes = append(args.Entries, e), bytes+entryBytes(e)
 	}

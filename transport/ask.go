@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// askAgain is for how long the connection may be silent on which a question waits, until it
-// is put again.
+// hedgeAfter is how long Ask lets a connection stay silent before it repeats the request on a new
+// connection.
 const askAgain = 250 * time.Millisecond
 
-// Ask is Call for a question that may be put twice. A connection may be stuck though its line
-// works again: what was lost in a cut is repeated only after about as long as the cut has
-// lasted. Then the question also goes out on a new connection, which takes the place of the
-// silent one, and the first answer counts.
+// Ask is like Call, for requests that are safe to send twice.
+//
+// A connection can stay stuck after a network partition has healed, because TCP's retransmission
+// delay grows to about the length of the partition. If the connection stays silent, Ask therefore
+// replaces it with a new one, sends the request again, and returns the first successful response.
 func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
 	c := t.caller(destination{id: to})
 	l := c.live.Load()
@@ -50,7 +51,7 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 	if err == nil || again.Stop() {
 		return answer, err
 	}
-	answered() // by an error: a second question counts only if it is on its way
+	answered() // the first call failed; wait for the second only if it has started
 	if o := <-second; o.err == nil {
 		return o.answer, nil
 	}

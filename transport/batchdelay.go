@@ -2,14 +2,16 @@ package transport
 
 import "time"
 
-// fullBatch is the number of entries in a message behind which there may be more already.
+// fullBatch is the number of entries at which a message counts as full. More entries are probably
+// waiting after a full message, so it is not followed by a delay.
 const fullBatch = 32
 
-// delayBatch returns when Raft may send its next entries to the peer of a pipeline, behind a
-// message with entries: at once when the peer votes, else after Config.BatchDelay, or Hurry. A
-// message costs the peer, and this node, a dozen wake-ups and a disk sync however many
-// entries it has: with one message for each entry two learners took half of what a write
-// cost the whole cluster.
+// delayBatch blocks after a message with the given number of entries, so that further entries
+// accumulate for the next message. It only delays replication to learners, and returns after
+// Config.BatchDelay or when Hurry is called.
+//
+// Each message costs both nodes a dozen wake-ups and a disk sync, however many entries it holds.
+// With one message per entry, two learners accounted for half of the cluster's cost of a write.
 func (p *pipeline) delayBatch(entries int) {
 	if entries == 0 || entries >= fullBatch || p.t.cfg.Node.Votes(p.rc.remote.ID) {
 		return
@@ -23,8 +25,8 @@ func (p *pipeline) delayBatch(entries int) {
 	}
 }
 
-// Hurry sends at once what gathers for a peer that does not vote: somebody there waits for
-// it.
+// Hurry ends the current batch delay (see Config.BatchDelay) for a learner. It is called when a
+// request on that learner is waiting for the entries.
 func (t *Transport) Hurry(id string) {
 	select {
 	case t.peer(id).hurry <- struct{}{}:

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Who does not vote gets new entries in bunches, unless somebody there waits.
-func TestEntriesGatherForAPeerThatDoesNotVote(t *testing.T) {
+// A learner receives new entries in batches, unless a request on the learner is waiting for them.
+func TestPipeline_BatchesEntriesForLearners(t *testing.T) {
 	var learns atomic.Bool
 	b := newBook()
 	cfg := testConfig(t, b, hello("n1"))
@@ -54,8 +54,8 @@ func TestEntriesGatherForAPeerThatDoesNotVote(t *testing.T) {
 	goesOn("the next once somebody waits", sent)
 }
 
-// Raft asks for a message at each commit interval, whether there is news or not.
-func TestAPipelineTellsNothingTwiceInARow(t *testing.T) {
+// Raft sends a request at every commit interval, even if nothing has changed.
+func TestPipeline_SuppressesRedundantRequests(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	commits := make(chan uint64, 100)
 	consume(n2, func(rpc raft.RPC) {
@@ -88,8 +88,9 @@ func TestAPipelineTellsNothingTwiceInARow(t *testing.T) {
 	}
 }
 
-// Raft asks without a pause until a peer has what it was sent, when it hands leadership over.
-func TestAPipelineSlowsWhoAsksForAnAnswerThatIsToCome(t *testing.T) {
+// During a leadership transfer, Raft sends requests in a tight loop until the peer has acknowledged
+// all entries.
+func TestPipeline_ThrottlesEmptyRequestsWhileEntriesAreOutstanding(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	entries := make(chan raft.RPC, 1)
 	consume(n2, func(rpc raft.RPC) {
@@ -115,7 +116,7 @@ func TestAPipelineSlowsWhoAsksForAnAnswerThatIsToCome(t *testing.T) {
 	asked := later(func() error {
 		for range 100 {
 			args := replication("n1", 1, 2)
-			args.LeaderCommitIndex = 0 // which it was told with the entry
+			args.LeaderCommitIndex = 0 // the peer already received this commit index with the entry
 			if err := ask(args); err != nil {
 				return err
 			}

@@ -17,7 +17,7 @@ import (
 // callIdle is how long a call connection may go unused before it is closed.
 const callIdle = 5 * time.Minute
 
-// destination is whom a call is for: a node by id, or whoever is at an address.
+// destination identifies the target of a call, either by server ID or by network address.
 type destination struct{ id, addr string }
 
 func (d destination) String() string {
@@ -27,21 +27,20 @@ func (d destination) String() string {
 	return d.addr
 }
 
-// Call asks the node with the given server id and returns its answer, which
-// belongs to the caller. Calls share one connection for each peer; answers may
-// overtake one another.
+// Call sends a request to the node with the given server ID and returns the response, which the
+// caller owns. Call does not retain req. All calls to one peer share a connection, and responses
+// may arrive out of order.
 //
-// An error of the peer's handler comes back with its code. When the request may
-// have reached the peer but no answer came, errors.Is(err,
-// command.ErrOutcomeUnknown) holds; any other error of the transport's own means
-// that the request was never sent. A ctx that ended is visible through errors.Is
-// in both cases. req is not kept.
+// An error from the peer's handler keeps its error code. If the request may have reached the peer
+// but no response arrived, the error matches command.ErrOutcomeUnknown. Any other error from the
+// transport itself means that the request was never sent. In both cases the error also wraps
+// ctx.Err() if ctx was the cause.
 func (t *Transport) Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
 	return t.call(ctx, destination{id: to}, method, req)
 }
 
-// CallAddr is Call to whichever node answers at addr, for a node that knows no
-// ids yet.
+// CallAddr is like Call, but sends the request to whichever node listens at addr. A node uses it
+// before it knows any server IDs.
 func (t *Transport) CallAddr(ctx context.Context, addr string, method uint8, req []byte) ([]byte, error) {
 	return t.call(ctx, destination{addr: addr}, method, req)
 }
@@ -60,7 +59,7 @@ func (t *Transport) call(ctx context.Context, to destination, method uint8, req 
 		if !errors.Is(err, errLinkGone) {
 			return answer, err
 		}
-		// It died before it took the request: dial anew.
+		// The connection failed before it accepted the request, so it is safe to dial again.
 		c.live.CompareAndSwap(l, nil)
 		if try == 3 {
 			return nil, err
@@ -68,8 +67,7 @@ func (t *Transport) call(ctx context.Context, to destination, method uint8, req 
 	}
 }
 
-// caller holds the one call connection to a destination, and the dial for it
-// that is under way.
+// caller holds the single call connection to a destination, and any dial in progress for it.
 type caller struct {
 	t    *Transport
 	to   destination
@@ -101,7 +99,8 @@ func (t *Transport) caller(to destination) *caller {
 	return c
 }
 
-// link returns the live connection, or joins the one dial for it.
+// link returns the open connection. If there is none, it starts a dial or waits for the one in
+// progress.
 func (c *caller) link(ctx context.Context) (*callLink, error) {
 	if l := c.live.Load(); l != nil {
 		return l, nil
@@ -129,13 +128,15 @@ func (c *caller) link(ctx context.Context) (*callLink, error) {
 	}
 }
 
-// retire makes later calls use a new connection. The old one ends with its last call.
+// retire makes later calls use a new connection. The old one is closed once its last call has
+// finished.
 func (c *caller) retire(l *callLink) {
 	l.retired.Store(true)
 	c.live.CompareAndSwap(l, nil)
 }
 
-// connect dials, tells who waits, and becomes the reader of the connection.
+// connect dials and reports the result to the callers waiting on d. It then reads from the
+// connection until the connection fails.
 func (c *caller) connect(d *dialing) {
 	conn, err := c.reach()
 	if err == nil {
@@ -169,24 +170,24 @@ func (c *caller) reach() (*conn, error) {
 	return c.t.dial(c.t.ctx, purposeCall, "", c.to.addr)
 }
 
-// callLink is the dialling end of a call connection.
+// callLink is the client side of a call connection.
 type callLink struct {
 	*link
 	to      destination
-	retired atomic.Bool // another one has taken its place: it ends with its last call
+	retired atomic.Bool // replaced by a new link; closes after its last call
 
 	// Guarded by link.mu:
 	next    uint64
 	waiting map[uint64]*waiter
-	used    bool // since the last beat
+	used    bool // a call was made since the last checkIdle
 	idle    time.Duration
 }
 
-// waiter is one call that waits for its answer. It is reused, by the same transport
-// only: a channel must not pass from one test's virtual time to another's.
+// waiter represents a call that is waiting for its response. Waiters are pooled per Transport
+// rather than globally, because a channel must not move from one synctest bubble to another.
 type waiter struct {
-	start, end uint64        // place of the request in the stream
-	done       chan struct{} // holds one token once the outcome is set
+	start, end uint64        // stream offsets of the request frame
+	done       chan struct{} // receives one value when response or err is set
 	answer     []byte
 	err        error
 }
@@ -197,8 +198,8 @@ func newCallLink(c *conn, to destination) *callLink {
 	return &callLink{link: newLink(c), to: to, waiting: make(map[uint64]*waiter)}
 }
 
-// call sends one request and waits for its outcome. errLinkGone: the link was
-// dead before.
+// call sends one request and waits for the response. It returns errLinkGone if the link had already
+// failed, in which case the request was not sent.
 func (l *callLink) call(ctx context.Context, method uint8, req []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("call %v: not sent: %w", l.to, err)
@@ -226,7 +227,7 @@ func (l *callLink) call(ctx context.Context, method uint8, req []byte) ([]byte, 
 			l.t.waiters.Put(w)
 			return nil, err
 		}
-		<-w.done // the answer came at the same moment
+		<-w.done // the response arrived just as ctx expired
 	}
 	answer, err := w.answer, w.err
 	w.answer, w.err = nil, nil
@@ -234,7 +235,9 @@ func (l *callLink) call(ctx context.Context, method uint8, req []byte) ([]byte, 
 	return answer, err
 }
 
-// giveUp stops waiting because ctx ended. Nil: the outcome is there.
+// giveUp abandons a call whose context is done. It withdraws the request if that has not been sent
+// yet, and otherwise asks the peer to cancel it. It returns the error for the caller, or nil if the
+// call has completed in the meantime.
 func (l *callLink) giveUp(ctx context.Context, id uint64, w *waiter) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -255,7 +258,8 @@ func unknown(to destination, err error) error {
 	return fmt.Errorf("call %v: %w: %w", to, command.ErrOutcomeUnknown, err)
 }
 
-// remaining is how long ctx still runs in milliseconds, rounded up; 0 for ever.
+// remaining returns the milliseconds until the deadline of ctx, rounded up, or 0 if ctx has no
+// deadline.
 func remaining(ctx context.Context) uint32 {
 	at, ok := ctx.Deadline()
 	if !ok {
@@ -265,14 +269,14 @@ func remaining(ctx context.Context) uint32 {
 	return uint32(min(max(ms, 1), math.MaxUint32))
 }
 
-// answered hands an answer to its caller.
+// handleResponse delivers a response frame to the call that is waiting for it.
 func (l *callLink) answered(f frame) error {
 	l.mu.Lock()
 	w, ok := l.waiting[f.id]
 	delete(l.waiting, f.id)
 	l.mu.Unlock()
 	if !ok {
-		return nil // its caller gave up
+		return nil // the caller has given up
 	}
 	switch f.kind {
 	case frameAnswer:
@@ -286,7 +290,7 @@ func (l *callLink) answered(f frame) error {
 	return nil
 }
 
-// abandon fails all that wait on a dead link.
+// failPending fails all calls that are waiting on a failed link.
 func (l *callLink) abandon() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -304,7 +308,8 @@ func (l *callLink) abandon() {
 	}
 }
 
-// beat ends a connection that nobody uses.
+// checkIdle runs at every ping interval. It fails the link with errIdle if the link has been unused
+// for callIdle, or is retired and has no calls left.
 func (l *callLink) beat() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -319,18 +324,18 @@ func (l *callLink) beat() error {
 	return nil
 }
 
-// maxServed bounds the calls of one connection that are being answered.
+// maxServed is the maximum number of calls that are handled concurrently for one connection.
 const maxServed = 1 << 14
 
-// servedLink is the accepting end of a call connection.
+// servedLink is the server side of a call connection.
 type servedLink struct {
 	*link
-	ctx context.Context // ends with the connection
+	ctx context.Context // canceled when the connection closes
 
-	calls map[uint64]context.CancelFunc // being answered; guarded by link.mu
+	calls map[uint64]context.CancelFunc // calls in progress; guarded by link.mu
 }
 
-// job is one request for a worker.
+// job is an incoming request that a worker will handle.
 type job struct {
 	l      *servedLink
 	ctx    context.Context
@@ -340,7 +345,7 @@ type job struct {
 	req    []byte
 }
 
-// serveCalls reads requests until the connection ends.
+// serveCalls reads and dispatches requests until the connection closes.
 func (t *Transport) serveCalls(c *conn) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
@@ -353,7 +358,7 @@ func (t *Transport) serveCalls(c *conn) error {
 	return err
 }
 
-// asked starts to answer a request, or stops.
+// handleFrame passes a request frame to a worker, or cancels the call that a cancel frame names.
 func (l *servedLink) asked(f frame) error {
 	switch f.kind {
 	case frameCancel:
@@ -388,7 +393,7 @@ func (l *servedLink) asked(f frame) error {
 		l.answer(f.id, frameError, command.EncodeError(fmt.Errorf("more than %d calls at once", maxServed)))
 		return nil
 	}
-	// An idle worker has its stack already.
+	// Prefer an idle worker, whose stack has already grown.
 	select {
 	case l.t.work <- j:
 		return nil
@@ -400,10 +405,10 @@ func (l *servedLink) asked(f frame) error {
 	return nil
 }
 
-// keepIdle is how many workers wait for more when they are done.
+// maxIdleWorkers is the number of workers that stay alive to wait for another job.
 const keepIdle = 64
 
-// worker answers calls, of any connection.
+// worker handles j, and then further jobs from any connection.
 func (t *Transport) worker(j job) {
 	for {
 		j.serve(t.handler)
@@ -423,8 +428,9 @@ func (t *Transport) worker(j job) {
 
 func (j *job) serve(h Handler) {
 	answer, err := h.Call(j.ctx, j.l.remote, j.method, j.req)
-	// A handler that was interrupted has not decided anything: its caller gave
-	// up, or is to see the connection end and take the outcome for unknown.
+	// If the handler was interrupted by its context, its error says nothing about the outcome, so
+	// no response is sent. Either the caller has given up, or it will see the connection close and
+	// report an unknown outcome.
 	interrupted := j.ctx.Err() != nil && errors.Is(err, j.ctx.Err())
 	kind := frameAnswer
 	if err == nil && len(answer) > maxCall {
@@ -445,6 +451,6 @@ func (j *job) serve(h Handler) {
 func (l *servedLink) answer(id uint64, kind frameKind, body []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// An answer that finds the link dead has nowhere to go.
+	// If the link has failed, the response is dropped.
 	_, _, _ = l.put(l.ctx, kind, 0, id, 0, body)
 }

@@ -20,8 +20,8 @@ func pair(t testing.TB, h Handler) (n1, n2 *Transport, b *book) {
 	return start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), h), b
 }
 
-// TestAnswersOvertake: a slow call does not delay the others on its connection.
-func TestAnswersOvertake(t *testing.T) {
+// A slow call does not delay other calls on the same connection.
+func TestCall_SlowCallDoesNotBlockOthers(t *testing.T) {
 	release := make(chan struct{})
 	n1, _, _ := pair(t, handlerFuncs{call: func(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 		if method == 1 {
@@ -49,8 +49,8 @@ func TestAnswersOvertake(t *testing.T) {
 	}
 }
 
-// TestEveryCallerGetsItsOwnAnswer under concurrency and with bodies of all sizes.
-func TestEveryCallerGetsItsOwnAnswer(t *testing.T) {
+// Concurrent callers send bodies of many sizes.
+func TestCall_MatchesResponsesToCallers(t *testing.T) {
 	n1, _, _ := pair(t, nil)
 	var wg sync.WaitGroup
 	for g := range 32 {
@@ -58,7 +58,7 @@ func TestEveryCallerGetsItsOwnAnswer(t *testing.T) {
 			for i := range 50 {
 				req := make([]byte, 8+(g*i*97)%5000)
 				if g == 0 && i%10 == 0 {
-					req = make([]byte, 3<<20) // beyond what is buffered
+					req = make([]byte, 3<<20) // larger than the write buffer limit
 				}
 				binary.BigEndian.PutUint64(req, uint64(g<<32|i))
 				got, err := n1.Call(within(t, patience), "n2", 1, req)
@@ -77,8 +77,7 @@ func TestEveryCallerGetsItsOwnAnswer(t *testing.T) {
 	}
 }
 
-// TestErrorsKeepTheirCode on the way back.
-func TestErrorsKeepTheirCode(t *testing.T) {
+func TestCall_PreservesErrorCodes(t *testing.T) {
 	n1, _, _ := pair(t, handlerFuncs{call: func(_ context.Context, _ command.Hello, method uint8, _ []byte) ([]byte, error) {
 		if method == 1 {
 			return nil, fmt.Errorf("propose: %w", command.ErrNotLeader.With("n3 leads"))
@@ -93,9 +92,8 @@ func TestErrorsKeepTheirCode(t *testing.T) {
 	}
 }
 
-// TestNeverSentIsTold: errors of requests that cannot have reached anyone do not
-// claim otherwise.
-func TestNeverSentIsTold(t *testing.T) {
+// The error for a request that cannot have reached the peer is not ErrOutcomeUnknown.
+func TestCall_ReportsUnsentRequestsAsNotSent(t *testing.T) {
 	n1, n2, b := pair(t, nil)
 	b.set("dead", freeAddr(t))
 	ended, cancel := context.WithCancel(context.Background())
@@ -125,7 +123,8 @@ func TestNeverSentIsTold(t *testing.T) {
 	}
 }
 
-// hanging is a handler that says when a call arrived and ends with its context.
+// hanging returns a handler that blocks until its context is done, and channels that report when
+// each call arrives and returns.
 func hanging() (h Handler, arrived, ended chan struct{}) {
 	arrived, ended = make(chan struct{}, 100), make(chan struct{}, 100)
 	return handlerFuncs{call: func(ctx context.Context, _ command.Hello, _ uint8, _ []byte) ([]byte, error) {
@@ -136,8 +135,8 @@ func hanging() (h Handler, arrived, ended chan struct{}) {
 	}}, arrived, ended
 }
 
-// TestOutcomeUnknown: a request the peer has and did not answer is told as such.
-func TestOutcomeUnknown(t *testing.T) {
+// A request that reached the peer but got no response fails with ErrOutcomeUnknown.
+func TestCall_ReportsUnknownOutcome(t *testing.T) {
 	t.Run("peer dies", func(t *testing.T) {
 		h, arrived, _ := hanging()
 		n1, n2, _ := pair(t, h)
@@ -197,9 +196,8 @@ func TestOutcomeUnknown(t *testing.T) {
 	})
 }
 
-// TestSilentPeerFailsWaitingCalls: a peer from which nothing arrives any more,
-// though its connection stands, is given up by its missing pings.
-func TestSilentPeerFailsWaitingCalls(t *testing.T) {
+// Missing pings reveal a peer that has stopped sending although its connection is still open.
+func TestCall_FailsWhenPeerIsSilent(t *testing.T) {
 	h, arrived, _ := hanging()
 	b := newBook()
 	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), h)
@@ -227,9 +225,8 @@ func TestSilentPeerFailsWaitingCalls(t *testing.T) {
 	}
 }
 
-// TestIdleConnectionStaysUp: pings keep a connection nobody uses, so that a dead
-// peer shows at once.
-func TestIdleConnectionStaysUp(t *testing.T) {
+// Pings keep an unused connection open, so that the death of the peer is noticed immediately.
+func TestCall_PingsKeepIdleConnectionOpen(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
 		t.Fatal(err)
@@ -251,8 +248,8 @@ func TestIdleConnectionStaysUp(t *testing.T) {
 	eventually(t, "the peer's end is noticed", func() bool { return !n1.Peers()["n2"].Connected })
 }
 
-// TestCallsGoOnAfterARestart of the peer, at once and without an error.
-func TestCallsGoOnAfterARestart(t *testing.T) {
+// The first call after the peer has restarted succeeds.
+func TestCall_SucceedsAfterPeerRestart(t *testing.T) {
 	n1, n2, b := pair(t, nil)
 	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
 		t.Fatal(err)
@@ -265,12 +262,11 @@ func TestCallsGoOnAfterARestart(t *testing.T) {
 	}
 }
 
-// TestManyCallersOneDial: callers that arrive while a dial is under way share it
-// and its failure.
-func TestManyCallersOneDial(t *testing.T) {
+// Callers that arrive during a dial share that dial and its error.
+func TestCall_ConcurrentCallersShareOneDial(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
-	n2, err := Listen(testConfig(t, b, hello("n2"))) // accepts nobody
+	n2, err := Listen(testConfig(t, b, hello("n2"))) // Serve is never called
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,8 +287,8 @@ func TestManyCallersOneDial(t *testing.T) {
 	}
 }
 
-// TestPeersWaitForServe: a connection made before Serve is answered after it.
-func TestPeersWaitForServe(t *testing.T) {
+// A connection that is made before Serve is handled once Serve is called.
+func TestServe_HandlesConnectionsMadeEarlier(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	n2, err := Listen(testConfig(t, b, hello("n2")))
@@ -308,9 +304,9 @@ func TestPeersWaitForServe(t *testing.T) {
 	}
 }
 
-// TestCloseLeavesNothing: Close ends what hangs, in both roles, and no goroutine
-// outlives it.
-func TestCloseLeavesNothing(t *testing.T) {
+// Close interrupts blocked calls on both the client and the server side, and leaves no goroutine
+// behind.
+func TestClose_StopsAllCallsAndGoroutines(t *testing.T) {
 	h, arrived, _ := hanging()
 	b := newBook()
 	var ts []*cuttable
@@ -327,7 +323,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 	for range calls {
 		soon(t, "arrival", arrived)
 	}
-	ts[0].Cut([]string{"node:n1"}) // now they stall as well
+	ts[0].Cut([]string{"node:n1"}) // the connections are now stalled too
 	ts[1].Cut([]string{"node:n1"})
 	for _, n := range ts {
 		if err := n.Close(); err != nil {
@@ -377,9 +373,9 @@ func BenchmarkCall(b *testing.B) {
 	}
 }
 
-// A link is dead a moment before its socket is closed. What its writer sent in between would be served,
-// while the caller is told that it was not sent, and repeats it.
-func TestADeadLinkSendsNothingMore(t *testing.T) {
+// A link is marked as failed shortly before its socket is closed. A frame sent in between would be
+// executed by the peer, while the caller is told that it was not sent and repeats it.
+func TestLink_WritesNothingAfterFailure(t *testing.T) {
 	n1, _, _ := pair(t, nil)
 	c, err := n1.dialPeer(within(t, patience), purposeCall, "n2")
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// counter is a state machine that remembers what was applied.
+// counter is a state machine that records the entries applied to it.
 type counter struct {
 	mu      sync.Mutex
 	applied []string
@@ -34,9 +34,9 @@ func (c *counter) all() []string {
 	return slices.Clone(c.applied)
 }
 
-// TestThreeNodesElectAndReplicate with the library's real Raft: writes, the loss
-// of the leader, and the return of a voter that was held for.
-func TestThreeNodesElectAndReplicate(t *testing.T) {
+// This test runs hashicorp/raft over the transport. It covers writes, the loss of the leader, and
+// the return of a voter for which replication was held.
+func TestTransport_RunsThreeNodeRaftCluster(t *testing.T) {
 	type member struct {
 		t    *Transport
 		r    *raft.Raft
@@ -137,7 +137,7 @@ func TestThreeNodesElectAndReplicate(t *testing.T) {
 
 	old := leader().t.self
 	logs := stop(old)
-	write(100) // the new leader holds replication for the old one
+	write(100) // the new leader holds replication to the old one
 	level()
 	run(old, logs)
 	level()

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Defaults of Config, used where a field is zero.
+// Default values for the fields of Config that are left zero.
 const (
 	DefaultTimeout      = 3 * time.Second
 	DefaultDialTimeout  = 2 * time.Second
@@ -20,57 +20,60 @@ const (
 	DefaultDeadAfter    = 3 * time.Second
 )
 
-// Config is all a Transport needs to know.
+// Config configures a Transport.
 type Config struct {
-	// Listen is the host:port to bind. Port 0 takes a free one.
+	// Listen is the host:port to bind. Port 0 selects a free port.
 	Listen string
-	// Advertise is the host:port other nodes dial. Empty: the bound address,
-	// which then must not be a wildcard.
+	// Advertise is the host:port that other nodes dial. It defaults to the bound address, which
+	// must then not be a wildcard address.
 	Advertise string
-	// Listener binds Listen, and Dial connects to the node port of another, until its
-	// context ends. Nil is TCP.
+	// Listener opens the listener for the Listen address, and Dial connects to another node. Both
+	// default to plain TCP. Dial must return when its context is done.
 	Listener func(address string) (net.Listener, error)
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 
-	// Node is what the transport speaks for. Required.
+	// Node is the local node that uses the transport. It is required.
 	Node Node
-	// BatchDelay is for how long new entries gather for a peer that does not vote, behind each
-	// message that brought it some; the first behind a pause leave at once. The longer, the
-	// less a learner costs itself and the leader, and the later it applies what nobody there
-	// waits for (Hurry).
+	// BatchDelay is how long the leader waits after sending entries to a learner, so that further
+	// entries share the next message. The first entries after an idle period are sent immediately.
+	// A longer delay reduces the load on the learner and the leader, but the learner applies
+	// entries later unless Hurry is called.
 	BatchDelay time.Duration
 
-	// Timeout is how long a Raft request waits while none of its bytes move, and
-	// then for the answer; the answer to more than 256 KiB may take proportionally longer.
-	// Larger values keep a dead connection in use for longer. A request whose bytes move
-	// takes what time it needs. Toward another site, Timeout, DialTimeout and DeadAfter
-	// are extended by the round trips that they span.
+	// Timeout is how long a Raft request may make no progress while it is sent, and also how long
+	// the peer may then take to respond. A request larger than 256 KiB gets proportionally more
+	// time for the response. There is no limit on a request that keeps making progress. A larger
+	// Timeout keeps a dead connection in use for longer.
+	//
+	// For a peer at another site, Timeout, DialTimeout and DeadAfter are extended by the round
+	// trips that they include.
 	Timeout time.Duration
-	// DialTimeout bounds connecting and the introduction together, on both sides.
+	// DialTimeout limits the time for connecting and the handshake together. It applies on both
+	// sides.
 	DialTimeout time.Duration
-	// IdleTimeout ends a copy stream on which no byte moved for so long. There is
-	// no bound on its total.
+	// IdleTimeout is how long a state transfer may make no progress before it fails. The total
+	// duration of a transfer is not limited.
 	IdleTimeout time.Duration
-	// CopyRate bounds the bytes per second of all copy streams this node sends
-	// together, as they travel: compressed where they are. They share it equally.
-	// 0 is no bound; nothing else is counted or held up.
+	// CopyRate limits the combined rate of all state transfers that this node sends, in bytes per
+	// second after compression. Concurrent transfers get equal shares, and other traffic is not
+	// affected. Zero means no limit.
 	CopyRate int64
-	// WANRate bounds the bytes per second of replication and copies together to
-	// each other site, as they travel. 0 is no bound; heartbeats, votes and calls
-	// are never held up.
+	// WANRate limits the combined rate of replication and state transfers to each other site, in
+	// bytes per second after compression. Heartbeats, votes and calls are never delayed. Zero means
+	// no limit.
 	WANRate int64
-	// PingInterval is how often each end of a call connection shows that it is
-	// alive, and DeadAfter how long one may be silent before it is given up and
-	// its waiting calls fail. DeadAfter must be at least twice PingInterval. Time
-	// in which this process was suspended does not count.
+	// PingInterval is how often each side of a call connection sends a ping. DeadAfter is how long
+	// the other side may be silent before the connection is closed and its pending calls fail.
+	// DeadAfter must be at least twice PingInterval. Time during which this process was suspended
+	// does not count as silence.
 	PingInterval time.Duration
 	DeadAfter    time.Duration
 
-	// Log receives what the transport has to say. Nil discards it.
+	// Log is the transport's logger. If it is nil, messages are discarded.
 	Log hclog.Logger
 }
 
-// withDefaults fills what is zero and reports what cannot be.
+// withDefaults returns c with defaults in place of zero values, or an error if c is invalid.
 func (c Config) withDefaults() (Config, error) {
 	if c.Node == nil {
 		return c, errors.New("transport: Config.Node is required")
@@ -115,7 +118,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// dialable reports why other nodes could not dial addr, nil if they can.
+// checkDialable returns an error if other nodes could not dial addr.
 func dialable(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

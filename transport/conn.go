@@ -10,22 +10,24 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// conn is one connection. Until the introduction is over it belongs to nobody;
-// then it counts for its peer. At most one goroutine reads and one writes.
+// conn is a connection to or from another node. After the handshake it is attached to a peer, and
+// its traffic counts toward that peer's statistics. At most one goroutine may read and one may
+// write at a time.
 type conn struct {
 	net.Conn
 	t        *Transport
 	purpose  purpose
-	remote   command.Hello // what the peer said at connect time
-	peer     *peer         // nil before the introduction
-	far      *wanShaper    // how bulk travels; nil: the peer is at this node's site
-	packs    bool          // the peer understands compressed replication
-	probes   bool          // the peer answers probes
-	dialled  bool          // this node made the connection
+	remote   command.Hello // the peer's identity from the handshake
+	peer     *peer         // nil before the handshake
+	far      *wanShaper    // paces bulk writes; nil if the peer is at this site
+	packs    bool          // the peer accepts compressed replication
+	probes   bool          // the peer responds to probes
+	dialled  bool          // this node opened the connection
 	opened   time.Time
-	written  atomic.Uint64 // bytes the system has taken
+	written  atomic.Uint64 // bytes accepted by the kernel
 	lastRead atomic.Int64  // when bytes last arrived, in Unix nanoseconds
-	// How bytes travel behind the introduction; nil: as they are.
+	// in and out add checksums to the data after the handshake. If one is nil, data in that
+	// direction passes unchanged.
 	in  *recordReader
 	out *recordWriter
 
@@ -37,8 +39,8 @@ func (t *Transport) newConn(nc net.Conn) *conn {
 	return &conn{Conn: nc, t: t, opened: time.Now(), done: make(chan struct{})}
 }
 
-// Close ends the connection and all that waits on it. It is safe to call from
-// anywhere and more than once.
+// Close closes the connection and wakes everything that is waiting on it. It may be called from any
+// goroutine and more than once.
 func (c *conn) Close() error {
 	var err error
 	c.close.Do(func() {
@@ -49,8 +51,8 @@ func (c *conn) Close() error {
 	return err
 }
 
-// abort closes the connection and discards the bytes that are still on their way. Otherwise the
-// kernel would go on sending them, on a link that may have no room for them.
+// abort closes the connection and discards unsent data. Otherwise the kernel would keep sending
+// that data over a link that may already be congested.
 func (c *conn) abort() {
 	if tc := tcpOf(c.Conn); tc != nil {
 		_ = tc.SetLinger(0) // if this fails, the close is an ordinary one
@@ -82,7 +84,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// receive reads from the system, and send writes to it.
+// receive reads from the underlying connection, verifying checksums if records are in use.
 func (c *conn) receive(b []byte) (int, error) {
 	if c.in == nil {
 		return c.Conn.Read(b)

@@ -8,16 +8,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// redialAfter is how long a connection attempt may go unanswered, beyond the round trips that it
-// needs, before another one starts beside it. The kernel repeats a lost attempt only after 1 s and
-// again after 2 s. A link that works again would lie idle for that long, and with it perhaps a
-// majority of the voters.
+// redialAfter is how long a connection attempt may take, in addition to the round trips it needs,
+// before another attempt starts in parallel. The kernel retransmits a lost SYN only after 1 s, and
+// then after another 2 s. A link that has recovered would stay unused for that long, which could
+// keep a majority of the voters unreachable.
 const redialAfter = 250 * time.Millisecond
 
-// connect calls Config.Dial for a link that may come back at any moment. The first result counts,
-// and later connections are closed. roundTrip is that of the link, or 0 if it is short or unknown.
-// The first attempt lasts as long as ctx. The others get Config.DialTimeout, which bounds their
-// number.
+// connect calls Config.Dial, and starts further attempts in parallel while none has finished,
+// because the link may recover at any moment. It returns the first result and closes any connection
+// that succeeds later. roundTrip is the link's round-trip time, or 0 if that is short or unknown.
+//
+// The first attempt runs until ctx is done. Later attempts are limited by Config.DialTimeout, which
+// bounds how many run at once.
 func (t *Transport) connect(ctx context.Context, addr string, roundTrip time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	type result struct {

@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// A request that was lost on a line that has healed since is not waited for.
-func TestALineThatWorksAgainIsUsedSoon(t *testing.T) {
+// After a partition heals, connect does not wait for TCP to retransmit a lost SYN.
+func TestConnect_SucceedsSoonAfterLinkRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const cut = 600 * time.Millisecond
 		begin := time.Now()
-		var open atomic.Int32 // connections
+		var open atomic.Int32 // number of open connections
 		a := &Transport{cfg: Config{Dial: func(ctx context.Context, _ string) (net.Conn, error) {
-			for wait := time.Second; time.Since(begin) < cut; wait *= 2 { // as TCP does
+			for wait := time.Second; time.Since(begin) < cut; wait *= 2 { // TCP's backoff
 				select {
 				case <-time.After(wait):
 				case <-ctx.Done():
@@ -40,7 +40,7 @@ func TestALineThatWorksAgainIsUsedSoon(t *testing.T) {
 		}
 		c.Close()
 
-		// Two answers at one moment, and nobody to take the second.
+		// Several attempts succeed, and the surplus connections must be closed.
 		a.cfg.Dial = func(context.Context, string) (net.Conn, error) {
 			time.Sleep(2 * redialAfter)
 			c, _ := net.Pipe()
@@ -57,7 +57,7 @@ func TestALineThatWorksAgainIsUsedSoon(t *testing.T) {
 	})
 }
 
-// counted is a connection that is counted until it is closed.
+// counted is a connection that decrements a counter when it is closed.
 type counted struct {
 	net.Conn
 	open *atomic.Int32

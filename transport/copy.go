@@ -16,47 +16,46 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A copy connection carries one request (length (4), bytes) and then the stream
-// in chunks:
+// A state transfer connection carries one request (a 4-byte length, then the request) followed by
+// the response stream, which is split into chunks:
 //
-//	kind (1) | length of the body (3) | CRC-32C of all but itself (4) | body
+//	kind (1) | length of the body (3) | CRC-32C of the other fields (4) | body
 //
-// The sender decides for each chunk whether it is compressed. The checksum is
-// that of the bytes on the wire, so nothing damaged reaches the decoder.
+// The sender decides for each chunk whether to compress it. The checksum covers the bytes as sent,
+// so corrupt data never reaches the decompressor.
 const (
 	chunkHeader = 8
-	// chunkSize is the most a chunk carries and the most it takes on the wire:
-	// what a receiver allocates, whatever it is sent. Smaller chunks make loopback
-	// slower, larger ones gain nothing.
+	// chunkSize is the maximum size of a chunk's body, both before and after compression. It bounds
+	// the receiver's allocations regardless of what the peer sends. Smaller chunks are slower over
+	// loopback, and larger ones are no faster.
 	chunkSize  = 256 << 10
 	maxCopyAsk = 1 << 20
 	endSize    = 8
 )
 
-// chunkKind says what the body of a chunk is.
+// chunkKind identifies the contents of a chunk's body.
 type chunkKind uint8
 
 const (
-	chunkPlain chunkKind = 1 // bytes of the stream
-	chunkZstd  chunkKind = 2 // bytes of the stream, as one zstd frame
-	chunkAlive chunkKind = 3 // empty: the sender has nothing to send yet
-	chunkEnd   chunkKind = 4 // the bytes of the whole stream (8); nothing follows
-	chunkError chunkKind = 5 // the error that ended the stream; nothing follows
+	chunkPlain chunkKind = 1 // stream data
+	chunkZstd  chunkKind = 2 // stream data, as one zstd frame
+	chunkAlive chunkKind = 3 // empty keep-alive; the sender has no data yet
+	chunkEnd   chunkKind = 4 // total length of the stream (8 bytes); last chunk
+	chunkError chunkKind = 5 // the error that aborted the stream; last chunk
 )
 
-// A copy stream that ends before its end is one of these; what was read from it
-// until then was verified.
+// Errors for a state transfer that stops early. All data that was read before such an error has
+// passed its checksum.
 var (
-	// ErrCorrupt reports a copy stream whose bytes do not match their checksum.
+	// ErrCorrupt means that the stream is malformed or does not match its checksum.
 	ErrCorrupt = errors.New("copy stream is corrupt")
-	// ErrCutOff reports a copy stream whose connection broke.
+	// ErrCutOff means that the connection broke.
 	ErrCutOff = errors.New("copy stream was cut off")
-	// ErrIdle reports a copy stream on which nothing moved for
-	// Config.IdleTimeout.
+	// ErrIdle means that the transfer made no progress for Config.IdleTimeout.
 	ErrIdle = errors.New("copy stream was idle")
 )
 
-// seal fills in the header of a chunk, its first chunkHeader bytes.
+// finishChunk fills in the header, which occupies the first chunkHeader bytes of chunk.
 func seal(chunk []byte, kind chunkKind) {
 	binary.BigEndian.PutUint32(chunk, uint32(kind)<<24|uint32(len(chunk)-chunkHeader))
 	binary.BigEndian.PutUint32(chunk[4:], chunkSum(chunk[:4], chunk[chunkHeader:]))
@@ -66,12 +65,13 @@ func chunkSum(head, body []byte) uint32 {
 	return bytesutil.CRC32C(bytesutil.CRC32C(0, head), body)
 }
 
-// FetchCopy asks a node for a copy stream. It returns when the first bytes are
-// there, or the refusal of the peer's handler, with its code. Read yields only
-// bytes whose checksum was right, and io.EOF means that all of it was read. A
-// stream that ends otherwise says why: ErrCorrupt, ErrCutOff, ErrIdle, or the
-// error of the peer's handler with its code. It ends with ctx; Close releases it
-// at any time.
+// FetchCopy requests a state transfer from the node with the given server ID. It returns once the
+// first data has arrived, or with the error of the peer's handler, which keeps its error code.
+//
+// The reader returns only data that has passed its checksum, and returns io.EOF only after the
+// complete stream. Otherwise it fails with ErrCorrupt, ErrCutOff, ErrIdle or the error of the
+// peer's handler. Canceling ctx aborts the transfer. The caller must close the reader, and may do
+// so at any time.
 func (t *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
 	c, err := t.dialPeer(ctx, purposeCopy, to)
 	if err != nil {
@@ -80,7 +80,8 @@ func (t *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.Re
 	return t.fetch(ctx, c, req)
 }
 
-// FetchCopyAddr is FetchCopy from whichever node of this cluster answers at addr.
+// FetchCopyAddr is like FetchCopy, but requests the transfer from whichever node of this cluster
+// listens at addr.
 func (t *Transport) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
 	c, err := t.dial(ctx, purposeCopy, "", addr)
 	if err != nil {
@@ -118,20 +119,20 @@ func (t *Transport) fetch(ctx context.Context, c *conn, req []byte) (io.ReadClos
 	return s, nil
 }
 
-// copyReader is the receiving end of a copy stream.
+// transferReader is the receiving side of a state transfer.
 type copyReader struct {
 	c     *conn
 	ctx   context.Context
 	stop  func() bool
 	count copyMeter
-	end   func() // of the count, once
+	end   func() // calls count.end at most once
 
-	chunk []byte // verified and not yet read
-	body  []byte // of a chunk, as it came
-	plain []byte // of a compressed chunk
+	chunk []byte // verified data that has not been read yet
+	body  []byte // buffer for a chunk's body as received
+	plain []byte // buffer for a decompressed chunk
 	zstd  *zstd.Decoder
-	total uint64 // bytes verified
-	err   error  // what follows chunk
+	total uint64 // stream bytes verified so far
+	err   error  // returned once chunk is drained
 }
 
 // Read implements io.Reader.
@@ -156,7 +157,7 @@ func (s *copyReader) Close() error {
 	return s.c.Close()
 }
 
-// reason makes of what ended the stream what the caller is told.
+// wrapError converts the error that stopped the stream into the error for the caller.
 func (s *copyReader) reason(err error) error {
 	var coded *command.Error
 	switch {
@@ -172,7 +173,8 @@ func (s *copyReader) reason(err error) error {
 	return fmt.Errorf("copy from %s: %w", s.c.remote.Name, err)
 }
 
-// broken says of a network error after so many bytes of a stream what it is.
+// wrapStreamError wraps a network error as ErrIdle (for a timeout) or ErrCutOff (for any other
+// error), and adds the number of bytes transferred.
 func broken(c *conn, bytes uint64, err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("%w for %v after %d bytes: %w", ErrIdle, c.t.cfg.IdleTimeout, bytes, err)
@@ -180,8 +182,8 @@ func broken(c *conn, bytes uint64, err error) error {
 	return fmt.Errorf("%w after %d bytes: %w", ErrCutOff, bytes, err)
 }
 
-// next reads chunks until it has one with bytes of the stream. io.EOF: the end
-// mark was there.
+// next reads chunks until one contains stream data, and stores that data in s.chunk. It returns
+// io.EOF when it reads a valid end chunk.
 func (s *copyReader) next() error {
 	for len(s.chunk) == 0 {
 		kind, body, err := s.receive()
@@ -216,8 +218,8 @@ func (s *copyReader) next() error {
 	return nil
 }
 
-// receive reads one chunk and verifies its checksum. The body is good until the
-// next call.
+// receive reads one chunk and verifies its checksum. The returned body is valid until the next
+// call.
 func (s *copyReader) receive() (chunkKind, []byte, error) {
 	var h [chunkHeader]byte
 	if err := s.fill(h[:]); err != nil {
@@ -241,22 +243,22 @@ func (s *copyReader) receive() (chunkKind, []byte, error) {
 	return kind, body, nil
 }
 
-// fill reads b from the connection, each read of which gets IdleTimeout.
+// fill reads exactly len(b) bytes from the connection. Each read may take up to Config.IdleTimeout.
 func (s *copyReader) fill(b []byte) error {
 	n, err := io.ReadFull(idleReader{s.c}, b)
 	s.count.wire(n)
 	if err == io.EOF {
-		return io.ErrUnexpectedEOF // the end mark comes before the end
+		return io.ErrUnexpectedEOF // a complete stream has an end chunk before EOF
 	}
 	return err
 }
 
-// unpack decompresses the body of a chunk. However much it claims to hold, no
-// more than chunkSize is made room for.
+// decompress decompresses the body of a chunk. It never allocates more than chunkSize for the
+// result, whatever size the body claims to have.
 func (s *copyReader) unpack(body []byte) ([]byte, error) {
 	if s.zstd == nil {
-		// With one decoder and no stream it has no goroutines, so that it need not
-		// be closed.
+		// A decoder with concurrency 1 and no input stream starts no goroutines, so it does not
+		// need to be closed.
 		d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 			zstd.WithDecoderMaxMemory(chunkSize), zstd.WithDecodeAllCapLimit(true))
 		if err != nil {
@@ -267,7 +269,7 @@ func (s *copyReader) unpack(body []byte) ([]byte, error) {
 	return s.zstd.DecodeAll(body, s.plain)
 }
 
-// idleReader gives each read of a connection IdleTimeout.
+// idleReader applies Config.IdleTimeout to each read from a connection.
 type idleReader struct{ c *conn }
 
 func (r idleReader) Read(b []byte) (int, error) {

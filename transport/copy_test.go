@@ -24,7 +24,7 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// copying is a handler that streams content in pieces of odd sizes.
+// copying returns a handler that streams content in writes of irregular sizes.
 func copying(content []byte) Handler {
 	return handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 		for rest, n := content, 1; len(rest) > 0; n = n*3%100_003 + 1 {
@@ -38,7 +38,7 @@ func copying(content []byte) Handler {
 	}}
 }
 
-// packing is a handler whose streams are compressed from their first byte.
+// compressing wraps a handler so that its streams are compressed from the first byte.
 func packing(h Handler) Handler {
 	return handlerFuncs{copy: func(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
 		w.(*copyWriter).pace = pace{packed: true, plainCost: time.Hour}
@@ -46,8 +46,8 @@ func packing(h Handler) Handler {
 	}}
 }
 
-// TestCopyArrivesWhole at all sizes around those of chunks, plain and compressed.
-func TestCopyArrivesWhole(t *testing.T) {
+// The sizes lie around chunk boundaries, and each is sent both uncompressed and compressed.
+func TestTransfer_DeliversAllSizes(t *testing.T) {
 	mixed := append(randomBytes(chunkSize), recordBytes(3*chunkSize)...)
 	mixed = append(mixed, randomBytes(chunkSize+5)...)
 	for _, content := range [][]byte{
@@ -75,8 +75,7 @@ func TestCopyArrivesWhole(t *testing.T) {
 	}
 }
 
-// TestCopyAsksWithTheRequest and tells the handler who asks.
-func TestCopyAsksWithTheRequest(t *testing.T) {
+func TestTransfer_PassesRequestAndCallerToHandler(t *testing.T) {
 	n1, _, _ := pair(t, handlerFuncs{copy: func(_ context.Context, from command.Hello, req []byte, w io.Writer) error {
 		_, err := w.Write([]byte(from.ID + " asks for " + string(req)))
 		return err
@@ -91,8 +90,8 @@ func TestCopyAsksWithTheRequest(t *testing.T) {
 	}
 }
 
-// TestCopyErrorsKeepTheirCode, before the first byte and after.
-func TestCopyErrorsKeepTheirCode(t *testing.T) {
+// The handler fails once before its first byte and once after.
+func TestTransfer_PreservesErrorCodes(t *testing.T) {
 	n1, _, _ := pair(t, handlerFuncs{copy: func(_ context.Context, _ command.Hello, req []byte, w io.Writer) error {
 		if len(req) > 0 {
 			if _, err := w.Write(randomBytes(3 * chunkSize)); err != nil {
@@ -109,20 +108,20 @@ func TestCopyErrorsKeepTheirCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	for range 2 { // and it stays
+	for range 2 { // the error is sticky
 		if _, err := io.ReadAll(r); !errors.Is(err, command.ErrNotReady) {
 			t.Errorf("late: %v", err)
 		}
 	}
 }
 
-// sever relays one copy stream and does to it, at a place behind the greeting,
-// what at says: flip a bit, or else end the connection.
+// tamper starts a relay for one state transfer and returns its address. At the given offset after
+// the handshake, the relay flips a bit if flip is set, and otherwise closes the connection.
 func sever(t *testing.T, to string, at int64, flip bool) (addr string) {
 	var seen, greeted atomic.Int64
 	return newRelay(t, to, func(toServer bool, p []byte) int {
 		if toServer || greeted.CompareAndSwap(0, 1) {
-			return len(p) // the greeting comes alone: nothing follows it unasked
+			return len(p) // the greeting arrives alone, since data follows only after the request
 		}
 		end := seen.Add(int64(len(p)))
 		if i := at - (end - int64(len(p))); i >= 0 && i < int64(len(p)) {
@@ -135,15 +134,14 @@ func sever(t *testing.T, to string, at int64, flip bool) (addr string) {
 	}).addr()
 }
 
-// TestDamagedCopyIsNeverComplete: what is read of a stream that broke is a
-// verified prefix, and the error says what happened.
-func TestDamagedCopyIsNeverComplete(t *testing.T) {
+// The data read from a broken stream is a verified prefix, and the error identifies the failure.
+func TestTransfer_DetectsCorruptionAndTruncation(t *testing.T) {
 	const endMark = chunkHeader + endSize
 	content := randomBytes(3*chunkSize + 100)
 	stream := int64(len(content) + 4*chunkHeader + endMark)
 	for name, tc := range map[string]struct {
-		at   int64 // in the stream behind the greeting
-		flip bool  // else the connection ends there
+		at   int64 // offset in the stream after the handshake
+		flip bool  // flip a bit instead of closing the connection
 		want error
 	}{
 		"flipped in the first chunk": {chunkHeader + 10, true, ErrCorrupt},
@@ -193,7 +191,7 @@ func TestDamagedCopyIsNeverComplete(t *testing.T) {
 	})
 }
 
-// fetchAll reads a copy of n2 as far as it goes.
+// fetchAll reads a state transfer from n2 until it ends or fails.
 func fetchAll(t *testing.T, n *Transport) ([]byte, error) {
 	r, err := n.FetchCopy(within(t, patience), "n2", nil)
 	if err != nil {
@@ -203,9 +201,9 @@ func fetchAll(t *testing.T, n *Transport) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-// TestCutCopyEndsIdle: behind the fault switch both sides of a stream come to
-// their end by time, the reader after a verified prefix.
-func TestCutCopyEndsIdle(t *testing.T) {
+// During a partition, both sides of a transfer time out, and the reader has received a verified
+// prefix.
+func TestTransfer_TimesOutDuringPartition(t *testing.T) {
 	content := randomBytes(32 << 20)
 	wrote := make(chan error, 1)
 	n1, e1, _ := faulty(t, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
@@ -236,9 +234,8 @@ func TestCutCopyEndsIdle(t *testing.T) {
 	}
 }
 
-// TestForgedChunkCostsLittle: no chunk makes the receiver allocate what it
-// claims to hold.
-func TestForgedChunkCostsLittle(t *testing.T) {
+// A forged chunk cannot make the receiver allocate the size that it claims to have.
+func TestTransfer_BoundsMemoryForForgedChunks(t *testing.T) {
 	huge := make([]byte, 64<<20)
 	sized, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -292,9 +289,9 @@ func TestForgedChunkCostsLittle(t *testing.T) {
 	}
 }
 
-// TestStuckCopyEnds: no byte for IdleTimeout ends it on the side that waits, and
-// the handler learns when its caller is gone.
-func TestStuckCopyEnds(t *testing.T) {
+// The receiver fails after IdleTimeout without data, and the handler's context is canceled when the
+// receiver goes away.
+func TestTransfer_StopsWhenHandlerIsStuck(t *testing.T) {
 	ended := make(chan error, 10)
 	h := handlerFuncs{copy: func(ctx context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 		if _, err := w.Write(randomBytes(2 * chunkSize)); err != nil {
@@ -309,7 +306,7 @@ func TestStuckCopyEnds(t *testing.T) {
 		b := newBook()
 		c1, c2 := testConfig(t, b, hello("n1")), testConfig(t, b, hello("n2"))
 		c1.IdleTimeout = 100 * time.Millisecond
-		c2.IdleTimeout = c1.IdleTimeout / 4 // its handler hangs for longer than it is waited for
+		c2.IdleTimeout = c1.IdleTimeout / 4 // n2 stops sending keep-alives soon after its handler hangs
 		n1 := start(t, b, c1, nil)
 		start(t, b, c2, h)
 		r, err := n1.FetchCopy(within(t, patience), "n2", nil)

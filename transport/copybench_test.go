@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// recordBytes is n bytes as a store of small JSON values has them: they shrink
-// to about a fifth.
+// recordBytes returns n bytes that resemble a store of small JSON values. They compress to about a
+// fifth of their size.
 func recordBytes(n int) []byte {
 	b := make([]byte, 0, n+200)
 	noise := randomBytes(1 << 16)
@@ -22,7 +22,7 @@ func recordBytes(n int) []byte {
 	return b[:n]
 }
 
-// BenchmarkCopyStream over loopback, both ends on this machine.
+// BenchmarkCopyStream measures a state transfer over loopback.
 func BenchmarkCopyStream(b *testing.B) {
 	const block = 1 << 20
 	for _, bc := range []struct {
@@ -37,7 +37,7 @@ func BenchmarkCopyStream(b *testing.B) {
 		b.Run(bc.name, func(b *testing.B) {
 			n1, n2, _ := pair(b, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 				for range b.N {
-					if bc.slow { // whatever loopback seems to be
+					if bc.slow { // force compression, although loopback is fast
 						w.(*copyWriter).pace = pace{packed: true}
 					}
 					if _, err := w.Write(bc.content); err != nil {

@@ -2,21 +2,22 @@ package transport
 
 import "sync/atomic"
 
-// CopyCount counts copy streams in one direction since this process started.
+// CopyCount holds statistics for the state transfers in one direction since the process started.
 type CopyCount struct {
-	Streams uint64 // begun
-	Open    int    // under way now
-	Wire    uint64 // bytes as they travelled, without introductions and requests
-	Payload uint64 // bytes of the streams themselves: sent whole, or verified
+	Streams uint64 // transfers started
+	Open    int    // transfers in progress
+	Wire    uint64 // bytes on the wire, excluding handshakes and requests
+	Payload uint64 // uncompressed bytes that were fully sent, or received and verified
 }
 
-// Copies counts the copy streams this node sent and received in total, peers it
-// was disconnected from included.
+// Copies returns the totals for all state transfers that this node has sent and received, including
+// those with peers that have since been disconnected.
 func (t *Transport) Copies() (sent, received CopyCount) {
 	return t.copies.sent.count(), t.copies.received.count()
 }
 
-// copyCounters is both directions of a peer, or of this node.
+// transferCounters holds the counters for both directions, either for one peer or for the whole
+// node.
 type copyCounters struct{ sent, received copyCounter }
 
 type copyCounter struct {
@@ -28,7 +29,7 @@ func (c *copyCounter) count() CopyCount {
 	return CopyCount{Streams: c.streams.Load(), Open: int(c.open.Load()), Wire: c.wire.Load(), Payload: c.payload.Load()}
 }
 
-// copyMeter is where one stream counts: its peer's counter and the total.
+// transferMeter holds the two counters that a transfer updates: the peer's and the node's total.
 type copyMeter [2]*copyCounter
 
 func (m copyMeter) begin() {

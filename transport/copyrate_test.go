@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// sender gives the node n2 with a copy rate, and readers n1 and n3.
+// sender starts n2 with the given transfer rate limit, and n1 and n3 as receivers.
 func sender(t *testing.T, bytesPerSecond int64, idle time.Duration, h Handler) (n1, n2, n3 *Transport) {
 	b := newBook()
 	nodes := make(map[string]*Transport)
@@ -28,7 +28,7 @@ func sender(t *testing.T, bytesPerSecond int64, idle time.Duration, h Handler) (
 	return nodes["n1"], nodes["n2"], nodes["n3"]
 }
 
-// endless is a handler that streams noise to whoever reads it.
+// endless is a handler that streams random data until a write fails.
 var endless = handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 	for b := randomBytes(1 << 20); ; {
 		if _, err := w.Write(b); err != nil {
@@ -37,9 +37,8 @@ var endless = handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []by
 	}
 }}
 
-// TestCopyRateIsShared: all streams together keep to the rate, and two that are
-// as hungry get as much.
-func TestCopyRateIsShared(t *testing.T) {
+// All transfers together stay within the rate, and two equally fast receivers get equal shares.
+func TestTransferRate_IsSharedEqually(t *testing.T) {
 	const perSecond, enough = 4 << 20, 3 << 19
 	n1, n2, n3 := sender(t, perSecond, patience, endless)
 	began := time.Now()
@@ -74,9 +73,8 @@ func TestCopyRateIsShared(t *testing.T) {
 	}
 }
 
-// TestCopyRateHoldsUpCopiesOnly: calls and replication go at full speed past a
-// copy that may hardly move.
-func TestCopyRateHoldsUpCopiesOnly(t *testing.T) {
+// Calls and replication run at full speed next to a transfer that is heavily throttled.
+func TestTransferRate_DoesNotLimitOtherTraffic(t *testing.T) {
 	n1, n2, _ := sender(t, 1<<10, patience, endless)
 	consume(n1, acknowledge)
 	fetched := later(func() error {
@@ -87,7 +85,7 @@ func TestCopyRateHoldsUpCopiesOnly(t *testing.T) {
 		return err
 	})
 	eventually(t, "a copy is under way", func() bool { sent, _ := n2.Copies(); return sent.Wire > 0 })
-	large := randomBytes(1 << 20) // seventeen minutes at that rate
+	large := randomBytes(1 << 20) // would take 17 minutes at the limited rate
 	if got, err := n1.Call(within(t, patience), "n2", 1, large); err != nil || !bytes.Equal(got, large) {
 		t.Errorf("call: %d bytes, %v", len(got), err)
 	}
@@ -103,9 +101,9 @@ func TestCopyRateHoldsUpCopiesOnly(t *testing.T) {
 	}
 }
 
-// TestLimitedCopyIsNotIdle: a chunk that takes many an IdleTimeout at the rate
-// there is, shared with another stream, keeps either side waiting.
-func TestLimitedCopyIsNotIdle(t *testing.T) {
+// Neither side times out, although the shared rate limit makes one chunk take several times
+// IdleTimeout.
+func TestTransferRate_DoesNotCauseIdleTimeout(t *testing.T) {
 	content := randomBytes(chunkSize + 44<<10)
 	n1, _, n3 := sender(t, 256<<10, 300*time.Millisecond, copying(content))
 	var both sync.WaitGroup
@@ -119,9 +117,9 @@ func TestLimitedCopyIsNotIdle(t *testing.T) {
 	both.Wait()
 }
 
-// TestSilentHandlerIsWaitedFor: while the handler works without a byte, before
-// the first one and after, nothing ends by time, and what it wrote arrives.
-func TestSilentHandlerIsWaitedFor(t *testing.T) {
+// Keep-alives prevent a timeout while the handler produces no data, both before and after its first
+// write.
+func TestTransfer_KeepAlivesCoverSlowHandler(t *testing.T) {
 	gate := make(chan struct{}, 1)
 	n1, _, _ := sender(t, 0, 400*time.Millisecond, handlerFuncs{copy: func(ctx context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 		for _, word := range []string{"first ", "second", ""} {
@@ -137,7 +135,7 @@ func TestSilentHandlerIsWaitedFor(t *testing.T) {
 		return nil
 	}})
 	wire := func() uint64 { _, received := n1.Copies(); return received.Wire }
-	wait := func() { // for more than two IdleTimeouts
+	wait := func() { // waits for more than twice IdleTimeout
 		until := wire() + (2*beatsPerIdle+1)*chunkHeader
 		eventually(t, "signs of life", func() bool { return wire() >= until })
 	}
@@ -169,9 +167,8 @@ func TestSilentHandlerIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestHungHandlerIsGivenUp: signs of life end some time after the handler's
-// last byte, and only then.
-func TestHungHandlerIsGivenUp(t *testing.T) {
+// Keep-alives stop a fixed time after the handler's last write, and not earlier.
+func TestTransfer_KeepAlivesStopForHungHandler(t *testing.T) {
 	const beats = longestSilence * beatsPerIdle
 	n1, n2, _ := sender(t, 0, time.Hour, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 		for range 2 {
@@ -187,7 +184,7 @@ func TestHungHandlerIsGivenUp(t *testing.T) {
 	if got, err := fetchAll(t, n1); err != nil || string(got) != "xx" {
 		t.Fatalf("%q, %v", got, err)
 	}
-	// Of each beat but the last a chunk, the first of them with the byte.
+	// Every tick but the last sends a chunk, and the first of those chunks holds the byte.
 	const want = 2*((beats-1)*chunkHeader+1) + chunkHeader + endSize
 	eventually(t, "all that was sent is counted", func() bool { sent, _ := n2.Copies(); return sent.Wire >= want })
 	if sent, _ := n2.Copies(); sent.Wire != want {
@@ -195,9 +192,8 @@ func TestHungHandlerIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestSlowReceiverHoldsUpNobody: beside one that does not read, another gets its
-// copy at full speed.
-func TestSlowReceiverHoldsUpNobody(t *testing.T) {
+// A receiver that does not read does not slow down another receiver.
+func TestTransfer_SlowReceiverDoesNotBlockOthers(t *testing.T) {
 	content := randomBytes(32 << 20)
 	n1, n2, n3 := sender(t, 0, patience, copying(content))
 	slow, err := n1.FetchCopy(within(t, patience), "n2", nil)
@@ -216,8 +212,7 @@ func TestSlowReceiverHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// TestSlowCopyIsCompressed once it has shown that it is slow.
-func TestSlowCopyIsCompressed(t *testing.T) {
+func TestTransfer_CompressesOnSlowLink(t *testing.T) {
 	content := recordBytes(4 << 20)
 	n1, n2, _ := sender(t, 1<<20, patience, copying(content))
 	if got, err := fetchAll(t, n1); err != nil || !bytes.Equal(got, content) {
@@ -228,16 +223,15 @@ func TestSlowCopyIsCompressed(t *testing.T) {
 	}
 }
 
-// TestPackingFollowsTheLink, the sender's cores and the data, whatever they were
-// before.
-func TestPackingFollowsTheLink(t *testing.T) {
+// The choice follows changes in link speed, compression speed and compressibility.
+func TestCompressionChooser_AdaptsToConditions(t *testing.T) {
 	type spell struct {
-		link, packer float64 // MiB in a second
-		shrinks      float64 // to this part
+		link, packer float64 // throughput in MiB/s
+		shrinks      float64 // compression ratio
 	}
 	for name, tc := range map[string]struct {
 		spells []spell
-		packed [2]float64 // the least and the most of the last one's bytes
+		packed [2]float64 // range for the compressed share of the last phase
 	}{
 		"fast link":                      {[]spell{{1000, 200, .2}}, [2]float64{0, 0}},
 		"slow link":                      {[]spell{{10, 200, .2}}, [2]float64{.9, 1}},
@@ -262,7 +256,7 @@ func TestPackingFollowsTheLink(t *testing.T) {
 					cost := mib / s.link
 					if p.packed {
 						packed++
-						// The kernel sends while the next chunk is packed.
+						// The kernel sends one chunk while the next is being compressed.
 						cost = max(mib*s.shrinks/s.link, mib/s.packer)
 						if s.shrinks > worthwhile {
 							cost = mib/s.link + mib/s.packer
@@ -279,8 +273,8 @@ func TestPackingFollowsTheLink(t *testing.T) {
 	}
 }
 
-// TestCopiesAreCounted on either side, for the peer and in total.
-func TestCopiesAreCounted(t *testing.T) {
+// Both sides count transfers, per peer and in total.
+func TestTransfer_UpdatesCounters(t *testing.T) {
 	content := recordBytes(1 << 20)
 	n1, n2, n3 := sender(t, 0, patience, packing(copying(content)))
 	for _, n := range []*Transport{n1, n3} {

@@ -16,28 +16,27 @@ import (
 )
 
 const (
-	// beatsPerIdle is how often in an IdleTimeout a sender looks whether it must
-	// show that it is alive: silence lasts two beats at most.
+	// keepAlivesPerIdle is how many times per IdleTimeout the sender checks whether it must send a
+	// keep-alive. The connection is silent for at most two of these intervals.
 	beatsPerIdle = 3
-	// longestSilence is after how many IdleTimeouts without a byte from the handler
-	// a sender no longer shows that it is alive, so that the receiver goes elsewhere
-	// when the handler hangs on a dead disk.
+	// maxSilentTimeouts is the number of IdleTimeouts without a write from the handler after which
+	// the sender stops sending keep-alives. The receiver then times out and can try another node,
+	// for example when the handler hangs on a failed disk.
 	longestSilence = 20
-	// piecesPerSecond is how finely Config.CopyRate is dealt out: coarse enough to
-	// be cheap, and so fine that no other connection waits long behind a piece and
-	// that very many streams get their turn within an IdleTimeout.
+	// burstsPerSecond is the number of bursts into which a rate limiter divides one second. The
+	// bursts are large enough to be cheap. They are also small enough that other connections do not
+	// wait long, and that each of many transfers gets a turn within IdleTimeout.
 	piecesPerSecond = 64
-	// unsentBytes is how much a copy connection leaves in the kernel beyond what is
-	// on its way. Left to itself the kernel takes megabytes at once, and then nothing
-	// until a third of them has gone: on a slow link an IdleTimeout could pass, and
-	// it would take long to see that it is slow. This much keeps 10 Gbit/s busy.
+	// maxUnsentBytes limits the data that a transfer connection queues in the kernel, not counting
+	// data in flight. By default the kernel accepts megabytes at once, and then nothing until a
+	// third of them has been sent. On a slow link that pause could exceed IdleTimeout, and the
+	// sender would be late to notice that the link is slow. This amount is enough for 10 Gbit/s.
 	unsentBytes = 2 * chunkSize
 )
 
-// newLimiter shares bytesPerSecond among all streams that ask it; nil is no limit.
-// Streams get pieces of at most the burst in the order in which they ask, each
-// asking for one at a time, hence equal shares; what one stream cannot use, the
-// others get.
+// newLimiter returns a rate limiter for several streams to share, or nil if bytesPerSecond is 0.
+// Each stream reserves at most one burst at a time and reservations are served in order, so the
+// streams get equal shares. Capacity that one stream does not use goes to the others.
 func newLimiter(bytesPerSecond int64) *rate.Limiter {
 	if bytesPerSecond == 0 {
 		return nil
@@ -45,7 +44,7 @@ func newLimiter(bytesPerSecond int64) *rate.Limiter {
 	return rate.NewLimiter(rate.Limit(bytesPerSecond), int(min(max(bytesPerSecond/piecesPerSecond, 1), chunkHeader+chunkSize)))
 }
 
-// serveCopy answers the one request of a copy connection.
+// serveTransfer handles the single request on a state transfer connection.
 func (t *Transport) serveCopy(c *conn) error {
 	r := idleReader{c}
 	var h [4]byte
@@ -65,7 +64,8 @@ func (t *Transport) serveCopy(c *conn) error {
 	}
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
-	// The caller says nothing more, so the end of reading is its end.
+	// The receiver sends nothing after its request, so this read returns only when the connection
+	// closes.
 	watching := t.spawn(func() {
 		defer cancel()
 		var b [1]byte
@@ -83,22 +83,22 @@ func (t *Transport) serveCopy(c *conn) error {
 	return w.finish(t.handler.Copy(ctx, c.remote, req, w))
 }
 
-// copyWriter is the sending end of a copy stream: it gathers chunks.
+// transferWriter is the sending side of a state transfer. It collects writes into chunks.
 type copyWriter struct {
-	ctx   context.Context // ends with the caller
+	ctx   context.Context // canceled when the receiver disconnects
 	c     *conn
-	limit *rate.Limiter // nil: none
+	limit *rate.Limiter // nil if there is no rate limit
 	count copyMeter
 
-	mu     sync.Mutex // guards what follows
-	buf    []byte     // header and bytes of the chunk being gathered
-	packed []byte     // header and bytes of a compressed chunk
+	mu     sync.Mutex // guards the fields below
+	buf    []byte     // header and data of the current chunk
+	packed []byte     // header and data of a compressed chunk
 	zstd   *zstd.Encoder
 	pace   pace
-	total  uint64 // bytes sent
-	err    error  // nothing is sent any more
-	sent   bool   // something was since the last beat
-	silent int    // beats since the last Write
+	total  uint64 // stream bytes sent so far
+	err    error  // once set, nothing more is sent
+	sent   bool   // a chunk was sent since the last tick
+	silent int    // ticks since the last Write
 }
 
 func newCopyWriter(ctx context.Context, c *conn) *copyWriter {
@@ -128,7 +128,7 @@ func (w *copyWriter) Write(b []byte) (int, error) {
 	return done, w.err
 }
 
-// flush sends the chunk gathered so far. Called with mu held.
+// flush sends the current chunk. The caller holds w.mu.
 func (w *copyWriter) flush() {
 	n := len(w.buf) - chunkHeader
 	if n == 0 || w.err != nil {
@@ -150,7 +150,7 @@ func (w *copyWriter) flush() {
 	w.buf = w.buf[:chunkHeader]
 }
 
-// pack compresses the bytes of a chunk and leaves room for the header.
+// compress returns b compressed, preceded by room for the chunk header.
 func (w *copyWriter) pack(b []byte) []byte {
 	if w.zstd == nil {
 		// Without a stream it has no goroutines, so that it need not be closed. Its
@@ -162,8 +162,8 @@ func (w *copyWriter) pack(b []byte) []byte {
 	return w.zstd.EncodeAll(b, w.packed)
 }
 
-// send completes a chunk and writes it, in pieces where there is a limit. Called
-// with mu held.
+// send fills in the chunk's header and writes the chunk, split into bursts if there is a rate
+// limit. The caller holds w.mu.
 func (w *copyWriter) send(chunk []byte, kind chunkKind) {
 	seal(chunk, kind)
 	for w.sent = true; len(chunk) > 0 && w.err == nil; {
@@ -188,8 +188,8 @@ func (w *copyWriter) fail(err error) {
 	w.err = fmt.Errorf("copy to %s: %w", w.c.remote.Name, broken(w.c, w.total, err))
 }
 
-// keepAlive is the goroutine that lets the receiver wait for a handler that is
-// silent while it works: it sends what there is, or shows that we are alive.
+// keepAlive calls tick periodically until the transfer is over. This keeps the receiver from timing
+// out while the handler is busy but not writing.
 func (w *copyWriter) keepAlive() {
 	ticker := time.NewTicker(w.c.t.cfg.IdleTimeout / beatsPerIdle)
 	defer ticker.Stop()
@@ -205,7 +205,7 @@ func (w *copyWriter) keepAlive() {
 
 func (w *copyWriter) beat() {
 	if !w.mu.TryLock() {
-		return // a chunk is on its way, for as long as that takes: sign enough
+		return // a chunk is being sent, which shows that this node is alive
 	}
 	defer w.mu.Unlock()
 	w.silent++
@@ -219,7 +219,8 @@ func (w *copyWriter) beat() {
 	w.sent = false
 }
 
-// finish ends the stream: with its mark, or with the handler's error.
+// finish terminates the stream with an end chunk, or with an error chunk if the handler returned an
+// error.
 func (w *copyWriter) finish(err error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -227,8 +228,8 @@ func (w *copyWriter) finish(err error) error {
 		w.flush()
 	}
 	switch {
-	case w.err != nil: // there is nobody to tell
-	case err != nil && w.ctx.Err() != nil: // we stop, or the caller did: no error of the handler's own
+	case w.err != nil: // the connection has failed
+	case err != nil && w.ctx.Err() != nil: // the handler was only interrupted
 	case err != nil:
 		w.send(append(make([]byte, chunkHeader), command.EncodeError(err)...), chunkError)
 	default:
@@ -237,41 +238,44 @@ func (w *copyWriter) finish(err error) error {
 	if err == nil {
 		err = w.err
 	}
-	w.err = net.ErrClosed // no beat after the end
+	w.err = net.ErrClosed // prevents keep-alives after the last chunk
 	return err
 }
 
 const (
-	// slowLink is what a MiB costs on a link that is not worth any packing while
-	// it costs less: 52 MB/s. One core packs 200 MB/s of records and more. Well
-	// below that, packing takes a part of a core and makes a copy several times as
-	// fast; above, a leader has better uses for its cores.
+	// slowLinkCost is the time per MiB (equal to 52 MB/s) at or above which a link is slow enough
+	// for compression. One core compresses at least 200 MB/s of records. On a much slower link,
+	// compression uses part of a core and makes a transfer several times faster. On a faster link,
+	// the leader has better uses for its CPU.
 	slowLink = 20 * time.Millisecond
-	// worthwhile is what packing must save: of the size, to send a chunk packed; of
-	// the time, to go on with it.
+	// maxCompressedRatio is the fraction of the uncompressed cost that compression must reach to be
+	// worth using. It applies to the size when deciding how to send one chunk, and to the time when
+	// deciding whether to keep compressing.
 	worthwhile = 0.9
-	// A cost is measured over paceWindow bytes of the stream, or paceLeast when
-	// these took as long as paceWindow does on a slow link.
+	// The cost is measured over costWindow bytes of the stream. A measurement finishes early, after
+	// at least minCostWindow bytes, once it has taken as long as a full window would on a slow
+	// link.
 	paceWindow = 4 << 20
 	paceLeast  = 1 << 20
-	// paceSpell is after how many bytes sent in one way the cost of the other is
-	// measured again.
+	// remeasureAfter is the number of bytes sent in one mode after which the cost of the other mode
+	// is measured again.
 	paceSpell = 64 << 20
 )
 
-// pace decides whether a stream is packed. It measures what a MiB of the stream
-// costs either way, in time to pack it and to hand it to the kernel as fast as the
-// link and Config.CopyRate let it; so data that does not shrink and a sender that has
-// no time for it show as well as the link does.
+// compressionChooser decides whether to compress a state transfer. For each mode it measures the
+// time to process one MiB of the stream and hand it to the kernel, as fast as the link and
+// Config.CopyRate allow. The measurement therefore reflects incompressible data and a busy CPU as
+// well as the speed of the link.
 type pace struct {
 	packed                bool
-	plainCost, packedCost time.Duration // cost of a MiB; 0: not known
-	spell                 int           // bytes since packed changed
-	bytes                 int           // in the present window
-	busy                  time.Duration // with them
+	plainCost, packedCost time.Duration // time per MiB; 0 if unknown
+	spell                 int           // bytes sent since the mode last changed
+	bytes                 int           // bytes in the current measurement
+	busy                  time.Duration // time spent on those bytes
 }
 
-// took notes how long so many bytes of the stream took.
+// record notes that sending the given number of stream bytes took d, and chooses the mode again
+// when a measurement is complete.
 func (p *pace) took(bytes int, d time.Duration) {
 	p.spell += bytes
 	p.bytes += bytes
@@ -287,7 +291,8 @@ func (p *pace) took(bytes int, d time.Duration) {
 	if p.spell >= paceSpell {
 		*other, p.spell = 0, 0
 	}
-	// What is not known is tried: as 0, either looks better than the other.
+	// An unknown compressed cost is 0, so compression is tried. An unknown plain cost is 0 too, so
+	// plain mode is tried.
 	packed := p.plainCost >= slowLink && float64(p.packedCost) < worthwhile*float64(p.plainCost)
 	if packed != p.packed {
 		p.packed, p.spell = packed, 0

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// certified is a connection that knows what the other side has proved of itself by a certificate, or why it may not
-// talk without one.
+// credentialConn is a connection that can report the identity in the peer's certificate. Credential
+// returns an error if the peer is not allowed to connect without a certificate.
 type certified interface {
 	Credential() (command.Credential, error)
 }
@@ -27,7 +27,8 @@ func certifiedBeneath(nc net.Conn) (certified, bool) {
 	}
 }
 
-// prove holds what a peer says of itself against its certificate, where it needs one.
+// verifyCertificate checks the identity that a peer claims in the handshake against its
+// certificate, if the connection uses certificates. It sets peer.MayOnlyLearn from the certificate.
 func prove(c *conn, peer *command.Hello) error {
 	known, ok := certifiedBeneath(c.Conn)
 	if !ok {
@@ -37,10 +38,11 @@ func prove(c *conn, peer *command.Hello) error {
 	switch {
 	case err != nil:
 		return err
-	case proof == command.Credential{} && peer.TLS: // it has got its certificate this moment
+	// The peer received its certificate just after it opened this connection.
+	case proof == command.Credential{} && peer.TLS:
 		return command.ErrTLSRequired.With("%s has a certificate and does not show it", peer.Name)
 	case proof == command.Credential{}:
-		return nil // a node without TLS, while those are allowed
+		return nil // a node without TLS, which is currently allowed
 	case !proof.Is(*peer):
 		return command.ErrWrongCertificate.With("%s at site %s shows that of %s at site %s", peer.ID, peer.Site, proof.Node, proof.Site)
 	}
@@ -48,12 +50,14 @@ func prove(c *conn, peer *command.Hello) error {
 	return nil
 }
 
-// onlyLearns refuses a peer with a learner's certificate the part of a voter.
+// learnerCertificateError returns the error for a peer that tries to act as a voter with a
+// learner's certificate.
 func onlyLearns(peer command.Hello) error {
 	return command.ErrWrongCertificate.With("that of %s is a learner's, and learners neither vote nor lead", peer.Name)
 }
 
-// isEncrypted reports whether a connection is: what travels on it needs no checksums then.
+// isEncrypted reports whether nc is encrypted. Data on an encrypted connection needs no extra
+// checksums.
 func isEncrypted(nc net.Conn) bool {
 	known, ok := certifiedBeneath(nc)
 	if !ok {
@@ -63,8 +67,9 @@ func isEncrypted(nc net.Conn) bool {
 	return proof != command.Credential{}
 }
 
-// errorFrom decodes an error that a peer has sent. Only a voter's certificate entitles a peer to an error that makes
-// this node stop or discard its data.
+// decodePeerError decodes an error sent by a peer. Errors that make this node stop or discard its
+// data are accepted only from voters. If the peer has a learner's certificate, such an error is
+// wrapped in a command.UnconfirmedError.
 func errorFrom(peer command.Hello, encoded []byte) error {
 	err := command.DecodeError(encoded)
 	if peer.MayOnlyLearn && (command.Permanent(err) || errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrFenced)) {

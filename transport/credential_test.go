@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// shown is what all peers of a node prove to it, or why they may not talk.
+// fakeCredential is the credential, or the rejection, that a node sees on all of its connections.
 type shown struct {
 	credential command.Credential
 	refusal    error
@@ -35,7 +35,7 @@ func (l shownListener) Accept() (net.Conn, error) {
 	return shownConn{c, l.shown}, err
 }
 
-// to has a node find it on each of its connections.
+// install returns cfg with a listener and a dialer whose connections report s.
 func (s shown) to(cfg Config) Config {
 	cfg.DialTimeout = patience
 	cfg.Listener = func(address string) (net.Listener, error) {
@@ -52,7 +52,7 @@ func (s shown) to(cfg Config) Config {
 	return cfg
 }
 
-// meet makes a connection, and ends it.
+// meet opens a connection and closes it again.
 func meet(t *testing.T, from, to *Transport, p purpose) error {
 	c, err := from.dial(t.Context(), p, "", to.Addr())
 	if err == nil {
@@ -61,8 +61,9 @@ func meet(t *testing.T, from, to *Transport, p purpose) error {
 	return err
 }
 
-// News of another home fences a node for good, so only a peer that has proved itself may bring it.
-func TestAPeerWithoutProofFencesNobody(t *testing.T) {
+// Learning of a new home site fences a node permanently, so only an authenticated peer may report
+// one.
+func TestHandshake_UnauthenticatedPeerCannotFenceNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		shown
 		told int32
@@ -86,7 +87,7 @@ func TestAPeerWithoutProofFencesNobody(t *testing.T) {
 	}
 }
 
-func TestACertificateIsThatOfOneNode(t *testing.T) {
+func TestHandshake_CertificateMustMatchNode(t *testing.T) {
 	for _, c := range []struct {
 		certified, id, name, site string
 		want                      error
@@ -112,8 +113,9 @@ func TestACertificateIsThatOfOneNode(t *testing.T) {
 	}
 }
 
-// Votes and acknowledgements are answers: they come over connections that the other side has dialled.
-func TestALearnersCertificateNeitherLeadsNorVotes(t *testing.T) {
+// Votes and acknowledgments are responses, so they arrive on connections that the other side
+// dialed. The certificate must be checked in both directions.
+func TestHandshake_LearnerCertificateCannotLeadOrVote(t *testing.T) {
 	for votes, want := range map[bool]error{false: nil, true: command.ErrWrongCertificate} {
 		b := newBook()
 		cfg := shown{credential: command.Credential{Site: "home", Node: "n2"}}.to(testConfig(t, b, hello("n1")))
@@ -131,7 +133,7 @@ func TestALearnersCertificateNeitherLeadsNorVotes(t *testing.T) {
 	}
 }
 
-func TestRaftGetsNothingInAnothersNameAndNoChangedEntry(t *testing.T) {
+func TestServeRaft_RejectsImpersonationAndCorruptEntries(t *testing.T) {
 	b := newBook()
 	certified := func(name, peer string) *Transport {
 		return start(t, b, shown{credential: command.Credential{Site: "home", Node: peer, Votes: true}}.to(testConfig(t, b, hello(name))), nil)

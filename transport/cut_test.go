@@ -16,20 +16,20 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/cutnet"
 )
 
-// east is a learner of the remote site.
+// east returns the identity of a learner at the remote site.
 func east(name string) command.Hello {
 	h := hello(name)
 	h.Site = "east"
 	return h
 }
 
-// cuttable is a transport that can be cut off.
+// cuttable is a transport that can be partitioned from other nodes.
 type cuttable struct {
 	*Transport
 	*cutnet.Switch
 }
 
-// startCuttable starts a transport behind a switch.
+// startCuttable starts a transport whose connections go through a cutnet.Switch.
 func startCuttable(t *testing.T, b *book, cfg Config, h Handler) *cuttable {
 	self := cfg.Node.Hello()
 	s := cutnet.New(cutnet.Config{Name: self.Name, Site: self.Site, Introduction: Introduction, Patience: cfg.DeadAfter})
@@ -42,12 +42,12 @@ func startCuttable(t *testing.T, b *book, cfg Config, h Handler) *cuttable {
 	return &cuttable{start(t, b, cfg, h), s}
 }
 
-// faulty gives a home node and an east node that can be cut off.
+// faulty starts one node at the home site and one at site east, with a way to partition them.
 func faulty(t *testing.T, h Handler, change func(*Config)) (n1, e1 *cuttable, b *book) {
 	b = newBook()
 	for _, who := range []command.Hello{hello("n1"), east("e1")} {
 		cfg := testConfig(t, b, who)
-		cfg.Timeout, cfg.DeadAfter, cfg.IdleTimeout = patience, patience, patience // cuts heal in time
+		cfg.Timeout, cfg.DeadAfter, cfg.IdleTimeout = patience, patience, patience // partitions heal before these expire
 		if change != nil {
 			change(&cfg)
 		}
@@ -56,7 +56,7 @@ func faulty(t *testing.T, h Handler, change func(*Config)) (n1, e1 *cuttable, b 
 	return n1, e1, b
 }
 
-// stalls tells whether the cut holds up a connection for p at either node.
+// stalls reports whether the partition is blocking a connection with purpose p on any of the nodes.
 func stalls(p purpose, nodes ...*cuttable) bool {
 	for _, n := range nodes {
 		n.mu.Lock()
@@ -71,9 +71,9 @@ func stalls(p purpose, nodes ...*cuttable) bool {
 	return false
 }
 
-// TestCutHealsWithoutLoss: what was on its way in each of the three kinds of
-// connection arrives after the cut, complete and in order.
-func TestCutHealsWithoutLoss(t *testing.T) {
+// Data in flight on Raft, call and transfer connections arrives complete and in order after the
+// partition heals.
+func TestPartition_HealsWithoutDataLoss(t *testing.T) {
 	content := make([]byte, 32<<20)
 	for i := range content {
 		content[i] = byte(i * 7 >> (i % 5))
@@ -90,7 +90,7 @@ func TestCutHealsWithoutLoss(t *testing.T) {
 		},
 	}, nil)
 	consume(e1.Transport, acknowledge)
-	// Warm connections first: they are the ones to be cut.
+	// Open the connections first, so that the partition affects established ones.
 	if _, err := n1.Call(within(t, patience), "e1", 1, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -143,10 +143,10 @@ func TestCutHealsWithoutLoss(t *testing.T) {
 	}
 }
 
-// TestWithdrawnCallNeverHappens: a call given up before its request reached the
-// kernel says so, and does not happen later.
-func TestWithdrawnCallNeverHappens(t *testing.T) {
-	var seen atomic.Int64 // a bit for each method
+// A call that is canceled before its request reaches the kernel is reported as not sent, and is
+// never executed later.
+func TestCall_WithdrawnRequestIsNeverExecuted(t *testing.T) {
+	var seen atomic.Int64 // one bit per method
 	n1, e1, _ := faulty(t, handlerFuncs{call: func(_ context.Context, _ command.Hello, method uint8, _ []byte) ([]byte, error) {
 		seen.Or(1 << method)
 		return nil, nil
@@ -189,8 +189,9 @@ func TestWithdrawnCallNeverHappens(t *testing.T) {
 	}
 }
 
-// The end of a peer is as silent as its data, and no longer hidden than silence itself would be.
-func TestCallsAndReplicationLearnOfADeathInACut(t *testing.T) {
+// A partition hides the peer's connection close as well as its data. The failure is still detected
+// by the usual timeouts.
+func TestPartition_CallsAndReplicationDetectDeadPeer(t *testing.T) {
 	h, arrived, _ := hanging()
 	n1, e1, _ := faulty(t, h, func(c *Config) { c.DeadAfter, c.Timeout = 300*time.Millisecond, 300*time.Millisecond })
 	call := later(func() error { _, err := n1.Call(context.Background(), "e1", 1, nil); return err })
@@ -213,9 +214,9 @@ func TestCallsAndReplicationLearnOfADeathInACut(t *testing.T) {
 	eventually(t, "no connection is left", func() bool { return !n1.Peers()["e1"].Connected })
 }
 
-// TestDialIntoACut hangs until it is healed or the dial's time is over, and
-// nothing reaches the other side.
-func TestDialIntoACut(t *testing.T) {
+// A dial into a partition blocks until the partition heals or the dial times out, and no data
+// reaches the other side.
+func TestPartition_BlocksOutgoingDial(t *testing.T) {
 	n1, e1, b := faulty(t, nil, func(c *Config) { c.DialTimeout = 200 * time.Millisecond })
 	var passed atomic.Int64
 	b.set("e1", newRelay(t, e1.Addr(), func(_ bool, b []byte) int { passed.Add(1); return len(b) }).addr())
@@ -234,17 +235,16 @@ func TestDialIntoACut(t *testing.T) {
 	if errors.As(err, &refused) || passed.Load() != before {
 		t.Errorf("something passed: %v", err)
 	}
-	for healed := false; !healed; { // within the time of some dial
+	for healed := false; !healed; { // retry until the partition heals during a dial
 		dial := later(func() error { _, err := n1.dialPeer(within(t, patience), purposeRaft, "e1"); return err })
 		n1.Cut(nil)
 		healed = soon(t, "dial", dial) == nil
 	}
 }
 
-// TestAcceptedFromACut: the other side does not know of the cut and connects;
-// its hello is not answered.
-func TestAcceptedFromACut(t *testing.T) {
-	const brief = 200 * time.Millisecond // the caller gives up long before the other side would hang up
+// A node that connects from across a one-sided partition gets no response to its greeting.
+func TestPartition_BlocksIncomingHandshake(t *testing.T) {
+	const brief = 200 * time.Millisecond // much shorter than the other side's handshake timeout
 	n1, e1, _ := faulty(t, nil, func(c *Config) { c.DialTimeout = patience })
 	e1.Cut([]string{"east"})
 	if _, err := n1.dialPeer(within(t, brief), purposeRaft, "e1"); !errors.Is(err, context.DeadlineExceeded) {
@@ -254,7 +254,7 @@ func TestAcceptedFromACut(t *testing.T) {
 	if _, err := n1.dialPeer(within(t, patience), purposeRaft, "e1"); err != nil {
 		t.Fatal(err)
 	}
-	// And the other way round: the dialling side learns the site by the hello.
+	// In the other direction, the dialing side learns the peer's site from the greeting.
 	e2 := start(t, newBook(), testConfig(t, newBook(), east("e2")), nil)
 	n1.Cut([]string{"east"})
 	if _, err := n1.dial(within(t, brief), purposeCall, "", e2.Addr()); !errors.Is(err, context.DeadlineExceeded) {
@@ -262,8 +262,8 @@ func TestAcceptedFromACut(t *testing.T) {
 	}
 }
 
-// TestCutSparesOthers: nodes on the same side of the cut go on.
-func TestCutSparesOthers(t *testing.T) {
+// Nodes on the same side of a partition can still communicate.
+func TestPartition_DoesNotAffectSameSide(t *testing.T) {
 	n1, _, b := faulty(t, nil, nil)
 	cfg := testConfig(t, b, hello("n2"))
 	n2 := startCuttable(t, b, cfg, nil)

@@ -1,85 +1,86 @@
-// Package transport carries all that passes between nodes: Raft's requests,
-// calls from node to node, copies of the state, and pings that show that a process
-// lives. One TCP port serves all four; a connection is for one of them all its
-// life, so that a heartbeat never waits behind bulk.
+// Package transport carries all traffic between nodes: Raft messages, calls (RPCs), state
+// transfers, liveness pings and link probes. Everything uses one TCP port. Each connection serves a
+// single purpose for its whole life, so a heartbeat never waits behind bulk data.
 //
-// # Introduction
+// # Handshake
 //
-// Each connection starts with a fixed preface and a greeting from either side:
-// who it is, which cluster and epoch it lives in, and, from the side that dialled,
-// which server id it wants to reach. Both sides check what they were told (the
-// wanted id, equal cluster, equal epoch, then Node.Check) before anything
-// else is sent. Raft and copies need both sides in the same cluster; a call is
-// also allowed while one of them is in none yet.
+// Each side starts a connection with a fixed preface and a greeting that gives its identity,
+// cluster ID and epoch. The dialing side also names the server ID that it wants to reach. Before
+// anything else is sent, both sides check the server ID, the cluster ID and the epoch, and then
+// call Node.Check. Raft and state transfers require both nodes to be in the same cluster. Calls are
+// also allowed while one of the nodes has not joined a cluster yet.
 //
 // # Raft
 //
-// A Transport is a raft.Transport whose server addresses are server ids, which
-// are resolved to host and port when a connection is made. It does not build on
-// the library's NetworkTransport, whose channel towards Raft is out of reach:
-// refusing TimeoutNow and injecting a commit index would take a goroutine
-// between the network and Raft, on the path of every entry. Here the goroutine
-// of a connection decodes a request and gives it to Raft itself, and a
-// heartbeat to Raft's handler. Entries share memory with the one buffer they
-// were read into. Beyond the library's, the transport
+// Transport implements raft.Transport. Its server addresses are server IDs, which are resolved to a
+// host and port when a connection is opened.
 //
-//   - holds replication for a peer that is away or paused, so that Raft neither counts
-//     nor logs failures (hold.go),
-//   - caps a request by what the peer takes in about two seconds, and gives it the
-//     time it needs as long as it moves (moving.go),
-//   - compresses replication to other sites from 1 KiB on, where that pays (packing.go),
-//   - repeats a request at once when a pooled connection turns out to be dead,
-//   - does not let a broken pipeline pass for a sign of life of its peer.
+// It is not built on hashicorp/raft's NetworkTransport, because that type hides its channel to
+// Raft. Rejecting TimeoutNow and injecting a commit index would need an extra goroutine between the
+// network and Raft, on the path of every entry. Here, each connection's goroutine decodes a request
+// and passes it directly to Raft, or to Raft's heartbeat handler. Decoded entries share memory with
+// the buffer that they were read into.
 //
-// Replication and copies to another site share Config.WANRate and keep the queue
-// that they cause on the way short, so that what is small and urgent passes: they keep
-// fewer bytes in flight as round trips get longer (wanshaper.go). 30 KB/s are enough.
+// Unlike NetworkTransport, this transport also:
+//
+//   - holds replication to an unreachable or paused peer, so that Raft does not count or log
+//     failures (raft_hold.go)
+//   - limits a request to the data that the peer accepts in about two seconds (raft_rate.go), and
+//     applies no timeout while the request makes progress (conn_progress.go)
+//   - compresses requests of 1 KiB or more to other sites, if that saves time (raft_compress.go)
+//   - repeats a request immediately if a pooled connection turns out to be dead
+//   - keeps Raft from mistaking a broken pipeline for contact with the peer
+//
+// Replication and state transfers to another site share Config.WANRate. They also reduce their data
+// in flight when the round-trip time rises, which keeps router queues short for small, urgent
+// messages (conn_wan.go). A link of 30 KB/s is sufficient.
 //
 // # Calls
 //
-// Calls to a peer share one connection, on which answers may overtake one
-// another. Whoever has a frame to send appends it to a buffer; one writer gives
-// the kernel all that has gathered with a single write. Both ends ping, so a
-// peer that fell silent is noticed, and calls that wait on it fail at once.
+// All calls to a peer share one connection, on which responses may arrive out of order. Senders
+// append frames to a buffer, and one goroutine passes the whole buffer to the kernel in a single
+// write. Both sides send pings. When the peer falls silent, all calls that are waiting for it fail
+// together.
 //
-// # Copies
+// # State transfers
 //
-// Each copy has a connection of its own, so that no receiver holds up another,
-// and is sent in chunks, each verified before a byte of it is read. The sender
-// compresses chunks while that makes a slow link faster, see pace, keeps all its
-// copies together to Config.CopyRate, and shows that it is alive while its
-// handler has nothing to send. There is no bound on the time a copy takes, only
-// on that in which nothing moves. Taking up a broken one is the business of
-// those who ask for it and answer.
+// A state transfer (called a "copy" in exported names) streams a node's state to another node. Each
+// transfer has its own connection, so that a slow receiver does not delay others. The stream is
+// sent in chunks, and the receiver verifies each chunk before returning any of its data.
+//
+// The sender compresses chunks while that speeds up a slow link, limits all of its transfers
+// together to Config.CopyRate, and sends keep-alives while its handler has no data. A transfer may
+// take any amount of time as long as it makes progress. The transport does not resume an
+// interrupted transfer; that is up to the caller and the handler.
 //
 // # Watches
 //
-// A watch follows the life of one peer's process over a connection of its own that
-// carries nothing but pings and what the peer says of itself. It tells apart a
-// process that ended (its port refuses, or another incarnation answers) from one
-// that is silent, for which all that arrives from the peer counts.
+// A watch tracks whether a peer's process is alive. It uses a dedicated connection that carries
+// only pings and the peer's reports about itself. A watch distinguishes a process that has exited
+// (its port refuses connections, or a new process responds) from a process that is silent (nothing
+// arrives from it on any connection).
 //
 // # Probes
 //
-// Heartbeats and pings are small, so they pass over links that cannot carry entries. MonitorLinks
-// tests links with full-size messages, on connections of their own (prober.go), and voters pass
-// the results on to each other (monitor.go).
+// Heartbeats and pings are small, so they can pass over links that cannot carry entries.
+// MonitorLinks tests links with full-size messages on dedicated connections (probe_prober.go), and
+// voters share the results with each other (probe_monitor.go).
 //
 // # Goroutines
 //
-// All of them belong to the Transport, and Close returns when they have ended:
+// The Transport owns these goroutines, and Close waits for all of them to exit:
 //
-//	accept     takes connections off the port; from Serve to Close
-//	serve      one for each accepted connection: reads it and, for Raft and
-//	           copies, answers
-//	connect    one for each call connection this node dialled: dials, then reads
-//	write      one for each call connection on either side: writes and pings
-//	worker     one for each call being answered; up to 64 idle ones are kept
-//	read       one for each replication pipeline: reads its answers
-//	deliver    at most one, while InjectCommit has something to deliver
-//	attend     one for each watch: keeps its connection and reads
-//	ping       one for each connection of a watch, on the side that dialled
-//	prober     one for each monitored link and kind of connection
-//	a watcher  one for each copy being sent: notices that its caller is gone
-//	keepAlive  one for each copy being sent: speaks while its handler is silent
+//	accept         one, from Serve until Close; accepts connections
+//	serve          one per accepted connection; reads it, and also responds
+//	               to Raft and state transfer requests
+//	connect        one per outgoing call connection; dials, then reads
+//	writeLoop      one per call connection on each side; writes and pings
+//	worker         one per call being handled; up to 64 idle ones are kept
+//	read           one per replication pipeline; reads the responses
+//	deliver        at most one, while InjectCommit has an index to deliver
+//	keepConnected  one per watch; dials and reads
+//	ping           one per outgoing watch connection
+//	prober         one per monitored link and kind of connection
+//	keepAlive      one per outgoing transfer; sends keep-alives
+//	(unnamed)      one per outgoing transfer; notices when the receiver closes
 package transport

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// withForks is a node that lives in an epoch and knows of the beginnings of others.
+// withForks starts a node in the given epoch that knows of the given forks. told counts how often
+// the node is notified of a new home at site east.
 func withForks(t *testing.T, b *book, name string, epoch uint64, told *atomic.Int32, forks ...command.Fork) *Transport {
 	t.Helper()
 	h := hello(name)
@@ -28,9 +29,9 @@ func withForks(t *testing.T, b *book, name string, epoch uint64, told *atomic.In
 	return start(t, b, cfg, nil)
 }
 
-// Who lives in an earlier epoch is told at the first contact, whoever of the two
-// dials, also by one who lives there as well and has heard of it.
-func TestWhoLivesInAnEarlierEpochIsToldAtTheFirstContact(t *testing.T) {
+// A node in an old epoch learns of the new one on first contact, whichever side dials. The peer may
+// itself still be in the old epoch.
+func TestHandshake_NotifiesNodeOfNewerEpoch(t *testing.T) {
 	fork := command.Fork{Epoch: 2, Site: "east", Begins: 7}
 	for name, newer := range map[string]uint64{"the new home": 2, "one that has heard of it": 1} {
 		for _, oldDials := range []bool{true, false} {
@@ -56,8 +57,9 @@ func TestWhoLivesInAnEarlierEpochIsToldAtTheFirstContact(t *testing.T) {
 	}
 }
 
-// Two sites that became home without each other do not mix, though they count alike.
-func TestTwoHomesOfOneEpochDoNotTalk(t *testing.T) {
+// Two sites that were promoted independently reject each other, although their epoch numbers are
+// equal.
+func TestHandshake_RejectsOtherHomeOfSameEpoch(t *testing.T) {
 	b := newBook()
 	var none atomic.Int32
 	n1 := withForks(t, b, "n1", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
@@ -69,8 +71,8 @@ func TestTwoHomesOfOneEpochDoNotTalk(t *testing.T) {
 	}
 }
 
-// What both homes have written alone is for people to judge, so each says it, once.
-func TestTwoHomesOfOneEpochSayWhatEachWroteAlone(t *testing.T) {
+// An operator must decide what to do with the diverged writes, so each node logs them once.
+func TestHandshake_LogsDivergenceOfTwoHomesOnce(t *testing.T) {
 	b := newBook()
 	home := func(name, site string, at, revision uint64) (*Transport, *strings.Builder) {
 		h, logged := hello(name), new(strings.Builder)

@@ -16,12 +16,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A connection begins with
+// The dialing side starts the handshake by sending
 //
 //	magic (4) | version (1) | purpose (1) | length (4) | greeting (JSON)
 //
-// from the side that dialled, answered by the same from the other side. Nothing
-// else is sent before the answer was read and found good.
+// and the accepting side responds in the same format. Nothing else is sent until the response has
+// been read and validated.
 const (
 	magic           = "HFDT"
 	protocolVersion = 1
@@ -29,16 +29,18 @@ const (
 	maxGreeting     = 64 << 10
 )
 
-// purpose is what a connection is for, all its life.
+// purpose identifies the kind of traffic that a connection carries. It is fixed for the life of the
+// connection.
 type purpose uint8
 
 const (
 	purposeRaft purpose = 1
 	purposeCall purpose = 2
 	purposeCopy purpose = 3
-	// purposeWatch shows that the process at the other end lives, see watch.go.
+	// purposeWatch connections carry liveness pings; see watch.go.
 	purposeWatch purpose = 4
-	// purposeProbe is added to the purpose of a probe connection, see probe.go. It is not sent.
+	// purposeProbe is a flag that is added to the purpose of a probe connection; see probe.go. The
+	// flag is used only locally and is not sent.
 	purposeProbe purpose = 0x80
 )
 
@@ -60,38 +62,42 @@ func (p purpose) String() string {
 
 var errVersion = errors.New("peer speaks node protocol version")
 
-// greeting is what each side says first.
+// greeting is the message that each side sends in the handshake.
 type greeting struct {
 	command.Hello
-	// Forks are the epochs behind the first that this side knows.
+	// Forks lists the epochs after the first that the sender knows of.
 	Forks []command.Fork `json:"forks,omitempty"`
-	// Want is the server id the dialler means to reach; empty: anyone.
+	// Want is the server ID that the dialing side expects to reach. If it is empty, any node will
+	// do.
 	Want string `json:"want,omitempty"`
-	// Packs: compressed replication is understood, see raftPacked.
+	// Compression is set if the sender accepts raftCompressed messages.
 	Packs bool `json:"packs,omitempty"`
-	// Records: what follows may travel in records, and does if both sides say so.
+	// Records is set if the sender can use checksummed records after the handshake. Records are
+	// used if both sides set it.
 	Records bool `json:"records,omitempty"`
-	// Probe, from the side that dialled, asks for a probe connection. The other side confirms it.
+	// Probe is set by the dialing side to request a probe connection, and by the accepting side to
+	// confirm it.
 	Probe bool `json:"probe,omitempty"`
-	// Refusal is why the accepting side will not talk, see command.EncodeError.
+	// Rejection is the accepting side's reason for rejecting the connection, encoded by
+	// command.EncodeError.
 	Refusal json.RawMessage `json:"refusal,omitempty"`
-	// Sum is the checksum of all before it, in eight hexadecimal digits; empty from a peer
-	// that knows none. It stays the last field.
+	// Sum is the checksum of all preceding bytes, as eight hexadecimal digits. It is empty if the
+	// peer's version does not send checksums. Sum must remain the last JSON field.
 	Sum string `json:"sum,omitempty"`
 
-	sum uint32 // Sum, once it was checked
+	sum uint32 // the value of Sum, after it has been verified
 }
 
-// noSum is in the place of Sum while that is made.
+// noSum is the placeholder for greeting.Sum while the checksum is computed.
 const noSum = "00000000"
 
-// RefusedError reports that two nodes reached each other and one would not talk.
-// Nothing was sent. errors.Is sees its cause.
+// RefusedError reports that two nodes connected, but one of them rejected the other during the
+// handshake. No request was sent. The error wraps its cause.
 type RefusedError struct {
-	// Peer is the id or the address that was dialled.
+	// Peer is the server ID or address that was dialed.
 	Peer string
-	// ByPeer: the other side refused this node. Otherwise this node refused it,
-	// so that an ErrStaleEpoch, say, speaks of the peer and not of this node.
+	// ByPeer is true if the peer rejected this node. If it is false, this node rejected the peer,
+	// and a cause such as ErrStaleEpoch describes the peer rather than this node.
 	ByPeer bool
 	Err    error
 }
@@ -104,13 +110,13 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("connection to %s given up: %v", e.Peer, e.Err)
 }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// OfPeer reports whether the cause speaks of the peer and not of this node.
+// OfPeer reports whether the cause describes the peer rather than this node.
 func (e *RefusedError) OfPeer() bool { return !e.ByPeer }
 
-// hello is this node as it introduces itself now.
+// hello returns this node's current identity for a handshake.
 func (t *Transport) hello() command.Hello {
 	h := t.cfg.Node.Hello()
 	if h.RaftAddr == "" {
@@ -119,13 +125,14 @@ func (t *Transport) hello() command.Hello {
 	return h
 }
 
-// checkPeer applies the transport's own rules to a peer.
+// checkPeer returns an error unless the peer's cluster ID and epoch are compatible with this node's
+// for a connection with purpose p.
 func checkPeer(self, peer command.Hello, p purpose) error {
 	switch {
 	case peer.ID == "":
 		return errors.New("peer did not say its id")
 	case p == purposeCall && (self.ClusterID == "" || peer.ClusterID == ""):
-		return nil // one of them is about to join
+		return nil // one of the nodes is about to join
 	case self.ClusterID == "":
 		return command.ErrWrongCluster.With("%s is not in a cluster yet", self.Name)
 	case peer.ClusterID == "":
@@ -133,24 +140,25 @@ func checkPeer(self, peer command.Hello, p purpose) error {
 	case self.ClusterID != peer.ClusterID:
 		return command.ErrWrongCluster.With("%s is in %s, %s in %s", self.Name, self.ClusterID, peer.Name, peer.ClusterID)
 	case self.Epoch == 0 || peer.Epoch == 0:
-		return nil // one of them has only promised to belong to it: it is being formed
+		return nil // the cluster is being formed; one node has only agreed to join it
 	case peer.Epoch < self.Epoch:
 		return command.ErrStaleEpoch.With("%s is at epoch %d, %s at %d", peer.Name, peer.Epoch, self.Name, self.Epoch)
 	case peer.Epoch > self.Epoch:
-		// Without the code: it would say that the other side is the old one.
+		// Do not use ErrStaleEpoch here. The peer would conclude that its own epoch is the stale
+		// one.
 		return fmt.Errorf("%s is at epoch %d, before epoch %d of %s", self.Name, self.Epoch, peer.Epoch, peer.Name)
 	}
 	return nil
 }
 
-// greeting is what this node says first.
+// greeting returns this node's handshake message.
 func (t *Transport) greeting(want string, encrypted bool) greeting {
 	return greeting{Hello: t.hello(), Forks: t.cfg.Node.Forks(), Want: want, Packs: true, Records: !encrypted}
 }
 
-// checkForks looks whether two nodes of one cluster have parted: whether one of them does
-// not live in the epoch yet that the other knows of, which is then told, or another
-// site became home for each of them.
+// checkForks compares the epochs that two nodes of one cluster know of. It returns an error if they
+// name different home sites for the same epoch. If the peer knows of an epoch later than this
+// node's, checkForks calls Node.Newer.
 func (t *Transport) checkForks(mine, theirs *greeting) error {
 	if mine.ClusterID == "" || mine.ClusterID != theirs.ClusterID || mine.Epoch == 0 {
 		return nil
@@ -168,14 +176,15 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 		}
 	}
 	if _, newer := command.ForkAfter(theirs.Forks, mine.Epoch); newer && !theirs.MayOnlyLearn {
-		// A later epoch fences this node, so a learner's word is not enough. The new home's leader dials every member.
+		// A later epoch fences this node, so a report from a learner is not trusted. The leader of
+		// the new home site dials every member anyway.
 		t.cfg.Node.Newer(theirs.Forks)
 	}
 	return nil
 }
 
-// wroteSince says what the home of an epoch has written that another one of that epoch has not,
-// as far as one of its nodes knows.
+// describeDivergence describes, for the log, how many revisions the home site of fork f has written
+// since the fork, according to the node h.
 func wroteSince(h command.Hello, f command.Fork) string {
 	if h.Revision < f.Begins {
 		return fmt.Sprintf("went on from revision %d", f.Revision)
@@ -183,15 +192,15 @@ func wroteSince(h command.Hello, f command.Fork) string {
 	return fmt.Sprintf("went on from revision %d, and has written %d revisions since, up to %d", f.Revision, h.Revision-f.Begins, h.Revision)
 }
 
-// welcome is the accepting side of the introduction. On success the connection
-// has its purpose and belongs to its peer.
+// acceptHandshake runs the accepting side of the handshake. On success, c has its purpose set and
+// is attached to its peer.
 func (t *Transport) welcome(c *conn) error {
 	if err := c.SetDeadline(time.Now().Add(t.cfg.DialTimeout + peerproto.MaxRoundTrip)); err != nil {
 		return err
 	}
 	p, theirs, err := readGreeting(c)
 	if errors.Is(err, errVersion) {
-		// Our preface tells the other side what it met.
+		// Send our preface, so that the peer can report the version mismatch.
 		_, _ = writeGreeting(c, p, greeting{})
 	}
 	if err != nil {
@@ -202,7 +211,7 @@ func (t *Transport) welcome(c *conn) error {
 	proof := prove(c, &theirs.Hello)
 	c.remote = theirs.Hello
 	var apart error
-	if proof == nil { // news of another home fences this node
+	if proof == nil { // only an authenticated peer may fence this node
 		apart = t.checkForks(&mine, &theirs)
 	}
 	switch {
@@ -224,13 +233,14 @@ func (t *Transport) welcome(c *conn) error {
 	}
 	if err != nil {
 		mine.Refusal = command.EncodeError(err)
-		_, _ = writeGreeting(c, p, mine) // the refusal stands, heard or not
+		_, _ = writeGreeting(c, p, mine) // the connection is rejected even if this write fails
 		return err
 	}
 	if mine.Probe = theirs.Probe; mine.Probe {
 		c.purpose |= purposeProbe
 	}
-	// Before the answer: whoever has read it may rely on being known here.
+	// Register the peer before responding. Once the peer has read the response, it may rely on this
+	// node knowing it.
 	t.introduced(c, theirs.Hello)
 	sum, err := writeGreeting(c, p, mine)
 	if err != nil {
@@ -243,9 +253,9 @@ func (t *Transport) welcome(c *conn) error {
 	return c.SetDeadline(time.Time{})
 }
 
-// dial connects to addr for a purpose. want is the id that must answer there;
-// empty takes anyone. Errors are plain network errors or a RefusedError: nothing
-// but the introduction was sent.
+// dial connects to addr and performs the handshake for purpose p. want is the expected server ID,
+// or empty to accept any node. The error is a network error or a RefusedError, and means that
+// nothing but the handshake was sent.
 func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.dialTimeout(want))
 	defer cancel()
@@ -264,7 +274,7 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 		return nil, command.ErrStopping
 	}
 	c.purpose, c.dialled = p, true
-	// The end of ctx interrupts the introduction, which knows no contexts.
+	// The handshake does not take a context, so interrupt it with a deadline in the past.
 	uninterrupted := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
 	began := time.Now()
 	hello, err := t.introduce(c, want, addr)
@@ -295,7 +305,7 @@ func dialError(want, addr string, err error) error {
 	return fmt.Errorf("connect to %s at %s: %w", want, addr, err)
 }
 
-// introduce is the dialling side of the introduction.
+// dialHandshake runs the dialing side of the handshake and returns the peer's identity.
 func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error) {
 	mine := t.greeting(want, isEncrypted(c.Conn))
 	mine.Probe = c.purpose&purposeProbe != 0
@@ -331,7 +341,7 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 		t.cfg.Node.Refused(theirs.Hello, reason)
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason}
 	case own == nil && p == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):
-		own = onlyLearns(theirs.Hello) // its answers would count as a voter's
+		own = onlyLearns(theirs.Hello) // Raft would count its responses as a voter's
 	case own == nil:
 		own = t.cfg.Node.Check(theirs.Hello)
 	}
@@ -344,7 +354,7 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 	return theirs.Hello, nil
 }
 
-// dialPeer connects to a node wherever it may be.
+// dialPeer connects to the node with the given server ID, trying each of its known addresses.
 func (t *Transport) dialPeer(ctx context.Context, p purpose, id string) (c *conn, err error) {
 	peer := t.peer(id)
 	err = fmt.Errorf("no address of %s is known", id)
@@ -380,7 +390,8 @@ func writeGreeting(w io.Writer, p purpose, g greeting) (sum uint32, err error) {
 	return sum, err
 }
 
-// greetingSum gives the place of the checksum in a greeting that has one, and what it must be.
+// greetingSum returns the part of an encoded greeting that holds the checksum digits, and the
+// checksum of the bytes before them.
 func greetingSum(b []byte) (digits []byte, sum uint32) {
 	end := len(b) - len(`"}`)
 	digits = b[end-len(noSum) : end]
@@ -388,8 +399,9 @@ func greetingSum(b []byte) (digits []byte, sum uint32) {
 	return digits, sum
 }
 
-// Introduction finds out who sends by the first bytes that come from a node port, and how many more
-// it needs to know; 0 when it knows, or never will. It is for who stands between nodes.
+// Introduction parses the sender's identity from b, the first bytes of a connection between nodes.
+// If b is incomplete, missing is the number of additional bytes needed. If b is not a valid
+// handshake, Introduction returns a zero Hello and 0. It is meant for proxies between nodes.
 func Introduction(b []byte) (peer command.Hello, missing int) {
 	if !strings.HasPrefix(magic, string(b[:min(len(b), len(magic))])) {
 		return peer, 0

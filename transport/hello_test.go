@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// TestOnlyFittingNodesTalk holds who may connect to whom for what, and which
-// side says no.
-func TestOnlyFittingNodesTalk(t *testing.T) {
+// The table lists which nodes may connect for which purpose, and which side rejects the connection.
+func TestHandshake_AcceptsOnlyCompatibleNodes(t *testing.T) {
 	blank := func(h command.Hello) command.Hello { h.ClusterID, h.Epoch = "", 0; return h }
 	other := func(h command.Hello) command.Hello { h.ClusterID = "d"; return h }
 	epoch2 := func(h command.Hello) command.Hello { h.Epoch = 2; return h }
@@ -24,11 +23,11 @@ func TestOnlyFittingNodesTalk(t *testing.T) {
 	for _, tc := range []struct {
 		name           string
 		dialler, other func(command.Hello) command.Hello
-		want           string // id wanted; "n2" answers
-		check1, check2 error  // Node.Check of dialler and acceptor
+		want           string // expected server ID; the node that responds is "n2"
+		check1, check2 error  // results of Node.Check on the dialing and accepting side
 
-		call, bulk error // nil: allowed; bulk is for raft and copy
-		byPeer     bool  // the refusal came from the other side
+		call, bulk error // nil if allowed; bulk covers Raft and transfers
+		byPeer     bool  // the accepting side rejected the connection
 	}{
 		{name: "same cluster and epoch", dialler: same, other: same, want: "n2"},
 		{name: "any identity", dialler: same, other: same},
@@ -73,9 +72,9 @@ func TestOnlyFittingNodesTalk(t *testing.T) {
 	}
 }
 
-// TestHelloAnswersWithAddress: a node whose hello names no address is reached
-// where it advertises, without a members table.
-func TestHelloAnswersWithAddress(t *testing.T) {
+// A node that is not in the members table can be reached at the address that it advertised in its
+// handshake.
+func TestHandshake_RecordsPeerAddress(t *testing.T) {
 	known, unknown := newBook(), newBook()
 	n1 := start(t, known, testConfig(t, known, hello("n1")), nil)
 	n2 := start(t, unknown, testConfig(t, unknown, hello("n2")), nil)
@@ -90,8 +89,8 @@ func TestHelloAnswersWithAddress(t *testing.T) {
 	}
 }
 
-// TestMovedPeerIsFound: when the members table is out of date, the hint helps.
-func TestMovedPeerIsFound(t *testing.T) {
+// When the members table is out of date, the address given to Learn is used.
+func TestDialPeer_FallsBackToLearnedAddress(t *testing.T) {
 	b := newBook()
 	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), nil)
 	n3 := start(t, b, testConfig(t, b, hello("n3")), nil)
@@ -115,8 +114,8 @@ func freeAddr(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestStrangersDoNoHarm: whatever arrives at the port, only its connection ends.
-func TestStrangersDoNoHarm(t *testing.T) {
+// Malformed input closes only the connection on which it arrives.
+func TestServe_SurvivesMalformedInput(t *testing.T) {
 	b := newBook()
 	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), nil)
 	for name, say := range map[string]string{
@@ -155,8 +154,8 @@ func TestStrangersDoNoHarm(t *testing.T) {
 	}
 }
 
-// TestListenSaysWhatIsWrong holds the errors an operator sees at start.
-func TestListenSaysWhatIsWrong(t *testing.T) {
+// The table lists the errors that an operator can see at startup.
+func TestListen_ExplainsConfigurationErrors(t *testing.T) {
 	b := newBook()
 	taken := start(t, b, testConfig(t, b, hello("n1")), nil).Addr()
 	for name, tc := range map[string]struct {

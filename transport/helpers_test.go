@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// patience bounds what should happen soon.
+// testTimeout limits the wait for events that should happen promptly.
 const patience = 30 * time.Second
 
 func TestMain(m *testing.M) {
@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// ownGoroutines lists the stacks of goroutines the transport started.
+// ownGoroutines returns the stacks of all goroutines that a transport started.
 func ownGoroutines() []string {
 	buf := make([]byte, 4<<20)
 	buf = buf[:runtime.Stack(buf, true)]
@@ -44,7 +44,7 @@ func ownGoroutines() []string {
 	return own
 }
 
-// book is the members table of a test.
+// addrBook maps server IDs to addresses. It stands in for the members table.
 type book struct {
 	mu    sync.Mutex
 	addrs map[string]string
@@ -65,7 +65,7 @@ func (b *book) resolve(id string) (string, bool) {
 	return a, ok
 }
 
-// handlerFuncs is a Handler made of functions.
+// handlerFuncs implements Handler with optional functions. The default is to echo the request.
 type handlerFuncs struct {
 	call func(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error)
 	copy func(ctx context.Context, from command.Hello, req []byte, w io.Writer) error
@@ -86,12 +86,13 @@ func (h handlerFuncs) Copy(ctx context.Context, from command.Hello, req []byte, 
 	return h.copy(ctx, from, req, w)
 }
 
-// hello is a member of cluster "c" at epoch 1; the id equals the name.
+// hello returns the identity of a member of cluster "c" at epoch 1, whose ID equals its name.
 func hello(name string) command.Hello {
 	return command.Hello{ID: name, Name: name, Site: "home", ClusterID: "c", Epoch: 1}
 }
 
-// testNode is a Node of which a test says what it answers; what is nil it answers as a Stranger.
+// testNode is a Node whose methods a test can override. Methods whose function is nil fall back to
+// the embedded Node.
 type testNode struct {
 	Stranger
 	resolve       func(id string) (addr string, ok bool)
@@ -109,7 +110,7 @@ type testNode struct {
 	beforeInstall func(ctx context.Context, to string) error
 }
 
-// or is f, or what stands in for it.
+// or returns *f, or standIn if *f is nil.
 func or[F any](f *F, standIn F) F {
 	if reflect.ValueOf(*f).IsNil() {
 		return standIn
@@ -139,7 +140,7 @@ func (n *testNode) BeforeInstall(ctx context.Context, to string) error {
 	return or(&n.beforeInstall, n.Stranger.BeforeInstall)(ctx, to)
 }
 
-// testConfig has short timeouts and is good for changes.
+// testConfig returns a configuration with short timeouts, which the test may modify.
 func testConfig(tb testing.TB, b *book, h command.Hello) Config {
 	cfg := Config{
 		Listen:       "127.0.0.1:0",
@@ -165,7 +166,7 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// start listens, serves, enters the book, and closes with the test.
+// start starts a transport, adds it to b, and closes it when the test finishes.
 func start(tb testing.TB, b *book, cfg Config, h Handler) *Transport {
 	tb.Helper()
 	t, err := Listen(cfg)
@@ -181,7 +182,7 @@ func start(tb testing.TB, b *book, cfg Config, h Handler) *Transport {
 	return t
 }
 
-// eventually waits for a condition.
+// eventually polls ok until it returns true, and fails the test after testTimeout.
 func eventually(tb testing.TB, what string, ok func() bool) {
 	tb.Helper()
 	for end := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
@@ -191,7 +192,7 @@ func eventually(tb testing.TB, what string, ok func() bool) {
 	}
 }
 
-// soon receives a value that should come soon.
+// soon receives a value from ch, and fails the test after testTimeout.
 func soon[T any](tb testing.TB, what string, ch <-chan T) T {
 	tb.Helper()
 	select {
@@ -203,7 +204,7 @@ func soon[T any](tb testing.TB, what string, ch <-chan T) T {
 	}
 }
 
-// later runs f and gives its error on a channel.
+// later runs f on a new goroutine and returns a channel for its error.
 func later(f func() error) <-chan error {
 	ch := make(chan error, 1)
 	go func() { ch <- f() }()
@@ -216,9 +217,9 @@ func within(tb testing.TB, d time.Duration) context.Context {
 	return ctx
 }
 
-// relay stands between two nodes. pass may change, delay or swallow what one
-// side sends; it returns how much of it goes on, less than all of it being the
-// end of the connection.
+// relay is a TCP proxy between two nodes. Its pass function may modify or delay the data from
+// either side, and returns the number of bytes to forward. If that is less than len(b), the relay
+// closes the connection.
 type relay struct {
 	l    net.Listener
 	pass func(toServer bool, b []byte) int

@@ -11,17 +11,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Pauses between two tries of held replication: a random time between the
-// first two, or the third when the peer is there and will not talk.
+// Delays between retries of held replication. The delay is random between minHoldDelay and
+// maxHoldDelay, or rejectedHoldDelay if the peer is reachable but the handshake is rejected.
 const (
 	shortestHold = 100 * time.Millisecond
 	longestHold  = 250 * time.Millisecond
 	refusedHold  = time.Second
-	pausedHold   = time.Second // between two looks at a peer that is paused
+	pausedHold   = time.Second // between heartbeats to a paused peer
 )
 
-// leadership is whether this node leads, with a context for each spell that
-// ends when the node is told that it does not.
+// leadership records whether this node is the leader. Its context is canceled and replaced by each
+// call to SetLeading(false).
 type leadership struct {
 	mu     sync.Mutex
 	parent context.Context
@@ -35,8 +35,8 @@ func (l *leadership) init(parent context.Context) {
 	l.ctx, l.end = context.WithCancel(parent)
 }
 
-// spell gives a context that ends with the present spell and when the peer is
-// disconnected, and whether this node leads.
+// contextFor returns a context that is canceled when this node stops leading or p is disconnected.
+// It also reports whether this node is the leader.
 func (l *leadership) spell(p *peer) (ctx context.Context, cancel context.CancelFunc, leads bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -45,17 +45,16 @@ func (l *leadership) spell(p *peer) (ctx context.Context, cancel context.CancelF
 	return ctx, func() { stop(); end() }, l.leads
 }
 
-// SetLeading tells the transport whether this node leads.
+// SetLeading tells the transport whether this node is the leader.
 //
-// While it does, replication to a peer that cannot be reached waits instead of
-// failing: Raft would answer failures with pauses of up to ten seconds that
-// nothing cuts short. The request is tried again every 100 to 250 ms, and at
-// once when the peer connects to this node; it fails when the peer is
-// disconnected, with SetLeading(false), and with Close. Heartbeats are held only
-// for a peer that says that it is paused, and votes never.
+// While this node leads, a replication request to an unreachable peer is held instead of failing,
+// because Raft would react to failures with an uninterruptible backoff of up to ten seconds. A held
+// request is retried every 100 to 250 ms, and immediately when the peer connects to this node. It
+// fails on Disconnect, SetLeading(false) or Close. Heartbeats are held only for a peer that reports
+// that it is paused. Vote requests are never held.
 //
-// Raft waits for its replication when it shuts down, so SetLeading(false) comes
-// before that.
+// Raft waits for its replication requests when it shuts down, so call SetLeading(false) before
+// shutting Raft down.
 func (t *Transport) SetLeading(leads bool) {
 	l := &t.lead
 	l.mu.Lock()
@@ -67,8 +66,8 @@ func (t *Transport) SetLeading(leads bool) {
 	l.leads = leads
 }
 
-// hold repeats a replication request that failed with err until it is answered.
-// It returns err when nothing is to be waited for any more.
+// hold retries a replication request that failed with err until the peer responds. It gives up and
+// returns the last error if this node is not the leader or the peer is disconnected.
 func (t *Transport) hold(to string, err error, try func(context.Context) error) error {
 	var answered remoteError
 	if errors.As(err, &answered) {
@@ -98,7 +97,7 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 			}
 			return err
 		}
-		back = p.returned() // before the try, so that no return is missed
+		back = p.returned() // before the retry, so that no reconnect is missed
 		err = try(ctx)
 		if err == nil || errors.As(err, &answered) {
 			p.behind.Store(true)
@@ -108,10 +107,10 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 	}
 }
 
-// untilResumed waits while a peer says that it is paused, and returns nil when it
-// does not any more, or cannot be asked: what it refused may be tried again. It asks
-// with heartbeats of the term, which are small, once a second and when the peer
-// connects to this node.
+// waitUntilResumed blocks while a peer reports that it is paused. It polls with heartbeats, which
+// are small, once a second and whenever the peer connects to this node. It returns nil when the
+// peer has resumed or is unreachable, and the caller should then retry its request. It returns an
+// error if this node stops leading.
 func (t *Transport) untilResumed(to string, header raft.RPCHeader, term uint64) error {
 	p := t.peer(to)
 	ctx, cancel, leads := t.lead.spell(p)
@@ -120,7 +119,7 @@ func (t *Transport) untilResumed(to string, header raft.RPCHeader, term uint64) 
 		t.log.Info("peer is paused, replication to it waits", "peer", to)
 	}
 	for leads {
-		back := p.returned() // before it is asked, so that no return is missed
+		back := p.returned() // before the request, so that no reconnect is missed
 		beat := raft.AppendEntriesRequest{RPCHeader: header, Term: term}
 		err := t.request(ctx, to, raftBare, &beat, new(raft.AppendEntriesResponse))
 		if !errors.Is(err, errPaused) {
@@ -145,10 +144,10 @@ func (t *Transport) untilResumed(to string, header raft.RPCHeader, term uint64) 
 	return fmt.Errorf("%s is paused", to)
 }
 
-// Announce connects to a peer and hangs up: what it holds for this node as leader goes on
-// at once.
+// Announce connects to a peer and closes the connection again. If the peer is the leader and is
+// holding replication to this node, it retries immediately.
 func (t *Transport) Announce(ctx context.Context, id string) error {
-	c, err := t.dialPeer(ctx, purposeCall, id) // which a learner's certificate allows
+	c, err := t.dialPeer(ctx, purposeCall, id) // a learner's certificate permits this purpose
 	if err != nil {
 		return err
 	}

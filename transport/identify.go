@@ -7,8 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Identify asks who answers at addr now, and checks only its certificate. This node is not judged: it
-// introduces itself like one that has not opened its data directory.
+// Identify returns the identity of the node that currently listens at addr, verifying only its
+// certificate. This node sends a start count of 0, as if it had not opened its data directory, so
+// that the peer does not check it for a rolled-back disk.
 func (t *Transport) Identify(ctx context.Context, addr string) (command.Hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.dialTimeout(""))
 	defer cancel()

@@ -17,26 +17,26 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// After the introduction a call connection carries frames in both directions:
+// After the handshake, a call connection carries frames in both directions:
 //
-//	length of what follows the header (4) | kind (1) | method (1) | id (8) | ...
+//	length of the body (4) | kind (1) | method (1) | id (8) | body
 //
-// A request's body is preceded by the milliseconds its caller waits (4), 0 for
-// ever.
+// The body of a request starts with the caller's timeout in milliseconds (4 bytes), where 0 means
+// no timeout.
 const (
 	frameHeader    = 14
 	requestHeader  = frameHeader + 4
 	kindOffset     = 4
-	maxCall        = 64 << 20  // bytes of a request or an answer
-	bufferLimit    = 1 << 20   // unsent bytes from which senders wait
-	keepBuffer     = 256 << 10 // larger write buffers go back to the collector
+	maxCall        = 64 << 20  // maximum size of a request or response
+	bufferLimit    = 1 << 20   // senders block while more than this is unsent
+	keepBuffer     = 256 << 10 // larger write buffers are not reused
 	readBufferSize = 32 << 10
 )
 
 type frameKind uint8
 
 const (
-	frameVoid    frameKind = 0 // withdrawn before it was sent
+	frameVoid    frameKind = 0 // withdrawn before sending; ignored
 	frameRequest frameKind = 1
 	frameAnswer  frameKind = 2
 	frameError   frameKind = 3
@@ -49,7 +49,7 @@ type frame struct {
 	kind   frameKind
 	method uint8
 	id     uint64
-	body   []byte // belongs to the reader of the frame
+	body   []byte // owned by the receiver of the frame
 }
 
 var (
@@ -60,33 +60,32 @@ var (
 	errDisconnect = errors.New("connection lost")
 )
 
-// link is a connection that carries frames. Any number of goroutines append
-// frames to one buffer; a single writer hands the kernel all that has gathered.
-// Each end pings, so each end hears the other within an interval whatever bulk
-// is on its way.
+// link is a connection that carries frames. Any number of goroutines append frames to one buffer,
+// and a single writer goroutine passes the buffer to the kernel. Both sides send pings, so each
+// side receives data at least once per ping interval, even while it is sending bulk data itself.
 type link struct {
 	*conn
-	epoch time.Time // ping stamps count from here
+	epoch time.Time // base time for ping timestamps
 
-	heard atomic.Uint64 // reads that brought something
-	wake  chan struct{} // to the writer: the buffer is no longer empty
+	heard atomic.Uint64 // number of reads that returned data
+	wake  chan struct{} // tells the writer that buf is no longer empty
 
-	mu       sync.Mutex  // guards what follows
-	buf      []byte      // not yet given to the kernel
-	spare    []byte      // the other buffer, when the writer does not hold it
-	buffered int         // frames in buf
-	base     uint64      // position of buf[0] in the stream
-	room     wake.Signal // told when there is some again
-	err      error       // why the link is dead; nothing is appended any more
-	maySent  uint64      // once dead: the peer can have seen no frame that ends behind this
+	mu       sync.Mutex  // guards the fields below
+	buf      []byte      // frames not yet taken by the writer
+	spare    []byte      // second buffer; nil while the writer is using it
+	buffered int         // number of frames in buf
+	base     uint64      // stream offset of buf[0]
+	room     wake.Signal // notified when the writer empties buf
+	err      error       // why the link failed; once set, put fails
+	maySent  uint64      // after failure: frames ending beyond this offset were not sent
 }
 
 func newLink(c *conn) *link {
 	return &link{conn: c, epoch: time.Now(), wake: make(chan struct{}, 1)}
 }
 
-// put appends a frame and gives its place in the stream. It waits while too much
-// is unsent. Called with mu held; it may let go of mu meanwhile.
+// put appends a frame to the buffer and returns its start and end offsets in the stream. It blocks
+// while the buffer exceeds bufferLimit. The caller holds l.mu, which put releases while it blocks.
 func (l *link) put(ctx context.Context, kind frameKind, method uint8, id uint64, wait uint32, body []byte) (start, end uint64, err error) {
 	for l.err == nil && len(l.buf) > bufferLimit {
 		room := l.room.Wait()
@@ -127,8 +126,8 @@ func (l *link) put(ctx context.Context, kind frameKind, method uint8, id uint64,
 	return start, l.base + uint64(len(l.buf)), nil
 }
 
-// withdraw makes a frame void if it is still here and reports whether it was.
-// Called with mu held.
+// withdraw turns the frame at the given stream offset into a frameVoid, unless the writer has
+// already taken it. It reports whether the frame was withdrawn. The caller holds l.mu.
 func (l *link) withdraw(start uint64) bool {
 	if start < l.base {
 		return false
@@ -137,18 +136,18 @@ func (l *link) withdraw(start uint64) bool {
 	return true
 }
 
-// write is the link's writer: one goroutine, until the link is dead. beat is
-// called at each ping interval and may end it.
+// writeLoop writes buffered frames and pings until the link fails. It calls onTick at every ping
+// interval, and stops if onTick returns an error.
 func (l *link) write(beat func() error) error {
 	ticker := time.NewTicker(l.t.cfg.PingInterval)
 	defer ticker.Stop()
-	// Silence is counted in beats, not in clock time: after a suspension the
-	// reader gets its chance before the peer is given up.
+	// Count silence in ticks rather than elapsed time. After the process was suspended, the reader
+	// then has a chance to run before the peer is declared dead.
 	var silent int
 	var heard uint64
-	var crowded int // for so many more writes, others are expected beside the first caller
+	var crowded int // number of further writes that expect concurrent callers
 	if l.far != nil && l.dialled {
-		l.ping() // replaces the introduction's estimate of the round trip
+		l.ping() // replaces the handshake's estimate of the round-trip time
 	}
 	for {
 		select {
@@ -168,8 +167,8 @@ func (l *link) write(beat func() error) error {
 		}
 		if crowded > 0 {
 			crowded--
-			// Whoever is ready to run adds its frame to this write first: with sixteen callers
-			// that saves two writes of three. For a lone one it would only wake another thread.
+			// Let runnable callers add their frames to this write. With sixteen callers, that saves
+			// two out of three writes. With a single caller it would only wake another thread.
 			runtime.Gosched()
 		}
 		frames, err := l.writeBuffered()
@@ -185,10 +184,10 @@ func (l *link) write(beat func() error) error {
 // deadAfter returns how long the peer may be silent.
 func (l *link) deadAfter() time.Duration { return l.t.cfg.DeadAfter + l.peer.roundTrip() }
 
-// writeBuffered writes the frames that wait, and returns their number.
+// writeBuffered writes all buffered frames and returns how many there were.
 func (l *link) writeBuffered() (frames int, err error) {
 	l.mu.Lock()
-	if err := l.err; err != nil { // the callers of these frames are told that they were not sent
+	if err := l.err; err != nil { // callers are told that these frames were not sent
 		l.mu.Unlock()
 		return 0, err
 	}
@@ -211,8 +210,9 @@ func (l *link) writeBuffered() (frames int, err error) {
 	return frames, err
 }
 
-// flush writes b, giving up when the kernel takes nothing for DeadAfter. Toward another site,
-// acknowledged bytes count too, since the kernel may take nothing for several round trips.
+// flush writes b, and fails if the kernel accepts nothing for DeadAfter. For a peer at another
+// site, acknowledged bytes also count as progress, since the kernel may accept nothing for several
+// round trips.
 func (l *link) flush(b []byte) (done int, err error) {
 	if l.far != nil {
 		return writeMoving(l.conn, b, l.deadAfter())
@@ -230,12 +230,12 @@ func (l *link) flush(b []byte) (done int, err error) {
 	return done, nil
 }
 
-// fail makes the link dead, for the first reason given.
+// fail closes the link. It records err as the cause unless the link has already failed.
 func (l *link) fail(err error) {
 	l.mu.Lock()
 	if l.err == nil {
 		l.err = err
-		l.maySent = l.base // what the writer holds may be on its way
+		l.maySent = l.base // frames that the writer has taken may have been sent
 	}
 	l.mu.Unlock()
 	l.Close()
@@ -244,12 +244,12 @@ func (l *link) fail(err error) {
 func (l *link) ping() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.buf) <= bufferLimit { // more of it shows that we are alive as well
+	if len(l.buf) <= bufferLimit { // a full buffer shows liveness without a ping
 		_, _, _ = l.put(context.Background(), framePing, 0, uint64(time.Since(l.epoch)), 0, nil)
 	}
 }
 
-// control handles the frames that keep a link alive and reports whether f was one.
+// handleControl handles ping, pong and void frames, and reports whether f was one of them.
 func (l *link) control(f frame) bool {
 	switch f.kind {
 	case framePing:
@@ -269,7 +269,8 @@ func (l *link) control(f frame) bool {
 	return true
 }
 
-// frames reads frames until the connection ends or fn fails.
+// readFrames calls fn for each frame other than control frames, until the connection closes or fn
+// returns an error.
 func (l *link) frames(fn func(frame) error) error {
 	r := bufio.NewReaderSize(countReads{l}, readBufferSize)
 	var h [frameHeader]byte
@@ -297,7 +298,8 @@ func (l *link) frames(fn func(frame) error) error {
 	}
 }
 
-// countReads notes each read, for the silence count.
+// countReads reads from a link and counts the successful reads, which writeLoop uses to detect
+// silence.
 type countReads struct{ l *link }
 
 func (c countReads) Read(b []byte) (int, error) {

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// hurryPeriods is for how many periods after a fault has begun all links between voters are
-	// probed hurryFactor times as often. The leader needs fresh results to choose a successor.
+	// For fastProbePeriods periods after a fault begins, all links between voters are probed
+	// fastProbeFactor times as often. The leader needs fresh results to choose a successor.
 	hurryPeriods, hurryFactor = 4, 4
-	// reportPeriods is for how many periods a result that a peer has reported stays valid.
+	// reportPeriods is the number of periods for which a result reported by a peer stays valid.
 	reportPeriods = 5
 )
 
@@ -24,7 +24,7 @@ type monitor struct {
 	news wake.Signal // notified when a link changes its state
 
 	mu     sync.Mutex
-	period time.Duration             // guarded by mu, as is all that links point to
+	period time.Duration             // guarded by mu, as are links and their fields
 	links  map[string]*monitoredLink // by the peer's id
 }
 
@@ -36,12 +36,12 @@ type monitoredLink struct {
 	reported   []peerproto.LinkProbe // the peer's last report
 }
 
-// MonitorLinks sets the peers whose links are probed with full-size messages, in place of those
-// given before.
+// MonitorLinks sets the peers whose links are probed with full-size messages, replacing the
+// previous set.
 //
-// A voter passes the other voters as voters. Their links are probed once per period, on a Raft
-// connection and on a call connection. The links to others are probed less often and with more
-// patience, since they may be slow. LinkProbes returns the results.
+// If this node is a voter, voters lists the other voters. Their links are probed once per period,
+// on both a Raft connection and a call connection. The links to the nodes in others may be slow, so
+// they are probed less often and with longer timeouts. LinkProbes returns the results.
 func (t *Transport) MonitorLinks(voters, others []string, period time.Duration) {
 	m := &t.monitor
 	m.mu.Lock()
@@ -123,8 +123,8 @@ func (m *monitor) valid(p peerproto.LinkProbe) bool {
 	return time.Since(p.Latest) < reportPeriods*m.period
 }
 
-// reportFor returns what a voter is told: the results for both directions of this node's links.
-// Other nodes are told nothing.
+// reportFor returns the report to send to the given peer, which holds the results for both
+// directions of this node's links. It returns nil if the peer is not a voter.
 func (m *monitor) reportFor(id string) (report []peerproto.LinkProbe) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -159,7 +159,8 @@ func (m *monitor) receive(from string, report []peerproto.LinkProbe) {
 	}
 }
 
-// recentFault reports whether any known fault began within hurryPeriods. The caller holds mu.
+// recentFault reports whether any known fault began within the last fastProbePeriods periods. The
+// caller holds mu.
 func (m *monitor) recentFault() bool {
 	recent := func(p peerproto.LinkProbe) bool {
 		return p.State.Faulty() && time.Since(p.Since) < hurryPeriods*m.period

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// What moves over a slow link may take any time; what stands still is given up.
-// Whether bytes move is seen by what the peer's system has acknowledged, since the
-// local one takes megabytes at once and sends them when it can.
+// The functions in this file apply timeouts to a lack of progress rather than to total time, so
+// that large messages can cross slow links. Progress is measured by the peer's TCP acknowledgments,
+// because the local kernel accepts megabytes at once and sends them later.
 
-// acked is how many of the bytes written the peer's system has; ok is false where
-// that cannot be told.
+// acked returns how many of the bytes written to c the peer's kernel has acknowledged. ok is false
+// if the platform does not report this.
 func (c *conn) acked() (bytes uint64, ok bool) {
 	written := c.written.Load()
 	left, ok := unacked(c)
 	return written - min(uint64(left), written), ok
 }
 
-// writeMoving writes all of b, however long that takes; it fails when nothing
-// moved for idle.
+// writeWithProgress writes all of b, however long that takes. It fails if the write makes no
+// progress for the duration idle.
 func writeMoving(c *conn, b []byte, idle time.Duration) (done int, err error) {
 	acked, known := c.acked()
 	for {
@@ -39,14 +39,16 @@ func writeMoving(c *conn, b []byte, idle time.Duration) (done int, err error) {
 	}
 }
 
-// answerReader reads the responses to Raft requests. It waits for as long as the request is on its
-// way and moves, and for conn.allowance once the peer has it. It is used by one goroutine.
+// responseReader reads the responses to Raft requests. It waits while the request is still being
+// delivered and makes progress, and for conn.responseTimeout after the peer has received all of it.
+// It is not safe for concurrent use.
 type answerReader struct {
 	c    *conn
-	size int64 // of the request
+	size int64 // size of the request in bytes
 }
 
-// checksPerTimeout is how often within Config.Timeout a waiting reader looks for progress.
+// checksPerTimeout is how many times per Config.Timeout a blocked responseReader checks for
+// progress.
 const checksPerTimeout = 6
 
 // Read implements io.Reader.

@@ -7,62 +7,64 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// Node is what a transport speaks for. It is asked from many goroutines at once and must not
-// block, but for BeforeInstall.
+// Node is the transport's view of the local node. Its methods are called concurrently and must not
+// block, except for BeforeInstall.
 type Node interface {
-	// Hello describes this node as it is now. It is asked once for each
-	// connection, since the cluster id may appear later. ID, Name and Site must
-	// be known from the start and never change.
+	// Hello returns this node's current identity. It is called for each new connection, because the
+	// cluster ID may be assigned later. ID, Name and Site must be set from the start and never
+	// change.
 	Hello() command.Hello
-	// Resolve looks an address up in the members table.
+	// Resolve looks up a server's address in the members table.
 	Resolve(id string) (addr string, ok bool)
-	// Check holds further rules of the node, run on both sides of each new
-	// connection after the transport's own: wanted id, cluster id, epoch. Its
-	// error reaches the other side with its code.
+	// Check returns an error if the node rejects the peer. It runs on both sides of each new
+	// connection, after the transport has checked the server ID, cluster ID and epoch. The peer
+	// receives the error with its code.
 	Check(peer command.Hello) error
-	// Forks are the epochs of the cluster behind the first, as far as this node knows
-	// them, also ones it does not live in yet. They are part of every introduction.
+	// Forks returns the cluster's epochs after the first that this node knows of, including epochs
+	// that it has not entered yet. They are sent in every handshake.
 	Forks() []command.Fork
-	// Newer is told of forks that a peer of the same cluster knows, some of them behind
-	// this node's epoch, before anything else passes on the connection. It may be called
-	// at any time, several times for the same, and by several goroutines.
+	// Newer is called with a peer's forks if the peer is in the same cluster and knows of an epoch
+	// later than this node's. The call happens before any request uses the connection. Newer may be
+	// called at any time, concurrently, and repeatedly with the same forks.
 	Newer(forks []command.Fork)
-	// Refused is told which peer would not talk to this node, and why.
+	// Refused is called when a peer rejects a connection from this node.
 	Refused(by command.Hello, reason error)
-	// MayStand says whether this node may be told to stand for election now, by
-	// another node or by itself. While it says no, TimeoutNow is answered with an
-	// error and never reaches Raft, which would make even a learner a candidate.
+	// MayStand reports whether this node may currently be told to start an election, by a peer or
+	// by itself. While it returns false, TimeoutNow requests fail without reaching Raft, which
+	// would turn even a learner into a candidate.
 	MayStand() bool
-	// Votes says whether a peer votes in this node's latest configuration of Raft.
+	// Votes reports whether a peer is a voter in this node's latest Raft configuration.
 	Votes(id string) bool
-	// Paused says whether this node takes no replication for now. While it says yes,
-	// leaders are told so, and hold what they have for it; nothing of them reaches
-	// Raft.
+	// Paused reports whether replication to this node is paused. While it returns true, the
+	// leader's requests do not reach Raft. The leader is told about the pause and holds its
+	// requests.
 	Paused() bool
-	// Condition is what those who watch this node are told of it with each ping.
+	// Condition returns the status that this node sends in response to each ping from a watch.
 	Condition() peerproto.Condition
-	// Muted says whether this node must not be heard as a leader, though its Raft believes
-	// that it leads. While it does, no AppendEntries leaves: heartbeats fail, and
-	// replication waits.
+	// Muted reports whether this node must stop acting as leader, although its Raft instance
+	// believes that it leads. While it returns true, no AppendEntries request is sent: heartbeats
+	// fail and replication is held.
 	Muted() bool
-	// InTerm runs fn while Raft's term is term and cannot change, or says that it is
-	// another one. Heartbeats of the term are answered within it, beside Raft's main loop,
-	// and all others by that.
+	// InTerm runs fn while preventing Raft's term from changing, provided that the current term is
+	// term. It reports whether fn ran. Heartbeats for the current term are handled inside InTerm,
+	// outside Raft's main loop. All other heartbeats go to the main loop.
 	InTerm(term uint64, fn func()) bool
-	// EntryTerm is the term of an entry of this node's log, if it is there. With it
-	// replication skips what a peer has by other ways than the log.
+	// EntryTerm returns the term of the entry at index, if this node's log contains it. Replication
+	// uses it to skip entries that a peer already received through a state transfer.
 	EntryTerm(index uint64) (term uint64, ok bool)
-	// HoldsEntry says whether this node's state holds an entry of a term, and its log may go
-	// on behind that without having it: the state may have come as a copy.
+	// HoldsEntry reports whether this node's state includes the entry with the given index and
+	// term. If so, the log may continue after that entry without containing it, as happens after a
+	// state transfer.
 	HoldsEntry(index, term uint64) bool
-	// BeforeInstall runs on the sender before a snapshot request goes out, and
-	// may take hours: it is where the peer is made to fetch a full copy. Its
-	// context ends with SetLeading(false), Disconnect of the peer, and Close. An
-	// error fails the installation.
+	// BeforeInstall runs on the leader before it sends an InstallSnapshot request. It makes the
+	// peer fetch a full state transfer, which may take hours. Its context is canceled by
+	// SetLeading(false), by Disconnect of the peer, and by Close. If it returns an error, the
+	// snapshot installation fails.
 	BeforeInstall(ctx context.Context, to string) error
 }
 
-// Stranger is a Node that has no cluster and no log: it only introduces itself.
+// Stranger is a Node that belongs to no cluster and has no log. It only provides an identity for
+// the handshake, and its other methods return neutral values.
 type Stranger struct{ Self command.Hello }
 
 func (s Stranger) Hello() command.Hello                      { return s.Self }

@@ -12,27 +12,27 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Replication to another site is compressed where that pays: when the peer has said
-// that it understands it, the request is worth a look, its like has shrunk before,
-// and the link is not so fast that plain bytes are there sooner. A packed request is
-// of kind raftPacked, with the body
+// Replication to another site is compressed if the peer supports it, the request is large enough,
+// recent requests have compressed well, and the link is slow enough for compression to save time. A
+// compressed request has kind raftCompressed and the body
 //
-//	length of the plain body (uvarint) | a zstd frame of it
+//	length of the uncompressed body (uvarint) | zstd frame
 const (
-	// packLeast is the least body that is packed: less is mostly headers.
+	// minCompressSize is the smallest body that is compressed. Smaller bodies consist mostly of
+	// headers.
 	packLeast = 1 << 10
-	// usualEntryHead is about what an entry takes in a body beside its bytes.
+	// typicalEntryOverhead is the approximate size of an encoded entry without its data.
 	usualEntryHead = 16
-	// firstSkip and mostSkip are how many bytes travel plain after a request that
-	// did not shrink: the first after one, doubled for each further one.
+	// After a request fails to compress, the next firstSkip bytes are sent uncompressed. The amount
+	// doubles with each consecutive failure, up to maxSkip.
 	firstSkip = 64 << 10
 	mostSkip  = 64 << 20
 )
 
-// PackCount counts compressed replication to a peer since this process started.
+// CompressionCount holds statistics for compressed replication to a peer since the process started.
 type PackCount struct {
 	Requests    uint64
-	Plain, Wire uint64 // bytes before and after
+	Plain, Wire uint64 // bytes before and after compression
 }
 
 type packCounter struct{ requests, plain, wire atomic.Uint64 }
@@ -41,14 +41,15 @@ func (c *packCounter) count() PackCount {
 	return PackCount{Requests: c.requests.Load(), Plain: c.plain.Load(), Wire: c.wire.Load()}
 }
 
-// shrinkage is what is known of how requests to a peer shrink.
+// compressBackoff suspends compression for a peer after requests have failed to compress.
 type shrinkage struct {
 	mu     sync.Mutex
-	skip   int // guarded by mu: bytes that travel plain before the next try
-	misses int // guarded by mu: requests in a row that did not shrink
+	skip   int // guarded by mu; bytes to send uncompressed before the next attempt
+	misses int // guarded by mu; consecutive requests that failed to compress
 }
 
-// worth reports whether a body of n bytes is to be packed.
+// shouldTry reports whether to try compressing a body of n bytes, and counts those bytes against
+// the backoff.
 func (p *shrinkage) worth(n int) bool {
 	if n < packLeast {
 		return false
@@ -59,7 +60,7 @@ func (p *shrinkage) worth(n int) bool {
 	return p.skip == 0
 }
 
-// shrank notes whether packing has made a request smaller.
+// record notes whether compression made a request sufficiently smaller.
 func (p *shrinkage) shrank(yes bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,7 +72,7 @@ func (p *shrinkage) shrank(yes bool) {
 	p.misses++
 }
 
-// worthPacking reports whether to try pack on a request with these entries.
+// shouldCompress reports whether to try compressing a request with these entries.
 func (rc *raftConn) worthPacking(entries []*raft.Log) bool {
 	p := rc.peer
 	if !rc.packs || rc.far == nil || p.shortest.below(nearby) || p.pace.fast() {
@@ -84,8 +85,8 @@ func (rc *raftConn) worthPacking(entries []*raft.Log) bool {
 	return p.shrinkage.worth(size)
 }
 
-// pack compresses a finished request of kind raftAppend. If that does not pay, it gives
-// it back as it is.
+// compress returns a compressed version of a complete raftAppend frame. If compression saves too
+// little, it returns frame unchanged.
 func (rc *raftConn) pack(frame []byte) []byte {
 	p := rc.peer
 	plain := frame[raftHeader:]
@@ -111,10 +112,11 @@ func (rc *raftConn) pack(frame []byte) []byte {
 	return b
 }
 
-// unpacker undoes pack, on the goroutine of a connection.
+// decompressor reverses raftConn.compress. It is used only by its connection's goroutine.
 type unpacker struct{ zstd *zstd.Decoder }
 
-// unpack returns the plain body. No more is made room for than it claims to have.
+// decompress returns the uncompressed body. It allocates no more than the length that body
+// declares.
 func (u *unpacker) unpack(body []byte) ([]byte, error) {
 	size, n := binary.Uvarint(body)
 	if n <= 0 || size > maxRaftBody {
@@ -136,39 +138,44 @@ func (u *unpacker) unpack(body []byte) ([]byte, error) {
 }
 
 const (
-	// requestTime is about how long one request may take on a slow link: what is
-	// lost when it breaks, and how long it is until the next says what was committed.
+	// requestTime is the target duration of one request on a slow link. It bounds the work that is
+	// lost when a request fails, and the delay until the next request brings the peer a new commit
+	// index.
 	requestTime = 2 * time.Second
-	// nearby is the round trip of a local network, on which plain bytes are there sooner
-	// than packed ones, whatever site is at its other end.
+	// lanRoundTrip is the round-trip time below which a peer counts as being on the local network,
+	// even if it belongs to another site. Compression would only slow down replication to such a
+	// peer.
 	nearby = time.Millisecond
-	// paceRequest is the least request by which a link's pace is measured.
+	// minRateSample is the size of the smallest request that is used to measure the replication
+	// rate.
 	paceRequest = 32 << 10
-	// leastAppendBytes is the least bound of a request, and farAppendBytes that of
-	// the first one to another site.
+	// minAppendBytes is the lowest value of appendLimit. firstWANAppendBytes is the limit for a
+	// peer at another site until its rate has been measured.
 	leastAppendBytes = 32 << 10
 	farAppendBytes   = 256 << 10
-	// fastLink is how many bytes per second need no packing: see slowLink.
+	// fastLinkRate is the rate in bytes per second above which compression is not used. It
+	// corresponds to slowLinkCost.
 	fastLink = float64(1<<20) / (float64(slowLink) / float64(time.Second))
 )
 
-// replicationPace is how many bytes of entries per second a peer has lately taken
-// and answered.
+// replicationRate estimates how many bytes of entries per second a peer has recently received and
+// acknowledged.
 type replicationPace struct {
 	mu        sync.Mutex
-	perSecond float64 // guarded by mu, as all below; 0: not known
-	// bytes were taken in seconds, each request counting for less the more time went by since. So
-	// one that was quick because it found buffers empty does not count as much as one that took long.
+	perSecond float64 // 0 if unknown; mu guards this and the fields below
+	// bytes and seconds are sums over past requests, with a weight that decays over time. A request
+	// that finished quickly because the buffers were empty therefore counts less than a request
+	// that took long.
 	bytes, seconds float64
-	taken          uint64 // the last entry
+	taken          uint64 // index of the last acknowledged entry
 	at             time.Time
-	last           time.Duration // how long the last request took
+	last           time.Duration // duration of the last request
 }
 
-// paceMemory is the time behind which a request counts for little.
+// rateDecay is the time constant with which the weight of a request decays.
 const paceMemory = 4 * time.Second
 
-// took notes how long a request with so many bytes of entries took to be answered.
+// record notes that the peer responded to a request with the given bytes of entries after d.
 func (p *replicationPace) took(bytes int, d time.Duration) {
 	if bytes < paceRequest || d <= 0 {
 		return
@@ -180,15 +187,17 @@ func (p *replicationPace) took(bytes int, d time.Duration) {
 	p.perSecond = p.bytes / p.seconds
 }
 
-// took up to an entry, with a request that took so long.
+// advance notes that the peer acknowledged all entries up to index at the given time, in a request
+// that took d.
 func (p *replicationPace) through(index uint64, at time.Time, d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.taken, p.at, p.last = index, at, d
 }
 
-// moving is how far the peer has come and how fast, and how many bytes of the next request must be there
-// by now. Without a pace nothing has come through for longer than that takes.
+// estimate returns the last acknowledged index, the rate in bytes per second, and an estimate of
+// how many bytes of the next request have been delivered by now. The last two are 0 if the next
+// acknowledgment is long overdue.
 func (p *replicationPace) moving(now time.Time) (taken uint64, perSecond, underWay float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,9 +208,9 @@ func (p *replicationPace) moving(now time.Time) (taken uint64, perSecond, underW
 	return p.taken, p.perSecond, p.perSecond * min(since, requestTime).Seconds()
 }
 
-// mostAppendBytes returns how many bytes of entries one request may carry. The pace is measured
-// from request to response, so the round trip is added to the time. Otherwise requests on a long
-// link would shrink until they reach the minimum.
+// appendLimit returns how many bytes of entries one request may carry. The rate is measured from
+// request to response, so the round-trip time is added to requestTime. Otherwise requests on a
+// high-latency link would shrink until they reach the minimum.
 func (p *peer) mostAppendBytes() int {
 	p.pace.mu.Lock()
 	perSecond := p.pace.perSecond
@@ -216,7 +225,7 @@ func (p *peer) mostAppendBytes() int {
 	return maxAppendBytes
 }
 
-// fast reports whether the link was seen to be so fast that packing slows it down.
+// fast reports whether the measured rate is so high that compression would slow replication down.
 func (p *replicationPace) fast() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

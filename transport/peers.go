@@ -12,37 +12,38 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// PeerInfo is what this node has seen of one peer on the wire.
+// PeerInfo holds this node's connection state and traffic statistics for one peer.
 type PeerInfo struct {
-	// Connected: at least one connection to or from the peer is open. Encrypted: all that are open have certificates.
+	// Connected is true if at least one connection to or from the peer is open. Encrypted is true
+	// if, in addition, all open connections use certificates.
 	Connected, Encrypted bool
-	// LastContact is when bytes of the peer last arrived; zero when never.
+	// LastContact is when data last arrived from the peer, or zero if none has.
 	LastContact time.Time
-	// RTT is the smoothed round trip of pings; zero when not known yet.
+	// RTT is the smoothed round-trip time of pings, or zero if it is not known yet.
 	RTT time.Duration
-	// RemoteAddr is the far end of the newest connection, host:port.
+	// RemoteAddr is the remote host:port of the newest connection.
 	RemoteAddr string
-	// BytesSent and BytesReceived count all purposes since this process started
-	// or the peer was disconnected, without introductions.
+	// BytesSent and BytesReceived count the traffic on all connections, excluding handshakes, since
+	// the process started or Disconnect was last called for the peer.
 	BytesSent     uint64
 	BytesReceived uint64
-	// CopiesSent and CopiesReceived count the copy streams exchanged with the peer.
+	// CopiesSent and CopiesReceived count the state transfers to and from the peer.
 	CopiesSent     CopyCount
 	CopiesReceived CopyCount
-	// EntriesSent counts the log entries the peer has taken of this node as leader.
+	// EntriesSent counts the log entries that the peer has accepted from this node as leader.
 	EntriesSent uint64
-	// Paused: the peer has told this node as leader that it takes no replication.
+	// Paused is true if the peer has told this node, as leader, that its replication is paused.
 	Paused bool
-	// Packed counts what of the replication sent to it was compressed.
+	// Compressed counts the compressed replication requests sent to the peer.
 	Packed PackCount
-	// Hello is how the peer last introduced itself.
+	// Hello is the identity from the peer's latest handshake.
 	Hello command.Hello
 }
 
-// peer is all that is kept about one node, under its Raft server id.
+// peer holds all of the transport's state for one other node, identified by its Raft server ID.
 type peer struct {
 	id     string
-	ctx    context.Context // ends with Disconnect: what waits for this peer gives up
+	ctx    context.Context // canceled by Disconnect, which fails operations waiting for the peer
 	forget context.CancelFunc
 
 	sent, received atomic.Uint64
@@ -50,33 +51,33 @@ type peer struct {
 	contact        atomic.Int64 // unix nanoseconds
 	rtt            atomic.Int64 // nanoseconds, smoothed
 	latestRTT      atomic.Int64 // nanoseconds
-	shortest       shortest     // round trip
+	shortest       shortest     // lowest recent round-trip time
 	far            atomic.Bool  // the peer is at another site
 	entries        atomic.Uint64
-	paused         atomic.Bool // by its last answer to replication
+	paused         atomic.Bool // according to its last response to replication
 	packs          packCounter
 	shrinkage      shrinkage
 	pace           replicationPace
 	progress       progress
-	traffic        [purposeWatch + 1]traffic // by purpose
-	window         window                    // of bulk on its way, when it is at another site
-	behind         atomic.Bool               // replication was held for it, and no pipeline was asked for since
-	hurry          chan struct{}             // holds one call of Hurry
+	traffic        [purposeWatch + 1]traffic // indexed by purpose
+	window         window                    // limits bulk data in flight to another site
+	behind         atomic.Bool               // replication was held, and no pipeline was requested since
+	hurry          chan struct{}             // buffers one call to Hurry
 
-	mu     sync.Mutex // guards what follows; taken after Transport.mu, never before
+	mu     sync.Mutex // guards the fields below; lock order: Transport.mu first
 	hello  command.Hello
 	remote string
 	conns  map[*conn]struct{}
-	idle   []*raftConn   // Raft connections nobody uses now, the warmest last
+	idle   []*raftConn   // pooled Raft connections, most recently used last
 	back   chan struct{} // closed and replaced when the peer connects
 
-	contactAtPrune int64 // what Prune last saw of contact
+	contactAtPrune int64 // the value of contact at the previous Prune, plus 1
 }
 
-// traffic is what probes need to know about the connections of one purpose that this node makes to
-// a peer.
+// traffic holds statistics that the prober needs about this node's outgoing connections of one
+// purpose to a peer.
 type traffic struct {
-	largest     atomic.Int64                // bytes of the largest write since the last probe
+	largest     atomic.Int64                // size of the largest write since the last probe
 	dialFailure atomic.Pointer[dialFailure] // nil if the last attempt succeeded
 }
 
@@ -85,7 +86,7 @@ type dialFailure struct {
 	at  time.Time
 }
 
-// dialFailureMemory is for how long a failed attempt to connect is reported.
+// dialFailureMemory is how long Link keeps reporting a failed connection attempt.
 const dialFailureMemory = 30 * time.Second
 
 func newPeer(ctx context.Context, id string) *peer {
@@ -110,10 +111,13 @@ func (p *peer) returned() <-chan struct{} {
 	return p.back
 }
 
-// outlivedLocked lists the connections to earlier runs of a peer that has introduced itself
-// now. Who died behind a cut could not hang up: what waits there would wait until it is given
-// up, though the peer is back. A later start at the same address shows that the earlier run is
-// over; at another address it may be a copy of the data directory, beside the original.
+// staleConnsLocked returns the connections to earlier runs of a peer that has just identified
+// itself as now. The caller holds p.mu.
+//
+// A process that died during a partition could not close its connections, so requests on them would
+// wait for their timeouts although the peer is back. A higher start count at the same address
+// proves that the earlier run is over. At a different address it proves nothing, because a clone of
+// the data directory may be running next to the original.
 func (p *peer) outlivedLocked(now command.Hello) (conns []*conn) {
 	for c := range p.conns {
 		if c.remote.Starts > 0 && c.remote.Starts < now.Starts && c.remote.RaftAddr == now.RaftAddr {
@@ -149,8 +153,8 @@ func (p *peer) info() PeerInfo {
 	return i
 }
 
-// Peers tells, by Raft server id, what is known of every node this one has met
-// or was asked to reach.
+// Peers returns information about every node that this node has been in contact with or has tried
+// to reach, keyed by Raft server ID.
 func (t *Transport) Peers() map[string]PeerInfo {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -161,7 +165,7 @@ func (t *Transport) Peers() map[string]PeerInfo {
 	return all
 }
 
-// Link tells what is known of the way to one node.
+// Link returns the state of the link to the given node.
 func (t *Transport) Link(id string) command.Link {
 	t.mu.Lock()
 	p, ok := t.peers[id]
@@ -181,7 +185,7 @@ func (t *Transport) Link(id string) command.Link {
 	return l
 }
 
-// peer returns the record of a node, making it when it is new.
+// peer returns the state for the given node, creating it if necessary.
 func (t *Transport) peer(id string) *peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,9 +201,9 @@ func (t *Transport) peerLocked(id string) *peer {
 	return p
 }
 
-// Learn notes where a node may be reached. The hint is used when Resolve does
-// not know the id, and when what Resolve says fails. Every introduction leaves
-// one too.
+// Learn records an address at which a node may be reachable. The address is used if Node.Resolve
+// does not know the ID, or if dialing the resolved address fails. Every handshake also records the
+// peer's advertised address in this way.
 func (t *Transport) Learn(id, addr string) {
 	if id == "" || addr == "" {
 		return
@@ -209,7 +213,7 @@ func (t *Transport) Learn(id, addr string) {
 	t.hints[id] = addr
 }
 
-// addresses lists where to look for a node, the best first.
+// addresses returns the known addresses of a node, in the order in which to try them.
 func (t *Transport) addresses(id string) []string {
 	var addrs []string
 	if a, ok := t.cfg.Node.Resolve(id); ok && a != "" {
@@ -257,9 +261,9 @@ func (t *Transport) Prune(isMember func(id string) bool) {
 	})
 }
 
-// Disconnect forgets a peer that was removed: its connections in both
-// directions are closed, and calls and replication held for it fail. Whether it
-// may connect again is for Node.Check to say.
+// Disconnect forgets a peer that was removed from the cluster. It closes all connections to and
+// from the peer, and fails the calls and held replication requests that are waiting for it.
+// Node.Check decides whether the peer may connect again.
 func (t *Transport) Disconnect(id string) {
 	t.mu.Lock()
 	p, ok := t.peers[id]

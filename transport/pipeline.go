@@ -8,49 +8,52 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxInFlight is how many requests of a pipeline may wait for their answers. Two
-// let one travel while another is written to disk; with more, less gathers in
-// each, and throughput falls.
+// maxInFlight is the number of pipelined requests that may await a response. With two, one request
+// can be in transit while the peer writes the other to disk. With more, each request holds fewer
+// entries and throughput drops.
 const maxInFlight = 2
 
-// A pipeline to another site may have one more request in flight for each farSpacing of the round
-// trip, up to maxFarInFlight. Otherwise the distance alone would limit how many entries pass.
+// A pipeline to another site may have one more request in flight for each wanSpacing of round-trip
+// time, up to maxWANInFlight. Otherwise latency alone would limit the throughput.
 const (
 	farSpacing     = 100 * time.Millisecond
 	maxFarInFlight = 32
 )
 
-// pipeline sends replication without waiting for each answer. The caller of
-// AppendEntries writes; one goroutine reads the answers.
+// pipeline implements raft.AppendPipeline. It sends replication requests without waiting for each
+// response. Requests are written by the caller of AppendEntries, and a separate goroutine reads the
+// responses.
 type pipeline struct {
 	t      *Transport
 	rc     *raftConn
-	queue  chan *appendFuture // to the reader, which takes one at a time
-	taken  chan struct{}      // holds one token: the reader has taken from the queue
+	queue  chan *appendFuture // sent requests, for the reader goroutine
+	taken  chan struct{}      // signals that the reader has taken from queue
 	answer chan raft.AppendFuture
 
-	// What the peer was told last, and when. These belong to the caller of AppendEntries.
+	// commit and lastSent are the commit index and the time of the last request sent. Only the
+	// caller of AppendEntries accesses them.
 	commit uint64
 	told   time.Time
-	// unanswered is how many requests with entries Raft has no answer to yet.
+	// outstanding counts the requests with entries whose responses have not been passed to Raft
+	// yet.
 	unanswered atomic.Int32
 }
 
-// tellAgain is how often a pipeline tells the peer what it has told it already. Raft asks
-// for that at each commit interval, 30 times a second, which took most of the processor
-// time of an idle cluster. That the leader lives is what heartbeats say; that the
-// connection does is all that the peer's answer shows.
+// resendInterval is the minimum interval between pipelined requests that carry no new entries and
+// no new commit index. Raft issues such a request at every commit interval, 30 times a second,
+// which used to account for most of an idle cluster's CPU time. Heartbeats already show that the
+// leader is alive, so these requests only verify that the connection works.
 //
-// While a peer at this site has not answered entries, nothing is left out: Raft may ask over and
-// over until the answer is there, when it hands leadership over, and is slowed down only by
-// maxInFlight.
+// No request is suppressed while a peer at the same site has entries outstanding. During a
+// leadership transfer, Raft sends requests in a tight loop until those entries are acknowledged,
+// and only maxInFlight slows that loop down.
 const tellAgain = 250 * time.Millisecond
 
 // appendFuture implements raft.AppendFuture.
 type appendFuture struct {
 	start time.Time
-	size  int64 // of the request
-	bytes int   // of the entries
+	size  int64 // size of the request
+	bytes int   // size of its entries
 	args  *raft.AppendEntriesRequest
 	resp  *raft.AppendEntriesResponse
 	done  chan struct{} // closed once err is set
@@ -70,14 +73,15 @@ func (f *appendFuture) respond(err error) {
 	close(f.done)
 }
 
-// AppendEntriesPipeline implements raft.Transport. A pipeline has a connection
-// of its own. That is a new one, except toward a distant peer, since replication would pause for
-// the round trips that connecting takes.
+// AppendEntriesPipeline implements raft.Transport. Each pipeline has a dedicated connection. The
+// connection is newly dialed, except that a pooled one is used for a distant peer, because dialing
+// would interrupt replication for several round trips.
 //
-// There is none right after a nearby peer was away. Raft sends one message into a
-// pipeline per new entry, or per commit interval where there are none: too few
-// for who has missed much. Without a pipeline it sends one after the other until
-// the peer is level, and then asks for a pipeline again.
+// The first call after a nearby peer was unreachable returns
+// raft.ErrPipelineReplicationNotSupported. In pipeline mode, Raft sends only one message per new
+// entry or commit interval, which is too slow for a peer that has missed many entries. Without a
+// pipeline, Raft sends requests back to back until the peer has caught up, and then asks for a
+// pipeline again.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
 	peer := t.peer(string(id))
 	var rc *raftConn
@@ -100,7 +104,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 	p := &pipeline{
 		t:      t,
 		rc:     rc,
-		queue:  make(chan *appendFuture, depth-2), // one is at the reader, one in AppendEntries
+		queue:  make(chan *appendFuture, depth-2), // the reader and AppendEntries each hold one more
 		taken:  make(chan struct{}, 1),
 		answer: make(chan raft.AppendFuture, maxInFlight),
 	}
@@ -111,10 +115,12 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 	return p, nil
 }
 
-// AppendEntries implements raft.AppendPipeline. Like Transport.AppendEntries it
-// may send fewer or more entries than it was given and change args to match. It blocks
-// while too many requests wait for their answers. An error ends the pipeline. A request that
-// has nothing new is not sent before tellAgain is over, and gets no answer.
+// AppendEntries implements raft.AppendPipeline. Like Transport.AppendEntries, it may send fewer or
+// more entries than it was given, and updates args to match. It blocks while too many requests are
+// in flight. An error closes the pipeline.
+//
+// A request that carries nothing new is dropped if the previous request was sent less than
+// resendInterval ago. Its future never completes.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	f := &appendFuture{start: time.Now(), args: args, resp: resp, done: make(chan struct{})}
 	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.commit && (p.rc.far != nil || p.unanswered.Load() == 0) && f.start.Sub(p.told) < tellAgain {
@@ -156,7 +162,8 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	}
 }
 
-// awaitRoom returns when the round trip allows another request, or the pipeline has ended.
+// awaitRoom blocks until the round-trip time allows another request in flight, or the pipeline is
+// closed.
 func (p *pipeline) awaitRoom() {
 	for len(p.queue) > 0 && len(p.queue) > int(p.rc.peer.measuredRoundTrip()/farSpacing) {
 		select {
@@ -167,9 +174,9 @@ func (p *pipeline) awaitRoom() {
 	}
 }
 
-// Consumer implements raft.AppendPipeline. Only requests that were answered
-// arrive: Raft takes whatever arrives for a sign of life of the peer. A pipeline
-// that broke shows it at the next AppendEntries.
+// Consumer implements raft.AppendPipeline. It delivers only requests that got a response, because
+// Raft treats everything on this channel as contact with the peer. A broken pipeline is reported by
+// the next call to AppendEntries instead.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answer }
 
 // Close implements raft.AppendPipeline.
@@ -177,10 +184,10 @@ func (p *pipeline) Close() error {
 	return p.rc.Close()
 }
 
-// read is the goroutine that takes the answers, in order, until one is a refusal. Raft
-// reads no answer behind that one, and may still be about to send: with the connection
-// open, sender and reader would wait for each other and for ever, while heartbeats go on
-// (hashicorp/raft issue 612).
+// read reads the responses in order, and closes the connection after the first rejection. Raft
+// stops consuming responses at that point, but may still be about to send a request. If the
+// connection stayed open, the sender and the reader would wait for each other forever while
+// heartbeats continue (hashicorp/raft issue 612).
 func (p *pipeline) read() {
 	defer p.rc.Close()
 	for {

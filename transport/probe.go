@@ -28,7 +28,8 @@ const (
 	// minProbe is the usual size of a probe. It exceeds a jumbo frame, so it is sent in packets of
 	// the largest size that the sender believes the link to carry.
 	minProbe = 10 << 10
-	// maxProbe is the size of a probe while at least that much is sent to the peer at once.
+	// maxProbe is the largest size of a probe. Probes grow to match the largest recent write to the
+	// peer, up to this limit.
 	maxProbe = 128 << 10
 )
 

@@ -48,8 +48,9 @@ func TestProbeMessage_RejectsExcessivePadding(t *testing.T) {
 	}
 }
 
-// A released version accepts a probe connection as an ordinary one, and does not confirm it.
-func TestProber_DoesNotBlameAPeerThatKnowsNoProbes(t *testing.T) {
+// An older release accepts a probe connection as an ordinary connection, and does not confirm the
+// probe flag.
+func TestProber_ReportsUnknownForPeerWithoutProbes(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -74,8 +75,8 @@ func TestProber_DoesNotBlameAPeerThatKnowsNoProbes(t *testing.T) {
 	}
 }
 
-// A firewall that loses its state kills all established connections at once. None of them has to
-// wait for a timeout of its own.
+// A firewall that loses its state kills all established connections at once. The prober replaces
+// them, so that they do not each have to time out.
 func TestProber_ReplacesDeadConnections(t *testing.T) {
 	bk := newBook()
 	var cut atomic.Bool
@@ -109,7 +110,7 @@ func TestProber_ReplacesDeadConnections(t *testing.T) {
 	}
 }
 
-func TestPrune_ForgetsOnlySilentStrangers(t *testing.T) {
+func TestPrune_ForgetsOnlyInactiveNonMembers(t *testing.T) {
 	bk := newBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	for _, name := range []string{"member", "connected", "gone"} {

@@ -8,17 +8,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// slowPeriods is how many periods pass between two probes of a sound link that is not between
-// voters, or of a peer that does not answer probes.
+// slowPeriods is the number of periods between probes of a healthy link that is not between two
+// voters, and between probes of a peer that does not support them.
 const slowPeriods = 15
 
-// prober probes the link to one peer on one kind of connection. All its fields belong to the
-// goroutine that calls run, except that monitor.mu guards *result.
+// prober probes the link to one peer on one kind of connection. Only the goroutine that calls run
+// accesses its fields, except that monitor.mu guards *result.
 //
-// While the link is sound, the prober keeps one connection and sends one full-size message per
-// period; the peer's prober tests the other direction. After a failure it connects again and sends
-// small, large outbound and large inbound messages in turn, which tells the kinds of fault apart.
-// A link is faulty after two failures in a row, and sound again after one success.
+// While the link is healthy, the prober keeps one connection and sends one full-size message per
+// period; the peer's prober tests the other direction. After a failure it reconnects and sends a
+// small, a large outbound and a large inbound message in turn, to distinguish the kinds of fault. A
+// link is faulty after two consecutive failures, and healthy again after one success.
 type prober struct {
 	t      *Transport
 	to     string
@@ -28,10 +28,10 @@ type prober struct {
 	result *peerproto.LinkProbe
 
 	conn     *conn
-	size     int       // of the probe; it does not shrink until one has passed
-	failures int       // in a row
-	began    time.Time // when the first of them began
-	failed   time.Time // when it ended
+	size     int       // probe size; does not shrink until a probe succeeds
+	failures int       // consecutive failed probes
+	began    time.Time // start of the first of those probes
+	failed   time.Time // end of the first of those probes
 }
 
 func (p *prober) run(ctx context.Context) {
@@ -97,7 +97,7 @@ func (p *prober) record(state peerproto.LinkState, err error, began time.Time) t
 	switch {
 	case state == peerproto.LinkUnknown, !p.voter && state == peerproto.LinkOK:
 		return slowPeriods * p.period
-	case !p.voter && state.LosesLargeMessages(): // the link may be slow, and has better things to carry
+	case !p.voter && state.LosesLargeMessages(): // the link may be slow, so limit the bandwidth for probes
 		return min(4*now.Sub(began), slowPeriods*p.period)
 	case p.voter && m.recentFault():
 		return p.period / hurryFactor
@@ -111,7 +111,8 @@ func (p *prober) probe(ctx context.Context, peer *peer) (peerproto.LinkState, er
 	if p.voter {
 		p.size = max(p.size, min(int(peer.traffic[p.kind].largest.Swap(0)), maxProbe))
 	}
-	// If other traffic needs a new connection and cannot get one, an old one proves nothing.
+	// If other traffic has failed to open a new connection, a probe on an older connection proves
+	// nothing.
 	if f := peer.traffic[p.kind].dialFailure.Load(); !p.voter || f != nil && p.conn != nil && f.at.After(p.conn.opened) {
 		p.hangUp()
 	}
@@ -207,9 +208,10 @@ func withRunningTimeout(ctx context.Context, d time.Duration) (context.Context, 
 	return ctx, func() { cancel(nil) }
 }
 
-// dropSilent gives up the Raft and call connections to a peer on which nothing has arrived since a
-// probe began to fail. It is called when a new connection works. The old ones may be dead, as when
-// a firewall has lost its state, and each would cost a timeout of its own.
+// dropSilent closes or retires the Raft and call connections to a peer on which nothing has arrived
+// since probes began to fail. It is called once a new connection works. The old connections may be
+// dead, for example because a firewall has lost its state, and each would otherwise have to time
+// out.
 func (t *Transport) dropSilent(p *peer, since time.Time) {
 	silent := func(c *conn) bool { return c.dialled && c.opened.Before(since) && c.lastRead.Load() < since.UnixNano() }
 	t.closeConns(func(c *conn) bool { return c.peer == p && c.purpose == purposeRaft && silent(c) })

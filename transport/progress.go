@@ -14,21 +14,21 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// progress is how far a peer has come with this node's log, by its answers to replication
-// in one term.
+// progress tracks how much of this node's log a peer holds, based on the peer's responses to
+// replication in one term.
 type progress struct {
-	busy atomic.Int32 // requests and copies that it is being sent, or is about to answer
+	busy atomic.Int32 // requests and snapshot installations in progress
 
 	mu       sync.Mutex
-	term     uint64      // guarded by mu, as all below
-	index    uint64      // the last entry it is known to hold
-	refusals int         // answers since then that refused what was sent
-	failure  string      // why the last request since then was lost, if any was
-	at       time.Time   // when it last came further
-	moved    wake.Signal // when it comes further
+	term     uint64      // mu guards this and the fields below
+	index    uint64      // last entry that the peer is known to hold
+	refusals int         // rejected requests since index last advanced
+	failure  string      // error of the last request, if it got no response
+	at       time.Time   // when index last advanced
+	moved    wake.Signal // notified when index advances
 }
 
-// answered notes an answer to replication.
+// recordResponse updates the progress from a response to AppendEntries.
 func (p *progress) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	if isHeartbeat(args) || resp.Term > args.Term {
 		return
@@ -49,13 +49,13 @@ func (p *progress) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 	case held > p.index:
 		p.index, p.refusals, p.failure, p.at = held, 0, "", time.Now()
 		p.moved.Notify()
-	default: // it has all that was sent
+	default: // the peer already had all of these entries
 		p.failure = ""
 	}
 }
 
-// failed notes a replication request that ended with an error, unless the peer has sent that
-// error or this node has caused it.
+// failed records the error of a replication request, unless the peer sent that error or this node
+// caused it.
 func (p *progress) failed(err error) {
 	var remote remoteError
 	if errors.As(err, &remote) || errors.Is(err, errMuted) || errors.Is(err, errLogEnded) || errors.Is(err, net.ErrClosed) {
@@ -66,15 +66,16 @@ func (p *progress) failed(err error) {
 	p.failure = err.Error()
 }
 
-// copying notes that a peer is given a copy, since the log does not do.
+// startTransfer clears the recorded failures when the peer starts to catch up by state transfer
+// instead of through the log.
 func (p *progress) copying() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.refusals, p.failure = 0, ""
 }
 
-// wait gives a channel that is closed when the peer comes further, or nil when it holds the
-// log of a term up to index.
+// wait returns nil if the peer holds the log up to index in the given term. Otherwise it returns a
+// channel that is closed when the peer next makes progress.
 func (p *progress) wait(term, index uint64) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,8 +85,8 @@ func (p *progress) wait(term, index uint64) <-chan struct{} {
 	return p.moved.Wait()
 }
 
-// AwaitReplicated returns when a peer has answered, in a term in which this node leads, that
-// it holds the log up to index.
+// AwaitReplicated blocks until a peer has acknowledged the log up to index in the given term, in
+// which this node is the leader, or until ctx is done.
 func (t *Transport) AwaitReplicated(ctx context.Context, id string, term, index uint64) error {
 	for {
 		moved := t.peer(id).progress.wait(term, index)
@@ -100,7 +101,7 @@ func (t *Transport) AwaitReplicated(ctx context.Context, id string, term, index 
 	}
 }
 
-// Replication tells how far a peer has come with this node's log.
+// Replication returns the progress of replication from this node to a peer.
 func (t *Transport) Replication(id string) peerproto.Replication {
 	p := &t.peer(id).progress
 	p.mu.Lock()

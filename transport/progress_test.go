@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestProgressIsThatOfOneTerm, whoever led before.
-func TestProgressIsThatOfOneTerm(t *testing.T) {
+// Acknowledgments from an earlier term do not count toward the current term.
+func TestProgress_CountsOnlyCurrentTerm(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	consume(n2, func(rpc raft.RPC) {
 		if args := rpc.Command.(*raft.AppendEntriesRequest); args.PrevLogEntry > 100 {
@@ -45,9 +45,9 @@ func TestProgressIsThatOfOneTerm(t *testing.T) {
 	}
 }
 
-// TestWhatTheStateHoldsNeedNotBeInTheLog: entries behind it are given to Raft as the
-// beginning of a log, and commit nothing that is not among them.
-func TestWhatTheStateHoldsNeedNotBeInTheLog(t *testing.T) {
+// If the state includes the preceding entry but the log does not, the request is passed to Raft as
+// if it started a log. It commits nothing beyond its own entries.
+func TestAppendEntries_AcceptsPreviousEntryHeldOnlyByState(t *testing.T) {
 	b := newBook()
 	cfg := testConfig(t, b, hello("n2"))
 	cfg.Node.(*testNode).holdsEntry = func(index, term uint64) bool { return index == 9 && term == 4 }
@@ -59,7 +59,7 @@ func TestWhatTheStateHoldsNeedNotBeInTheLog(t *testing.T) {
 		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header("n2"), Term: got.Term, Success: !lacks, NoRetryBackoff: lacks}, nil)
 	})
 	for name, c := range map[string]struct {
-		index, term uint64 // of the first entry, and of the one before it
+		index, term uint64 // index of the first entry; term of the entry before it
 		taken       bool
 	}{
 		"behind the state":                {10, 4, true},

@@ -18,39 +18,40 @@ import (
 const (
 	// maxIdleRaft is how many Raft connections to a peer are kept for reuse.
 	maxIdleRaft = 3
-	// maxAppendBytes is about how many bytes of entries go into one request. Raft
-	// itself counts entries only, so that large values could make a request that
-	// no deadline fits.
+	// maxAppendBytes is the approximate limit on the size of the entries in one request.
+	// hashicorp/raft limits only their number, so large values could otherwise produce a request
+	// that exceeds any timeout.
 	maxAppendBytes = 4 << 20
-	// timeoutScale bytes get one Config.Timeout.
+	// timeoutScale is the number of request bytes for which the response timeout grows by one
+	// Config.Timeout.
 	timeoutScale = 256 << 10
-	// keepScratch is the largest buffer a Raft connection holds on to.
+	// keepScratch is the size of the largest buffer that a Raft connection keeps for reuse.
 	keepScratch = 256 << 10
 )
 
-// remoteError is an error with which the peer's Raft answered: the peer is there.
+// remoteError is an error that the peer sent in response to a Raft request. It shows that the peer
+// is reachable.
 type remoteError string
 
 func (e remoteError) Error() string { return string(e) }
 
-// raftConn is the dialling end of a Raft connection: one request at a time, or
-// a pipeline.
+// raftConn is the client side of a Raft connection. It carries either one request at a time or a
+// pipeline.
 type raftConn struct {
 	*conn
 	answers answerReader
-	r       *bufio.Reader // of answers
-	out     []byte        // scratch for requests
-	packed  []byte        // and for compressed ones
-	inserts []insert      // of the request that was encoded last
+	r       *bufio.Reader // buffers the responseReader
+	out     []byte        // reusable buffer for encoded requests
+	packed  []byte        // reusable buffer for compressed requests
+	inserts []insert      // large entries of the most recently encoded request
 	zstd    *zstd.Encoder
 }
 
-// Consumer implements raft.Transport. Requests of other nodes and those this
-// node injects arrive here without a detour; heartbeats do not while a handler
-// is set.
+// Consumer implements raft.Transport. The channel delivers requests from other nodes and requests
+// that this node injects. Heartbeats bypass it while a heartbeat handler is set.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.consume }
 
-// LocalAddr implements raft.Transport: a server's address is its id.
+// LocalAddr implements raft.Transport. A server's Raft address is its ID.
 func (t *Transport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.self) }
 
 // EncodePeer implements raft.Transport.
@@ -59,9 +60,8 @@ func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte 
 // DecodePeer implements raft.Transport.
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
-// SetHeartbeatHandler implements raft.Transport: cb is called on the goroutine
-// of the connection a heartbeat came by, beside Raft's main loop, with heartbeats of the
-// present term (Node.InTerm).
+// SetHeartbeatHandler implements raft.Transport. cb receives only heartbeats for the current term
+// (see Node.InTerm). It runs on the connection's goroutine, concurrently with Raft's main loop.
 func (t *Transport) SetHeartbeatHandler(cb func(raft.RPC)) {
 	if cb == nil {
 		t.heartbeat.Store(nil)
@@ -70,19 +70,22 @@ func (t *Transport) SetHeartbeatHandler(cb func(raft.RPC)) {
 	t.heartbeat.Store(&cb)
 }
 
-// HoldAnswers has until called before Raft is given an answer that says that a peer has
-// entries, and before a peer is given one that says that this node has: until returns when
-// this node's disk has its log up to index, and false when it will not or gone is closed. The
-// answer is dropped then. Without it the log is taken to be on disk as soon as Raft's log
-// store has returned.
+// HoldAnswers delays successful AppendEntries responses until this node's log is durable. This
+// applies both to responses that the local Raft receives as leader and to those that it sends as
+// follower.
+//
+// until must block until the log is on disk up to index, and then return true. It returns false if
+// that will never happen or gone is closed, and the response is then dropped. If HoldAnswers is not
+// called, entries count as durable as soon as Raft's log store has returned.
 func (t *Transport) HoldAnswers(until func(index uint64, gone <-chan struct{}) bool) {
 	t.held.Store(&until)
 }
 
-// errLogEnded is why an answer to AppendEntries is dropped.
+// errLogEnded is the error for an AppendEntries response that is dropped because the local log did
+// not become durable.
 var errLogEnded = errors.New("this node's log ends before it has what the answer is about")
 
-// holdAnswer returns when an answer to AppendEntries may be passed on.
+// awaitDurable blocks until a response to AppendEntries may be passed on. See HoldAnswers.
 func (t *Transport) holdAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, gone <-chan struct{}) error {
 	until := t.held.Load()
 	if until == nil || !resp.Success {
@@ -108,17 +111,18 @@ func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, args 
 	return t.request(t.ctx, string(id), raftPreVote, args, resp)
 }
 
-// TimeoutNow implements raft.Transport. A target that may not lead answers with
-// an error.
+// TimeoutNow implements raft.Transport. It returns an error if the target is not allowed to lead.
 func (t *Transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	return t.request(t.ctx, string(id), raftTimeoutNow, args, resp)
 }
 
-// AppendEntries implements raft.Transport. It may send fewer or more entries than it was
-// given, and changes args.Entries to match (prepareAppend). A peer that lacks what comes before
-// them may have got further without the log: then args says that it was sent what
-// it has. It waits, also with a heartbeat, while the peer is paused; see SetLeading
-// for when else.
+// AppendEntries implements raft.Transport. It may send fewer or more entries than it was given, and
+// updates args.Entries to match (see prepareAppend). If the peer rejects the request because a
+// state transfer has moved it further ahead, args is rewritten to end at the peer's last entry (see
+// skipAhead).
+//
+// All requests, including heartbeats, block while the peer is paused. SetLeading describes when
+// else a request blocks.
 func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	p := t.peer(string(id))
 	kind, bytes := t.prepareAppend(p, args)
@@ -161,7 +165,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 	}
 }
 
-// answered notes an answer to replication with so many bytes of entries.
+// recordAppend updates the peer's statistics after it has responded to a request with the given
+// bytes of entries.
 func (p *peer) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, bytes int, took time.Duration) {
 	if p.paused.Load() {
 		p.paused.Store(false)
@@ -176,16 +181,19 @@ func (p *peer) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEntrie
 	}
 }
 
-// appendPause is how long a peer is left alone that could not append: its disk is full.
-// Raft's own pause would grow to ten seconds, also after there is space again.
+// appendPause is the delay before the next request to a peer that failed to append, usually because
+// its disk is full. Raft's own backoff would grow to ten seconds, and would delay recovery once
+// space is available.
 const appendPause = 250 * time.Millisecond
 
-// skip goes on, after a request that was refused for want of the entry before it,
-// behind the last entry the peer has, if this node's log has the same. Raft by itself only
-// tries lower indices, but a peer whose state came as a copy has no lower ones. The
-// peer is asked as for any other place in the log, so that its Raft decides. One that had
-// the entry before and could not append is asked in the same way, after appendPause: it has
-// a part of what was sent, or nothing.
+// skipAhead handles a rejected request from a peer whose last index is beyond args.PrevLogEntry. If
+// the peer's last entry matches this node's log, skipAhead rewrites args and resp so that Raft
+// continues after that entry. On its own, Raft would only try lower indexes, which a peer does not
+// have after a state transfer.
+//
+// The match is tested with an ordinary empty AppendEntries request, so the peer's Raft makes the
+// decision. A peer that had the previous entry but failed to append may hold some of the new
+// entries. It is tested in the same way, after appendPause.
 func (t *Transport) skip(to string, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	last := resp.LastLog
 	if resp.Term > args.Term || last <= args.PrevLogEntry {
@@ -195,7 +203,7 @@ func (t *Transport) skip(to string, args *raft.AppendEntriesRequest, resp *raft.
 	if !ok {
 		return
 	}
-	lacked := resp.NoRetryBackoff // how Raft tells a missing entry from a failed append
+	lacked := resp.NoRetryBackoff // Raft sets this for a missing entry, but not for a failed append
 	if !lacked {
 		select {
 		case <-time.After(appendPause):
@@ -204,10 +212,10 @@ func (t *Transport) skip(to string, args *raft.AppendEntriesRequest, resp *raft.
 		}
 	}
 	ask := *args
-	ask.PrevLogEntry, ask.PrevLogTerm, ask.Entries = last, term, nil // no heartbeat: last is not 0
+	ask.PrevLogEntry, ask.PrevLogTerm, ask.Entries = last, term, nil // not a heartbeat, since last is not 0
 	var answer raft.AppendEntriesResponse
 	if err := t.request(t.ctx, to, raftBare, &ask, &answer); err != nil || !answer.Success {
-		return // Raft goes by the first answer
+		return // Raft handles the original response
 	}
 	if lacked {
 		t.log.Info("peer has more than its log: replication skips that", "peer", to, "from", args.PrevLogEntry+1, "to", last)
@@ -220,12 +228,14 @@ var errMuted = errors.New("this node must not be heard as a leader now")
 
 func (t *Transport) muted() bool { return t.cfg.Node.Muted() }
 
-// isHeartbeat tells Raft's heartbeats from its replication, as the library does.
+// isHeartbeat reports whether a is a heartbeat rather than replication, using the same test as
+// hashicorp/raft.
 func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 	return len(a.Entries) == 0 && a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && a.LeaderCommitIndex == 0
 }
 
-// request sends one request and reads its answer on a connection of its own.
+// request sends one Raft request and reads the response, on a connection that it does not share
+// meanwhile.
 func (t *Transport) request(ctx context.Context, to string, kind raftKind, args, resp any) error {
 	for {
 		rc, reused, err := t.borrow(ctx, to)
@@ -233,7 +243,7 @@ func (t *Transport) request(ctx context.Context, to string, kind raftKind, args,
 			return err
 		}
 		interrupted := func() bool { return true }
-		if ctx != t.ctx { // whose end closes all connections anyway
+		if ctx != t.ctx { // canceling t.ctx closes all connections anyway
 			interrupted = context.AfterFunc(ctx, func() { rc.Close() })
 		}
 		err = rc.exchange(kind, args, resp)
@@ -248,10 +258,10 @@ func (t *Transport) request(ctx context.Context, to string, kind raftKind, args,
 			return raft.ErrTransportShutdown
 		}
 		if timedOut(err) {
-			rc.peer.closeIdle() // each of them could cost another timeout
+			rc.peer.closeIdle() // each pooled connection could cost another timeout
 		}
-		// A connection that lay idle may have ended unnoticed when the peer was
-		// restarted. All these requests may be repeated.
+		// A pooled connection may have died unnoticed when the peer restarted. All Raft requests
+		// are safe to repeat.
 		if reused && !timedOut(err) && ctx.Err() == nil {
 			continue
 		}
@@ -264,7 +274,7 @@ func timedOut(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// borrow takes a connection from the pool or dials one.
+// getConn takes a Raft connection from the peer's pool, or dials a new one.
 func (t *Transport) borrow(ctx context.Context, to string) (rc *raftConn, reused bool, err error) {
 	p := t.peer(to)
 	for {
@@ -301,7 +311,7 @@ func (t *Transport) dialRaft(ctx context.Context, to string) (*raftConn, error) 
 	return rc, nil
 }
 
-// giveBack keeps a healthy connection for the next request.
+// putConn returns a healthy connection to the pool, or closes it if the pool is full.
 func (t *Transport) giveBack(rc *raftConn) {
 	p := rc.peer
 	p.mu.Lock()
@@ -327,13 +337,14 @@ func (p *peer) closeIdle() {
 	}
 }
 
-// allowance returns how long the peer may take to respond to a message of n bytes.
+// responseTimeout returns how long the peer may take to respond to a message of n bytes.
 func (c *conn) allowance(n int64) time.Duration {
 	return c.timeout() + c.t.cfg.Timeout*time.Duration(n/timeoutScale)
 }
 
-// stallLimit returns how long a message of n bytes may be stuck on its way. Between sites the size
-// counts, because a proxy may accept bytes in bursts and pass them on slowly.
+// stallLimit returns how long a message of n bytes may make no progress while it is sent. Between
+// sites the limit grows with the size, because a proxy may accept bytes in bursts and forward them
+// slowly.
 func (c *conn) stallLimit(n int64) time.Duration {
 	if c.far == nil {
 		return c.timeout()
@@ -341,8 +352,9 @@ func (c *conn) stallLimit(n int64) time.Duration {
 	return c.allowance(n)
 }
 
-// encode gives the frame of a request, valid until the next, and its size with what is to be
-// inserted into it: unless it is to be packed, large entries leave from where they are.
+// encode encodes a request and returns its frame, which is valid until the next call. Unless the
+// request is to be compressed, the data of large entries is not copied into the frame but listed in
+// rc.inserts. size includes that data.
 func (rc *raftConn) encode(kind raftKind, args any) (b []byte, size int, err error) {
 	b = append(rc.out[:0], make([]byte, raftHeader)...)
 	rc.inserts = rc.inserts[:0]
@@ -366,7 +378,8 @@ func (rc *raftConn) encode(kind raftKind, args any) (b []byte, size int, err err
 	return b, len(b) + more, err
 }
 
-// write sends a request that was encoded. Entries are bulk, and all else is not held up.
+// write sends an encoded request. Requests with entries are sent as bulk data, subject to WAN
+// shaping. All other requests are sent without delay.
 func (rc *raftConn) write(b []byte, kind raftKind, idle time.Duration) (err error) {
 	if kind != raftAppend {
 		_, err = writeMoving(rc.conn, b, idle)
@@ -380,7 +393,7 @@ func (rc *raftConn) write(b []byte, kind raftKind, idle time.Duration) (err erro
 		if err != nil {
 			return err
 		}
-		done, rc.inserts[i].data = in.at, nil // which would be kept until the next request
+		done, rc.inserts[i].data = in.at, nil // do not retain the data until the next request
 	}
 	_, err = rc.writeBulk(b[done:], idle)
 	return err
@@ -397,7 +410,7 @@ func (rc *raftConn) receive(resp any, size int64) error {
 	if n > keepScratch {
 		return fmt.Errorf("%w: answer of %d bytes", errMessage, n)
 	}
-	body := make([]byte, n) // resp keeps parts of it
+	body := make([]byte, n) // not reused, because resp refers to it
 	if _, err := io.ReadFull(rc.r, body); err != nil {
 		return err
 	}
@@ -405,12 +418,12 @@ func (rc *raftConn) receive(resp any, size int64) error {
 	case raftAnswer:
 		return decodeMessage(body, resp)
 	case raftError:
-		return remoteError(body) // errPaused among them
+		return remoteError(body) // may equal errPaused
 	}
 	return fmt.Errorf("%w: answer of kind %d", errMessage, h[4])
 }
 
-// exchange sends a request and waits for its answer.
+// exchange sends a request and waits for the response.
 func (rc *raftConn) exchange(kind raftKind, args, resp any) error {
 	b, size, err := rc.encode(kind, args)
 	if err != nil {
@@ -422,8 +435,8 @@ func (rc *raftConn) exchange(kind raftKind, args, resp any) error {
 	return rc.receive(resp, int64(size))
 }
 
-// InstallSnapshot implements raft.Transport. Node.BeforeInstall comes first;
-// while it runs, heartbeats to the peer go on.
+// InstallSnapshot implements raft.Transport. It calls Node.BeforeInstall before it sends the
+// request. Heartbeats to the peer continue in the meantime.
 func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	to := string(id)
 	p := t.peer(to)
@@ -471,7 +484,7 @@ func (rc *raftConn) install(args *raft.InstallSnapshotRequest, resp *raft.Instal
 	return rc.receive(resp, args.Size)
 }
 
-// bulkWriter is writeBulk as an io.Writer.
+// bulkWriter adapts conn.writeBulk to io.Writer.
 type bulkWriter struct {
 	c    *conn
 	idle time.Duration
@@ -480,20 +493,22 @@ type bulkWriter struct {
 // Write implements io.Writer.
 func (w bulkWriter) Write(b []byte) (int, error) { return w.c.writeBulk(b, w.idle) }
 
-// CloseStreams closes all Raft connections in both directions and fails the
-// requests on them; new ones are made when needed. It lets a Raft instance that
-// shuts down, or is about to be replaced by another on this transport, end its
-// requests in flight at once. Calls and copies go on.
+// CloseStreams closes all incoming and outgoing Raft connections, which fails the requests in
+// flight on them. New connections are opened on demand. It lets a Raft instance finish its requests
+// immediately when it shuts down or is about to be replaced on this transport. Calls and state
+// transfers are not affected.
 func (t *Transport) CloseStreams() {
 	t.closeConns(func(c *conn) bool { return c.purpose == purposeRaft })
 }
 
-// CloseStreamsTo is CloseStreams for one peer: Raft begins anew with what that holds.
+// CloseStreamsTo is like CloseStreams for a single peer. Raft then determines again which entries
+// that peer holds.
 func (t *Transport) CloseStreamsTo(id string) {
 	t.closeConns(func(c *conn) bool { return c.purpose == purposeRaft && c.peer.id == id })
 }
 
-// closeConns closes the connections that have been introduced and for which match returns true.
+// closeConns closes the connections that have completed the handshake and for which match returns
+// true.
 func (t *Transport) closeConns(match func(*conn) bool) {
 	t.mu.Lock()
 	var conns []*conn

@@ -16,9 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestEveryFieldTravels: a message arrives as it was sent, whichever fields the
-// library gives it. A field this package does not know of fails here.
-func TestEveryFieldTravels(t *testing.T) {
+// Every message survives encoding with all of its fields. This test fails if hashicorp/raft adds a
+// field that the codec does not handle.
+func TestRaftCodec_PreservesEveryField(t *testing.T) {
 	for _, m := range []any{
 		&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{},
 		&raft.RequestVoteRequest{}, &raft.RequestVoteResponse{},
@@ -49,7 +49,7 @@ func TestEveryFieldTravels(t *testing.T) {
 	}
 }
 
-// fill gives every field a value of its own.
+// fill sets every field of v to a distinct value.
 func fill(t *testing.T, v reflect.Value, n *int) {
 	*n++
 	switch {
@@ -96,7 +96,7 @@ func replication(name string, term, index uint64, data ...[]byte) *raft.AppendEn
 	return r
 }
 
-// acknowledge answers what a test's consumer takes, and shows it.
+// acknowledge responds to a Raft request with success.
 func acknowledge(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -116,8 +116,8 @@ func acknowledge(rpc raft.RPC) {
 	}
 }
 
-// consume answers everything that reaches a transport's consumer until it
-// closes.
+// consume calls fn for every request on the transport's consumer channel until the transport is
+// closed.
 func consume(t *Transport, fn func(raft.RPC)) {
 	go func() {
 		for {
@@ -131,8 +131,7 @@ func consume(t *Transport, fn func(raft.RPC)) {
 	}()
 }
 
-// TestRaftRequestsArrive with their answers and their errors.
-func TestRaftRequestsArrive(t *testing.T) {
+func TestRaftRequests_ReturnResponsesAndErrors(t *testing.T) {
 	b := newBook()
 	cfg := testConfig(t, b, hello("n2"))
 	var mayLead atomic.Bool
@@ -157,7 +156,7 @@ func TestRaftRequestsArrive(t *testing.T) {
 	if err == nil || !bytes.Contains([]byte(err.Error()), []byte("unexpected *raft.InstallSnapshotRequest")) {
 		t.Errorf("error of the other side: %v", err)
 	}
-	// Refused while it may not lead, passed on when it may:
+	// TimeoutNow is rejected while the node may not lead, and delivered once it may.
 	if err := n1.TimeoutNow("n2", "n2", &raft.TimeoutNowRequest{RPCHeader: header("n1")}, &raft.TimeoutNowResponse{}); err == nil {
 		t.Error("a learner was told to lead")
 	}
@@ -170,14 +169,13 @@ func TestRaftRequestsArrive(t *testing.T) {
 	}
 }
 
-// TestTimeoutNowNeverReachesALearnersRaft.
-// TestReplicationSkipsWhatAPeerHasByOtherWays: a peer whose log is gone, since a
-// copy took it further, is not gone back with, but only its Raft can say so.
-func TestReplicationSkipsWhatAPeerHasByOtherWays(t *testing.T) {
+// After a state transfer has moved a peer ahead, replication continues from the peer's last entry,
+// but only if the peer's Raft confirms that entry.
+func TestAppendEntries_SkipsEntriesPeerGotByTransfer(t *testing.T) {
 	const last = 100
 	for name, c := range map[string]struct {
-		ours, theirs uint64 // terms of the last entry
-		term         uint64 // that the peer answers with
+		ours, theirs uint64 // term of the last entry on each side
+		term         uint64 // term in the peer's response
 		skips        bool
 	}{
 		"the same entry":            {ours: 3, theirs: 3, term: 4, skips: true},
@@ -208,9 +206,9 @@ func TestReplicationSkipsWhatAPeerHasByOtherWays(t *testing.T) {
 	}
 }
 
-// TestAPeerThatCannotAppendIsLeftAloneForAMoment: Raft takes what the peer already has
-// for progress, and would send it all the rest at once, again and again.
-func TestAPeerThatCannotAppendIsLeftAloneForAMoment(t *testing.T) {
+// Raft treats the entries that the peer already has as progress. Without a pause it would resend
+// the rest in a tight loop.
+func TestAppendEntries_PausesAfterFailedAppend(t *testing.T) {
 	const last = 11
 	b := newBook()
 	cfg := testConfig(t, b, hello("n1"))
@@ -234,8 +232,8 @@ func TestAPeerThatCannotAppendIsLeftAloneForAMoment(t *testing.T) {
 	}
 }
 
-func TestTimeoutNowNeverReachesALearnersRaft(t *testing.T) {
-	n1, n2, _ := pair(t, nil) // MayStand is nil
+func TestTimeoutNow_NeverReachesLearner(t *testing.T) {
+	n1, n2, _ := pair(t, nil) // MayStand returns false
 	var reached atomic.Bool
 	consume(n2, func(rpc raft.RPC) { reached.Store(true); acknowledge(rpc) })
 	err := n1.TimeoutNow("n2", "n2", &raft.TimeoutNowRequest{RPCHeader: header("n1")}, &raft.TimeoutNowResponse{})
@@ -244,10 +242,10 @@ func TestTimeoutNowNeverReachesALearnersRaft(t *testing.T) {
 	}
 }
 
-// TestHeartbeatsPassBulk: while Raft's main loop is stuck with replication,
-// heartbeats are answered by the handler, on a connection of their own.
-func TestHeartbeatsPassBulk(t *testing.T) {
-	n1, n2, _ := pair(t, nil) // nobody consumes at n2
+// While Raft's main loop is blocked, heartbeats still reach the heartbeat handler over a separate
+// connection.
+func TestHeartbeat_BypassesBlockedReplication(t *testing.T) {
+	n1, n2, _ := pair(t, nil) // nothing reads n2's consumer channel yet
 	var beats atomic.Int64
 	n2.SetHeartbeatHandler(func(rpc raft.RPC) { beats.Add(1); acknowledge(rpc) })
 	bulk := later(func() error {
@@ -275,15 +273,15 @@ func TestHeartbeatsPassBulk(t *testing.T) {
 		t.Error(err)
 	}
 	soon(t, "pipelined bulk answered", p.Consumer())
-	// Without a handler they take the ordinary way.
+	// Without a handler, heartbeats go to the consumer channel.
 	n2.SetHeartbeatHandler(nil)
 	if err := n1.AppendEntries("n2", "n2", heartbeat("n1", 1), &raft.AppendEntriesResponse{}); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestAHeartbeatOfAnotherTermGoesToRaftsLoop, which alone changes terms.
-func TestAHeartbeatOfAnotherTermGoesToRaftsLoop(t *testing.T) {
+// Only Raft's main loop may change the term.
+func TestHeartbeat_OfOtherTermGoesToMainLoop(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	cfg := testConfig(t, b, hello("n2"))
@@ -307,8 +305,7 @@ func TestAHeartbeatOfAnotherTermGoesToRaftsLoop(t *testing.T) {
 	}
 }
 
-// TestPipelineKeepsOrder and delivers every answer.
-func TestPipelineKeepsOrder(t *testing.T) {
+func TestPipeline_DeliversAllResponsesInOrder(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	consume(n2, acknowledge)
 	p, err := n1.AppendEntriesPipeline("n2", "n2")
@@ -339,9 +336,9 @@ func TestPipelineKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestBrokenPipelineIsNoContact: the library takes whatever a pipeline delivers
-// for a sign of life, so a failure must show at the next request only.
-func TestBrokenPipelineIsNoContact(t *testing.T) {
+// hashicorp/raft treats everything that a pipeline delivers as contact with the peer, so a failure
+// must be reported only by the next request.
+func TestPipeline_DoesNotReportFailureAsContact(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	p, err := n1.AppendEntriesPipeline("n2", "n2")
 	if err != nil {
@@ -367,9 +364,9 @@ func TestBrokenPipelineIsNoContact(t *testing.T) {
 	}
 }
 
-// TestRequestsAreCutToSize: entries beyond what one request should carry stay
-// for the next, in both ways of replication; a single large one goes alone.
-func TestRequestsAreCutToSize(t *testing.T) {
+// Entries beyond the size limit are left for the next request, with or without a pipeline. A single
+// oversized entry is sent alone.
+func TestAppendEntries_LimitsRequestSize(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	consume(n2, acknowledge)
 	p, err := n1.AppendEntriesPipeline("n2", "n2")
@@ -400,9 +397,8 @@ func TestRequestsAreCutToSize(t *testing.T) {
 	}
 }
 
-// TestRestartedPeerCostsNoRequest: connections that died in the pool are
-// replaced within the request that finds them.
-func TestRestartedPeerCostsNoRequest(t *testing.T) {
+// A request that finds dead connections in the pool replaces them and succeeds.
+func TestRaftRequests_ReplaceDeadPooledConnections(t *testing.T) {
 	n1, n2, b := pair(t, nil)
 	consume(n2, acknowledge)
 	ask := func() error {
@@ -432,9 +428,8 @@ func TestRestartedPeerCostsNoRequest(t *testing.T) {
 	}
 }
 
-// TestAbsentPeerIsHeldFor: while leading, replication to a peer that is away
-// waits; each row ends the wait in another way.
-func TestAbsentPeerIsHeldFor(t *testing.T) {
+// The leader holds replication to an unreachable peer. Each case ends the wait in a different way.
+func TestAppendEntries_IsHeldForUnreachablePeer(t *testing.T) {
 	for name, tc := range map[string]struct {
 		end      func(t *testing.T, n1 *Transport, b *book)
 		answered bool
@@ -443,7 +438,7 @@ func TestAbsentPeerIsHeldFor(t *testing.T) {
 			consume(start(t, b, testConfig(t, b, hello("n2")), nil), acknowledge)
 		}, true},
 		"until it introduces itself": {func(t *testing.T, n1 *Transport, b *book) {
-			other := newBook() // so that n1 learns the address from the introduction only
+			other := newBook() // n1 must learn the address from the handshake
 			n2 := start(t, other, testConfig(t, other, hello("n2")), nil)
 			consume(n2, acknowledge)
 			if _, err := n2.CallAddr(within(t, patience), n1.Addr(), 1, nil); err != nil {
@@ -462,7 +457,7 @@ func TestAbsentPeerIsHeldFor(t *testing.T) {
 			held := later(func() error {
 				return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
 			})
-			// Heartbeats and votes fail as ever, and meanwhile the call stays.
+			// Heartbeats and votes fail as usual while the replication request is held.
 			for range 5 {
 				if err := n1.AppendEntries("n2", "n2", heartbeat("n1", 1), &raft.AppendEntriesResponse{}); err == nil {
 					t.Fatal("heartbeat answered by nobody")
@@ -498,7 +493,8 @@ func TestAbsentPeerIsHeldFor(t *testing.T) {
 	})
 }
 
-// turnstile listens in a node's place, hangs up on whoever comes, and counts.
+// rejectingListener listens in place of the node id and closes every connection at once. It returns
+// the number of connection attempts.
 func turnstile(t *testing.T, b *book, id string) *atomic.Int64 {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -520,7 +516,7 @@ func turnstile(t *testing.T, b *book, id string) *atomic.Int64 {
 	return tries
 }
 
-// stays checks that a held call is not over after so many tries.
+// assertHeld checks that a held request has not returned after n connection attempts.
 func stays(t *testing.T, held <-chan error, tries *atomic.Int64, n int64) {
 	t.Helper()
 	eventually(t, "enough tries", func() bool { return tries.Load() >= n })
@@ -531,9 +527,9 @@ func stays(t *testing.T, held <-chan error, tries *atomic.Int64, n int64) {
 	}
 }
 
-// TestPausedPeerIsHeldFor: a peer that takes connections and says nothing, like
-// a stopped process, is waited for too.
-func TestPausedPeerIsHeldFor(t *testing.T) {
+// Replication is also held for a peer that accepts connections but never responds, like a stopped
+// process.
+func TestAppendEntries_IsHeldForUnresponsivePeer(t *testing.T) {
 	b := newBook()
 	cfg := testConfig(t, b, hello("n1"))
 	cfg.DialTimeout = 50 * time.Millisecond
@@ -557,9 +553,9 @@ func TestPausedPeerIsHeldFor(t *testing.T) {
 	}
 }
 
-// TestInjectedCommitsCoalesce: Raft gets the furthest, as a message its leader
-// could have sent.
-func TestInjectedCommitsCoalesce(t *testing.T) {
+// Raft receives only the highest pending commit index, in a message that the leader could have
+// sent.
+func TestInjectCommit_CoalescesPendingIndexes(t *testing.T) {
 	b := newBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	n1.InjectCommit("n2", 3, 10, 2)
@@ -567,8 +563,8 @@ func TestInjectedCommitsCoalesce(t *testing.T) {
 	for i := uint64(11); i <= 100; i++ {
 		n1.InjectCommit("n2", 3, i, 3)
 	}
-	n1.InjectCommit("n2", 3, 50, 3)   // older
-	n1.InjectCommit("n3", 2, 1000, 2) // of an older term
+	n1.InjectCommit("n2", 3, 50, 3)   // lower index
+	n1.InjectCommit("n3", 2, 1000, 2) // older term
 	want := &raft.AppendEntriesRequest{RPCHeader: header("n2"), Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 10}
 	if !reflect.DeepEqual(first.Command, want) {
 		t.Errorf("got %+v", first.Command)
@@ -590,12 +586,12 @@ func TestInjectedCommitsCoalesce(t *testing.T) {
 		return !n1.inject.running
 	})
 	n1.InjectCommit("n2", 3, 101, 3)
-	soon(t, "third", n1.Consumer()) // never answered: Close must not mind
+	soon(t, "third", n1.Consumer()) // never responded to, which must not block Close
 }
 
-// TestSnapshotWaitsForTheCopy: the request goes out after BeforeInstall, whose
-// failure it shares, and whose wait ends with leadership.
-func TestSnapshotWaitsForTheCopy(t *testing.T) {
+// The snapshot request is sent only after BeforeInstall succeeds. Losing leadership cancels
+// BeforeInstall.
+func TestInstallSnapshot_WaitsForBeforeInstall(t *testing.T) {
 	b := newBook()
 	cfg := testConfig(t, b, hello("n1"))
 	var before func(ctx context.Context, to string) error
@@ -652,9 +648,8 @@ func TestSnapshotWaitsForTheCopy(t *testing.T) {
 	}
 }
 
-// TestCloseStreamsEndsRaftOnly: requests in flight fail, calls go on, and the
-// next request works.
-func TestCloseStreamsEndsRaftOnly(t *testing.T) {
+// Raft requests in flight fail, calls are not affected, and the next Raft request succeeds.
+func TestCloseStreams_ClosesOnlyRaftConnections(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
 		t.Fatal(err)
@@ -662,7 +657,7 @@ func TestCloseStreamsEndsRaftOnly(t *testing.T) {
 	inFlight := later(func() error {
 		return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
 	})
-	soon(t, "request at the other side", n2.Consumer()) // never answered
+	soon(t, "request at the other side", n2.Consumer()) // never responded to
 	n1.mu.Lock()
 	before := len(n1.conns)
 	n1.mu.Unlock()
@@ -686,8 +681,8 @@ func TestCloseStreamsEndsRaftOnly(t *testing.T) {
 	}
 }
 
-// BenchmarkAppendEntries compares replication of small entries with the
-// library's own transport, alone and pipelined.
+// BenchmarkAppendEntries compares this transport with hashicorp/raft's NetworkTransport for small
+// entries, with and without a pipeline.
 func BenchmarkAppendEntries(b *testing.B) {
 	bk := newBook()
 	n1, n2 := start(b, bk, testConfig(b, bk, hello("n1")), nil), start(b, bk, testConfig(b, bk, hello("n2")), nil)
@@ -759,9 +754,9 @@ func BenchmarkAppendEntries(b *testing.B) {
 	}
 }
 
-// Whoever must not be heard as a leader sends neither heartbeats nor entries, by
-// either way, and what it has for its peers waits.
-func TestAMutedLeaderIsNotHeard(t *testing.T) {
+// A muted leader sends neither heartbeats nor entries, with or without a pipeline, and its
+// replication is held.
+func TestAppendEntries_SendsNothingWhileMuted(t *testing.T) {
 	b := newBook()
 	var muted atomic.Bool
 	cfg := testConfig(t, b, hello("n1"))
@@ -801,9 +796,8 @@ func TestAMutedLeaderIsNotHeard(t *testing.T) {
 	}
 }
 
-// TestARefusalEndsThePipeline: Raft stops reading answers at the first refusal, and may
-// be about to send all the same.
-func TestARefusalEndsThePipeline(t *testing.T) {
+// Raft stops reading responses after the first rejection, but may still be about to send a request.
+func TestPipeline_ClosesAfterRejection(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
 	consume(n2, func(rpc raft.RPC) {
 		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header("n2"), Term: 1}, nil)

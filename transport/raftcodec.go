@@ -13,39 +13,39 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Raft's messages travel as
+// raftKind identifies the type of a Raft message. Each message is framed as
 //
 //	length of the body (4) | kind (1) | body
 //
-// with the fields in the order of the library's declarations, numbers as
-// varints, byte slices with their length before them.
+// The body holds the fields in the order in which hashicorp/raft declares them. Numbers are
+// varints, and byte slices are prefixed with their length.
 
 type raftKind uint8
 
 const (
-	// raftAppend carries entries, raftBare is AppendEntries without any.
+	// raftAppend is an AppendEntries request with entries, and raftEmptyAppend is one without.
 	raftAppend     raftKind = 1
 	raftBare       raftKind = 2
 	raftVote       raftKind = 3
 	raftPreVote    raftKind = 4
-	raftInstall    raftKind = 5 // its body is followed by Size bytes
+	raftInstall    raftKind = 5 // the body is followed by Size bytes of snapshot
 	raftTimeoutNow raftKind = 6
 	raftAnswer     raftKind = 7
-	raftError      raftKind = 8 // the body is a text
-	raftPacked     raftKind = 9 // raftAppend, compressed: see packing.go
+	raftError      raftKind = 8 // the body is an error message
+	raftPacked     raftKind = 9 // a compressed raftAppend; see raft_compress.go
 )
 
 const (
 	raftHeader = 5
-	// maxRaftBody is far above what AppendEntries batches come to, see
-	// maxAppendBytes; only a single entry can be as large.
+	// maxRaftBody is the maximum size of a message body. It is far above maxAppendBytes, so only a
+	// request with a single huge entry can approach it.
 	maxRaftBody = 256 << 20
 )
 
 var errMessage = errors.New("raft message cannot be read")
 
-// finishFrame writes the header into the raftHeader bytes left free before the
-// body, to which more bytes belong that b lacks.
+// finishFrame writes the frame header into the first raftHeader bytes of b. more is the number of
+// body bytes that are sent separately from b.
 func finishFrame(b []byte, k raftKind, more int) error {
 	n := len(b) - raftHeader + more
 	if n > maxRaftBody {
@@ -74,20 +74,21 @@ func appendRPCHeader(b []byte, h raft.RPCHeader) []byte {
 	return appendBytes(b, h.Addr)
 }
 
-// maxEntryHead is what an entry takes beside its bytes, at most.
+// maxEntryHead is the maximum size of an encoded entry without its data and extensions.
 const maxEntryHead = 6*binary.MaxVarintLen64 + 1
 
-// insert is something large that belongs into an encoding, in front of its byte at.
+// insert is a large piece of data that is not copied into an encoded message. It must be sent
+// before the byte at offset at.
 type insert struct {
 	at   int
 	data []byte
 }
 
-// largeEntry is from how many bytes on the data of an entry is inserted.
+// largeEntry is the size at or above which an entry's data is sent as an insert.
 const largeEntry = 64 << 10
 
-// appendEntries encodes a request with entries. With inserts, large data stays where it is
-// and is added to these.
+// appendEntries appends an encoded AppendEntries request to b. If inserts is not nil, the data of
+// large entries is added to *inserts instead of being copied.
 func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []byte {
 	apart := func(e *raft.Log) bool { return inserts != nil && len(e.Data) >= largeEntry }
 	size := 0
@@ -96,7 +97,7 @@ func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []
 			size += len(e.Data)
 		}
 	}
-	b = bytesutil.GrowLarge(b, size) // a message of megabytes is not gathered by doubling
+	b = bytesutil.GrowLarge(b, size) // avoid growing a large message by repeated doubling
 	b = appendRPCHeader(b, m.RPCHeader)
 	b = binary.AppendUvarint(b, m.Term)
 	b = appendBytes(b, m.Leader)
@@ -123,7 +124,7 @@ func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []
 	return binary.AppendUvarint(b, m.LeaderCommitIndex)
 }
 
-// appendMessage encodes a request or an answer of Raft.
+// appendMessage appends an encoded Raft request or response to b.
 func appendMessage(b []byte, m any) []byte {
 	switch m := m.(type) {
 	case *raft.AppendEntriesRequest:
@@ -180,10 +181,10 @@ func appendMessage(b []byte, m any) []byte {
 	return b
 }
 
-// reader is bytesutil.Fields with what only Raft's messages have.
+// reader extends bytesutil.Fields with the field types of Raft messages.
 type reader struct{ bytesutil.Fields }
 
-// bytes shares memory with the body; nil when empty.
+// bytes reads a byte slice that shares memory with the body. It returns nil for an empty slice.
 func (r *reader) bytes() []byte {
 	if b := r.Bytes(); len(b) > 0 {
 		return b
@@ -201,7 +202,7 @@ func (r *reader) header() raft.RPCHeader {
 	}
 }
 
-// minEntry is the least an encoded entry takes.
+// minEntry is the minimum size of an encoded entry.
 const minEntry = 6
 
 func (r *reader) entries() []*raft.Log {
@@ -230,8 +231,8 @@ func (r *reader) entries() []*raft.Log {
 	return entries
 }
 
-// decodeMessage is the inverse of appendMessage: it fills m, whose byte slices
-// then share memory with b.
+// decodeMessage decodes b into m, reversing appendMessage. The byte slices in m share memory with
+// b.
 func decodeMessage(b []byte, m any) error {
 	r := &reader{bytesutil.Fields{Left: b}}
 	switch m := m.(type) {

@@ -10,33 +10,35 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Behind the introduction all bytes of a connection travel in records,
+// If both sides support it, all data after the handshake is sent in records:
 //
-//	length (4) | checksum (4) | bytes
+//	length (4) | checksum (4) | data
 //
-// when both sides know them. TCP's own checksum is weak, and whatever stands between two sites
-// makes it anew; what was changed there would be stored and served. The checksum is a CRC32C of the length
-// and the bytes that goes on from the record before, and the first from both introductions: so
-// it vouches for all that was sent until then. A connection on which it does not fit ends, and
-// what was under way is sent again like after any other end.
+// TCP's own checksum is weak, and proxies between sites recompute it, so corruption in transit
+// could otherwise be stored and served. The checksum is a CRC-32C of the length and the data. It
+// continues from the previous record's checksum, and the first one continues from both greetings,
+// so it covers everything sent so far. A mismatch closes the connection, and requests in flight are
+// retried as after any other connection failure.
 const (
 	recordHead = 8
 	maxRecord  = 64 << 10
-	// smallRecord is up to where a record is copied behind its head, to be written in one piece.
+	// smallRecord is the size up to which a record's data is copied after its header, so that both
+	// go out in one write.
 	smallRecord = 16 << 10
-	// firstRecords is what a reader has room for until it meets a longer record.
+	// initialRecordBuffer is the size of a reader's buffer until it encounters a larger record.
 	firstRecords = 4 << 10
 )
 
 var errChanged = errors.New("bytes were changed on their way")
 
-// recordSum gives the checksum of a record behind one whose checksum was last.
+// recordSum returns the checksum of a record, given the checksum of the previous record.
 func recordSum(last uint32, length, b []byte) uint32 {
 	return bytesutil.CRC32C(bytesutil.CRC32C(last, length), b)
 }
 
-// useRecords has the connection go on in records. Their checksums go on from those of both
-// introductions. What is sent of a copy is left as it is: its chunks have checksums.
+// useRecords switches c to checksummed records, seeded with the checksums of both greetings. The
+// response stream of a state transfer does not use records, because its chunks have their own
+// checksums.
 func (c *conn) useRecords(dialled, accepted uint32, dialler bool) {
 	var b [8]byte
 	binary.BigEndian.PutUint32(b[:], dialled)
@@ -50,17 +52,19 @@ func (c *conn) useRecords(dialled, accepted uint32, dialler bool) {
 	}
 }
 
-// recordWriter makes records. A write that its deadline has cut short goes on with the next,
-// which must begin with the bytes that were not taken.
+// recordWriter splits data into records. If a deadline interrupts a write, the next write continues
+// the same record, and must start with the bytes that were not written.
 type recordWriter struct {
 	sum  uint32
 	head [recordHead]byte
-	// Of the record under way: what the system has of its head, and what it lacks of its bytes.
+	// For the current record, headWritten counts the header bytes already written, and left counts
+	// the data bytes still to be written.
 	headed, left int
 	scratch      []byte
 }
 
-// write writes b, and adds to taken what the system has taken, heads included.
+// write writes b as records. It adds the number of bytes that the kernel accepted, including
+// headers, to taken.
 func (r *recordWriter) write(nc net.Conn, b []byte, taken *atomic.Uint64) (done int, err error) {
 	for done < len(b) && err == nil {
 		if r.left == 0 {
@@ -92,12 +96,12 @@ func (r *recordWriter) write(nc net.Conn, b []byte, taken *atomic.Uint64) (done 
 	return done, err
 }
 
-// recordReader takes records apart. It gives no byte before it has checked the record.
+// recordReader reads records. It returns a record's data only after verifying its checksum.
 type recordReader struct {
 	sum   uint32
-	room  []byte // for what comes from the system
-	buf   []byte // the part of room that was not looked at yet; more goes behind it
-	plain []byte // the part of room that was checked, and not read yet
+	room  []byte // the whole read buffer
+	buf   []byte // the part of room that is not parsed yet; new data is appended
+	plain []byte // the part of room that is verified but not returned yet
 }
 
 func (r *recordReader) read(nc net.Conn, b []byte) (int, error) {
@@ -113,7 +117,7 @@ func (r *recordReader) read(nc net.Conn, b []byte) (int, error) {
 		n, err := nc.Read(r.buf[len(r.buf):cap(r.buf)])
 		r.buf = r.buf[:len(r.buf)+n]
 		switch {
-		case n > 0: // an error comes again
+		case n > 0: // any error will recur on the next read
 		case err == io.EOF && len(r.buf) > 0:
 			return 0, io.ErrUnexpectedEOF
 		case err != nil:
@@ -125,8 +129,9 @@ func (r *recordReader) read(nc net.Conn, b []byte) (int, error) {
 	return n, nil
 }
 
-// next makes the bytes of the next record plain if all of it is there. Otherwise it says how
-// many bytes it takes with its head, as far as is known.
+// next verifies the next record and moves its data to r.plain, if the record is completely
+// buffered. It returns the record's size including the header, or just the header size if the
+// length is not known yet.
 func (r *recordReader) next() (size int, err error) {
 	if len(r.buf) < recordHead {
 		return recordHead, nil
@@ -147,8 +152,8 @@ func (r *recordReader) next() (size int, err error) {
 	return size, nil
 }
 
-// makeRoom sees to it that a record of that size fits behind the beginning of buf. Nothing is
-// plain meanwhile, so what there is of the record may move.
+// makeRoom ensures that r.buf has capacity for a record of the given size. r.plain must be empty,
+// because the buffered data may be moved.
 func (r *recordReader) makeRoom(size int) {
 	switch {
 	case size > firstRecords && len(r.room) < recordHead+maxRecord:

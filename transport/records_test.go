@@ -21,8 +21,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// tape is a connection to a buffer. It takes a few bytes at a time where lazy, and then says
-// that the deadline has passed; it gives as many as it has.
+// bufferConn is a connection backed by a buffer. If lazy is set, most writes accept only part of
+// the data and then report a timeout.
 type tape struct {
 	net.Conn
 	bytes.Buffer
@@ -39,7 +39,7 @@ func (t *tape) Write(b []byte) (int, error) {
 
 func (t *tape) Read(b []byte) (int, error) { return t.Buffer.Read(b) }
 
-func TestRecordsBringWhatWasWritten(t *testing.T) {
+func TestRecords_RoundTripWithPartialWrites(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var sent []byte
 	line := &tape{lazy: rng}
@@ -76,8 +76,8 @@ func TestRecordsBringWhatWasWritten(t *testing.T) {
 	}
 }
 
-// Whatever bit is changed on the way, no byte comes that was not sent.
-func TestNoChangedByteIsRead(t *testing.T) {
+// Whichever bit is flipped in transit, the reader returns only data that was sent.
+func TestRecords_DetectEveryFlippedBit(t *testing.T) {
 	const sent = "one two three"
 	line, out := &tape{}, &recordWriter{sum: 1}
 	for _, word := range strings.SplitAfter(sent, " ") {
@@ -102,7 +102,7 @@ func TestNoChangedByteIsRead(t *testing.T) {
 	}
 }
 
-func TestAChangedIntroductionIsNotRead(t *testing.T) {
+func TestGreeting_DetectsEveryFlippedBit(t *testing.T) {
 	var line bytes.Buffer
 	g := greeting{Hello: hello("a"), Want: "b", Packs: true, Records: true}
 	g.Starts = 7
@@ -121,14 +121,14 @@ func TestAChangedIntroductionIsNotRead(t *testing.T) {
 	}
 }
 
-// A line that changes bits costs time, and no answer is wrong.
-func TestBitsChangedBetweenNodesDoNoHarm(t *testing.T) {
+// A link that flips bits causes retries, but never a wrong response.
+func TestRecords_ProtectCallsAndReplication(t *testing.T) {
 	bk := newBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := start(t, bk, testConfig(t, bk, hello("b")), nil)
 	var passed, flipped atomic.Int64
 	r := newRelay(t, b.Addr(), func(_ bool, data []byte) int {
-		if len(data) > 300 && passed.Add(1)%3 == 0 { // no introduction is so long
+		if len(data) > 300 && passed.Add(1)%3 == 0 { // longer than any greeting
 			data[len(data)/2] ^= 4
 			flipped.Add(1)
 		}
@@ -165,8 +165,8 @@ func TestBitsChangedBetweenNodesDoNoHarm(t *testing.T) {
 	}
 }
 
-// A peer from before there were records is understood, and gets none.
-func TestAPeerWithoutRecords(t *testing.T) {
+// A peer from a release without records can still connect, and is sent no records.
+func TestRecords_AreNotUsedWithOlderPeer(t *testing.T) {
 	bk := newBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	c, err := net.Dial("tcp", a.Addr())
@@ -198,8 +198,8 @@ func TestAPeerWithoutRecords(t *testing.T) {
 	}
 }
 
-// BenchmarkRecords is what the checksums of a connection cost: bytes go through the system,
-// as they are and in records.
+// BenchmarkRecords measures the cost of checksums by sending data over loopback with and without
+// records.
 func BenchmarkRecords(b *testing.B) {
 	for _, size := range []int{300, 16 << 10, 1 << 20} {
 		for _, how := range []string{"plain", "records"} {
@@ -226,7 +226,7 @@ func BenchmarkRecords(b *testing.B) {
 				}
 				go func() {
 					message := make([]byte, size)
-					for { // until the connection ends
+					for { // until the connection is closed
 						if _, err := sender.Write(message); err != nil {
 							return
 						}

@@ -12,7 +12,7 @@ import (
 // roundTripLimit caps the round trip that timeouts are derived from.
 const roundTripLimit = 2 * peerproto.MaxRoundTrip
 
-// measured records the round trip of a ping.
+// recordPing records the round-trip time of a ping.
 func (p *peer) measured(rtt time.Duration) {
 	p.shortest.note(time.Now(), rtt)
 	p.noteRoundTrip(rtt)
@@ -22,8 +22,8 @@ func (p *peer) measured(rtt time.Duration) {
 	p.rtt.Store(int64(max(rtt, 1)))
 }
 
-// noteRoundTrip records a round trip that counts until the next ping. An introduction is no more than
-// that, since it also waits for a peer that is still starting.
+// noteRoundTrip records a round-trip time that is used only until the next ping. The duration of a
+// handshake is recorded this way, because it may include waiting for a peer that is still starting.
 func (p *peer) noteRoundTrip(rtt time.Duration) { p.latestRTT.Store(int64(max(rtt, 1))) }
 
 // measuredRoundTrip returns the round trip to a peer at another site. It rises with the first slow
@@ -64,9 +64,9 @@ func (t *Transport) RoundTrip(id string) (longest time.Duration) {
 func (c *conn) timeout() time.Duration { return c.t.cfg.Timeout + 2*c.peer.roundTrip() }
 
 // dialTimeout returns how long connecting to a node may take. That needs up to three round trips:
-// for TCP, TLS and the introduction. Unless the node is known to be at this site, the timeout
-// allows for the longest round trip, because a link that has just become slower can only be
-// measured over a connection.
+// for TCP, TLS and the handshake. Unless the node is known to be at this site, the timeout allows
+// for the longest round trip, because a link that has just become slower can only be measured over
+// a connection.
 func (t *Transport) dialTimeout(id string) time.Duration {
 	t.mu.Lock()
 	p := t.peers[id]

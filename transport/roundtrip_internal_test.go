@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestRoundTrip_APingReplacesASlowIntroduction(t *testing.T) {
+func TestRoundTrip_PingReplacesSlowHandshake(t *testing.T) {
 	var p peer
 	p.far.Store(true)
 	p.noteRoundTrip(2 * time.Second)

@@ -15,20 +15,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// raftReadBuffer takes in a usual burst of replication with one read.
+// raftReadBuffer is large enough to receive a typical burst of replication in one read.
 const raftReadBuffer = 64 << 10
 
 var errMayNotLead = errors.New("this node may not lead: it is no voter, is leaving, or its disk or its copy is unfit")
 
-// errPaused is the answer to a leader while Node.Paused.
+// errPaused is the response to the leader's requests while Node.Paused returns true.
 const errPaused = remoteError("replication to this node is paused")
 
-// serveRaft answers the Raft requests of one connection, one after the other,
-// on the goroutine of the connection: requests go straight to Raft's channel,
-// heartbeats straight to its handler.
+// serveRaft handles the Raft requests on one connection sequentially, on the connection's
+// goroutine. It passes requests directly to Raft's consumer channel, and heartbeats directly to
+// Raft's heartbeat handler.
 func (t *Transport) serveRaft(c *conn) error {
 	r := bufio.NewReaderSize(c, raftReadBuffer)
-	answer := make(chan raft.RPCResponse, 1) // empty between two requests
+	answer := make(chan raft.RPCResponse, 1) // empty between requests
 	var in, out []byte
 	var packed unpacker
 	certified := isEncrypted(c.Conn)
@@ -46,7 +46,8 @@ func (t *Transport) serveRaft(c *conn) error {
 		}
 		var body []byte
 		if kind == raftBare && n <= keepScratch {
-			// Raft keeps nothing of it once it has answered.
+			// The buffer can be reused, because Raft retains nothing from a request without
+			// entries.
 			if uint32(cap(in)) < n {
 				in = make([]byte, max(n, 512))
 			}
@@ -95,7 +96,8 @@ func (t *Transport) serveRaft(c *conn) error {
 				}
 			}
 		case *raft.InstallSnapshotRequest:
-			// Raft's main loop reads it: it must not wait for a peer that is gone.
+			// Raft's main loop reads the snapshot data, and must not block on a peer that has
+			// disappeared.
 			if err := c.SetReadDeadline(time.Now().Add(c.allowance(req.Size))); err != nil {
 				return err
 			}
@@ -143,8 +145,8 @@ func (t *Transport) serveRaft(c *conn) error {
 	}
 }
 
-// ask gives a request to Raft and waits for its answer. An error means that the
-// connection is over.
+// dispatch passes a request to Raft and waits for the response. If it returns an error, the
+// connection has been closed.
 func (t *Transport) ask(c *conn, rpc raft.RPC, answer <-chan raft.RPCResponse) (raft.RPCResponse, error) {
 	switch rpc.Command.(type) {
 	case *raft.AppendEntriesRequest, *raft.InstallSnapshotRequest:
@@ -172,8 +174,9 @@ func (t *Transport) ask(c *conn, rpc raft.RPC, answer <-chan raft.RPCResponse) (
 		}
 	case *raft.InstallSnapshotRequest:
 		if errors.Is(resp.Error, raft.ErrNothingNewToSnapshot) {
-			// A leader that has missed answers to its entries goes on from here. It would
-			// send the same copy again and again.
+			// This node already has the snapshot's state. Report success, so that a leader that has
+			// missed responses to its entries continues from here. Otherwise it would send the same
+			// snapshot again and again.
 			resp = raft.RPCResponse{Response: &raft.InstallSnapshotResponse{RPCHeader: headerOf(t.self), Term: req.Term, Success: true}}
 		}
 	}
@@ -189,20 +192,22 @@ func (t *Transport) toRaft(c *conn, rpc raft.RPC, answer <-chan raft.RPCResponse
 	}
 }
 
-// heldByState reports whether Raft has refused a request for want of the entry before it,
-// which this node's state holds. Raft looks for that entry in the log and at the very end of
-// the snapshot only. After a copy it is in neither as soon as one more entry was
-// appended; if that one was never committed, every later leader would be refused for good.
-// What the state holds is committed, and so the same at each of them.
+// heldByState reports whether Raft rejected req because the previous entry is missing, although
+// this node's state includes that entry.
+//
+// Raft looks for the previous entry only in the log and at the last index of the snapshot. After a
+// state transfer, Raft no longer finds it once one more entry has been appended. If that extra
+// entry was never committed, this node would reject every later leader forever. Accepting the
+// request is safe, because the state contains only committed entries, which all leaders agree on.
 func (t *Transport) heldByState(req *raft.AppendEntriesRequest, resp raft.RPCResponse) bool {
 	said, ok := resp.Response.(*raft.AppendEntriesResponse)
 	return ok && resp.Error == nil && !said.Success && said.NoRetryBackoff && said.Term == req.Term &&
 		t.cfg.Node.HoldsEntry(req.PrevLogEntry, req.PrevLogTerm)
 }
 
-// atTheBeginning is a request whose entries stand at the beginning of a log, with nothing
-// before them to compare. Raft commits by it as far as its log goes, also entries behind
-// those of the request, so the commit index ends with these.
+// withoutPrevEntry returns a copy of req that has no previous entry for Raft to check, as if its
+// entries started the log. Raft would commit up to the end of its log, including old entries beyond
+// those in the request, so the commit index is capped at the request's last entry.
 func atTheBeginning(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	r := *req
 	last := r.PrevLogEntry
@@ -223,18 +228,20 @@ func await(c *conn, answer <-chan raft.RPCResponse) (raft.RPCResponse, error) {
 	}
 }
 
-// injector delivers commit indexes this node learned to its own Raft.
+// injector passes commit indexes that this node has learned outside of replication to the local
+// Raft instance.
 type injector struct {
 	mu      sync.Mutex
-	pending *raft.AppendEntriesRequest // the furthest not yet delivered
+	pending *raft.AppendEntriesRequest // the highest commit index not yet delivered
 	running bool
 }
 
-// InjectCommit tells the local Raft that the leader of term had committed index,
-// an entry of indexTerm, as an AppendEntries without entries that this leader
-// could have sent. Raft ignores it where it does not fit its log. It returns at
-// once; while one delivery waits for Raft, only the furthest index of the newest
-// term is kept.
+// InjectCommit tells the local Raft that the leader of term has committed the entry at index, whose
+// term is indexTerm. It does so with an empty AppendEntries request that the leader could have
+// sent, which Raft ignores if it does not match the local log.
+//
+// InjectCommit does not block. While a delivery is waiting for Raft, only the highest index of the
+// newest term is kept for the next delivery.
 func (t *Transport) InjectCommit(leaderID string, term, index, indexTerm uint64) {
 	req := &raft.AppendEntriesRequest{
 		RPCHeader:         headerOf(leaderID),
@@ -255,7 +262,7 @@ func (t *Transport) InjectCommit(leaderID string, term, index, indexTerm uint64)
 	}
 }
 
-// deliver is the goroutine of the injector; it ends when nothing is pending.
+// deliver passes the injector's pending requests to Raft, and returns when there are none left.
 func (t *Transport) deliver() {
 	in := &t.inject
 	for {
@@ -273,7 +280,7 @@ func (t *Transport) deliver() {
 		case <-t.ctx.Done():
 			return
 		}
-		// A Raft instance that stops does not answer; another may follow it.
+		// A Raft instance that is shutting down never responds, and a new instance may replace it.
 		timeout := time.NewTimer(t.cfg.Timeout)
 		select {
 		case <-answer:
@@ -284,12 +291,12 @@ func (t *Transport) deliver() {
 	}
 }
 
-// InjectTimeoutNow tells the local Raft to stand for election at once, as a leader
-// that hands over to this node would, and returns when Raft has heard it or ctx
-// ends. A node that may not lead (Node.MayStand) gets an error.
+// InjectTimeoutNow makes the local Raft start an election immediately, as if the leader were
+// transferring leadership to this node. It returns when Raft has handled the request or ctx is
+// done. It returns an error if Node.MayStand returns false.
 //
-// Raft then asks for votes though the others know a leader, and would do so from
-// any state: whoever calls this has reason to think that nobody leads.
+// Raft then requests votes from any state, and even from nodes that know of a leader. The caller
+// must therefore have good reason to believe that there is no leader.
 func (t *Transport) InjectTimeoutNow(ctx context.Context) error {
 	if !t.cfg.Node.MayStand() {
 		return errMayNotLead
@@ -297,19 +304,19 @@ func (t *Transport) InjectTimeoutNow(ctx context.Context) error {
 	return t.tellRaft(ctx, &raft.TimeoutNowRequest{RPCHeader: headerOf(t.self)})
 }
 
-// InjectTerm has the local Raft enter a later term that another voter is in, as it does at
-// every message of such a term, and returns when that is done or ctx ends. It is a request
-// for a vote that no log is old enough to give.
+// InjectTerm makes the local Raft advance to a later term that the given voter is in, as any
+// message from that term would. It injects a vote request with an empty log, so that Raft adopts
+// the term without granting the vote. It returns when Raft has handled the request or ctx is done.
 func (t *Transport) InjectTerm(ctx context.Context, voter string, term uint64) error {
 	return t.tellRaft(ctx, &raft.RequestVoteRequest{RPCHeader: headerOf(voter), Term: term, LeadershipTransfer: true})
 }
 
-// headerOf is how Raft knows a sender.
+// headerOf returns the RPC header that identifies the server id as the sender.
 func headerOf(id string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(id)}
 }
 
-// tellRaft gives the local Raft a request and waits for its answer.
+// injectRequest passes a request to the local Raft and waits for the response.
 func (t *Transport) tellRaft(ctx context.Context, req any) error {
 	answer := make(chan raft.RPCResponse, 1)
 	select {

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A peer that died behind a cut could not hang up. Once it is back, nothing waits for its
-// earlier run.
-func TestNothingWaitsForAnEarlierRunOfAPeer(t *testing.T) {
+// A peer that died during a partition could not close its connections. Once it has restarted, no
+// request keeps waiting on those connections.
+func TestHandshake_ClosesConnectionsToEarlierRunOfPeer(t *testing.T) {
 	bk := newBook()
 	patient := func(name string, starts uint64) Config {
 		h := hello(name)
@@ -74,8 +74,8 @@ func TestNothingWaitsForAnEarlierRunOfAPeer(t *testing.T) {
 	}
 }
 
-// A connection that is stuck behind a cut does not keep a question from its answer.
-func TestAQuestionIsPutAgainWhenItsConnectionIsStuck(t *testing.T) {
+// Ask gets a response even if the existing connection is stuck after a partition.
+func TestAsk_RepeatsRequestWhenConnectionIsStuck(t *testing.T) {
 	bk := newBook()
 	cfg := testConfig(t, bk, hello("a"))
 	cfg.PingInterval, cfg.DeadAfter = time.Minute, 3*time.Minute
@@ -92,7 +92,7 @@ func TestAQuestionIsPutAgainWhenItsConnectionIsStuck(t *testing.T) {
 		b, err := a.Ask(within(t, patience), "b", method, []byte("term?"))
 		return string(b), err
 	}
-	for range 2 { // over a new connection, and over one that is there
+	for range 2 { // first on a new connection, then on the existing one
 		if answer, err := ask(1); err != nil || answer != "term?" {
 			t.Fatal(answer, err)
 		}
@@ -122,7 +122,8 @@ func calls(l *callLink) int {
 	return len(l.waiting)
 }
 
-// severable makes connections that are severed with cut; those made later are sound.
+// severable returns a dial function whose connections go silent when cut is set. Connections dialed
+// after that work normally.
 func severable(cut *atomic.Bool) func(ctx context.Context, addr string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -133,8 +134,8 @@ func severable(cut *atomic.Bool) func(ctx context.Context, addr string) (net.Con
 	}
 }
 
-// severed is a connection over a line that is cut: it takes all and brings nothing, not even
-// its end.
+// severed is a connection that, once cut is set, discards all writes and delivers nothing, not even
+// EOF.
 type severed struct {
 	net.Conn
 	cut    *atomic.Bool

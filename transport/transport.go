@@ -18,25 +18,25 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Handler answers what other nodes ask. Its methods run on many goroutines at
-// once and return soon after their context ends, which it does when the caller
-// gives up, the connection breaks, or the transport closes.
+// Handler responds to requests from other nodes. Its methods are called concurrently, and must
+// return promptly once their context is done. The context is canceled when the caller gives up, the
+// connection breaks, or the transport is closed.
 type Handler interface {
-	// Call answers one request of the node from, as it introduced itself when it
-	// connected; from.ClusterID may be empty. req belongs to the handler, which
-	// may keep it; the answer is not touched after the return. An error
-	// reaches the caller with its code; only that of ctx, once ctx has ended,
-	// does not: whoever still waits then learns that the outcome is unknown.
+	// Call handles one request. from is the caller's identity at the time of the handshake, and its
+	// ClusterID may be empty. The handler owns req and may retain it, but must not modify the
+	// response after returning it.
+	//
+	// The caller receives an error with its error code. The exception is ctx.Err() after ctx is
+	// done: it is not sent, and a caller that is still waiting sees an unknown outcome instead.
 	Call(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error)
-	// Copy writes a copy stream to w, which buffers. The stream is complete at
-	// the caller only when Copy returns nil. It may be silent for long: the caller
-	// is kept waiting for 20 times Config.IdleTimeout. The caller may not stop
-	// reading for an IdleTimeout.
+	// Copy handles a state transfer by writing the stream to w, which is buffered. The receiver
+	// sees a complete stream only if Copy returns nil. Copy may go without writing for up to 20
+	// times Config.IdleTimeout. A write fails if the receiver stops reading for IdleTimeout.
 	Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error
 }
 
-// Transport carries everything between this node and others over one port. It
-// is a raft.Transport whose server addresses are server ids.
+// Transport carries all traffic between this node and other nodes over one port. It implements
+// raft.Transport, using server IDs as server addresses.
 type Transport struct {
 	cfg       Config
 	log       hclog.Logger
@@ -44,32 +44,32 @@ type Transport struct {
 	site      string
 	advertise string
 	listener  net.Listener
-	handler   Handler       // set by Serve, before anything is accepted
-	copyLimit *rate.Limiter // nil: none
+	handler   Handler       // set by Serve before any connection is accepted
+	copyLimit *rate.Limiter // enforces Config.CopyRate; nil if unlimited
 	copies    copyCounters
 
-	apart sync.Map // other homes of an epoch whose nodes were met, by site and moment
+	apart sync.Map // conflicting forks already logged, by site and time
 
-	ctx   context.Context // ends with Close
+	ctx   context.Context // canceled by Close
 	stop  context.CancelFunc
-	tasks sync.WaitGroup // every goroutine of this package
+	tasks sync.WaitGroup // the goroutines started by spawn
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	closed  bool
 	serving bool
-	conns   map[*conn]struct{}       // all that are open, introduced or not
+	conns   map[*conn]struct{}       // all open connections, even before the handshake
 	peers   map[string]*peer         // by server id
-	hints   map[string]string        // server id -> address
-	wan     map[string]*rate.Limiter // by site, of bulk to it; nil: no limit
+	hints   map[string]string        // learned addresses, by server ID
+	wan     map[string]*rate.Limiter // Config.WANRate limiters by site; nil values if unlimited
 
 	callersMu sync.RWMutex
 	callers   map[destination]*caller
 
-	work    chan job     // to idle workers, see call.go
-	idle    atomic.Int32 // workers waiting on it
+	work    chan job     // passes calls to idle workers
+	idle    atomic.Int32 // number of workers waiting on work
 	waiters sync.Pool
 
-	// Raft's side, see raft.go and serve.go.
+	// State for Raft traffic; see the raft*.go files.
 	consume   chan raft.RPC
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	held      atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
@@ -86,8 +86,8 @@ var (
 	_ raft.WithClose   = (*Transport)(nil)
 )
 
-// Listen binds the port. Peers that connect wait until Serve; requests to other
-// nodes work at once. The caller must Close the transport.
+// Listen binds the port and returns a new Transport. Outgoing requests work immediately, but
+// incoming connections wait until Serve is called. The caller must close the transport.
 func Listen(cfg Config) (*Transport, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -135,7 +135,7 @@ func Listen(cfg Config) (*Transport, error) {
 	return t, nil
 }
 
-// Serve starts to accept connections and returns at once. It is called once.
+// Serve starts accepting connections in the background. It panics if it is called twice.
 func (t *Transport) Serve(h Handler) {
 	t.mu.Lock()
 	if t.serving {
@@ -146,15 +146,15 @@ func (t *Transport) Serve(h Handler) {
 	t.spawn(t.accept)
 }
 
-// Addr is the address that is bound, host:port.
+// Addr returns the bound address as host:port.
 func (t *Transport) Addr() string { return t.listener.Addr().String() }
 
-// Advertise is the address other nodes are told to dial, host:port.
+// Advertise returns the host:port that other nodes are told to dial.
 func (t *Transport) Advertise() string { return t.advertise }
 
-// Close ends everything: the port, all connections, and all waiting calls. It returns when every goroutine of the
-// transport is gone, so handlers must have honoured their contexts. It may be
-// called more than once.
+// Close closes the listener and all connections, and fails all pending calls. It waits for all of
+// the transport's goroutines to exit, so handlers must honor their contexts. It may be called more
+// than once.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	first := !t.closed
@@ -176,8 +176,8 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// spawn runs f on a goroutine Close waits for. It reports false when the
-// transport is closed, and f does not run.
+// spawn runs f on a new goroutine that Close waits for. If the transport is closed, it returns
+// false without running f.
 func (t *Transport) spawn(f func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -188,7 +188,7 @@ func (t *Transport) spawn(f func()) bool {
 	return true
 }
 
-// accept is the goroutine of the listener.
+// accept accepts connections until the transport is closed.
 func (t *Transport) accept() {
 	const firstPause, longestPause = 5 * time.Millisecond, time.Second
 	pause := firstPause
@@ -198,7 +198,7 @@ func (t *Transport) accept() {
 			if t.ctx.Err() != nil {
 				return
 			}
-			// Out of file descriptors, say: the next one may do.
+			// The error may be temporary, such as running out of file descriptors.
 			t.log.Error("cannot accept a connection", "error", err)
 			select {
 			case <-time.After(pause):
@@ -220,7 +220,7 @@ func (t *Transport) accept() {
 	}
 }
 
-// serve is the goroutine of one accepted connection.
+// serve performs the handshake on an accepted connection and then handles its requests.
 func (t *Transport) serve(c *conn) {
 	defer c.Close()
 	if err := t.welcome(c); err != nil {
@@ -245,14 +245,15 @@ func (t *Transport) serve(c *conn) {
 	}
 }
 
-// keepAlive finds dead hosts behind connections that are idle in both directions.
+// keepAlive enables TCP keep-alives, which detect a dead host on a connection that is idle in both
+// directions.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// track takes charge of a new connection. When the transport is closed it
-// closes it and reports false.
+// track wraps and registers a new connection, so that Close will close it. If the transport is
+// already closed, track closes nc and returns false.
 func (t *Transport) track(nc net.Conn) (*conn, bool) {
 	if tc := tcpOf(nc); tc != nil {
-		// Failures leave the defaults: slower, still right.
+		// If these calls fail, the defaults are slower but still correct.
 		_ = tc.SetNoDelay(true)
 		_ = tc.SetKeepAliveConfig(keepAlive)
 	}
@@ -268,14 +269,16 @@ func (t *Transport) track(nc net.Conn) (*conn, bool) {
 	return c, true
 }
 
-// End is the other side of a connection.
+// End describes the remote side of a connection.
 type End struct {
 	Address net.Addr
-	// Encrypted: it has shown a certificate. MayOnlyLearn: that is a learner's.
+	// Encrypted is true if the remote side presented a certificate. MayOnlyLearn is true if that
+	// certificate is a learner's.
 	Encrypted, MayOnlyLearn bool
 }
 
-// Drop ends the connections whose other side is unwelcome by now. Those that follow are judged as they come.
+// Drop closes every open connection for which unwelcome returns true. It does not affect future
+// connections, which are checked when they are made.
 func (t *Transport) Drop(unwelcome func(End) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -287,7 +290,7 @@ func (t *Transport) Drop(unwelcome func(End) bool) {
 			end.MayOnlyLearn = end.Encrypted && !proof.Votes
 		}
 		if unwelcome(end) {
-			_ = c.Conn.Close() // who reads there notices, and cleans up
+			_ = c.Conn.Close() // the connection's reader notices and cleans up
 		}
 	}
 }
@@ -306,7 +309,8 @@ func tcpOf(nc net.Conn) *net.TCPConn {
 	}
 }
 
-// introduced gives a connection to its peer, and ends those to an earlier run of it.
+// register attaches a connection to its peer after the handshake, and closes any connections to an
+// earlier run of that peer.
 func (t *Transport) introduced(c *conn, hello command.Hello) {
 	for _, old := range t.enter(c, hello) {
 		old.Close()
@@ -323,21 +327,22 @@ func (t *Transport) enter(c *conn, hello command.Hello) (outlived []*conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if outlived = p.outlivedLocked(hello); len(outlived) == len(p.conns) {
-		// Nothing is on its way to the peer, and the route to it may be another one by now.
+		// No data is in flight to the peer, and the route may have changed since the last
+		// measurement.
 		p.window.reset()
 		p.shortest.reset()
 	}
 	p.hello, p.remote = hello, c.RemoteAddr().String()
 	p.far.Store(hello.Site != t.site)
 	p.contact.Store(time.Now().UnixNano())
-	if _, open := t.conns[c]; open { // else it was closed meanwhile
+	if _, open := t.conns[c]; open { // it may have been closed in the meantime
 		p.conns[c] = struct{}{}
 	}
 	c.peer, c.far = p, t.farLocked(p, hello.Site)
 	return outlived
 }
 
-// forget drops a closed connection from all tables.
+// forget removes a closed connection from the transport and from its peer.
 func (t *Transport) forget(c *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -7,9 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitUnsent makes writes to a connection wait while the kernel holds so many
-// bytes that it has not sent. What is on its way does not count, so that the
-// distance of the peer does not matter.
+// limitUnsent makes writes to c block while the kernel holds the given number of unsent bytes. Data
+// in flight does not count, so the limit is independent of the round-trip time.
 func limitUnsent(c *conn, bytes int) error {
 	var failed error
 	err := c.control(func(fd int) {
@@ -18,16 +17,16 @@ func limitUnsent(c *conn, bytes int) error {
 	return errors.Join(err, failed)
 }
 
-// unacked is how many of the bytes written to a connection the peer's system has
-// not acknowledged; ok is false when that cannot be told.
+// unacked returns how many of the bytes written to c the peer's kernel has not acknowledged. ok is
+// false if that is unknown.
 func unacked(c *conn) (bytes int, ok bool) {
 	failed := errNoSocket
 	_ = c.control(func(fd int) { bytes, failed = unix.IoctlGetInt(fd, unix.SIOCOUTQ) })
 	return bytes, failed == nil
 }
 
-// roundTrips are the present and the shortest round trip of a connection as the
-// kernel measures them; ok is false when it does not tell.
+// roundTrips returns the current and the minimum round-trip time of c, as measured by the kernel.
+// ok is false if they are unknown.
 func roundTrips(c *conn) (now, shortest time.Duration, ok bool) {
 	var info *unix.TCPInfo
 	failed := errNoSocket
@@ -40,7 +39,7 @@ func roundTrips(c *conn) (now, shortest time.Duration, ok bool) {
 
 var errNoSocket = errors.New("connection is no TCP socket")
 
-// control runs f on the socket of a connection, if it is one of TCP.
+// control calls f with the file descriptor of c. It does nothing if c is not a TCP connection.
 func (c *conn) control(f func(fd int)) error {
 	tc := tcpOf(c.Conn)
 	if tc == nil {

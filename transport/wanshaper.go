@@ -9,17 +9,17 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// wanShaper is how replication and copies travel to a peer at another site: within
-// Config.WANRate, together with all that goes to that site, and with no more on its
-// way than the link carries soon. Heartbeats, votes and calls share the link and
-// are not to wait behind megabytes in some router's buffer.
+// wanShaper paces bulk data (replication and state transfers) to a peer at another site. It keeps
+// all bulk data to that site within Config.WANRate, and limits the data in flight to what the link
+// can deliver soon. Heartbeats, votes and calls share the link, and must not wait behind megabytes
+// in a router's buffer.
 type wanShaper struct {
-	limit  *rate.Limiter // of the site; nil: none
-	window *window       // of the peer
+	limit  *rate.Limiter // shared by all peers at the site; nil if unlimited
+	window *window       // shared by all connections to the peer
 }
 
-// farLocked is how bulk travels to a peer of a site; nil: as it is, the site is this
-// node's own. Called with mu held.
+// shaperLocked returns the shaper for a connection to p at the given site, or nil if that is this
+// node's own site. The caller holds t.mu.
 func (t *Transport) farLocked(p *peer, site string) *wanShaper {
 	if site == t.site {
 		return nil
@@ -32,8 +32,8 @@ func (t *Transport) farLocked(p *peer, site string) *wanShaper {
 	return &wanShaper{limit: limit, window: &p.window}
 }
 
-// writeBulk writes what may be held up. It takes any time, and fails when nothing
-// moved for idle.
+// writeBulk writes data that may be delayed by WAN shaping. It has no overall timeout, but fails if
+// it makes no progress for the duration idle.
 func (c *conn) writeBulk(b []byte, idle time.Duration) (done int, err error) {
 	if c.far == nil {
 		return writeMoving(c, b, idle)
@@ -52,7 +52,7 @@ func (c *conn) writeBulk(b []byte, idle time.Duration) (done int, err error) {
 	return done, err
 }
 
-// piece is how much is written at once.
+// writeSize returns the maximum number of bytes to write at once.
 func (f *wanShaper) piece() int {
 	n := f.window.piece()
 	if f.limit != nil {
@@ -61,7 +61,7 @@ func (f *wanShaper) piece() int {
 	return n
 }
 
-// waitRate waits until the site may be sent so many bytes more.
+// waitRate blocks until the site's rate limit allows sending the given number of bytes.
 func (c *conn) waitRate(bytes int) error {
 	if c.far.limit == nil {
 		return nil
@@ -78,8 +78,8 @@ func (c *conn) waitRate(bytes int) error {
 	}
 }
 
-// waitWindow waits until so many bytes more fit into the window. There is always room for
-// a piece when nothing is on its way.
+// waitWindow blocks until the window has room for the given number of bytes, or no data is in
+// flight.
 func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 	w := c.far.window
 	limited := false
@@ -111,32 +111,33 @@ func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 }
 
 const (
-	// firstWindow is what a link is trusted with at first; leastWindow still moves
-	// 40 KB/s over 200 ms; mostWindow is more than Raft ever has on its way.
+	// firstWindow is the initial window size. minWindow still allows 40 KB/s at a round-trip time
+	// of 200 ms. maxWindow exceeds the data that Raft ever has in flight.
 	firstWindow = 32 << 10
 	leastWindow = 8 << 10
 	mostWindow  = 16 << 20
-	// The largest piece, and the smallest: a few packets.
+	// Limits on the size of one write. The minimum is a few packets.
 	mostPiece  = 128 << 10
 	leastPiece = 4 << 10
-	// longQueue is by how much bulk may lengthen the way of others over the link:
-	// what makes a round trip longer than its shortest is waiting in a queue, and
-	// mostly behind bulk.
+	// maxQueueDelay is how much delay bulk data may add to other traffic on the link. Any
+	// round-trip time above the minimum is taken to be time spent in a queue, mostly behind bulk
+	// data.
 	longQueue = 150 * time.Millisecond
 )
 
-// shortest is the shortest round trip lately: how far a peer is, without the queues.
-// The zero value knows none.
+// minRTT tracks the lowest recent round-trip time, which is the latency to a peer without queuing
+// delay. The zero value holds no measurement.
 type shortest struct {
 	mu sync.Mutex
-	d  time.Duration // guarded by mu, as at
+	d  time.Duration // mu guards d and at
 	at time.Time
 }
 
-// shortestKept is for how long the shortest round trip is believed: routes change.
+// minRTTLifetime is how long a minimum round-trip time stays valid. It expires because routes
+// change.
 const shortestKept = 10 * time.Minute
 
-// note takes one round trip and returns the shortest.
+// note records a round-trip time and returns the current minimum.
 func (s *shortest) note(at time.Time, d time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,31 +160,33 @@ func (s *shortest) get() time.Duration {
 	return s.d
 }
 
-// below reports whether it is known, and below d.
+// below reports whether the minimum is known and less than d.
 func (s *shortest) below(d time.Duration) bool {
 	known := s.get()
 	return known > 0 && known < d
 }
 
-// window bounds the bytes on their way to a peer by the delay they cause. TCP by
-// itself fills whatever buffers there are on the way, and on a slow line these may
-// hold what it carries in a minute. It doubles with each round trip until a queue
-// shows, is halved when one is long, and grows by an eighth then.
+// window limits the bytes in flight to a peer, based on the queuing delay that they cause. TCP
+// alone fills all buffers along the path, and on a slow link those may hold a minute's worth of
+// data. The window doubles every round trip until queuing delay appears, and is halved when the
+// delay exceeds maxQueueDelay. After it has been halved once, it grows by only an eighth per round
+// trip.
 //
-// A delay that stays while the window is at its minimum is not a queue of ours: the route has become
-// longer, as when a site falls back to a satellite link. It then counts as part of the distance.
+// If the delay persists while the window is at its minimum, it is not caused by this node's data.
+// Instead the route has become longer, as when a site falls back to a satellite link. The delay
+// then counts as part of the base latency.
 type window struct {
 	shortest shortest
 	mu       sync.Mutex
-	size     int // guarded by mu, as all below; 0: none was needed yet
+	size     int // 0 until first used; mu guards this and the fields below
 	met      bool
 	changed  time.Time
-	atLeast  time.Duration // the last round trip, if it was long although the window was at its minimum
-	floor    time.Duration // the round trip of a route that has become longer
+	atLeast  time.Duration // the last round-trip time, if it was high at the minimum window
+	floor    time.Duration // base round-trip time of a route that has become longer
 	floorAt  time.Time
 }
 
-// reset forgets all that was measured.
+// reset discards all measurements.
 func (w *window) reset() {
 	w.shortest.reset()
 	w.mu.Lock()
@@ -202,8 +205,8 @@ func (w *window) bytes() int {
 
 func (w *window) piece() int { return min(max(w.bytes()/4, leastPiece), mostPiece) }
 
-// judge moves the window by a connection's round trips: now and the shortest. limited:
-// somebody had to wait for room.
+// adjust resizes the window, given a connection's current and minimum round-trip times. limited
+// reports whether the writer had to wait for room in the window.
 func (w *window) judge(at time.Time, now, shortest time.Duration, limited bool) {
 	shortest = w.shortest.note(at, shortest)
 	w.mu.Lock()
@@ -212,7 +215,7 @@ func (w *window) judge(at time.Time, now, shortest time.Duration, limited bool) 
 		w.floor = 0
 	}
 	if at.Sub(w.changed) < now {
-		return // what changed last does not show yet
+		return // the last change has not taken effect yet
 	}
 	queue, before := now-max(shortest, w.floor), w.atLeast
 	w.atLeast = 0

@@ -16,14 +16,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// at is a member of cluster "c" at a site.
+// at returns the identity of a member of cluster "c" at the given site.
 func at(site, name string) command.Hello {
 	h := hello(name)
 	h.Site = site
 	return h
 }
 
-// sites gives n1 and n2 at home and e1 in the east; edit changes n1.
+// sites starts n1 and n2 at the home site and e1 at site east. edit, if not nil, modifies the
+// configuration of n1.
 func sites(t *testing.T, edit func(*Config), h Handler) (n1, n2, e1 *Transport, b *book) {
 	b = newBook()
 	cfg := testConfig(t, b, at("home", "n1"))
@@ -38,8 +39,8 @@ func sites(t *testing.T, edit func(*Config), h Handler) (n1, n2, e1 *Transport, 
 	return n1, n2, e1, b
 }
 
-// slowLinkTo puts a link of so many bytes per second before a node, which takes in
-// no more than it can carry soon.
+// slowLinkTo starts a relay that forwards perSecond bytes per second to the given address, and
+// returns the relay's address. The relay has a small receive buffer.
 func slowLinkTo(t *testing.T, to string, perSecond int) string {
 	lc := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
 		return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4<<10) })
@@ -56,9 +57,9 @@ func slowLinkTo(t *testing.T, to string, perSecond int) string {
 	}).addr()
 }
 
-// TestWhatMovesIsNotGivenUp: a request that takes many times the time in which it may
-// stand still arrives over a slow link, in either way of replication.
-func TestWhatMovesIsNotGivenUp(t *testing.T) {
+// A request succeeds over a slow link although it takes many times the timeout, with or without a
+// pipeline.
+func TestAppendEntries_DoesNotTimeOutWhileMakingProgress(t *testing.T) {
 	const perSecond = 256 << 10
 	for _, site := range []string{"home", "east"} {
 		t.Run(site, func(t *testing.T) {
@@ -70,7 +71,7 @@ func TestWhatMovesIsNotGivenUp(t *testing.T) {
 			n2 := start(t, b, testConfig(t, b, at(site, "n2")), nil)
 			consume(n2, acknowledge)
 			b.set("n2", slowLinkTo(t, n2.Addr(), perSecond))
-			value := randomBytes(perSecond) // a second; it may stand still for 200 ms
+			value := randomBytes(perSecond) // takes one second; the stall limit is 200 ms
 			began := time.Now()
 			if err := n1.AppendEntries("n2", "n2", replication("n1", 1, 1, value), new(raft.AppendEntriesResponse)); err != nil {
 				t.Errorf("request: %v", err)
@@ -96,8 +97,8 @@ func TestWhatMovesIsNotGivenUp(t *testing.T) {
 	}
 }
 
-// TestWhatStandsStillIsGivenUp though the local system took all of it.
-func TestWhatStandsStillIsGivenUp(t *testing.T) {
+// A request without a response times out, even if the local kernel accepted all of it.
+func TestAppendEntries_TimesOutWhenStalled(t *testing.T) {
 	b := newBook()
 	cfg := testConfig(t, b, at("home", "n1"))
 	cfg.Timeout = 100 * time.Millisecond
@@ -116,12 +117,12 @@ func TestWhatStandsStillIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestASiteInTheSameNetworkIsSentPlainBytes: what they save would cost more time.
-func TestASiteInTheSameNetworkIsSentPlainBytes(t *testing.T) {
+// On a local network, compression would cost more time than it saves.
+func TestCompression_IsSkippedOnLocalNetwork(t *testing.T) {
 	n1, _, _, _ := sites(t, nil, nil)
 	e1 := n1.peer("e1")
 	for i, far := range []bool{true, false, false} {
-		e1.measured([]time.Duration{2 * nearby, nearby / 2, 2 * nearby}[i]) // the last: a queue
+		e1.measured([]time.Duration{2 * nearby, nearby / 2, 2 * nearby}[i]) // the last sample includes queuing delay
 		before := e1.packs.count().Requests
 		if err := n1.AppendEntries("e1", "e1", replication("n1", 1, uint64(i+1), recordBytes(16<<10)), new(raft.AppendEntriesResponse)); err != nil {
 			t.Fatal(err)
@@ -132,15 +133,16 @@ func TestASiteInTheSameNetworkIsSentPlainBytes(t *testing.T) {
 	}
 }
 
-// TestReplicationToAnotherSiteIsCompressed, and arrives as it was; nothing else is.
-func TestReplicationToAnotherSiteIsCompressed(t *testing.T) {
+// Large requests to another site are compressed and arrive intact. No other requests are
+// compressed.
+func TestCompression_AppliesToReplicationBetweenSites(t *testing.T) {
 	n1, _, _, b := sites(t, nil, nil)
 	old := start(t, b, testConfig(t, b, at("east", "old")), nil)
 	got := make(chan []byte, 1)
 	consume(old, acknowledge)
 	says := regexp.MustCompile(`"packs":true,"records":true,"sum":"[0-9a-f]{8}"`)
 	b.set("old", newRelay(t, old.Addr(), func(_ bool, b []byte) int {
-		copy(b, says.ReplaceAllFunc(b, func(what []byte) []byte { // a build that knows nothing of it
+		copy(b, says.ReplaceAllFunc(b, func(what []byte) []byte { // simulate a release without compression
 			return append([]byte(`"other":true`), bytes.Repeat([]byte(" "), len(what)-len(`"other":true`))...)
 		}))
 		return len(b)
@@ -172,9 +174,9 @@ func TestReplicationToAnotherSiteIsCompressed(t *testing.T) {
 			t.Errorf("%s: %+v", to, packed)
 		}
 	}
-	// Noise is not tried again and again.
+	// Incompressible data is not compressed again and again.
 	for i := range 8 {
-		pace := &n1.peer("e1").pace // loopback is so fast that nothing would be tried
+		pace := &n1.peer("e1").pace // reset the rate; loopback is too fast for compression
 		pace.mu.Lock()
 		pace.perSecond = 0
 		pace.mu.Unlock()
@@ -187,8 +189,7 @@ func TestReplicationToAnotherSiteIsCompressed(t *testing.T) {
 	}
 }
 
-// TestDamagedPackingIsRefused, whatever it claims.
-func TestDamagedPackingIsRefused(t *testing.T) {
+func TestDecompress_RejectsCorruptBody(t *testing.T) {
 	for name, body := range map[string][]byte{
 		"nothing": {}, "no frame": {5, 1, 2, 3}, "too large": {0xff, 0xff, 0xff, 0xff, 0xff, 1},
 	} {
@@ -198,9 +199,9 @@ func TestDamagedPackingIsRefused(t *testing.T) {
 	}
 }
 
-// TestWANRateBoundsASite: replication and copies to it together keep to the rate;
-// heartbeats, votes and calls to it, and everything at home, do not wait.
-func TestWANRateBoundsASite(t *testing.T) {
+// Replication and state transfers to a site together stay within the rate. Heartbeats, votes, calls
+// and traffic within the home site are not delayed.
+func TestWANRate_LimitsOnlyBulkDataToOtherSite(t *testing.T) {
 	const perSecond = 256 << 10
 	noise := randomBytes(128 << 10)
 	n1, _, e1, _ := sites(t, func(c *Config) { c.WANRate = perSecond }, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
@@ -250,11 +251,10 @@ func fetchFrom(t *testing.T, n *Transport, from string) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-// TestWindowFollowsTheLink: over a link with a buffer without end the queue stays
-// short and the link busy.
-func TestWindowFollowsTheLink(t *testing.T) {
+// On a link with an unlimited buffer, the window keeps the queue short and the link busy.
+func TestWindow_AdaptsToLink(t *testing.T) {
 	for name, link := range map[string]struct {
-		perSecond float64 // bytes
+		perSecond float64 // bytes per second
 		rtt       time.Duration
 	}{
 		"256 kbit/s, 200 ms": {32 << 10, 200 * time.Millisecond},
@@ -269,7 +269,8 @@ func TestWindowFollowsTheLink(t *testing.T) {
 			const rounds = 200
 			var took time.Duration
 			for i := range rounds {
-				// All of the window is on its way: what does not fit the link waits.
+				// The whole window is in flight, and data beyond the link's capacity waits in the
+				// queue.
 				rtt := max(link.rtt, time.Duration(float64(w.bytes())/link.perSecond*float64(time.Second)))
 				if i > rounds/2 {
 					longest = max(longest, rtt-link.rtt)
@@ -297,14 +298,15 @@ func TestWindow_GrowsAgainOnALongerRoute(t *testing.T) {
 	for range 10 {
 		now = now.Add(after)
 		w.bytes()
-		w.judge(now, after, before, true) // the kernel remembers the old route too
+		w.judge(now, after, before, true) // the kernel still reports the old route's minimum
 	}
 	if size := w.bytes(); size < 1<<20 {
 		t.Errorf("after ten round trips on a wide link the window has %d bytes", size)
 	}
 }
 
-// On a link this slow, even the smallest window is a long queue. That must not make the window creep up.
+// On a link this slow, even the minimum window causes a long queue. That must not make the window
+// creep up.
 func TestWindow_StaysSmallOnAVerySlowLink(t *testing.T) {
 	const perSecond, distance = 8 << 10, 50 * time.Millisecond
 	var w window
@@ -318,9 +320,9 @@ func TestWindow_StaysSmallOnAVerySlowLink(t *testing.T) {
 	}
 }
 
-// TestPeerThatPausesIsHeldFor: a leader's replication and heartbeats wait for a peer that
-// is paused, nothing of them reaches its Raft, and all goes on as soon as it knocks.
-func TestPeerThatPausesIsHeldFor(t *testing.T) {
+// The leader holds replication and heartbeats for a paused peer, and none of them reaches the
+// peer's Raft. They resume as soon as the peer calls Announce.
+func TestAppendEntries_IsHeldForPausedPeer(t *testing.T) {
 	b := newBook()
 	var paused atomic.Bool
 	paused.Store(true)
@@ -356,7 +358,7 @@ func TestPeerThatPausesIsHeldFor(t *testing.T) {
 	}))
 	eventually(t, "n1 knows that e1 is paused", func() bool { return n1.Link("e1").Paused })
 	had := n1.Link("e1").BytesSent
-	if err := e1.Announce(t.Context(), "n1"); err != nil { // asks, and is still refused
+	if err := e1.Announce(t.Context(), "n1"); err != nil { // n1 retries and is rejected again
 		t.Fatal(err)
 	}
 	eventually(t, "n1 asked again", func() bool { return n1.Link("e1").BytesSent > had })
@@ -386,7 +388,7 @@ func TestPeerThatPausesIsHeldFor(t *testing.T) {
 	if n1.Link("e1").Paused {
 		t.Error("n1 believes that e1 is paused")
 	}
-	// Who leads no longer holds nothing.
+	// A node that has lost leadership stops holding requests.
 	paused.Store(true)
 	ended := later(func() error {
 		return n1.AppendEntries("e1", "e1", replication("n1", 1, 2, []byte("y")), new(raft.AppendEntriesResponse))
@@ -398,14 +400,14 @@ func TestPeerThatPausesIsHeldFor(t *testing.T) {
 	}
 }
 
-func TestTheTimeUntilAPeerIsLevelFollowsFromItsPace(t *testing.T) {
+func TestReplicationRate_EstimatesProgress(t *testing.T) {
 	const perSecond = 2 << 20
 	var p replicationPace
 	now := time.Now()
 	if _, pace, _ := p.moving(now); pace != 0 {
 		t.Errorf("pace %.0f before anything was sent", pace)
 	}
-	p.took(256<<10, time.Millisecond) // into empty buffers
+	p.took(256<<10, time.Millisecond) // quick, because the buffers were empty
 	for i := range 3 {
 		now = now.Add(2 * time.Second)
 		p.took(2*perSecond, 2*time.Second)

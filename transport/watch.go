@@ -14,33 +14,31 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// After the introduction a watch connection carries nothing but pings of the side
-// that dialled,
+// After the handshake, the dialing side of a watch connection sends only pings:
 //
-//	stamp (8)
+//	timestamp (8)
 //
-// and what the other side says of itself in answer to each:
+// The other side responds to each ping with its current condition:
 //
-//	stamp (8) | term (8) | leads (1) | length (2) | why it is unfit (length)
+//	timestamp (8) | term (8) | is leader (1) | length (2) | reason why it must not lead
 const (
 	pingSize = 8
 	pongSize = 8 + 8 + 1 + 2
-	maxUnfit = 512 // bytes of a reason
+	maxUnfit = 512 // limit on the length of that reason
 )
 
-// longPause is how many beats a process was stopped for if its silence counts from
-// the beginning.
+// longPauseIntervals is the length of a pause of this process, in ping intervals, after which the
+// count of missed pings restarts from zero.
 const longPause = 4
 
-// Watch follows the life of a peer's process until ctx ends, and calls tell with
-// what it knows whenever that changes, once at a time; tell must not block. It
-// returns when there will be no further call.
+// Watch tracks whether a peer's process is alive until ctx is done. It calls notify with a liveness
+// report whenever the report changes. The calls are never concurrent, and notify must not block.
+// Watch returns after the last call.
 //
-// It keeps a connection of its own to the peer, which is never behind bulk, pings
-// every beat, and dials anew at once when it is lost. Silence is judged by all that
-// arrives from the peer on any connection, so that packets lost on one are no
-// silence. The process that is watched is the one that had introduced itself last
-// when the watch began, or else the first that answers.
+// Watch pings the peer once per interval on a dedicated connection that carries no bulk data, and
+// redials immediately if the connection is lost. Data from the peer on any connection counts as a
+// sign of life, so packet loss on one connection does not look like silence. The watched process is
+// the one from the peer's latest handshake before the call, or else the first one that responds.
 func (t *Transport) Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Pulse)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -57,7 +55,7 @@ func (t *Transport) Watch(ctx context.Context, id string, beat time.Duration, te
 	<-ended
 }
 
-// watch is one Watch that runs.
+// watch holds the state of one call to Watch.
 type watch struct {
 	t    *Transport
 	peer *peer
@@ -65,11 +63,11 @@ type watch struct {
 	tell func(peerproto.Pulse)
 
 	mu       sync.Mutex
-	process  string          // guarded by mu; the incarnation that is watched
+	process  string          // guarded by mu; incarnation of the watched process
 	liveness peerproto.Pulse // guarded by mu
 }
 
-// update changes what is known, and tells it if that made a difference.
+// update applies change to the liveness report, and calls notify if the report has changed.
 func (w *watch) update(change func(p *peerproto.Pulse)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,7 +77,8 @@ func (w *watch) update(change func(p *peerproto.Pulse)) {
 	}
 }
 
-// count counts beats of silence, on the goroutine of Watch.
+// countMisses counts the consecutive intervals in which nothing arrived from the peer. It runs on
+// the goroutine that called Watch.
 func (w *watch) count(ctx context.Context) {
 	timer := time.NewTimer(w.beat)
 	defer timer.Stop()
@@ -92,9 +91,9 @@ func (w *watch) count(ctx context.Context) {
 		}
 		now, before := time.Now(), heard
 		heard = w.peer.received.Load()
-		// A beat that comes late shows that this process was held up: what the peer sent
-		// meanwhile may still wait to be read. It does not count; after a long pause
-		// nothing does that was before.
+		// A late timer means that this process was stalled, and data from the peer may still be
+		// waiting to be read. Such an interval does not count as missed, and a long stall resets
+		// the count.
 		took := now.Sub(last)
 		last = now
 		w.update(func(p *peerproto.Pulse) {
@@ -105,11 +104,11 @@ func (w *watch) count(ctx context.Context) {
 				p.Missed++
 			}
 		})
-		timer.Reset(w.beat) // from now: two beats are never closer than that
+		timer.Reset(w.beat) // unlike a ticker, this never shortens an interval
 	}
 }
 
-// attend keeps the connection, on a goroutine of its own.
+// keepConnected dials the peer and reads its responses, redialing until ctx is done.
 func (w *watch) attend(ctx context.Context) {
 	shortest := max(w.beat/8, time.Millisecond)
 	pause := shortest
@@ -132,7 +131,8 @@ func (w *watch) attend(ctx context.Context) {
 	}
 }
 
-// dial connects to the peer. refused: wherever it may be, nothing listens there.
+// dial connects to the peer. refused is true if every known address of the peer refused the
+// connection.
 func (w *watch) dial(ctx context.Context) (c *conn, refused bool, err error) {
 	addrs := w.t.addresses(w.peer.id)
 	refused = len(addrs) > 0
@@ -146,7 +146,7 @@ func (w *watch) dial(ctx context.Context) (c *conn, refused bool, err error) {
 	return nil, refused, err
 }
 
-// met notes which process has answered.
+// noteIncarnation records which process responded, and whether it has replaced the watched process.
 func (w *watch) met(incarnation string) {
 	w.update(func(p *peerproto.Pulse) {
 		if w.process == "" {
@@ -160,8 +160,8 @@ func (w *watch) met(incarnation string) {
 	})
 }
 
-// listen pings and takes the answers until the connection ends. One that has become
-// useless, though the peer is heard on others, ends after Config.DeadAfter.
+// listen pings the peer and reads the responses until the connection fails. It gives up on a
+// connection that is silent for Config.DeadAfter, even if the peer is active on other connections.
 func (w *watch) listen(ctx context.Context, c *conn) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
@@ -189,7 +189,7 @@ func (w *watch) listen(ctx context.Context, c *conn) {
 	}
 }
 
-// ping writes a ping every beat until the connection ends.
+// ping writes a ping once per interval until the connection is closed.
 func (c *conn) ping(beat time.Duration, epoch time.Time) {
 	defer c.Close()
 	tick := time.NewTicker(beat)
@@ -211,7 +211,7 @@ func (c *conn) ping(beat time.Duration, epoch time.Time) {
 	}
 }
 
-// serveWatch answers the pings of one connection.
+// serveWatch responds to the pings on one connection.
 func (t *Transport) serveWatch(c *conn) error {
 	var ping [pingSize]byte
 	var out []byte

@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 )
 
-// follow watches a peer until the test ends and gives what is known of it.
+// follow watches a peer until the test finishes. It returns a function that returns the latest
+// liveness report.
 func follow(tb testing.TB, t *Transport, id string, beat time.Duration) (pulse func() peerproto.Pulse) {
 	var mu sync.Mutex
 	var last peerproto.Pulse
@@ -28,8 +29,8 @@ func follow(tb testing.TB, t *Transport, id string, beat time.Duration) (pulse f
 	return func() peerproto.Pulse { mu.Lock(); defer mu.Unlock(); return last }
 }
 
-// run is a run of the process of b at an address, which says of itself what it
-// leads.
+// run starts an incarnation of node b at the given address. The node reports the condition that
+// said returns.
 func run(tb testing.TB, bk *book, listen, incarnation string, said func() peerproto.Condition) *Transport {
 	h := hello("b")
 	h.Incarnation = incarnation
@@ -42,7 +43,7 @@ func leads(term uint64) func() peerproto.Condition {
 	return func() peerproto.Condition { return peerproto.Condition{Term: term, Leads: true} }
 }
 
-func TestAWatchSeesAProcessEndAndAnotherInItsPlace(t *testing.T) {
+func TestWatch_DetectsExitAndReplacement(t *testing.T) {
 	bk := newBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := run(t, bk, "127.0.0.1:0", "first", leads(7))
@@ -65,7 +66,7 @@ func TestAWatchSeesAProcessEndAndAnotherInItsPlace(t *testing.T) {
 	}
 }
 
-func TestAWatchKnowsTheProcessThatWasThereBeforeIt(t *testing.T) {
+func TestWatch_DetectsReplacementBeforeItStarted(t *testing.T) {
 	bk := newBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := run(t, bk, "127.0.0.1:0", "first", nil)
@@ -79,7 +80,7 @@ func TestAWatchKnowsTheProcessThatWasThereBeforeIt(t *testing.T) {
 	eventually(t, "the process it had met is gone", func() bool { return pulse().Replaced })
 }
 
-func TestAWatchTellsThatItsPeerMustNotLead(t *testing.T) {
+func TestWatch_ReportsWhyPeerMustNotLead(t *testing.T) {
 	bk := newBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	unfit := ""
@@ -95,7 +96,7 @@ func TestAWatchTellsThatItsPeerMustNotLead(t *testing.T) {
 	}
 }
 
-func TestAWatchCountsSilenceOnAllConnectionsOnly(t *testing.T) {
+func TestWatch_CountsTrafficOnAnyConnection(t *testing.T) {
 	const beat = 20 * time.Millisecond
 	bk := newBook()
 	quiet := func(cfg Config) Config {
@@ -107,9 +108,9 @@ func TestAWatchCountsSilenceOnAllConnectionsOnly(t *testing.T) {
 	stuck := make(chan struct{})
 	var once sync.Once
 	release := func() { once.Do(func() { close(stuck) }) }
-	cfg.Node.(*testNode).condition = func() peerproto.Condition { <-stuck; return peerproto.Condition{} } // no ping is answered
+	cfg.Node.(*testNode).condition = func() peerproto.Condition { <-stuck; return peerproto.Condition{} } // blocks all responses to pings
 	b := startCuttable(t, bk, cfg, nil)
-	t.Cleanup(release) // before b closes
+	t.Cleanup(release) // must run before b is closed
 	pulse := follow(t, a, "b", beat)
 	for range 100 {
 		if _, err := a.Call(t.Context(), "b", 1, nil); err != nil {
@@ -132,8 +133,8 @@ func TestAWatchCountsSilenceOnAllConnectionsOnly(t *testing.T) {
 	eventually(t, "it is heard after the cut", func() bool { return pulse().Missed == 0 })
 }
 
-// Time in which this process was held up says nothing about the peer.
-func TestAWatchDoesNotCountItsOwnPause(t *testing.T) {
+// Time during which this process was stalled says nothing about the peer.
+func TestWatch_IgnoresLocalPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const beat = 50 * time.Millisecond
 		ctx, cancel := context.WithTimeout(t.Context(), 20*beat)
@@ -142,7 +143,7 @@ func TestAWatchDoesNotCountItsOwnPause(t *testing.T) {
 		w := &watch{peer: newPeer(t.Context(), "b"), beat: beat, tell: func(p peerproto.Pulse) {
 			told = append(told, p.Missed)
 			if len(told) == 4 {
-				time.Sleep(10 * beat) // as if the process was stopped
+				time.Sleep(10 * beat) // simulate a stopped process
 			}
 		}}
 		w.count(ctx)
@@ -154,7 +155,7 @@ func TestAWatchDoesNotCountItsOwnPause(t *testing.T) {
 	})
 }
 
-func TestAWatchEndsWithTheTransport(t *testing.T) {
+func TestWatch_ReturnsWhenTransportCloses(t *testing.T) {
 	bk := newBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	bk.set("b", "127.0.0.1:1")
@@ -167,8 +168,8 @@ func TestAWatchEndsWithTheTransport(t *testing.T) {
 	soon(t, "the watch ends", ended)
 }
 
-// The node's own wish to lead goes no other way than another node's.
-func TestANodeThatMayNotLeadCannotTellItself(t *testing.T) {
+// A locally injected TimeoutNow is subject to the same check as one from another node.
+func TestInjectTimeoutNow_RequiresMayStand(t *testing.T) {
 	bk := newBook()
 	cfg := testConfig(t, bk, hello("a"))
 	may := false

@@ -13,69 +13,69 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
 
-// Config is what a group works with.
+// Config configures a Group.
 type Config struct {
-	// Apply gives an entry to Raft.
+	// Apply submits an encoded log entry to Raft.
 	Apply func(entry []byte) raft.ApplyFuture
-	// Stamp is the cluster time and the wall time that an entry carries.
+	// Stamp returns the cluster time and the wall-clock time to store in a new entry.
 	Stamp func() (command.Stamp, time.Time)
-	// Admit says why a write must not be proposed now. It is asked with the group locked, and again
-	// for a write that has waited behind a full entry, which may have taken its space. Nil admits all.
+	// Admit returns an error if a write must not be proposed now. It is called with the group's
+	// mutex held. It is called a second time for a write that was left in the queue by a full
+	// entry, because that entry may have used up the disk space. If Admit is nil, all writes are
+	// admitted.
 	Admit func(w Write) error
-	// MaxInFlight bounds the entries on their way.
+	// MaxInFlight is the maximum number of entries that have been submitted to Raft and have not
+	// completed.
 	MaxInFlight int
 }
 
-// New returns a group that lets nothing in until Lead.
+// New returns a Group that rejects all writes until Lead is called.
 func New(cfg Config) *Group { return &Group{cfg: cfg} }
 
-// Group is group commit: writes that arrive while entries are on their way
-// share the next entry, so that the cost of a log append, a disk sync and a
-// round trip is paid once for many of them. An idle group sends a write at
-// once; when the next entry leaves while others are on their way, or right after them,
-// the pacer says.
+// Group implements group commit. Writes that arrive while entries are in flight share the next log
+// entry, so that one log append, disk sync and round trip serves many writes. An idle group
+// proposes a write immediately. Under load, the pacer decides when to propose the next entry.
 //
-// Each write keeps its own command, its own revision and its own result: only
-// the log entry is shared.
+// Only the log entry is shared. Each write keeps its own command, revision and result.
 //
-// A write is meant for one term and goes into entries of that term only. The
-// entry says so too: Raft may have lost its leadership, and won another, before
-// it takes the entry in.
+// A write is bound to one term, and is only placed in an entry for that term. The entry records the
+// term too, because this node may lose and regain leadership before Raft appends the entry.
 type Group struct {
 	cfg Config
 
 	mu       sync.Mutex
-	term     uint64        // guarded by mu; in which this node leads and writes are let in, or 0
-	held     bool          // guarded by mu; nothing is let in for now
-	doubt    bool          // guarded by mu; an entry of this term failed, and may be in the log
-	failed   time.Time     // guarded by mu; when an entry last came to an end without being committed
+	term     uint64        // guarded by mu; the term in which this node leads, or 0
+	held     bool          // guarded by mu; Lock is blocking new writes
+	doubt    bool          // guarded by mu; an entry of this term has an unknown outcome
+	failed   time.Time     // guarded by mu; when an entry last failed to commit
 	pending  []*proposal   // guarded by mu; in order of arrival
-	bytes    int           // guarded by mu; of what is pending
-	backlog  bool          // guarded by mu; the last entry has left writes pending
-	inFlight []*batch      // guarded by mu; the entries in flight, one for each driver
+	bytes    int           // guarded by mu; total size of the pending writes
+	backlog  bool          // guarded by mu; the last entry could not take all pending writes
+	inFlight []*batch      // guarded by mu; one for each goroutine in run
 	pacer    pacer         // guarded by mu
-	overdue  *time.Timer   // guarded by mu; ends the wait for writers that the pacer expects
+	overdue  *time.Timer   // guarded by mu; limits the pacer's wait for more writes
 	idle     chan struct{} // guarded by mu; closed when nothing is in flight
 	sweeping bool          // guarded by mu; a call of sweep is scheduled
-	revoked  revokedSet    // guarded by mu; the writes that must not be let in in this term
+	revoked  revokedSet    // guarded by mu; writes that Fence has excluded from this term
 }
 
-// Write is a command on its way into the log.
+// Write is a command to be added to the log.
 type Write struct {
-	Term    uint64 // that it is meant for; 0: whichever it is
+	Term    uint64 // the term for which the write is valid; 0 means any
 	ID      command.ID
-	Encoded []byte          // with its id
-	Grows   bool            // it may add to the data
-	Adds    bool            // it may take space on the disk
-	Deletes bool            // it may delete keys
-	Ends    string          // the session that it ends, "" for none
-	Once    string          // its idempotency key, "" for none
-	Trees   command.Command // what of it reads or deletes whole trees
-	// Expires is when the write is dropped if it is still queued. Zero leaves that to the context.
+	Encoded []byte          // the encoded command, including its ID
+	Grows   bool            // the write may increase the size of the data
+	Adds    bool            // the write may use disk space
+	Deletes bool            // the write may delete keys
+	Ends    string          // the session that the write destroys, if any
+	Once    string          // the idempotency key, if any
+	Trees   command.Command // the part of the write that reads or deletes whole prefixes
+	// Expires is the time at which the write is dropped if it is still queued. If it is zero, only
+	// the context limits the wait.
 	Expires time.Time
 }
 
-// proposal is one write in the group.
+// proposal is a write that is pending or in flight, together with its result.
 type proposal struct {
 	Write
 	arrived time.Time
@@ -84,21 +84,22 @@ type proposal struct {
 	err     error
 }
 
-// batch is an entry on its way through Raft.
+// batch holds the writes that share one log entry in flight.
 type batch struct {
 	writes []*proposal
 }
 
-// maxGroup bounds how many commands share an entry, so that results stay a
-// small allocation and one slow command does not hold up thousands.
+// maxGroup is the maximum number of commands in one entry. It keeps the slice of results small, and
+// prevents one slow command from delaying thousands of others.
 const maxGroup = 1024
 
-// Submit puts a write into the next entry and waits for its result. A write that returns a
-// result is on a majority's disks and applied on this node.
+// Submit adds a write to the next entry and waits for its result. If the error is nil, the write is
+// durable on a majority of the voters and applied on this node.
 //
-// After command.ErrOutcomeUnknown the write may have been committed. After any other error it has
-// not happened and never will: command.ErrNotLeader, an error of Config.Admit, or command.ErrBusy,
-// which means that the queue is full or that ctx ended while the write was still queued.
+// After command.ErrOutcomeUnknown, the write may have been committed. Any other error means that
+// the write was not applied and never will be. The other errors are command.ErrNotLeader, an error
+// from Config.Admit, and command.ErrBusy, which means that the queue is full or the write timed out
+// in the queue.
 func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 	if ctx.Err() != nil {
 		return command.Result{}, errDropped
@@ -126,7 +127,7 @@ func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 	return p.result, p.err
 }
 
-// refuses says why a write is not let in. Called with mu held.
+// admit returns an error if w must be rejected. The caller holds g.mu.
 func (g *Group) refuses(w Write) error {
 	if g.term == 0 || g.held || w.Term != 0 && w.Term != g.term {
 		return command.ErrNotLeader
@@ -140,15 +141,14 @@ func (g *Group) refuses(w Write) error {
 	return g.cfg.Admit(w)
 }
 
-// launch sends the next entry off if it is to leave now. Called with mu held.
+// launch proposes the next entry in the background, if it is ready. The caller holds g.mu.
 func (g *Group) launch() {
 	if b := g.next(); b != nil {
 		go g.run(g.term, b)
 	}
 }
 
-// ready reports whether the next entry is to leave now with what is pending. Called with
-// mu held.
+// ready reports whether the pending writes should be proposed now. The caller holds g.mu.
 func (g *Group) ready() bool {
 	switch waiting, inFlight := len(g.pending), 0; {
 	case waiting == 0 || len(g.inFlight) >= g.cfg.MaxInFlight:
@@ -163,9 +163,9 @@ func (g *Group) ready() bool {
 	}
 }
 
-// next removes the next entry's worth of proposals, which are in flight then, or
-// returns nil when there is none or it is not to leave yet. It holds at least one
-// proposal, however large. Called with mu held.
+// next moves one entry's worth of writes from the queue into a new batch in flight. It returns nil
+// if there are no writes or the entry is not ready. A batch holds at least one write, however
+// large. The caller holds g.mu.
 func (g *Group) next() *batch {
 	if !g.ready() {
 		return nil
@@ -199,12 +199,12 @@ func (g *Group) next() *batch {
 	return b
 }
 
-// run carries entries through Raft, one after the other, until none is to leave.
+// run commits b and then further batches, one at a time, until no batch is ready.
 func (g *Group) run(term uint64, b *batch) {
 	for b != nil {
 		results, err := g.commit(term, b.writes)
 		g.mu.Lock()
-		g.completed(b) // before its writers can be back
+		g.completed(b) // before the writers can submit their next writes
 		g.mu.Unlock()
 		answer(b.writes, results, err)
 		g.mu.Lock()
@@ -225,8 +225,8 @@ func (g *Group) run(term uint64, b *batch) {
 	}
 }
 
-// completed tells the pacer of an entry that has arrived, and bounds the wait that may follow.
-// Called with mu held.
+// completed reports a finished entry to the pacer. If the pacer decides to wait for more writes,
+// completed starts a timer that limits the wait. The caller holds g.mu.
 func (g *Group) completed(b *batch) {
 	now, latency := time.Now(), time.Duration(0)
 	for _, p := range b.writes {
@@ -248,7 +248,8 @@ func (g *Group) completed(b *batch) {
 	})
 }
 
-// commit proposes one entry and returns what became of each write, or of all.
+// commit proposes one entry with the given writes. It returns a result for each write, or an error
+// that applies to all of them.
 func (g *Group) commit(term uint64, writes []*proposal) ([]command.Result, error) {
 	size := 0
 	for _, p := range writes {
@@ -269,14 +270,14 @@ func (g *Group) commit(term uint64, writes []*proposal) ([]command.Result, error
 	return results, err
 }
 
-// answer hands out the results of an entry, or its error.
+// deliver passes each write its result, or err if the entry failed, and wakes the callers.
 func answer(writes []*proposal, results []command.Result, err error) {
 	for i, p := range writes {
 		switch {
 		case err != nil:
 			p.err = err
 		case errors.Is(results[i].Err, command.ErrNotLeader):
-			p.err = command.ErrNotLeader // the entry came into the log in another term
+			p.err = command.ErrNotLeader // Raft appended the entry in a different term
 		default:
 			p.result = results[i]
 		}
@@ -284,15 +285,16 @@ func answer(writes []*proposal, results []command.Result, err error) {
 	}
 }
 
-// outcome waits for an entry and says what became of it.
+// outcome waits for an entry to be applied and returns its results. It translates Raft's errors
+// into command.ErrNotLeader or command.ErrOutcomeUnknown.
 func outcome(f raft.ApplyFuture, commands int) ([]command.Result, error) {
 	switch err := f.Error(); {
 	case err == nil:
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return nil, command.ErrNotLeader // refused before it reached the log
+		return nil, command.ErrNotLeader // rejected before it reached the log
 	default:
-		// ErrLeadershipLost, a shutdown or a failed append: the entry may be in
-		// the log of a majority all the same.
+		// After ErrLeadershipLost, a shutdown or a failed append, the entry may still be in the
+		// logs of a majority.
 		return nil, command.ErrOutcomeUnknown.With("%v", err)
 	}
 	switch r := f.Response().(type) {
@@ -308,7 +310,8 @@ func outcome(f raft.ApplyFuture, commands int) ([]command.Result, error) {
 	}
 }
 
-// Lead lets writes in that are meant for a term in which this node leads.
+// Lead starts accepting writes for term, in which this node is the leader. It rejects any writes
+// that are still queued.
 func (g *Group) Lead(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -316,22 +319,23 @@ func (g *Group) Lead(term uint64) {
 	g.term, g.held, g.doubt, g.revoked = term, false, false, revokedSet{}
 }
 
-// NoteRefusal notes that Raft did not take an entry that went around the group.
+// NoteRefusal records that Raft rejected an entry that was proposed without using the group. It
+// affects FailedWithin.
 func (g *Group) NoteRefusal() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.failed = time.Now()
 }
 
-// FailedWithin reports whether an entry was not committed in the last moments.
+// FailedWithin reports whether an entry has failed to commit within the last d.
 func (g *Group) FailedWithin(d time.Duration) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return !g.failed.IsZero() && time.Since(g.failed) < d
 }
 
-// End keeps writes out until this node leads again. What no entry has taken yet
-// has not happened.
+// End rejects all queued writes, and rejects new writes until the next call to Lead. Entries in
+// flight are not affected.
 func (g *Group) End() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -339,14 +343,14 @@ func (g *Group) End() {
 	g.term = 0
 }
 
-// RefusePending refuses what no entry has taken yet.
+// RefusePending rejects all queued writes with command.ErrNotLeader.
 func (g *Group) RefusePending() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.refuseAll()
 }
 
-// refuseAll refuses what is pending. Called with mu held.
+// rejectQueued rejects all queued writes with command.ErrNotLeader. The caller holds g.mu.
 func (g *Group) refuseAll() {
 	for _, p := range g.pending {
 		p.err = command.ErrNotLeader
@@ -355,8 +359,9 @@ func (g *Group) refuseAll() {
 	g.pending, g.bytes, g.pacer.awaited = nil, 0, 0
 }
 
-// Lock keeps writes out. What it returns is closed once nothing is pending or in flight, and
-// nil when nothing is.
+// Lock makes the group reject new writes until Unlock, and proposes the queued writes without
+// further delay. It returns a channel that is closed once no write is queued or in flight, or nil
+// if that is already the case.
 func (g *Group) Lock() (idle <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -371,20 +376,21 @@ func (g *Group) Lock() (idle <-chan struct{}) {
 	return g.idle
 }
 
-// Unlock lets writes in again after Lock, if this node still leads.
+// Unlock accepts writes again after Lock, provided that this node is still the leader.
 func (g *Group) Unlock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.held = false
 }
 
-// Fence returns when a write that was meant for a term is decided, or will never
-// be let in: from now on it is kept out if it has not arrived. So whoever has
-// applied what this node has applied when Fence returns has the write's entry, or
-// there is none.
+// Fence settles the outcome of the write with the given ID and term. If the write is queued or in
+// flight, Fence waits for it to finish. Otherwise Fence ensures that the write is rejected if it
+// arrives later. After Fence returns nil, the write is either among the entries that this node has
+// applied, or it will never be applied.
 //
-// Errors: command.ErrNotLeader, this node does not lead in that term, or an entry
-// of it is in doubt here too; command.ErrBusy, no more writes can be kept out in this term.
+// Fence returns command.ErrNotLeader if this node is not the leader in that term, or if any entry
+// of the term has an unknown outcome. It returns command.ErrBusy if too many writes have been
+// fenced in this term.
 func (g *Group) Fence(ctx context.Context, term uint64, id command.ID) error {
 	g.mu.Lock()
 	if g.term != term || term == 0 || g.doubt {
@@ -418,8 +424,7 @@ func (g *Group) Has(id command.ID) bool {
 	return g.find(id) != nil
 }
 
-// find returns the proposal with an id that is pending or in flight. Called with
-// mu held.
+// find returns the pending or in-flight write with the given ID, or nil. The caller holds g.mu.
 func (g *Group) find(id command.ID) *proposal {
 	for _, f := range g.inFlight {
 		for _, p := range f.writes {

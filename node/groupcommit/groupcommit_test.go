@@ -15,14 +15,14 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// fakeApply is Raft as the group sees it: each entry takes some time and every
-// command's result names the entry and its place in it.
+// fakeApply simulates Raft for a Group. Each entry takes a fixed time, and each command's result
+// encodes the entry's number and the command's position in it.
 type fakeApply struct {
 	mu      sync.Mutex
 	entries []command.Entry
 	takes   time.Duration
 	err     error
-	void    bool // nothing of an entry is carried out
+	void    bool // every command fails with ErrNotLeader
 }
 
 type fakeFuture struct {
@@ -69,7 +69,7 @@ func newTestGroup(a *fakeApply, inFlight int) *Group {
 
 const testTerm = 5
 
-// lastID numbers the writes of these tests.
+// lastID generates unique write IDs.
 var lastID atomic.Uint64
 
 func putOf(key string, size int) Write {
@@ -77,7 +77,7 @@ func putOf(key string, size int) Write {
 	return Write{Term: testTerm, ID: id, Encoded: command.AppendProposal(nil, &command.Proposal{ID: id, Command: &command.Put{Key: key, Value: make([]byte, size)}})}
 }
 
-func TestGroupSharesEntriesAndKeepsResultsApart(t *testing.T) {
+func TestGroup_SharesEntriesAndKeepsResultsSeparate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: time.Millisecond}
 		g := newTestGroup(a, 2)
@@ -110,7 +110,7 @@ func TestGroupSharesEntriesAndKeepsResultsApart(t *testing.T) {
 	})
 }
 
-func TestGroupSendsALoneWriteAtOnce(t *testing.T) {
+func TestGroup_ProposesSingleWriteImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGroup(&fakeApply{}, 2)
 		began := time.Now()
@@ -123,9 +123,9 @@ func TestGroupSendsALoneWriteAtOnce(t *testing.T) {
 	})
 }
 
-// A second client must not wait for the first one's round trip, and a crowd must not be
-// split into entries that each cost a sync.
-func TestGroupSendsTheNextEntryWhenAsManyWaitAsAreOnTheirWay(t *testing.T) {
+// A second client must not wait for the first client's round trip, but many concurrent writes must
+// not be split into entries that each cost a sync.
+func TestGroup_ProposesWhenQueuedWritesMatchThoseInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: time.Second}
 		g := newTestGroup(a, 3)
@@ -158,11 +158,11 @@ func TestGroupSendsTheNextEntryWhenAsManyWaitAsAreOnTheirWay(t *testing.T) {
 		expect("as many wait as are on their way", 1, 1, 2)
 		write(5, 1)
 		expect("three entries are under way", 1, 1, 2)
-		time.Sleep(time.Second - 100*time.Millisecond) // the first is back
+		time.Sleep(time.Second - 100*time.Millisecond) // the first entry completes
 		synctest.Wait()
 		expect("five wait, three are on their way", 1, 1, 2, 5)
 		write(4, 1)
-		time.Sleep(100 * time.Millisecond) // the second and third are
+		time.Sleep(100 * time.Millisecond) // the second and third entries complete
 		synctest.Wait()
 		expect("four wait, five are on their way", 1, 1, 2, 5)
 		write(1, command.MaxEntry)
@@ -173,7 +173,7 @@ func TestGroupSendsTheNextEntryWhenAsManyWaitAsAreOnTheirWay(t *testing.T) {
 	})
 }
 
-func TestGroupBoundsTheBytesOfAnEntry(t *testing.T) {
+func TestGroup_LimitsEntrySize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: time.Millisecond}
 		g := newTestGroup(a, 1)
@@ -185,7 +185,7 @@ func TestGroupBoundsTheBytesOfAnEntry(t *testing.T) {
 				}
 			})
 		}
-		wg.Go(func() { // larger than any entry should be, alone in one
+		wg.Go(func() { // an oversized write gets an entry of its own
 			if _, err := g.Submit(t.Context(), putOf("k", 2*command.MaxEntry)); err != nil {
 				t.Error(err)
 			}
@@ -203,7 +203,7 @@ func TestGroupBoundsTheBytesOfAnEntry(t *testing.T) {
 	})
 }
 
-func TestGroupSaysWhetherAFailedWriteMayHaveHappened(t *testing.T) {
+func TestGroup_ReportsWhetherFailedWriteMayBeCommitted(t *testing.T) {
 	for _, c := range []struct {
 		err, want error
 	}{
@@ -229,14 +229,14 @@ func TestGroupSaysWhetherAFailedWriteMayHaveHappened(t *testing.T) {
 	})
 }
 
-// drain keeps writes out and waits until nothing is under way.
+// drain blocks new writes and waits until no write is queued or in flight.
 func (g *Group) drain() {
 	if idle := g.Lock(); idle != nil {
 		<-idle
 	}
 }
 
-func TestDrainFinishesWhatIsUnderWayAndLetsNothingIn(t *testing.T) {
+func TestLock_FinishesAcceptedWritesAndRejectsNewOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: 50 * time.Millisecond}
 		g := newTestGroup(a, 1)
@@ -263,8 +263,8 @@ func TestDrainFinishesWhatIsUnderWayAndLetsNothingIn(t *testing.T) {
 	})
 }
 
-// Under another term a write would come after others than its sender thinks.
-func TestAWriteGoesIntoEntriesOfItsTermOnly(t *testing.T) {
+// In a different term, a write could be ordered after writes that its sender does not expect.
+func TestGroup_ProposesWriteOnlyInItsTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: time.Second}
 		g := newTestGroup(a, 1)
@@ -303,15 +303,15 @@ func TestAWriteGoesIntoEntriesOfItsTermOnly(t *testing.T) {
 	})
 }
 
-// Raft may lose its leadership, and win it again, before it takes an entry in.
-func TestAnEntryThatCameIntoTheLogInAnotherTermHasNotHappened(t *testing.T) {
+// The node may lose and regain leadership before Raft appends an entry.
+func TestGroup_FailsEntryAppendedInAnotherTerm(t *testing.T) {
 	g := newTestGroup(&fakeApply{void: true}, 1)
 	if _, err := g.Submit(t.Context(), putOf("k", 1)); !errors.Is(err, command.ErrNotLeader) {
 		t.Errorf("submit: %v", err)
 	}
 }
 
-func TestAWriteThatIsAskedForIsDecidedOrNeverLetIn(t *testing.T) {
+func TestFence_WaitsForWriteOrExcludesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: time.Second}
 		g := newTestGroup(a, 1)
@@ -376,8 +376,8 @@ func BenchmarkGroup(b *testing.B) {
 	})
 }
 
-// What was let in before them may have taken the space for which they were admitted.
-func TestWritesBehindAFullEntryAreAdmittedAgainWhenTheyLeave(t *testing.T) {
+// Earlier writes may have used up the space that was free when these writes were admitted.
+func TestGroup_ReadmitsWritesLeftByFullEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: time.Second}
 		g := newTestGroup(a, 1)

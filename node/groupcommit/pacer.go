@@ -2,49 +2,51 @@ package groupcommit
 
 import "time"
 
-// pacer says when the next entry of a group leaves. Small entries cost every node what a
-// large one does, a sync and a dozen wake-ups; a large one has had its writes wait. There are
-// two policies:
+// pacer decides when a Group proposes its next entry. A small entry costs every node as much as a
+// large one (a sync and a dozen wake-ups), but filling a large entry makes its writes wait. There
+// are two policies:
 //
-//   - Overlapping: while others are on their way, the next entry leaves when no fewer writes wait
-//     than are in those, as Nagle's algorithm (RFC 896) does with packets. That suits writes that
-//     arrive independently of each other.
-//   - Serial: one entry goes at a time, and waits a moment for the writers that the one before has
-//     answered. That suits writers who are back at once with their next write, and busy processors.
+//   - Overlapping: while entries are in flight, the next entry is proposed once at least as many
+//     writes are queued as are in flight, much like Nagle's algorithm (RFC 896). This suits writes
+//     that arrive independently of each other.
+//   - Serial: only one entry is in flight at a time, and the next entry waits briefly for new
+//     writes from the clients of the previous one. This suits clients that write again immediately,
+//     and busy CPUs.
 //
-// Which is better depends on disks, processors and clients. So the pacer tries the other policy now and
-// then, and keeps the one under which writes were answered sooner.
+// The better policy depends on the disks, CPUs and clients. The pacer therefore tries the other
+// policy periodically, and keeps the policy with the lower write latency.
 type pacer struct {
 	serial  bool
-	awaited int // with how many writes the next entry leaves, if it has the way to itself
+	awaited int // queued writes needed to propose when nothing is in flight
 
 	period   period
-	periods  int           // since the last trial
-	patience int           // how many periods pass before the next trial
-	toBeat   time.Duration // during a trial, the latency of the period before; else 0
+	periods  int           // periods since the last trial
+	patience int           // periods to wait between trials
+	toBeat   time.Duration // during a trial, the previous period's latency; otherwise 0
 }
 
-// period sums up a run of entries under one policy.
+// period holds statistics for consecutive entries under one policy.
 type period struct {
 	entries, writes int
-	latency         time.Duration // of all writes together
-	contended       int           // entries whose writes have met others
+	latency         time.Duration // sum over all writes
+	contended       int           // entries whose writes were concurrent with other writes
 }
 
 const (
-	// A period has periodEntries. The first settleEntries do not count: the policy before has shaped them.
+	// A period consists of periodEntries entries. The first settleEntries are not measured, because
+	// they are still influenced by the previous policy.
 	periodEntries = 20
 	settleEntries = 4
-	// mostPatience bounds the share of entries that trials of the worse policy take.
+	// maxTrialInterval is the maximum number of periods between trials. It determines the share of
+	// entries that use the worse policy.
 	mostPatience = 32
 )
 
-// longestWait bounds the wait for writers to come back: where processors are short their
-// answers, and their next writes, take a while.
+// maxWriterWait limits how long the serial policy waits for clients to write again. On a busy CPU,
+// delivering their responses and receiving their next writes takes some time.
 const longestWait = 2 * time.Millisecond
 
-// ready reports whether an entry of so many writes is to leave now that so many are on
-// their way.
+// ready reports whether to propose an entry now, given the numbers of queued and in-flight writes.
 func (t *pacer) ready(waiting, inFlight int) bool {
 	if inFlight == 0 {
 		return waiting >= t.awaited
@@ -52,7 +54,8 @@ func (t *pacer) ready(waiting, inFlight int) bool {
 	return waiting >= inFlight && !t.serial
 }
 
-// observe notes an entry whose writes took latency together, each from its arrival in the group.
+// observe records a completed entry. latency is the sum over its writes, each measured from the
+// call to Submit.
 func (t *pacer) observe(writes int, latency time.Duration, contended bool) {
 	p := &t.period
 	if p.entries++; p.entries <= settleEntries {
@@ -68,8 +71,9 @@ func (t *pacer) observe(writes int, latency time.Duration, contended bool) {
 	}
 }
 
-// choose sets the policy of the next period. A change is tried back at once, since a hiccup of the
-// disk may have decided it; each trial that fails doubles the time until the next.
+// choose sets the policy for the next period. After a successful trial, the previous policy is
+// tried again right away, since a disk hiccup may have decided the result. Each failed trial
+// doubles the time until the next one.
 func (t *pacer) choose(latency time.Duration, contended bool) {
 	t.periods++
 	switch trial := t.toBeat > 0; {
@@ -77,15 +81,16 @@ func (t *pacer) choose(latency time.Duration, contended bool) {
 		t.toBeat, t.periods, t.patience = 0, 0, 1
 	case trial:
 		t.serial, t.toBeat, t.periods, t.patience = !t.serial, 0, 0, min(2*t.patience+2, mostPatience)
-	case !contended: // the policy hardly matters, and overlapping never has a write wait for nothing
+	case !contended: // the policy hardly matters, and overlapping adds no needless wait
 		t.serial = false
 	case t.periods >= t.patience && latency > 0:
 		t.serial, t.toBeat = !t.serial, latency
 	}
 }
 
-// awaits has the next entry wait for the writers who were just answered, and reports
-// whether it may have to. One in sixteen may stay away.
+// expectWriters sets how many writes the next entry waits for under the serial policy. The target
+// is 15/16 of the queued writes plus the writes that just completed, whose clients are expected to
+// write again. It reports whether the queue is still below the target.
 func (t *pacer) awaits(waiting, answered int) bool {
 	t.awaited = 0
 	if t.serial {

@@ -13,12 +13,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// contended is Raft where entries that are under way at once hold each other up: each
-// takes longer by share of its time for each other one.
+// contended simulates a Raft in which concurrent entries slow each other down. Each other entry in
+// flight adds the fraction share to an entry's duration.
 type contended struct {
 	fakeApply
 	share float64
-	ends  []time.Time // guarded by mu; of the entries under way
+	ends  []time.Time // guarded by mu; completion times of the entries in flight
 }
 
 func (c *contended) propose(entry []byte) raft.ApplyFuture {
@@ -31,11 +31,12 @@ func (c *contended) propose(entry []byte) raft.ApplyFuture {
 	return c.answer(entry, takes)
 }
 
-// writers has so many clients write for a while, each again about a moment after its answer. It gives the
-// mean size of the entries, and the mean latency of the writes, in the second half.
+// writers runs the given number of clients, each of which writes again about moment after its last
+// response. It returns the mean entry size and the mean write latency during the second half of the
+// run.
 //
-// No two clients are back at the same instant, where the scheduler would decide who makes the next
-// entry: the seed alone decides the result.
+// No two clients write at the same instant, so the result depends only on the seed and not on the
+// scheduler.
 func writers(t *testing.T, c *contended, clients int, moment time.Duration, seed uint64) (size float64, latency time.Duration) {
 	t.Helper()
 	const writes = 600
@@ -70,12 +71,13 @@ func writers(t *testing.T, c *contended, clients int, moment time.Duration, seed
 	return size, latency
 }
 
-func TestWritersWhoAreBackAtOnceShareOneEntry(t *testing.T) {
+func TestPacer_BatchesClientsThatWriteBackToBack(t *testing.T) {
 	for _, share := range []float64{1, 0.1, 0} {
 		for seed := range uint64(3) {
 			c := &contended{fakeApply: fakeApply{takes: 2 * time.Millisecond}, share: share}
 			size, latency := writers(t, c, 16, 100*time.Microsecond, seed)
-			// Where entries do not delay each other, small ones may serve as well: only the latency counts.
+			// If entries do not slow each other down, small entries may be just as good, so only
+			// the latency is checked.
 			if share > 0 && size < 12 || latency > c.takes*12/10 {
 				t.Errorf("seed %d, an entry of %v delays another by %v of that: 16 writers make entries of %.1f writes, and wait %v",
 					seed, c.takes, share, size, latency)
@@ -84,8 +86,9 @@ func TestWritersWhoAreBackAtOnceShareOneEntry(t *testing.T) {
 	}
 }
 
-// Under the serial policy a write would take half as long again, and wait for writers who never come.
-func TestEntriesOverlapWhereWritesArriveIndependently(t *testing.T) {
+// Under the serial policy, a write would take 50% longer and wait for clients that never write
+// again.
+func TestPacer_OverlapsEntriesForIndependentWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: 2 * time.Millisecond}
 		g := newTestGroup(a, 3)
@@ -109,8 +112,8 @@ func TestEntriesOverlapWhereWritesArriveIndependently(t *testing.T) {
 	})
 }
 
-// Who does not come back holds up the others for a moment only.
-func TestAWriteWaitsForWritersWhoStayAwayForAMomentOnly(t *testing.T) {
+// A client that does not write again delays the others only briefly.
+func TestPacer_LimitsWaitForAbsentWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: 100 * time.Millisecond}
 		g := newTestGroup(a, 3)
@@ -121,7 +124,7 @@ func TestAWriteWaitsForWritersWhoStayAwayForAMomentOnly(t *testing.T) {
 		synctest.Wait()
 		time.Sleep(a.takes)
 		synctest.Wait()
-		// 15 wait behind the first, and go together.
+		// The other 15 writes were queued behind the first, and share one entry.
 		time.Sleep(a.takes)
 		synctest.Wait()
 		began := time.Now()
@@ -142,8 +145,8 @@ func TestAWriteWaitsForWritersWhoStayAwayForAMomentOnly(t *testing.T) {
 	})
 }
 
-// Whoever drains the group gets an answer for every write that was let in.
-func TestDrainDoesNotLeaveBehindWhatWaitsForOthers(t *testing.T) {
+// Draining the group completes every write that was accepted.
+func TestLock_ProposesWritesDelayedByPacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &fakeApply{takes: time.Second}
 		g := newTestGroup(a, 3)
@@ -162,9 +165,9 @@ func TestDrainDoesNotLeaveBehindWhatWaitsForOthers(t *testing.T) {
 	})
 }
 
-func TestThePacerKeepsTheBetterPolicy(t *testing.T) {
+func TestPacer_KeepsBetterPolicy(t *testing.T) {
 	var p pacer
-	// run gives the share of entries that went under the serial policy.
+	// run returns the fraction of entries that used the serial policy.
 	run := func(entries int, overlapping, serial time.Duration, contended bool) (share float64) {
 		for range entries {
 			latency := overlapping
@@ -184,7 +187,7 @@ func TestThePacerKeepsTheBetterPolicy(t *testing.T) {
 	if share := run(10_000, 10, 11, true); share > 0.12 {
 		t.Errorf("then overlapping is: %.2f of the entries are serial", share)
 	}
-	for p.toBeat == 0 { // until a trial begins, behind a period that seems slow
+	for p.toBeat == 0 { // run until a trial starts after a seemingly slow period
 		run(1, time.Second, 11, true)
 	}
 	if share := run(1000, 10, 11, true); share > 0.15 {
@@ -192,8 +195,9 @@ func TestThePacerKeepsTheBetterPolicy(t *testing.T) {
 	}
 }
 
-// The pacer sets no timer when enough writes wait. A term may end before they leave.
-func TestNoWriteWaitsForWritersThatWereRefused(t *testing.T) {
+// The pacer sets no timer if enough writes are queued, but the term may end before they are
+// proposed.
+func TestPacer_DoesNotWaitForRejectedWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGroup(&fakeApply{}, 3)
 		g.pacer.awaited = 3
@@ -207,7 +211,7 @@ func TestNoWriteWaitsForWritersThatWereRefused(t *testing.T) {
 	})
 }
 
-func TestALightLoadHasFewTrials(t *testing.T) {
+func TestPacer_RarelyTriesSerialUnderLightLoad(t *testing.T) {
 	var p pacer
 	const entries = 100_000
 	serial := 0

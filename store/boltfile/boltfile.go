@@ -1,8 +1,8 @@
-// Package boltfile reads bbolt files as they lie there.
+// Package boltfile reads and verifies bbolt files without going through bbolt.
 //
-// bbolt trusts what it reads: a file that was cut short, or a damaged page, ends the process, and
-// opening a file takes a lock on it. Here every offset is checked and nothing is written. The
-// layout of pages is here too, for who writes them in bulk or keeps their checksums.
+// bbolt trusts the data that it reads, so a truncated file or a corrupt page crashes the process.
+// It also locks every file that it opens. This package checks every offset and never writes. It
+// also exports bbolt's page layout, for code that writes pages in bulk or keeps page checksums.
 package boltfile
 
 import (
@@ -21,30 +21,30 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A File is a bbolt file, open for reading.
+// A File is a bbolt file that is open for reading.
 //
-// The layout: pages of one size, each starting with id (8 bytes), flags (2),
-// count (2) and the number of pages it runs on over (4). Pages 0 and 1 are
-// metas; the valid one with the higher transaction counts. Integers are in the
-// machine's order.
+// The file consists of pages of equal size. Each page starts with its ID (8 bytes), flags (2), an
+// element count (2) and the number of overflow pages that follow it (4). Pages 0 and 1 are meta
+// pages, of which the valid one with the higher transaction ID is current. Integers use the
+// machine's byte order.
 type File struct {
 	f    *os.File
-	Size int64  // of the file
-	data []byte // the whole file, while verify runs
+	Size int64  // file size in bytes
+	data []byte // the memory-mapped file; set only during verify
 	Meta
 }
 
-// Meta is one of the two headers of a file.
+// Meta holds the fields of a meta page. A bbolt file has two of them.
 type Meta struct {
 	PageSize int64
-	Root     uint64 // page of the root bucket
-	Freelist uint64 // page of the list of free pages, or NoFreelist
-	Pages    uint64 // all pages in use have a lower id
+	Root     uint64 // page ID of the root bucket
+	Freelist uint64 // page ID of the freelist, or NoFreelist
+	Pages    uint64 // all pages in use have a lower ID
 	TxID     uint64
-	Sum      uint64 // of all that
+	Sum      uint64 // checksum of the meta page
 }
 
-// What a header begins with.
+// The magic number and format version at the start of a meta page.
 const (
 	Magic   = 0xED0CDAED
 	Version = 2
@@ -54,11 +54,11 @@ const (
 const (
 	PageHeader   = 16
 	MetaSize     = 64
-	ElementSize  = 16 // of what stands for one key, before its bytes
-	BucketHeader = 16 // of a bucket in its parent's leaf
+	ElementSize  = 16 // an element's header, without key and value
+	BucketHeader = 16 // a bucket's header, in its parent's leaf
 )
 
-// The kinds of a page.
+// The page types, as stored in a page's flags.
 const (
 	BranchPage   = 0x01
 	LeafPage     = 0x02
@@ -67,20 +67,20 @@ const (
 )
 
 const (
-	// BucketElement marks an element of a leaf whose value is a bucket.
+	// BucketElement is the flag for a leaf element whose value is a bucket.
 	BucketElement = 0x01
-	// NoFreelist stands for the page of a list that the file does not keep.
+	// NoFreelist is the value of Meta.Freelist if the file does not store a freelist.
 	NoFreelist = 1<<64 - 1
-	// MaxDepth bounds how far down a tree is followed.
+	// MaxDepth is the maximum depth to which a tree is followed.
 	MaxDepth = 32
-	maxRead  = 64 << 20 // largest page, with its overflow, worth reading here
+	maxRead  = 64 << 20 // size limit for Page, including overflow pages
 )
 
-// ByteOrder is that of all integers in a file: the machine's.
+// ByteOrder is the byte order of all integers in a bbolt file, which is the machine's native order.
 var ByteOrder = binary.NativeEndian
 
-// Check returns an error when a bbolt file is absent or shorter than
-// its own header says.
+// Check returns an error if the bbolt file at path is missing, has no valid meta page, or is
+// shorter than its meta page says.
 func Check(path string) error {
 	p, err := Open(path)
 	if err != nil {
@@ -89,8 +89,8 @@ func Check(path string) error {
 	return p.Close()
 }
 
-// CheckMetas returns an error when one of a file's two headers is not valid:
-// the file then is as it was one write before, or would be after the next.
+// CheckMetas returns an error if either of the file's two meta pages is invalid. bbolt would
+// silently use the other one, which may be one transaction out of date.
 func CheckMetas(path string) error {
 	p, err := Open(path)
 	if err != nil {
@@ -107,8 +107,8 @@ func CheckMetas(path string) error {
 	return nil
 }
 
-// Guard runs what uses a bbolt file. On pages that make no sense bbolt panics, or
-// reads where no memory is; neither may end the process.
+// Guard calls use, which accesses the bbolt file at path. Corrupt pages can make bbolt panic or
+// cause a memory fault. Guard recovers from both and returns command.ErrDamaged.
 func Guard(path string, use func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -119,7 +119,7 @@ func Guard(path string, use func() error) (err error) {
 	return use()
 }
 
-// Open reads the header and compares it with the file's length.
+// Open opens a bbolt file, reads its current meta page, and checks that the file is not truncated.
 func Open(path string) (*File, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -136,8 +136,8 @@ func Open(path string) (*File, error) {
 // Close closes the file.
 func (p *File) Close() error { return p.f.Close() }
 
-// Map shows the whole file as memory until unmap is called. What uses it goes through Guard: a
-// page that the disk cannot read is a fault.
+// Map maps the whole file into memory until unmap is called. Code that reads data must run inside
+// Guard, because a disk read error causes a memory fault.
 func (p *File) Map() (data []byte, unmap func(), err error) {
 	data, err = unix.Mmap(int(p.f.Fd()), 0, int(p.Size), unix.PROT_READ, unix.MAP_SHARED)
 	return data, func() { _ = unix.Munmap(data) }, err
@@ -164,7 +164,7 @@ func (p *File) readHeader() error {
 	if ok0 {
 		m1, ok1, err = p.ReadMeta(m0.PageSize)
 	} else {
-		// The first meta does not say how long a page is.
+		// The first meta page is invalid, so try each possible page size to find the second.
 		for size := int64(1 << 10); size <= 1<<24 && !ok1 && err == nil; size <<= 1 {
 			m1, ok1, err = p.ReadMeta(size)
 			ok1 = ok1 && m1.PageSize == size
@@ -187,7 +187,8 @@ func (p *File) readHeader() error {
 	return nil
 }
 
-// ReadMeta reads the meta page at an offset. ok is false when there is none.
+// ReadMeta reads the meta page at the given offset. ok is false if there is no valid meta page
+// there.
 func (p *File) ReadMeta(off int64) (m Meta, ok bool, err error) {
 	var b [PageHeader + MetaSize]byte
 	if _, err := p.f.ReadAt(b[:], off); errors.Is(err, io.EOF) {
@@ -199,7 +200,7 @@ func (p *File) ReadMeta(off int64) (m Meta, ok bool, err error) {
 	return m, ok, nil
 }
 
-// ParseMeta reads a meta page. ok is false when it is none.
+// ParseMeta parses a meta page. ok is false if the page is not a valid meta page.
 func ParseMeta(page []byte) (m Meta, ok bool) {
 	meta := page[PageHeader:]
 	sum := fnv.New64a()
@@ -216,11 +217,10 @@ func ParseMeta(page []byte) (m Meta, ok bool) {
 		m.PageSize >= 1<<10 && m.Pages >= 2 && m.Pages < 1<<48
 }
 
-// ErrPage says that a page is not what a page is.
+// ErrPage reports a malformed page.
 var ErrPage = errors.New("has a damaged page")
 
-// Get returns the value of a key in a bucket at the root; nil when there is
-// none.
+// Get returns the value of key in a top-level bucket, or nil if the bucket or key does not exist.
 func (p *File) Get(bucket, key string) ([]byte, error) {
 	root, err := p.Page(p.Root)
 	if err != nil {
@@ -233,7 +233,7 @@ func (p *File) Get(bucket, key string) ([]byte, error) {
 	if !isBucket || len(b) < BucketHeader {
 		return nil, ErrPage
 	}
-	top := b[BucketHeader:] // a small bucket lies in its parent's leaf
+	top := b[BucketHeader:] // a small bucket is stored inline in its parent's leaf
 	if id := ByteOrder.Uint64(b); id != 0 {
 		if top, err = p.Page(id); err != nil {
 			return nil, err
@@ -246,7 +246,7 @@ func (p *File) Get(bucket, key string) ([]byte, error) {
 	return v, err
 }
 
-// find looks for a key in the tree under a page.
+// find looks up key in the tree whose root is page.
 func (p *File) find(page []byte, key string) (value []byte, isBucket bool, err error) {
 	for range MaxDepth {
 		leaf, count, err := Elements(page)
@@ -275,8 +275,8 @@ func (p *File) find(page []byte, key string) (value []byte, isBucket bool, err e
 	return nil, false, ErrPage
 }
 
-// Elements reads the header of a page: its kind and how many elements it
-// has.
+// Elements parses the header of a leaf or branch page. It returns whether the page is a leaf, and
+// its number of elements.
 func Elements(page []byte) (leaf bool, count int, err error) {
 	if len(page) < PageHeader {
 		return false, 0, ErrPage
@@ -288,15 +288,15 @@ func Elements(page []byte) (leaf bool, count int, err error) {
 	return flags == LeafPage, count, nil
 }
 
-// An Element is one element of a page. Its slices are the page's.
+// An Element is one element of a leaf or branch page. Its slices share memory with the page.
 type Element struct {
 	Key    []byte
-	Value  []byte // in a leaf
-	Bucket bool   // in a leaf: the value is a bucket
-	Child  uint64 // in a branch: the page below
+	Value  []byte // only in a leaf
+	Bucket bool   // only in a leaf; the value is a bucket
+	Child  uint64 // only in a branch; ID of the child page
 }
 
-// ElementAt reads one element of a page.
+// ElementAt parses element i of a page. i must be less than the count that Elements returned.
 func ElementAt(page []byte, leaf bool, i int) (e Element, err error) {
 	head := page[PageHeader+i*ElementSize:]
 	var pos, ksize, vsize int
@@ -313,13 +313,13 @@ func ElementAt(page []byte, leaf bool, i int) (e Element, err error) {
 	return e, nil
 }
 
-// FreePages returns the numbers on a list of free pages, 8 bytes each.
+// FreePages returns the page IDs stored in a freelist page, as 8 bytes each.
 func FreePages(page []byte) (ids []byte, err error) {
 	if ByteOrder.Uint16(page[8:]) != FreelistPage {
 		return nil, ErrPage
 	}
 	ids, count := page[PageHeader:], uint64(ByteOrder.Uint16(page[10:]))
-	if count == 0xffff { // too many for the header: the first item is the number
+	if count == 0xffff { // the count did not fit in the header, so it is the first item
 		count, ids = ByteOrder.Uint64(ids), ids[8:]
 	}
 	if count > uint64(len(ids))/8 {
@@ -328,7 +328,8 @@ func FreePages(page []byte) (ids []byte, err error) {
 	return ids[:8*count], nil
 }
 
-// CountFree is how many pages are free, or will be once no reader needs them.
+// CountFree returns the number of pages on the freelist, including pages that readers may still be
+// using.
 func (p *File) CountFree() (n uint64, err error) {
 	if p.Freelist == NoFreelist {
 		return 0, nil
@@ -344,7 +345,7 @@ func (p *File) CountFree() (n uint64, err error) {
 		return 0, ErrPage
 	}
 	if n = uint64(ByteOrder.Uint16(head[10:])); n == 0xffff {
-		n = ByteOrder.Uint64(head[PageHeader:]) // too many for the header
+		n = ByteOrder.Uint64(head[PageHeader:]) // the count did not fit in the header
 	}
 	if n > p.Pages {
 		return 0, ErrPage
@@ -352,10 +353,10 @@ func (p *File) CountFree() (n uint64, err error) {
 	return n, nil
 }
 
-// Page reads a page and those it runs on over.
+// Page reads a page together with its overflow pages.
 func (p *File) Page(id uint64) ([]byte, error) { return p.PageWithin(id, maxRead) }
 
-// PageWithin is Page for one that may have so many bytes.
+// PageWithin is like Page, but with a size limit of most bytes instead of the default.
 func (p *File) PageWithin(id uint64, most int64) ([]byte, error) {
 	if id >= p.Pages {
 		return nil, ErrPage

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-func TestPeekReadsWhatBoltWrote(t *testing.T) {
+func TestGet_ReadsFileWrittenByBolt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	db, err := bbolt.Open(path, 0o600, nil)
 	if err != nil {
@@ -19,7 +19,7 @@ func TestPeekReadsWhatBoltWrote(t *testing.T) {
 	}
 	want := map[string]string{}
 	err = db.Update(func(tx *bbolt.Tx) error {
-		small, err := tx.CreateBucket([]byte("small")) // lies in the root's leaf
+		small, err := tx.CreateBucket([]byte("small")) // stored inline in the root's leaf
 		if err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func TestPeekReadsWhatBoltWrote(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		for i := range 3000 { // several levels, and values over several pages
+		for i := range 3000 { // several tree levels, and values with overflow pages
 			k, v := fmt.Sprintf("key%05d", i*7), strings.Repeat("x", i*11%9000)
 			want[k] = v
 			if err := large.Put([]byte(k), []byte(v)); err != nil {
@@ -63,8 +63,8 @@ func TestPeekReadsWhatBoltWrote(t *testing.T) {
 	}
 }
 
-// What bbolt finds in order must pass.
-func TestVerifyAcceptsWhatBoltWrote(t *testing.T) {
+// Verify must accept every file that bbolt writes.
+func TestVerify_AcceptsFileWrittenByBolt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoFreelistSync: true})
 	if err != nil {

@@ -9,8 +9,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// OpenVerified opens a file for reading that nobody has open, once Verify and CheckMetas have seen it:
-// bbolt trusts what it reads. It reports what is wrong; db is nil when the file cannot be read.
+// OpenVerified checks a file with Verify and CheckMetas, and then opens it read-only with bbolt,
+// which does no checks of its own. The file must not be open elsewhere. OpenVerified calls report
+// for each problem, and returns nil if the file cannot be read.
 func OpenVerified(path string, report func(error)) (db *bbolt.DB) {
 	if err := Verify(path); err != nil {
 		report(err)
@@ -29,15 +30,16 @@ func OpenVerified(path string, report func(error)) (db *bbolt.DB) {
 	return db
 }
 
-// ReadOnly are bbolt's options for who only reads.
+// ReadOnly returns the bbolt options for read-only access.
 func ReadOnly() *bbolt.Options {
 	return &bbolt.Options{ReadOnly: true, Timeout: time.Second, NoStatistics: true}
 }
 
-// Verify reads the whole tree of a bbolt file that nobody has open and
-// returns an error when a page is not what it should be. bbolt itself looks
-// for that when it opens a file without a list of free pages, but on a
-// goroutine of its own, where what it finds ends the process.
+// Verify reads the whole tree of a bbolt file and returns an error if any page is malformed. The
+// file must not be open elsewhere.
+//
+// bbolt runs a similar check when it opens a file without a stored freelist. However, it does so on
+// a separate goroutine, where a failure crashes the process and cannot be recovered.
 func Verify(path string) error {
 	p, err := Open(path)
 	if err != nil {
@@ -47,8 +49,9 @@ func Verify(path string) error {
 	return p.verify(map[uint64]bool{})
 }
 
-// EachUnused verifies a file that keeps no list of free pages, and calls fn with each range of bytes
-// that its newest transaction does not use. Nobody may write to the file meanwhile.
+// EachUnused verifies the file and calls fn for each byte range that the newest transaction does
+// not use. It does nothing if the file stores a freelist. The file must not be written during the
+// call.
 func (p *File) EachUnused(fn func(offset, length int64) error) error {
 	if p.Freelist != NoFreelist {
 		return nil
@@ -70,7 +73,7 @@ func (p *File) EachUnused(fn func(offset, length int64) error) error {
 	return nil
 }
 
-// verify is Verify, and adds the pages of the tree to used.
+// verify implements Verify, and adds the IDs of the tree's pages to used.
 func (p *File) verify(used map[uint64]bool) (err error) {
 	var unmap func()
 	if p.data, unmap, err = p.Map(); err != nil {
@@ -80,7 +83,7 @@ func (p *File) verify(used map[uint64]bool) (err error) {
 		unmap()
 		p.data = nil
 	}()
-	return Guard(p.f.Name(), func() error { // a page the disk cannot read is a fault
+	return Guard(p.f.Name(), func() error { // a disk read error causes a memory fault
 		if err := p.verifyTree(p.Root, nil, nil, used, 0); err != nil {
 			return err
 		}
@@ -88,8 +91,8 @@ func (p *File) verify(used map[uint64]bool) (err error) {
 	})
 }
 
-// verifyFreelist checks that the list of free pages, if the file has one,
-// names no page that is in use.
+// verifyFreelist checks that the freelist, if the file stores one, is sorted and lists no page that
+// is in use.
 func (p *File) verifyFreelist(used map[uint64]bool) error {
 	if p.Freelist == NoFreelist {
 		return nil
@@ -113,9 +116,8 @@ func (p *File) verifyFreelist(used map[uint64]bool) error {
 	return nil
 }
 
-// verifyTree checks the pages under one: each is used once and holds, in
-// ascending order, keys that are at least low and, unless high is nil, below
-// it.
+// verifyTree checks the subtree rooted at page id. Each page must be used only once, and its keys
+// must be in ascending order, at least low, and less than high unless high is nil.
 func (p *File) verifyTree(id uint64, low, high []byte, used map[uint64]bool, depth int) error {
 	page, err := p.Page(id)
 	if err != nil || depth > MaxDepth {
@@ -131,7 +133,7 @@ func (p *File) verifyTree(id uint64, low, high []byte, used map[uint64]bool, dep
 	if err != nil {
 		return err
 	}
-	var items []Element // of a branch
+	var items []Element // the children, if this is a branch page
 	for i := range count {
 		e, err := ElementAt(page, leaf, i)
 		if err != nil {
@@ -169,7 +171,7 @@ func (p *File) verifyBucket(b []byte, used map[uint64]bool, depth int) error {
 	if root := ByteOrder.Uint64(b); root != 0 {
 		return p.verifyTree(root, nil, nil, used, depth)
 	}
-	page := b[BucketHeader:] // a small bucket lies in its parent's leaf
+	page := b[BucketHeader:] // a small bucket is stored inline in its parent's leaf
 	leaf, count, err := Elements(page)
 	if err != nil || !leaf {
 		return ErrPage

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Plain drops the operation and path of a system error: the sentence
-// around it names both already.
+// Plain strips the operation and path from an *os.PathError, for use in messages that already name
+// both. It returns other errors unchanged.
 func Plain(err error) error {
 	var pe *os.PathError
 	if errors.As(err, &pe) {
@@ -18,10 +18,10 @@ func Plain(err error) error {
 	return err
 }
 
-// PlainCause is the text of that, in one line.
+// PlainCause returns the text of Plain(err) as a single line.
 func PlainCause(err error) string { return strings.Join(strings.Fields(Plain(err).Error()), " ") }
 
-// remedies are for what the system refuses whichever file it is asked for.
+// remedies holds advice for system errors that are not specific to one file.
 var remedies = []struct {
 	remedy string
 	errs   []unix.Errno
@@ -34,8 +34,9 @@ var remedies = []struct {
 	{"lift the limit of address space (ulimit -v, LimitAS= of systemd), or free memory", []unix.Errno{unix.ENOMEM}},
 }
 
-// Remedy is what to do about an error that speaks of the machine, and not of the file it was met
-// at: that may be whole, and is to stay where it is. It is empty for any other error.
+// Remedy returns advice for an error that is caused by the machine rather than by the file being
+// accessed. After such an error the file may well be intact, and should be left in place. Remedy
+// returns "" for any other error.
 func Remedy(err error) string {
 	for _, r := range remedies {
 		for _, errno := range r.errs {

@@ -1,6 +1,6 @@
-// Package disk watches the volume under a data directory: how long calls to it take, how much
-// space is left, and whether what is open still has its name there. It knows nothing of what is
-// written.
+// Package disk monitors the volume that holds a data directory. It tracks how long disk operations
+// take, how much space is free, and whether open files are still reachable under their paths. It
+// does not interpret the contents of any file.
 package disk
 
 import (
@@ -19,51 +19,51 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The names that a Disk uses in a data directory.
+// The names of the files that a Disk creates in a data directory.
 const (
 	BallastName = "ballast"
 	ProbeName   = "ballast.probe"
 	fileMode    = 0o600
 )
 
-// Limits say when a disk counts as stalled, slow or full.
+// Limits holds the thresholds at which a disk counts as stalled, slow or full.
 type Limits struct {
-	// Stall is how long a call that others wait for may take: an append to the Raft
-	// log, a vote, the commit marker. Calls that move much at once get several times
-	// as long.
+	// Stall is how long an urgent operation may take, such as appending to the Raft log or writing
+	// a vote or the commit marker. Large operations may take several times as long.
 	Stall time.Duration
-	// Slow is the mean time of an append to the Raft log from which on the disk is slow.
+	// Slow is the mean duration of a Raft log append above which the disk counts as slow.
 	Slow time.Duration
-	// Reserve is the space in bytes below which the disk is full for what adds data.
-	// A quarter of it is held by the ballast file.
+	// Reserve is the free space in bytes below which the disk counts as full, and writes that add
+	// data are rejected. A ballast file of a quarter of this size holds further space for
+	// emergencies.
 	Reserve uint64
 }
 
-// DefaultLimits hold where nothing else is said. A disk that is busy, or shared with
-// others that are, may take a second for a sync when the file system commits; a leader
-// whose disk hangs is to be replaced within two.
+// DefaultLimits are the limits that apply unless others are set. The stall limit is a compromise: a
+// sync on a busy or shared disk can take a second, but a leader whose disk hangs should be replaced
+// within two seconds.
 var DefaultLimits = Limits{Stall: 1500 * time.Millisecond, Slow: 250 * time.Millisecond, Reserve: DefaultReserve}
 
-// DefaultReserve is the default of Limits.Reserve: it has room for a segment of
-// the Raft log, the next flush of the state, votes and deletes.
+// DefaultReserve is the default for Limits.Reserve. It leaves room for one Raft log segment, the
+// next flush of the state, votes and deletes.
 const DefaultReserve = 128 << 20
 
-// ballast is the size of the file that is given up when space runs out.
+// ballast returns the size of the ballast file, which is deleted when space runs out.
 func (l *Limits) ballast() uint64 { return l.Reserve / 4 }
 
-// Floor is the space that no append to the log and no flush of the state takes: the
-// rest is for terms and votes.
+// Floor returns the free space that log appends and state flushes must leave, so that terms and
+// votes can still be written.
 func (l *Limits) Floor() uint64 { return l.Reserve / 8 }
 
-// clear is the space from which on a disk is not full any more: a little more than
-// where it became so, or it would be one thing and the other with each write.
+// recoverAt returns the free space at which a full disk stops counting as full. It is a little
+// above Reserve, so that the state does not flap with every write.
 func (l *Limits) clear() uint64 { return l.Reserve + l.Reserve/8 }
 
-// Disk watches the disk of a data directory: what is under way on it and since
-// when, how long it takes, and how much space is left. Nothing that it is asked
-// touches the disk, so it answers also while that hangs.
+// Disk monitors the disk of a data directory: the operations in progress, their latency, and the
+// free space. Look and the other status methods use only cached values, so they work even while the
+// disk hangs.
 //
-// The methods of a nil Disk watch nothing.
+// Most methods may be called on a nil *Disk, and then do nothing.
 type Disk struct {
 	path    string
 	log     hclog.Logger
@@ -73,31 +73,32 @@ type Disk struct {
 	failed  func()
 
 	latency latency
-	seen    atomic.Pointer[space] // as it was last, nil before
+	seen    atomic.Pointer[space] // the latest measurement; nil before the first
 	full    atomic.Bool
 
 	paths watchedPaths
 
-	// ballastMu is held while the ballast is made or given up.
+	// ballastMu is held while the ballast file is created or deleted.
 	ballastMu sync.Mutex
-	missed    string      // the name that pathsMoved has missed last; guarded by ballastMu
-	watched   atomic.Bool // there is to be a ballast
-	ballast   atomic.Bool // there is one
+	missed    string      // the path that pathsMoved last found displaced; guarded by ballastMu
+	watched   atomic.Bool // Watch is running, so the ballast should exist
+	ballast   atomic.Bool // the ballast file exists
 
 	stop chan struct{}
 	done chan struct{}
-	// space tells the free bytes; tests replace it.
+	// Space returns the free bytes on the volume of path. Tests replace it.
 	Space func(path string) (uint64, error)
 }
 
-// space is how much of it was left at a moment.
+// space is one measurement of the free space.
 type space struct {
 	free uint64 // bytes
 	at   time.Time
 }
 
-// New returns a Disk for the volume of a data directory. failed, which may be nil, is called when a write
-// there has failed: what the system shows of the files need not be on the disk.
+// New returns a Disk for the data directory at path. failed, if not nil, is called when a write has
+// failed. After such a failure, the file contents in the page cache may differ from those on the
+// disk.
 func New(path string, log hclog.Logger, failed func()) *Disk {
 	d := &Disk{path: path, log: log, failed: failed, failure: NewFirstError(nil), Space: Free, stop: make(chan struct{}), done: make(chan struct{})}
 	limits := DefaultLimits
@@ -105,10 +106,10 @@ func New(path string, log hclog.Logger, failed func()) *Disk {
 	return d
 }
 
-// SetLimits says from now on when the disk counts as stalled, slow or full.
+// SetLimits replaces the thresholds at which the disk counts as stalled, slow or full.
 func (d *Disk) SetLimits(limits Limits) { d.limits.Store(&limits) }
 
-// Look is how the disk does right now.
+// Look returns the current status of the disk. It never blocks on the disk.
 func (d *Disk) Look() command.Disk {
 	if d == nil {
 		return command.Disk{State: command.DiskOK}
@@ -133,15 +134,16 @@ func (d *Disk) Look() command.Disk {
 	return v
 }
 
-// Failed delivers the first failure of a write, once, and is closed after it. One for
-// want of space is command.ErrDiskFull: then a new start may succeed once there is some.
+// Failed returns a channel that delivers the first write failure and is then closed. If the cause
+// was a lack of space, the error matches command.ErrDiskFull, and a restart may succeed once space
+// is available.
 func (d *Disk) Failed() <-chan error { return d.failure.Failed() }
 
-// Err is the failure Failed delivered, nil while there is none.
+// Err returns the first write failure, or nil if there has been none.
 func (d *Disk) Err() error { return d.failure.Err() }
 
-// Probe is why the data that this process has open is not there any more, or why nothing
-// can be written beside it. It waits for the disk.
+// Probe returns an error if a write has failed, if a watched path no longer refers to the file that
+// this process has open, or if a test write fails. It may block on the disk.
 func (d *Disk) Probe() error {
 	if err := d.failure.Err(); err != nil {
 		return err
@@ -152,7 +154,7 @@ func (d *Disk) Probe() error {
 	return d.TryWrite()
 }
 
-// TryWrite writes something small, durably, and removes it.
+// TryWrite tests the disk by writing, syncing and removing a small file.
 func (d *Disk) TryWrite() error {
 	if d.full.Load() {
 		return command.ErrDiskFull
@@ -171,7 +173,7 @@ func (d *Disk) TryWrite() error {
 	return errors.Join(err, f.Close())
 }
 
-// Fail notes that a write failed for good.
+// Fail records a permanent write failure.
 func (d *Disk) Fail(err error) {
 	if d == nil {
 		return
@@ -185,13 +187,14 @@ func (d *Disk) Fail(err error) {
 	d.failure.Fail(err)
 }
 
-// The patience with calls, in multiples of Limits.Stall.
+// Time limits for disk operations, as multiples of Limits.Stall.
 const (
-	Urgent  = 1 // others wait for it, and it is small
-	Patient = 5 // it moves much at once, or nobody waits
+	Urgent  = 1 // for small operations that requests wait for
+	Patient = 5 // for large or background operations
 )
 
-// Begin notes that a call has begun, and returns what notes its end.
+// Begin records the start of a disk operation, and returns a function to call when it finishes. The
+// disk counts as stalled if the operation takes longer than factor times Limits.Stall.
 func (d *Disk) Begin(what string, patience int) (end func()) {
 	if d == nil {
 		return func() {}
@@ -200,8 +203,8 @@ func (d *Disk) Begin(what string, patience int) (end func()) {
 	return func() { d.calls.end(c) }
 }
 
-// BeginSteps is Begin for a call of many steps, which a busy processor may stretch. Each
-// may take as long as a call: step notes that one has been taken.
+// BeginSteps is like Begin, for an operation with many steps whose total time depends on CPU load.
+// The time limit applies to each step, and calling step restarts it.
 func (d *Disk) BeginSteps(what string, patience int) (step, end func()) {
 	if d == nil {
 		return func() {}, func() {}
@@ -210,14 +213,15 @@ func (d *Disk) BeginSteps(what string, patience int) (step, end func()) {
 	return func() { d.calls.renew(c) }, func() { d.calls.end(c) }
 }
 
-// A call that moves more than these bytes may take as many times longer: by stallBytes until
-// the disk counts as stalled, by slowBytes until it counts as slow.
+// Large operations are allowed more time. The stall limit grows by its base value for every
+// stallBytes, and the slow limit for every slowBytes.
 const (
 	stallBytes = 8 << 20
 	slowBytes  = 1 << 20
 )
 
-// Timed is Begin for a call that moves so many bytes, whose time counts as the disk's.
+// Timed is like Begin, for an urgent operation that writes the given number of bytes. Its duration
+// also counts toward the disk's mean latency.
 func (d *Disk) Timed(what string, bytes int) (end func()) {
 	if d == nil {
 		return func() {}
@@ -226,12 +230,12 @@ func (d *Disk) Timed(what string, bytes int) (end func()) {
 	return func() { d.latency.add(d.calls.end(c) / time.Duration(1+bytes/slowBytes)) }
 }
 
-// lookAge is for how long a look at a disk that is far from full serves CheckSpace: not long
-// enough for anybody to write the reserve full.
+// spaceCacheTTL is how long CheckSpace reuses a measurement that showed plenty of free space. It is
+// too short for any writer to use up the reserve.
 const lookAge = 10 * time.Millisecond
 
-// CheckSpace returns nil when there is space for more than terms and votes, else ErrNoSpace.
-// Before it does that it gives up the ballast.
+// CheckSpace returns ErrNoSpace if the free space is below Limits.Floor, so that only terms and
+// votes may be written. It first tries to make room by deleting the ballast file.
 func (d *Disk) CheckSpace() error {
 	if d == nil {
 		return nil
@@ -253,7 +257,7 @@ func (d *Disk) CheckSpace() error {
 	return fmt.Errorf("%d MiB left of the %d MiB kept for votes: %w", free>>20, floor>>20, ErrNoSpace)
 }
 
-// Reserve is how much space anything that can wait leaves.
+// Reserve returns Limits.Reserve, the free space that non-urgent writes must leave.
 func (d *Disk) Reserve() uint64 {
 	if d == nil {
 		return DefaultReserve
@@ -261,7 +265,7 @@ func (d *Disk) Reserve() uint64 {
 	return d.limits.Load().Reserve
 }
 
-// Free asks the system how many bytes are free; 0 when it does not say.
+// Free measures and returns the free bytes, or 0 if the measurement fails.
 func (d *Disk) Free() uint64 {
 	if d == nil {
 		return 0
@@ -291,7 +295,7 @@ func (d *Disk) AboveReserve() uint64 {
 	return free - min(free, d.Reserve())
 }
 
-// SpaceLeft says how much space there is above the floor, and whether the disk is full.
+// SpaceLeft reports whether the disk is full. If it is, left is the free space above Limits.Floor.
 func (d *Disk) SpaceLeft() (left uint64, full bool) {
 	if d == nil || !d.full.Load() {
 		return 0, false
@@ -300,7 +304,7 @@ func (d *Disk) SpaceLeft() (left uint64, full bool) {
 	return free - min(free, floor), true
 }
 
-// measure asks the system how much space there is, and takes note.
+// measure queries and records the free space, and updates whether the disk counts as full.
 func (d *Disk) measure() (uint64, error) {
 	free, err := d.Space(d.path)
 	if err != nil {
@@ -310,7 +314,7 @@ func (d *Disk) measure() (uint64, error) {
 	limits := d.limits.Load()
 	usable := free
 	if d.watched.Load() && !d.ballast.Load() {
-		usable -= min(usable, limits.ballast()) // it is to be made again
+		usable -= min(usable, limits.ballast()) // the ballast will need this space
 	}
 	switch full := d.full.Load(); {
 	case !full && usable < limits.Reserve:
@@ -328,11 +332,11 @@ func (d *Disk) measure() (uint64, error) {
 
 func mib(n uint64) string { return fmt.Sprintf("%dMiB", n>>20) }
 
-// guardPeriod is how often the space is looked at.
+// checkInterval is how often Watch calls Check.
 const guardPeriod = 200 * time.Millisecond
 
-// Watch sets the limits, makes the ballast if there is room, and watches the space
-// until StopWatching.
+// Watch sets the limits, creates the ballast file if there is room, and then calls Check
+// periodically in the background until StopWatching is called.
 func (d *Disk) Watch(limits Limits) {
 	d.SetLimits(limits)
 	for _, name := range []string{BallastName + ".new", ProbeName} {
@@ -357,7 +361,8 @@ func (d *Disk) run() {
 	}
 }
 
-// StopWatching ends the watch. One that hangs on the disk is left behind.
+// StopWatching stops the background checks. It waits up to a second for a running check, which may
+// be blocked on the disk.
 func (d *Disk) StopWatching() {
 	if !d.watched.CompareAndSwap(true, false) {
 		return
@@ -369,8 +374,8 @@ func (d *Disk) StopWatching() {
 	}
 }
 
-// Check looks whether the directory is still there and at the space, and makes the ballast
-// when there is room for it.
+// Check verifies that the watched paths are still in place, measures the free space, and creates
+// the ballast file if it is missing and there is room for it.
 func (d *Disk) Check() {
 	defer d.Begin("look at the free space", Patient)()
 	d.ballastMu.Lock()
@@ -397,10 +402,10 @@ func (d *Disk) Check() {
 		return
 	}
 	d.ballast.Store(true)
-	_, _ = d.measure() // an error is met again soon
+	_, _ = d.measure() // the next check will see any error again
 }
 
-// GiveUpBallast removes the ballast, and reports whether there was one.
+// GiveUpBallast deletes the ballast file to free its space, and reports whether it did so.
 func (d *Disk) GiveUpBallast() bool {
 	if d == nil {
 		return false
@@ -419,8 +424,8 @@ func (d *Disk) GiveUpBallast() bool {
 	return true
 }
 
-// makeBallast makes a file that takes size bytes on the disk. Where the file system
-// has no way to say so, it is written.
+// makeBallast creates a file that occupies size bytes on the disk. It writes zeros if the file
+// system cannot preallocate space.
 func makeBallast(path string, size uint64) (err error) {
 	unfinished := path + ".new"
 	f, err := os.OpenFile(unfinished, os.O_RDWR|os.O_CREATE|os.O_TRUNC, fileMode)
@@ -450,13 +455,13 @@ func makeBallast(path string, size uint64) (err error) {
 	return f.Sync()
 }
 
-// calls are the calls to a disk that are under way, the oldest first.
+// calls is a linked list of the disk operations in progress, oldest first.
 type calls struct {
 	mu          sync.Mutex
 	first, last *call // guarded by mu
 }
 
-// call is one call to the disk.
+// call is one disk operation in progress.
 type call struct {
 	what       string
 	patience   int
@@ -472,7 +477,7 @@ func (l *calls) begin(what string, patience int) *call {
 	return c
 }
 
-// renew has a call count from now on.
+// renew restarts the time limit of c.
 func (l *calls) renew(c *call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -480,7 +485,7 @@ func (l *calls) renew(c *call) {
 	l.add(c)
 }
 
-// end returns how long the call took.
+// end removes c from the list and returns how long it took.
 func (l *calls) end(c *call) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -488,7 +493,7 @@ func (l *calls) end(c *call) time.Duration {
 	return time.Since(c.since)
 }
 
-// add puts a call that begins now behind the others. The caller holds mu, as for remove.
+// add sets the start time of c and appends it to the list. The caller holds mu, as for remove.
 func (l *calls) add(c *call) {
 	c.since, c.prev, c.next = time.Now(), l.last, nil
 	if c.prev != nil {
@@ -512,8 +517,8 @@ func (l *calls) remove(c *call) {
 	}
 }
 
-// oldest is the oldest call under way and its age, and late whether any has been
-// running for longer than it may: then it is the oldest of those.
+// oldest returns the age and description of the oldest operation in progress. If any operations
+// have exceeded their time limit, it returns the oldest of those instead, and late is true.
 func (l *calls) oldest(limit time.Duration) (age time.Duration, what string, late bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -530,12 +535,13 @@ func (l *calls) oldest(limit time.Duration) (age time.Duration, what string, lat
 	return age, what, false
 }
 
-// latency is a moving mean of how long something takes: over some tens of times, or
-// ten seconds when it is rare. What lies long back is forgotten.
+// latency is a moving average of operation durations. It covers a few dozen samples, or about ten
+// seconds if samples are rare. The average reads as 0 once the last sample is older than
+// latencyLife.
 type latency struct {
 	mu    sync.Mutex
 	value time.Duration // guarded by mu
-	at    time.Time     // guarded by mu; of the last sample
+	at    time.Time     // guarded by mu; time of the last sample
 }
 
 const (

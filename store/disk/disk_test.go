@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A call that overlaps others and outlives them is not forgotten with them.
-func TestTheOldestOfSeveralCallsIsTimed(t *testing.T) {
+// An operation is still timed after later, overlapping operations have finished.
+func TestLook_ReportsOldestOperation(t *testing.T) {
 	d := New(t.TempDir(), hclog.NewNullLogger(), nil)
 	d.limits.Store(&Limits{Stall: time.Millisecond, Reserve: 1})
 	first := d.Begin("the first", Urgent)
@@ -31,8 +31,8 @@ func TestTheOldestOfSeveralCallsIsTimed(t *testing.T) {
 	slow()
 }
 
-// What takes step after step hangs once a single one takes too long.
-func TestACallOfManyStepsHangsInOne(t *testing.T) {
+// An operation with many steps counts as stalled only when a single step takes too long.
+func TestBeginSteps_LimitsEachStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(t.TempDir(), hclog.NewNullLogger(), nil)
 		step, end := d.BeginSteps("much", Urgent)
@@ -54,12 +54,12 @@ func TestACallOfManyStepsHangsInOne(t *testing.T) {
 	})
 }
 
-func TestALargeAppendIsNotASlowDisk(t *testing.T) {
+func TestTimed_AllowsMoreTimeForLargeWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(t.TempDir(), hclog.NewNullLogger(), nil)
 		for range 4 {
 			end := d.Timed("append a large value", 32<<20)
-			time.Sleep(2 * time.Second) // 16 MiB in a second
+			time.Sleep(2 * time.Second) // 16 MiB/s
 			if v := d.Look(); v.State != command.DiskOK {
 				t.Errorf("while 32 MiB are written: %+v", v)
 			}
@@ -77,7 +77,7 @@ func TestALargeAppendIsNotASlowDisk(t *testing.T) {
 	})
 }
 
-func TestSlowAppendsShowInTheirMeanAndAreForgotten(t *testing.T) {
+func TestLatency_TracksRecentSamples(t *testing.T) {
 	var l latency
 	for range 4 * latencyMemory {
 		l.add(300 * time.Millisecond)
@@ -101,7 +101,8 @@ func TestSlowAppendsShowInTheirMeanAndAreForgotten(t *testing.T) {
 	}
 }
 
-// guarded16 watches a data directory on a disk with so much space as free says.
+// diskWithFree returns a Disk with a 16 MiB reserve, whose free space is *free minus the ballast
+// file.
 func guarded16(t *testing.T, free *uint64) *Disk {
 	t.Helper()
 	path := t.TempDir()
@@ -114,12 +115,12 @@ func guarded16(t *testing.T, free *uint64) *Disk {
 		return left, nil
 	}
 	d.SetLimits(Limits{Reserve: 16 << 20})
-	d.watched.Store(true) // and nobody watches beside the test
+	d.watched.Store(true) // without starting the background checks
 	return d
 }
 
-// Asking the system for each append would take longer than all else but the sync.
-func TestAppendsAreRefusedSoonAfterSpaceRanOut(t *testing.T) {
+// Measuring the free space for every append would cost more than everything else except the sync.
+func TestCheckSpace_CachesMeasurementBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(t.TempDir(), hclog.NewNullLogger(), nil)
 		free, asked := uint64(1<<40), 0
@@ -146,9 +147,9 @@ func TestAppendsAreRefusedSoonAfterSpaceRanOut(t *testing.T) {
 	})
 }
 
-// Space that runs out first makes the disk full, then takes the ballast, and only
-// then is an append refused. With space again everything is as before.
-func TestTheBallastIsGivenUpWhenSpaceRunsOutAndMadeAgain(t *testing.T) {
+// As space runs out, the disk first counts as full, then the ballast is deleted, and only then are
+// appends rejected. Everything recovers once space is available.
+func TestBallast_IsDeletedWhenFullAndRecreated(t *testing.T) {
 	free := uint64(100 << 20)
 	d := guarded16(t, &free)
 	has := func() bool { _, err := os.Stat(filepath.Join(d.path, BallastName)); return err == nil }

@@ -2,18 +2,20 @@ package disk
 
 import "sync/atomic"
 
-// FirstError keeps the first failure of something that lies on a disk.
+// FirstError records the first failure of a component that stores data on a disk.
 type FirstError struct {
 	first atomic.Pointer[error]
 	ch    chan error
-	// disk is told of the failure, and what has failed there has failed here. It may be nil.
+	// disk, if not nil, is notified of the failure. A failure of the disk also counts as a failure
+	// of this component.
 	disk *Disk
 }
 
-// NewFirstError returns one for a part of what lies on a disk. disk may be nil.
+// NewFirstError returns a FirstError for a component that stores data on disk, which may be nil.
 func NewFirstError(disk *Disk) *FirstError { return &FirstError{ch: make(chan error, 1), disk: disk} }
 
-// Err is the first failure, nil while there is none.
+// Err returns the first failure of the component, or else that of its disk. It returns nil if
+// neither has failed.
 func (f *FirstError) Err() error {
 	if e := f.first.Load(); e != nil {
 		return *e
@@ -24,7 +26,7 @@ func (f *FirstError) Err() error {
 	return nil
 }
 
-// Fail records err if it is the first, and returns the one that was.
+// Fail records err unless a failure is already recorded, and returns the first failure.
 func (f *FirstError) Fail(err error) error {
 	if f.first.CompareAndSwap(nil, &err) {
 		f.disk.Fail(err)
@@ -34,5 +36,5 @@ func (f *FirstError) Fail(err error) error {
 	return f.Err()
 }
 
-// Failed delivers the first failure, once, and is closed after it.
+// Failed returns a channel that delivers the first error passed to Fail and is then closed.
 func (f *FirstError) Failed() <-chan error { return f.ch }

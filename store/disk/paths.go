@@ -11,32 +11,34 @@ import (
 	"sync"
 )
 
-// ErrMoved says that the data directory is not there any more, though its files are open:
-// it was removed or renamed, or something is mounted over it. What is written then has no
-// name, and is gone with the process.
+// ErrMoved reports that the data directory was removed, renamed or hidden by a mount while its
+// files were open. Later writes go to files that are unreachable under their paths, and would be
+// lost when the process exits.
 var ErrMoved = errors.New("it was removed, renamed, or something is mounted over it")
 
-// watchedPaths are the files and directories that are in use below a data directory, and what
-// their names must lead to.
+// watchedPaths records the files and directories in use under a data directory, so that Disk can
+// detect when a path no longer refers to the same file.
 type watchedPaths struct {
 	mu sync.Mutex
-	// byPath has what a name may lead to: two things while one takes the place of the
-	// other. Guarded by mu.
+	// byPath holds the files that each path may refer to. There are two while one file is replacing
+	// another. It is guarded by mu.
 	byPath map[string][]os.FileInfo
 }
 
-// WatchPath has the name of something that is in use watched until UnwatchPath. Called again, it
-// makes another thing that is about to take the name as good as the one before.
+// WatchPath watches a path until UnwatchPath is called. If the path stops referring to its current
+// file, the disk fails with ErrMoved. After a second call for the same path, both the previous and
+// the new file are accepted.
 func (d *Disk) WatchPath(path string) { d.WatchPathAs(path, path) }
 
-// WatchPathAs is WatchPath for what has another name still.
+// WatchPathAs is like WatchPath, for a file that is currently named now and is about to be renamed
+// to path.
 func (d *Disk) WatchPathAs(path, now string) {
 	if d == nil {
 		return
 	}
 	fi, err := os.Stat(now)
 	if err != nil {
-		return // whoever uses it will say so
+		return // the code that uses the file will report the error
 	}
 	d.paths.mu.Lock()
 	defer d.paths.mu.Unlock()
@@ -47,7 +49,8 @@ func (d *Disk) WatchPathAs(path, now string) {
 	d.paths.byPath[path] = append(was[max(len(was)-1, 0):len(was):len(was)], fi)
 }
 
-// UnwatchPath ends the watch of a name, and of all below it. It comes before the name goes.
+// UnwatchPath stops watching path and everything under it. It must be called before the path is
+// removed.
 func (d *Disk) UnwatchPath(path string) {
 	if d == nil {
 		return
@@ -61,8 +64,8 @@ func (d *Disk) UnwatchPath(path string) {
 	}
 }
 
-// pathsMoved returns an error when two looks in turn have found that a name leads elsewhere than
-// to what is open. Needs ballastMu.
+// pathsMoved returns an error if two consecutive calls find that the same watched path no longer
+// refers to its file. The caller holds ballastMu.
 func (d *Disk) pathsMoved() error {
 	path, err := d.displaced(d.missed)
 	again := path == d.missed
@@ -72,8 +75,8 @@ func (d *Disk) pathsMoved() error {
 	return fmt.Errorf("%s is not what this node has open: %w", path, err)
 }
 
-// displaced is a name that leads elsewhere than to what is open, and where; rather that one
-// than another.
+// displaced returns a watched path that no longer refers to its file, and the reason. If there are
+// several and prefer is among them, it returns prefer.
 func (d *Disk) displaced(rather string) (path string, why error) {
 	d.paths.mu.Lock()
 	held := maps.Clone(d.paths.byPath)

@@ -8,5 +8,5 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reserveSpace is for Linux; elsewhere the file is written.
+// reserveSpace is implemented on Linux only. On other systems the caller writes zeros instead.
 func reserveSpace(*os.File, int64) error { return unix.EOPNOTSUPP }

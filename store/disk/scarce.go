@@ -7,19 +7,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Scarce reports whether the process, or the machine, lacked a file descriptor or memory. That
-// says nothing of the disk, and passes.
+// Scarce reports whether err was caused by a lack of file descriptors or memory. Such an error is
+// temporary and does not indicate a disk failure.
 func Scarce(err error) bool {
 	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM)
 }
 
-// How often, and for how long, something is tried again that lacked a descriptor or memory.
+// The interval between attempts in RetryScarce, and the total time after which it gives up.
 const (
 	scarceRetry = 20 * time.Millisecond
 	scarceLimit = 10 * time.Second
 )
 
-// RetryScarce does what needs a descriptor or memory, again and again while there is none.
+// RetryScarce calls do, and retries for up to ten seconds while it fails for lack of file
+// descriptors or memory.
 func RetryScarce(do func() error) error {
 	for began := time.Now(); ; time.Sleep(scarceRetry) {
 		if err := do(); !Scarce(err) || time.Since(began) > scarceLimit {

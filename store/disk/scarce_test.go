@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// A want of descriptors is waited for, a failure is not.
-func TestWhatLacksADescriptorIsTriedAgain(t *testing.T) {
+// A lack of file descriptors is retried, but an I/O error is not.
+func TestRetryScarce_RetriesOnlyResourceErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
 			err   error
-			lasts time.Duration // until it succeeds
+			lasts time.Duration // how long the error persists
 			want  error
 		}{
 			{&os.PathError{Op: "open", Err: syscall.EMFILE}, time.Second, nil},

@@ -12,10 +12,12 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// A boltLog is raft-boltdb with a checksum for each entry: a CRC32C (4 bytes, big
-// endian) of the whole entry, at the end of its extensions. Neither raft-boltdb nor
-// bbolt checks what it reads, and a leader would send a damaged entry to all others.
-// On a damaged page bbolt panics: that too is command.ErrDamaged here.
+// A boltLog is a raft-boltdb log store with corruption checks and a way to release disk space.
+//
+// Neither raft-boltdb nor bbolt verifies what it reads, so a leader could replicate a corrupt entry
+// to all other nodes. A boltLog therefore appends a CRC-32C of the whole entry (4 bytes, big
+// endian) to the entry's extensions. It also converts the panics that bbolt raises for corrupt
+// pages into command.ErrDamaged.
 type boltLog struct{ *raftboltdb.BoltStore }
 
 // FirstIndex implements raft.LogStore.
@@ -37,10 +39,11 @@ func (s boltLog) DeleteRange(first, last uint64) error {
 
 const entrySumSize = 4
 
-// entrySum is the checksum of an entry as it is handed to Raft.
+// entrySum returns the checksum of an entry in the form in which Raft sees it, without a stored
+// checksum.
 func entrySum(l *raft.Log) (uint32, error) {
 	e := *l
-	e.AppendedAt = l.AppendedAt.UTC() // the same moment reads back in another zone
+	e.AppendedAt = l.AppendedAt.UTC() // the time may be read back in a different time zone
 	b, err := appendEntry(make([]byte, 0, len(l.Data)+len(l.Extensions)+entryOverhead), &e)
 	return bytesutil.CRC32C(0, b), err
 }
@@ -65,7 +68,7 @@ func (s boltLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{
 
 // GetLog implements raft.LogStore.
 func (s boltLog) GetLog(index uint64, log *raft.Log) error {
-	// What is damaged may not be an entry at all.
+	// A corrupt value may fail to decode as an entry at all.
 	err := boltfile.Guard(BoltFile, func() error { return s.BoltStore.GetLog(index, log) })
 	if errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, command.ErrDamaged) {
 		return err

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// A page of a running boltdb log that became zeros is damage, as an entry with a wrong
-// checksum is: whatever meets it, the process goes on.
-func TestADamagedPageOfABoltLogIsDamage(t *testing.T) {
+// A page that is zeroed while the log is open causes ErrDamaged, like a checksum mismatch. No
+// operation crashes the process.
+func TestBoltLog_ReportsZeroedPageAsCorrupt(t *testing.T) {
 	const entries, page = 40, 4096
 	damaged := 0
 	for at := int64(2); ; at++ {
@@ -35,7 +35,7 @@ func TestADamagedPageOfABoltLogIsDamage(t *testing.T) {
 		defer f.Close()
 		was := make([]byte, page)
 		if _, err := f.ReadAt(was, at*page); err != nil || bytes.Count(was, []byte{0}) == page {
-			break // nothing was written here and behind
+			break // this page and all later ones are unused
 		}
 		if _, err := f.WriteAt(make([]byte, page), at*page); err != nil {
 			t.Fatal(err)

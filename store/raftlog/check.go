@@ -24,25 +24,27 @@ import (
 	"github.com/holdfast-db/holdfast/store/boltfile"
 )
 
-// A Finding is one thing that a check of Raft's stores found.
+// A Finding is a problem or remark reported by Check or CheckStable.
 type Finding struct {
-	// File is the part of the data directory, by its name there.
+	// File is the affected file or directory, relative to the data directory.
 	File string
-	// At is the place in a log; empty for a part as a whole.
+	// At is the position in the log. It is empty if the finding concerns the whole file.
 	At string
-	// What is wrong, unless Err says it.
+	// What describes the problem, unless Err is set.
 	What string
-	// Err is why a part, or an entry, cannot be read.
+	// Err is the error from reading the file or entry.
 	Err error
-	// Note says that nothing is damaged: a start copes with it by itself.
+	// Note is true if the finding is not corruption, and the node handles it automatically at
+	// startup.
 	Note bool
 }
 
-// Contents is what a log was found to hold; all 0 when it is empty.
+// Contents summarizes the entries that Check found. All fields are 0 for an empty log.
 type Contents struct{ First, Last, Entries uint64 }
 
-// CheckStable reads what a node has promised, and returns its current term: 0 when it is not known.
-// node is empty when that is not known either.
+// CheckStable verifies the stable store in dir, which holds the node's term and vote, and calls
+// report for each problem. It returns the current term, or 0 if that is unknown. node is the ID of
+// the store's expected owner, or empty if that is unknown.
 func CheckStable(dir, node string, report func(Finding)) (term uint64) {
 	failed := func(err error) { report(Finding{File: StableFile, Err: err}) }
 	path := filepath.Join(dir, StableFile)
@@ -78,8 +80,9 @@ func CheckStable(dir, node string, report func(Finding)) (term uint64) {
 	return term
 }
 
-// Check reads all of a log that nobody has open. term is the node's current term, 0 when it is
-// not known, and applied the index that its state stands for.
+// Check reads and verifies the whole log in dir, and calls report for each problem. The log must
+// not be open. term is the node's current term, or 0 if that is unknown, and applied is the last
+// index that the node's state includes.
 func Check(dir, kind string, term, applied uint64, report func(Finding)) Contents {
 	c := &logChecker{dir: dir, file: PathOf(kind), term: term, applied: applied, report: report}
 	if kind == WAL {
@@ -90,14 +93,14 @@ func Check(dir, kind string, term, applied uint64, report func(Finding)) Content
 	return c.found
 }
 
-// logChecker takes the entries of a log in order.
+// logChecker verifies the entries of a log in index order.
 type logChecker struct {
 	dir           string
-	file          string // where the entries are read from
+	file          string // the file that is being read
 	term, applied uint64
 	report        func(Finding)
 	found         Contents
-	highest       uint64 // term of an entry so far
+	highest       uint64 // highest term of the entries so far
 }
 
 func (c *logChecker) failed(file string, err error) { c.report(Finding{File: file, Err: err}) }
@@ -113,8 +116,8 @@ func knownSegments(tx *bbolt.Tx) error {
 	return knownNames(tx, metadb.StableBucket, walInUse)
 }
 
-// knownNames returns an error when a table has a name in it that is never written:
-// the value under it would be missed.
+// knownNames returns an error if a bucket is missing or contains a key that is not in names. Such a
+// key is probably a corrupted known key, whose value would be silently ignored.
 func knownNames(tx *bbolt.Tx, table string, names ...string) error {
 	b := tx.Bucket([]byte(table))
 	if b == nil {
@@ -132,7 +135,7 @@ func (c *logChecker) at(index uint64, what string) {
 	c.report(Finding{File: c.file, At: fmt.Sprintf("log index %d", index), What: what})
 }
 
-// entry takes the next entry: what was read under an index.
+// entry checks the next entry. l and err are the result of reading the given index.
 func (c *logChecker) entry(index uint64, l *raft.Log, err error) {
 	c.found.Entries++
 	if c.found.First == 0 {
@@ -160,8 +163,8 @@ func (c *logChecker) entry(index uint64, l *raft.Log, err error) {
 	c.highest = max(c.highest, l.Term)
 }
 
-// gap reports that entries are missing between two. A boltdb log may lack some
-// that are in the state.
+// gap reports that the entries between two indexes are missing. In a boltdb log this is only a note
+// if the state already includes those entries.
 func (c *logChecker) gap(before, after uint64) {
 	if c.file == BoltFile && after <= c.applied+1 {
 		c.report(Finding{File: c.file, At: fmt.Sprintf("log index %d", before+1), Note: true,
@@ -171,8 +174,8 @@ func (c *logChecker) gap(before, after uint64) {
 	c.at(before+1, fmt.Sprintf("entries up to %d are missing", after-1))
 }
 
-// wal reads a log of raft-wal as a start would, with the library's own recovery
-// of the last segment, but through files that cannot be written.
+// wal reads a raft-wal log as the node would at startup, including raft-wal's recovery of the last
+// segment, but through read-only files.
 func (c *logChecker) wal() {
 	dir := filepath.Join(c.dir, WALDir)
 	if err := checkWAL(dir); err != nil {
@@ -206,7 +209,8 @@ func (c *logChecker) wal() {
 		if err := json.Unmarshal(raw, &state); err != nil {
 			return err
 		}
-		// It has no checksum; a name that is not known would be passed over.
+		// The JSON has no checksum, and Unmarshal ignores a corrupted field name, so compare it
+		// with its re-encoding.
 		if again, err := json.Marshal(state); err != nil || !bytes.Equal(raw, again) {
 			return errors.New("its list of segments is damaged")
 		}
@@ -236,7 +240,7 @@ func (c *logChecker) segment(files *segment.Filer, s types.SegmentInfo) error {
 	if s.SealTime.IsZero() {
 		tail, err := files.RecoverTail(s)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // checkWAL has found that it was not in use
+			return nil // checkWAL has verified that the segment was not in use
 		}
 		if err != nil {
 			return err
@@ -265,9 +269,9 @@ func (c *logChecker) segment(files *segment.Filer, s types.SegmentInfo) error {
 	return nil
 }
 
-// rest notes when something follows the last whole entry of the last segment. It
-// looks the same whether a crash cut a write short there or an entry is damaged:
-// the library starts over behind the last one that it can make sense of.
+// checkTail reports a note if data follows the last complete entry of the last segment. A write
+// torn by a crash and a corrupt last entry look the same. In both cases raft-wal resumes after the
+// last entry that it can parse.
 func (c *logChecker) rest(s types.SegmentInfo, tail types.SegmentWriter) error {
 	f, err := os.Open(filepath.Join(c.dir, c.file))
 	if err != nil {
@@ -285,7 +289,7 @@ func (c *logChecker) rest(s types.SegmentInfo, tail types.SegmentWriter) error {
 		return err
 	}
 	if tail.LastIndex() > 0 {
-		end += walFrameHeader // its commit
+		end += walFrameHeader // skip the commit frame
 	}
 	r := bufio.NewReaderSize(io.NewSectionReader(f, end, 1<<62), 1<<20)
 	for {
@@ -302,7 +306,7 @@ func (c *logChecker) rest(s types.SegmentInfo, tail types.SegmentWriter) error {
 	}
 }
 
-// walReader lets raft-wal see files but not change any.
+// readOnlyFS gives raft-wal read-only access to files.
 type walReader struct{ types.VFS }
 
 func (walReader) Create(string, string, uint64) (types.WritableFile, error) {
@@ -310,7 +314,7 @@ func (walReader) Create(string, string, uint64) (types.WritableFile, error) {
 }
 func (walReader) Delete(string, string) error { return fs.ErrPermission }
 
-// OpenWriter opens a file whose writes fail.
+// OpenWriter opens the file read-only, so that writes to it fail.
 func (walReader) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return os.Open(filepath.Join(dir, name))
 }

@@ -13,21 +13,21 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A batch of a conversion is bounded by entries and by bytes.
+// Limits on the number of entries and bytes that a conversion appends at once.
 const (
 	convertEntries = 512
 	convertBytes   = 4 << 20
 )
 
-// convert moves the log from another kind of store.
+// convert migrates the log from the backend named from to c.Kind.
 //
-// The two kinds have different names in the directory, and what Record wrote says
-// which counts. So the new log is built and checked in its place while the old
-// one counts; then Record makes the switch, in one step; then the old log goes.
-// Whatever does not count after a crash is removed when the stores are opened next.
+// The two backends use different paths in the data directory, and the kind stored by c.Record
+// determines which one is current. The new log is built and verified while the old one is still
+// current. c.Record then switches atomically, and Open removes the old log. After a crash, the next
+// Open removes the log that is not current.
 func (c *Config) convert(from string) error {
 	to := c.Kind
-	if err := c.remove(to); err != nil { // of an earlier attempt
+	if err := c.remove(to); err != nil { // left over from an earlier attempt
 		return err
 	}
 	size, err := logSize(filepath.Join(c.Dir, PathOf(from)))
@@ -63,12 +63,12 @@ func (c *Config) convert(from string) error {
 	return nil
 }
 
-// copyLog copies all entries of src into a new log of kind to, durably, and
-// returns their bounds.
+// copyLog durably copies the entries of src into a new log of kind to, and returns the first and
+// last index copied.
 //
-// A store that allows gaps may have one where a snapshot was installed; what
-// lies below it is older than the state and is of no use to Raft, which looks
-// for an unbroken end. Only that end is copied.
+// A backend that allows gaps may have a gap where a snapshot was installed. The entries before the
+// gap are older than the state, and Raft only uses the contiguous entries at the end of the log, so
+// only those are copied.
 func (c *Config) copyLog(src logBackend, to string) (first, last uint64, err error) {
 	dst, err := c.openBackend(to)
 	if err != nil {
@@ -111,7 +111,7 @@ func (c *Config) copyLog(src logBackend, to string) (first, last uint64, err err
 	return first, last, nil
 }
 
-// unbrokenFrom returns the lowest index from which on no entry is missing.
+// contiguousFrom returns the lowest index such that src holds every entry from that index to last.
 func unbrokenFrom(src logBackend, last uint64) (uint64, error) {
 	first, err := src.FirstIndex()
 	if err != nil {
@@ -133,7 +133,8 @@ func unbrokenFrom(src logBackend, last uint64) (uint64, error) {
 	return first, nil
 }
 
-// verifyLog opens the new log as a start would and compares it with the old.
+// verifyLog reopens the new log, as the node would at startup, and compares it with src entry by
+// entry.
 func (c *Config) verifyLog(src logBackend, to string, first, last uint64) error {
 	dst, err := c.openBackend(to)
 	if err != nil {
@@ -174,7 +175,7 @@ func sameEntry(a, b *raft.Log) bool {
 		bytes.Equal(a.Data, b.Data) && bytes.Equal(a.Extensions, b.Extensions)
 }
 
-// remove removes a log that does not count, durably.
+// remove durably deletes the log of the given kind, which must not be the current one.
 func (c *Config) remove(kind string) error {
 	path := filepath.Join(c.Dir, PathOf(kind))
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
@@ -192,7 +193,7 @@ func (c *Config) remove(kind string) error {
 	return disk.SyncPath(c.Dir)
 }
 
-// logSize is the space in bytes that the files of a log take at most.
+// logSize returns the total size in bytes of the files at or under path.
 func logSize(path string) (uint64, error) {
 	var n uint64
 	err := filepath.WalkDir(path, func(_ string, e fs.DirEntry, err error) error {

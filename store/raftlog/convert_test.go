@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-func TestVerificationNoticesADifference(t *testing.T) {
+func TestVerifyLog_DetectsDifferences(t *testing.T) {
 	d := openTestDir(t, filepath.Join(t.TempDir(), "data")).config(Bolt)
 	src, err := d.openBackend(WAL)
 	if err != nil {

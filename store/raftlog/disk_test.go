@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-func TestAHangingCallShows(t *testing.T) {
+func TestStoreLogs_HangingAppendMarksDiskStalled(t *testing.T) {
 	l, fl, _ := injected(t)
 	watched := l.log.disk
 	watched.SetLimits(disk.Limits{Stall: 20 * time.Millisecond, Slow: time.Second, Reserve: disk.DefaultReserve})
@@ -39,9 +39,9 @@ func TestAHangingCallShows(t *testing.T) {
 	}
 }
 
-// For want of space is another reason to fail than a broken disk: a new start may
-// succeed.
-func TestAWriteThatFoundNoSpaceIsToldFromABrokenDisk(t *testing.T) {
+// A full disk is reported differently from a broken one, because a restart may succeed once space
+// is available.
+func TestStoreLogs_DistinguishesFullDiskFromBrokenDisk(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		full bool

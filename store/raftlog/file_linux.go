@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// evict advises the system to drop a part of a file from its page cache. A failure costs memory only.
+// evict advises the kernel to drop a range of a file from the page cache. Errors are ignored, since
+// they only waste memory.
 func evict(file types.WritableFile, from, to int64) {
 	f, ok := file.(syscall.Conn)
 	if !ok {
@@ -19,7 +20,8 @@ func evict(file types.WritableFile, from, to int64) {
 	}
 }
 
-// syncData is Sync without the times of the file, for which a file system would commit its journal.
+// syncData is like file.Sync but does not flush the file's timestamps, which would force the file
+// system to commit its journal.
 func syncData(file types.WritableFile) error {
 	f, ok := file.(interface{ Fd() uintptr })
 	if !ok {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestADurableSegmentLeavesThePageCache(t *testing.T) {
+func TestSegmentWriter_EvictsSyncedDataFromPageCache(t *testing.T) {
 	const size = 16 * evictUnit
 	dir := t.TempDir()
 	var volume unix.Statfs_t

@@ -4,7 +4,7 @@ package raftlog
 
 import "github.com/hashicorp/raft-wal/types"
 
-// evict leaves the page cache to the system.
+// evict does nothing on systems other than Linux.
 func evict(types.WritableFile, int64, int64) {}
 
 func syncData(file types.WritableFile) error { return file.Sync() }

@@ -12,11 +12,11 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// testSegment keeps segment files small, so that a test may fill several.
+// testSegment is a small segment size, so that a test can fill several segments.
 const testSegment = 64 << 10
 
-// A testDir is a data directory as Open gets it. The kind of its log is remembered as a
-// node's identity does it.
+// A testDir is a data directory for Open. It stores the kind of its log in a file, as a node's
+// identity file does.
 type testDir struct {
 	path       string
 	walSegment int
@@ -60,7 +60,7 @@ func openTestLogs(t testing.TB, d *testDir, kind string) *Logs {
 	return l
 }
 
-// oneLine checks that an error is one line that names the cause.
+// wantError checks that err is a single line that contains cause.
 func wantError(t testing.TB, err error, cause string) {
 	t.Helper()
 	if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(err.Error(), cause) {
@@ -84,7 +84,8 @@ func segments(t testing.TB, dir string) []string {
 	return names
 }
 
-// wholeLog makes a directory with a log of several segments and a term.
+// wholeLog creates a data directory with a stored term and a log of several segments, and returns
+// its path.
 func wholeLog(t testing.TB, kind string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")

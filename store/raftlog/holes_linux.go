@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dataEnd is the end of the last part of a file, from an offset on, that was ever written:
-// the offset itself when there is none. What a file system cannot tell counts as written.
+// dataEnd returns the offset at which the last written region of f ends, skipping holes, or from if
+// nothing was written at or after from. If the file system cannot report holes, the whole file
+// counts as written.
 func dataEnd(f *os.File, from int64) (int64, error) {
 	end := from
 	for {

@@ -4,5 +4,5 @@ package raftlog
 
 import "os"
 
-// dataEnd is the end of the file, or the offset behind it.
+// dataEnd returns the size of f, or from if that is larger.
 func dataEnd(f *os.File, from int64) (int64, error) { return sizeFrom(f, from) }

@@ -1,12 +1,13 @@
-// Package raftlog keeps Raft's log and its votes in a data directory.
+// Package raftlog stores Raft's log, current term and vote in a data directory.
 //
-// Open gives Raft its log and stable store (Logs). Both share one disk.FirstError: after the first
-// failed write nothing is written any more until they are opened again, which then reads the disk
-// anew. A vote is one record with its term, so that no crash leaves one without the other.
+// Open returns the log store and the stable store as a Logs. The two stores share one
+// disk.FirstError: after the first failed write, neither writes again until they are reopened and
+// have reread the disk. A vote and its term are stored in one record, so a crash cannot separate
+// them.
 //
-// The log is raft-wal's or raft-boltdb's, each with a checksum for every entry and with what else they
-// lack (walLog, boltLog). A directory moves from one to the other when it is opened with
-// the other (convert.go).
+// The log backend is raft-wal or raft-boltdb. Each is wrapped to add a checksum to every entry and
+// to fix other shortcomings (see walLog and boltLog). Opening a directory with the other backend
+// converts its log (see convert.go).
 package raftlog
 
 import (
@@ -25,31 +26,33 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// The kinds of a log.
+// The log backends, as values for Config.Kind.
 const (
-	// WAL keeps the entries in append-only segment files.
+	// WAL stores the entries in append-only segment files, using raft-wal.
 	WAL = "wal"
-	// Bolt keeps them in one B+tree file.
+	// Bolt stores the entries in a single B+tree file, using raft-boltdb.
 	Bolt = "boltdb"
 )
 
-// The names of Raft's stores in a data directory.
+// The names of Raft's files and directories in a data directory.
 const (
 	StableFile = "stable.db"
 	WALDir     = "log"
 	BoltFile   = "log.db"
 )
 
-// Logs are Raft's stores in a data directory.
+// Logs holds Raft's log store and stable store for one data directory.
 //
-// A failed write to either, or an entry that cannot be read, is final: Failed
-// reports it, and from then on no entry and no vote is stored by this process,
-// because what the disk holds is no longer known. Reads go on. Only ErrNoSpace
-// is not a failure, unless it keeps out what was to follow a deleted end of the log:
-// Raft takes that for being there still.
+// A failed write to either store, or an unreadable entry, is a permanent failure. Failed reports
+// it, and no further entries or votes are stored, because the contents of the disk are no longer
+// known. Reads still work.
+//
+// An append that is rejected with disk.ErrNoSpace is not a permanent failure, unless it was meant
+// to replace a deleted suffix of the log. In that case Raft would assume that the deleted entries
+// still exist.
 type Logs struct {
-	// Log is the log store for Raft. It keeps recent entries in memory and
-	// forwards IsMonotonic.
+	// Log is the log store for Raft. It caches recent entries in memory and implements
+	// raft.MonotonicLogStore.
 	Log raft.LogStore
 	// Stable is the stable store for Raft.
 	Stable raft.StableStore
@@ -58,16 +61,16 @@ type Logs struct {
 	log     *logStore
 	stable  *stableStore
 	failure *disk.FirstError
-	paths   []string // of the files of both
+	paths   []string // the files and directories of both stores
 	closed  func()
 	once    sync.Once
-	err     error // of Close
+	err     error // result of Close
 }
 
-// Kind is WAL or Bolt.
+// Kind returns the log backend, WAL or Bolt.
 func (l *Logs) Kind() string { return l.kind }
 
-// Bounds returns the first and last index in the log, both 0 when it is empty.
+// Bounds returns the first and last index in the log. Both are 0 if the log is empty.
 func (l *Logs) Bounds() (first, last uint64, err error) {
 	if first, err = l.log.FirstIndex(); err != nil {
 		return 0, 0, err
@@ -78,24 +81,24 @@ func (l *Logs) Bounds() (first, last uint64, err error) {
 	return first, last, nil
 }
 
-// EntryTerm is the term of an entry, if it is in the log and can be read. That it cannot is no
-// failure: nobody may need it.
+// EntryTerm returns the term of the entry at index. ok is false if the entry is missing or
+// unreadable. An unreadable entry is not a permanent failure here, since Raft may never need it.
 func (l *Logs) EntryTerm(index uint64) (term uint64, ok bool) {
 	var e raft.Log
 	err := l.log.read(index, &e)
 	return e.Term, err == nil
 }
 
-// Stored has an entry that cannot be read count as one that is not there any more, as long as the state holds it
-// durably: upTo gives the index up to which it does. A leader sends a copy then to whoever lacks the entry. Without, such
-// an entry is a failure.
+// Stored sets a function that returns the highest index that the node's state includes durably. A
+// corrupt entry at or below that index is then treated as compacted rather than as a permanent
+// failure. A leader sends a state transfer to any follower that needs such an entry.
 func (l *Logs) Stored(upTo func() uint64) { l.log.stored.Store(&upTo) }
 
-// InTerm runs fn while Raft's current term is term and cannot change, or reports that it
-// is another one or about to change. fn must not wait for Raft.
+// InTerm runs fn while preventing Raft's current term from changing. It returns false without
+// running fn if the current term is not term or is being changed. fn must not wait for Raft.
 func (l *Logs) InTerm(term uint64, fn func()) bool { return l.stable.inTerm(term, fn) }
 
-// Reset drops the whole log, durably. The next entry may have any index.
+// Reset durably deletes the whole log. The next entry may have any index.
 func (l *Logs) Reset() error {
 	first, last, err := l.Bounds()
 	if err != nil || last == 0 {
@@ -104,8 +107,9 @@ func (l *Logs) Reset() error {
 	return l.log.DeleteRange(first, last)
 }
 
-// Room is why an entry would not be stored now: ErrNoSpace, or a failure. It touches no
-// file.
+// Room returns the error with which an append would currently be rejected, which is disk.ErrNoSpace
+// or the permanent failure. It returns nil if an append would be attempted. It does not read or
+// write the log.
 func (l *Logs) Room() error {
 	if err := l.failure.Err(); err != nil {
 		return err
@@ -122,28 +126,28 @@ func (l *Logs) ReleaseSpace() error {
 	return nil
 }
 
-// EntryBytes is a moving average of the bytes an entry takes in the log, over
-// some hundreds of entries; 0 while no entry was seen.
+// EntryBytes returns the average size of an entry in bytes, as a moving average over a few hundred
+// entries. It returns 0 before the first entry.
 func (l *Logs) EntryBytes() uint64 {
 	return uint64(math.Ceil(math.Float64frombits(l.log.average.Load())))
 }
 
-// Bytes is about how much the entries behind an index take, up to last.
+// Bytes estimates the total size of the entries with after < index <= last.
 func (l *Logs) Bytes(after, last uint64) uint64 {
 	return l.log.sizes.between(after, last, l.EntryBytes())
 }
 
-// Failed delivers the first failure, once, and is closed after it.
+// Failed returns a channel that delivers the first permanent failure and is then closed.
 func (l *Logs) Failed() <-chan error { return l.failure.Failed() }
 
-// Err is the failure Failed delivered, nil while there is none.
+// Err returns the first permanent failure, or nil if there has been none.
 func (l *Logs) Err() error { return l.failure.Err() }
 
-// SetPeer records what was last seen of a peer, durably. The zero value
-// forgets the peer. Nothing is written when it is recorded already.
+// SetPeer durably records the last observed state of a peer. The zero value deletes the peer's
+// record. Nothing is written if the record is unchanged.
 func (l *Logs) SetPeer(id string, v peerproto.PeerSeen) error { return l.stable.setPeer(id, v) }
 
-// Peers returns what was last seen of each peer.
+// Peers returns a copy of the records stored by SetPeer.
 func (l *Logs) Peers() map[string]peerproto.PeerSeen { return l.stable.peersSeen() }
 
 // Close closes both stores. Raft must have stopped.
@@ -160,34 +164,34 @@ func (l *Logs) Close() error {
 	return l.err
 }
 
-// logBackend is what keeps the entries: raft-wal, raft-boltdb, or a test's.
+// logBackend stores the entries. It is a walLog, a boltLog or a test's fake.
 type logBackend interface {
 	raft.LogStore
 	io.Closer
 }
 
-// logStore is Raft's log store: recent entries in memory over a backend, with
-// the check for an earlier failure and the one for free space before it.
+// logStore implements raft.LogStore on top of a backend. It caches recent entries, and checks for
+// an earlier failure and for free space before each append.
 type logStore struct {
 	db      logBackend
 	kind    string
 	failure *disk.FirstError
 	recent  recentEntries
-	// swept holds what was read from the backend last: Raft reads more entries for
-	// one message to a member that is behind than the transport puts into it, and
-	// reads the rest again for the next.
+	// readCache holds the entries most recently read from the backend. For a lagging follower, Raft
+	// reads more entries than the transport puts into one message, and then reads the rest again
+	// for the next message.
 	swept recentEntries
 	disk  *disk.Disk
 	log   hclog.Logger
-	// stored gives the index up to which the state holds all entries durably; nil: it is not known.
+	// stored is the function set by Logs.Stored, or nil.
 	stored atomic.Pointer[func() uint64]
-	told   atomic.Uint64 // the last damaged entry that was reported
-	// cut: the end of the log was deleted, and nothing has been appended since. Raft
-	// learns where its log ends by the append only.
+	told   atomic.Uint64 // index of the last corrupt entry that was logged
+	// truncated is set if a suffix of the log was deleted and nothing has been appended since. Raft
+	// updates its own last index only after the next successful append.
 	cut   atomic.Bool
 	sizes logSizes
-	// average holds the float64 bits of the mean entry size. One append runs
-	// at a time.
+	// average holds the float64 bits of the mean entry size. Appends are never concurrent, so
+	// updating it needs no lock.
 	average atomic.Uint64
 }
 
@@ -196,7 +200,7 @@ var (
 	_ raft.MonotonicLogStore = (*logStore)(nil)
 )
 
-// entryOverhead is what an entry takes in bytes beside its data, at most.
+// entryOverhead is the maximum size of a stored entry without its data and extensions, in bytes.
 const entryOverhead = 64
 
 func newLogStore(db logBackend, kind string, l *disk.FirstError, disk *disk.Disk, log hclog.Logger) (*logStore, error) {
@@ -209,8 +213,8 @@ func newLogStore(db logBackend, kind string, l *disk.FirstError, disk *disk.Disk
 	if err != nil {
 		return nil, err
 	}
-	// Start the average from the newest entries. In a log that need not be unbroken some
-	// may be missing: see unbrokenFrom.
+	// Seed the average from the newest entries. Some may be missing if the backend allows gaps; see
+	// copyLog.
 	const sample = 32
 	for i := max(first, last-min(last, sample)+1); last > 0 && i <= last; i++ {
 		var e raft.Log
@@ -224,8 +228,8 @@ func newLogStore(db logBackend, kind string, l *disk.FirstError, disk *disk.Disk
 	return s, nil
 }
 
-// IsMonotonic implements raft.MonotonicLogStore: whether entries must follow
-// each other without a gap.
+// IsMonotonic implements raft.MonotonicLogStore. It reports whether the backend requires
+// consecutive indexes without gaps.
 func (s *logStore) IsMonotonic() bool {
 	m, ok := s.db.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
@@ -237,8 +241,8 @@ func (s *logStore) FirstIndex() (uint64, error) { return s.db.FirstIndex() }
 // LastIndex implements raft.LogStore.
 func (s *logStore) LastIndex() (uint64, error) { return s.db.LastIndex() }
 
-// GetLog implements raft.LogStore. An entry that is there but damaged is a failure like a failed write, unless the
-// state holds it.
+// GetLog implements raft.LogStore. An unreadable entry is a permanent failure, like a failed write,
+// unless it is corrupt and the state already includes it (see Logs.Stored).
 func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 	err := s.read(index, log)
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
@@ -312,8 +316,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. The range is inclusive, and gone
-// durably on return.
+// DeleteRange implements raft.LogStore. The range is inclusive, and the deletion is durable on
+// return.
 func (s *logStore) DeleteRange(first, last uint64) error {
 	if err := s.failure.Err(); err != nil {
 		return err
@@ -330,7 +334,7 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// entryBytes is what entries take in the log.
+// entryBytes returns the approximate size of the entries in the log.
 func entryBytes(logs []*raft.Log) (bytes int) {
 	for _, l := range logs {
 		bytes += len(l.Data) + len(l.Extensions) + entryOverhead
@@ -338,9 +342,9 @@ func entryBytes(logs []*raft.Log) (bytes int) {
 	return bytes
 }
 
-// weigh moves the average towards the entries' mean size.
+// updateAverage adds the entries to the moving average of the entry size.
 func (s *logStore) weigh(logs []*raft.Log) {
-	const memory = 256 // entries
+	const memory = 256 // size of the averaging window, in entries
 	n := float64(len(logs))
 	mean, old := float64(entryBytes(logs))/n, math.Float64frombits(s.average.Load())
 	if old > 0 {
@@ -349,17 +353,15 @@ func (s *logStore) weigh(logs []*raft.Log) {
 	s.average.Store(math.Float64bits(mean))
 }
 
-// recentEntries keeps entries that are about to be asked for: the newest, which
-// the followers want, or the last read. It is bounded by count and by bytes, as
-// entries may be large. The last one is held whatever its size: Raft asks for it again with each
-// message, for its term only.
+// recentEntries caches a range of consecutive entries that are likely to be read soon. It is
+// limited both by count and by bytes, since entries may be large. The last entry is kept regardless
+// of its size, because Raft reads it for every message just to get its term.
 type recentEntries struct {
 	mu sync.RWMutex
-	// The ring holds the entries low <= index < next, each at index modulo its
-	// length.
+	// ring holds the entries with low <= index < next, each in slot index % len(ring).
 	ring      [128]*raft.Log
 	low, next uint64
-	bytes     int // of the data of the entries held
+	bytes     int // total size of the cached entries' data
 }
 
 const recentBytes = 16 << 20
@@ -379,7 +381,7 @@ func (r *recentEntries) add(logs []*raft.Log) {
 	}
 }
 
-// dropLowest forgets the oldest entry. There is one: low < next.
+// dropLowest evicts the oldest entry. The cache must not be empty.
 func (r *recentEntries) dropLowest() {
 	slot := &r.ring[r.low%uint64(len(r.ring))]
 	r.bytes -= len((*slot).Data)
@@ -404,7 +406,8 @@ func (r *recentEntries) get(index uint64, log *raft.Log) bool {
 	return true
 }
 
-// forget drops what a deletion touches, and for simplicity all that is newer.
+// forget evicts the entries from first to last. Unless the range covers only the oldest cached
+// entries, it clears the whole cache for simplicity.
 func (r *recentEntries) forget(first, last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

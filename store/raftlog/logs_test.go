@@ -31,8 +31,8 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog/logtest"
 )
 
-// bothStores runs a test on each kind of log store. reopen closes the logs and
-// the directory and opens both again, as a restart does.
+// bothStores runs a test against each log backend. reopen closes and reopens the stores, as a
+// restart would.
 func bothStores(t *testing.T, test func(t *testing.T, l *Logs, reopen func() *Logs)) {
 	for _, kind := range []string{WAL, Bolt} {
 		t.Run(kind, func(t *testing.T) {
@@ -52,12 +52,12 @@ func bothStores(t *testing.T, test func(t *testing.T, l *Logs, reopen func() *Lo
 	}
 }
 
-func TestEmptyLogHasNoBounds(t *testing.T) {
+func TestLogs_EmptyLogHasZeroBounds(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		for range 2 {
 			logtest.WantBounds(t, l.Log, 0, 0)
 			var e raft.Log
-			if err := l.Log.GetLog(1, &e); err != raft.ErrLogNotFound { // Raft compares it so
+			if err := l.Log.GetLog(1, &e); err != raft.ErrLogNotFound { // Raft compares the error with ==
 				t.Errorf("GetLog: %v", err)
 			}
 			if err := l.Reset(); err != nil {
@@ -71,7 +71,7 @@ func TestEmptyLogHasNoBounds(t *testing.T) {
 	})
 }
 
-func TestEntriesSurviveARestart(t *testing.T) {
+func TestLogs_EntriesSurviveRestart(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		logtest.Append(t, l.Log, 1, 400, 1000)
 		if err := l.Log.StoreLog(logtest.Entry(401, 1, 1000)); err != nil {
@@ -93,7 +93,7 @@ func TestEntriesSurviveARestart(t *testing.T) {
 	})
 }
 
-func TestEntryLargerThanASegmentIsKept(t *testing.T) {
+func TestLogs_StoresEntryLargerThanSegment(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		for i := uint64(1); i <= 3; i++ {
 			if err := l.Log.StoreLog(logtest.Entry(i, 1, 3*testSegment)); err != nil {
@@ -107,7 +107,7 @@ func TestEntryLargerThanASegmentIsKept(t *testing.T) {
 	})
 }
 
-func TestLargeEntriesAreNotKeptInMemory(t *testing.T) {
+func TestLogs_DoesNotRetainLargeEntriesInMemory(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, _ func() *Logs) {
 		const size = 3 << 20
 		before := allocs.HeapBytes()
@@ -124,7 +124,7 @@ func TestLargeEntriesAreNotKeptInMemory(t *testing.T) {
 	})
 }
 
-func TestOldEntriesAreDropped(t *testing.T) {
+func TestDeleteRange_RemovesPrefix(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		logtest.Append(t, l.Log, 1, 2000, 200)
 		if err := l.Log.DeleteRange(1, 1500); err != nil {
@@ -144,9 +144,9 @@ func TestOldEntriesAreDropped(t *testing.T) {
 	})
 }
 
-// A follower replaces what an old leader left it. What it keeps must be
-// readable after a restart.
-func TestConflictingEndIsReplaced(t *testing.T) {
+// A follower replaces entries from an old leader. The entries that it keeps must be readable after
+// a restart.
+func TestDeleteRange_AllowsReplacingSuffix(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		logtest.Append(t, l.Log, 1, 20, 200)
 		for term, from := uint64(2), uint64(15); from >= 5; term, from = term+1, from-5 {
@@ -174,7 +174,7 @@ func TestConflictingEndIsReplaced(t *testing.T) {
 	})
 }
 
-func TestResetLogTakesAnyIndex(t *testing.T) {
+func TestReset_AllowsAnyNextIndex(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		logtest.Append(t, l.Log, 1, 500, 500)
 		next := uint64(100_000)
@@ -193,12 +193,12 @@ func TestResetLogTakesAnyIndex(t *testing.T) {
 			logtest.WantBounds(t, l.Log, next, next+50)
 			logtest.WantEntry(t, l.Log, next, 1, 500)
 			logtest.WantEntry(t, l.Log, next+50, 1, 500)
-			next /= 10 // and a lower one
+			next /= 10 // a lower index must work too
 		}
 	})
 }
 
-func TestMonotonicIsForwarded(t *testing.T) {
+func TestIsMonotonic_ReflectsBackend(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, _ func() *Logs) {
 		if got := l.Log.(raft.MonotonicLogStore).IsMonotonic(); got != (l.Kind() == WAL) {
 			t.Errorf("%s: %v", l.Kind(), got)
@@ -206,9 +206,9 @@ func TestMonotonicIsForwarded(t *testing.T) {
 	})
 }
 
-// A member that takes a copy goes on with its log behind what the copy holds. Raft leaves
-// older entries in a log that lets it, with none between.
-func TestALogThatGoesOnBehindACopySurvivesARestart(t *testing.T) {
+// After a state transfer, the log continues at a higher index. If the backend allows gaps, Raft
+// leaves the older entries in place, with a gap after them.
+func TestBoltLog_ReopensWithGapAfterStateTransfer(t *testing.T) {
 	d := openTestDir(t, filepath.Join(t.TempDir(), "data"))
 	l := openTestLogs(t, d, Bolt)
 	logtest.Append(t, l.Log, 1, 13, 1000)
@@ -225,7 +225,7 @@ func TestALogThatGoesOnBehindACopySurvivesARestart(t *testing.T) {
 	}
 }
 
-func TestEntryBytesFollowsTheEntries(t *testing.T) {
+func TestEntryBytes_TracksRecentEntries(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		near := func(want uint64) {
 			t.Helper()
@@ -242,7 +242,7 @@ func TestEntryBytesFollowsTheEntries(t *testing.T) {
 	})
 }
 
-func TestRaftRunsAndRestartsOnBothStores(t *testing.T) {
+func TestLogs_RunRaftAcrossRestart(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		for start := 1; start <= 2; start++ {
 			fsm := &raft.MockFSM{}
@@ -285,13 +285,13 @@ func TestRaftRunsAndRestartsOnBothStores(t *testing.T) {
 	})
 }
 
-// failingLog fails as its fields say.
+// failingLog is a log store that injects the faults set in its fields.
 type failingLog struct {
 	raft.LogStore
 	store, del error
-	block      chan struct{} // when set, StoreLogs waits for it
+	block      chan struct{} // if not nil, StoreLogs blocks on it
 	calls      int
-	wrong      bool // GetLog gives the next entry
+	wrong      bool // GetLog returns the entry after the requested one
 }
 
 func (f *failingLog) GetLog(i uint64, l *raft.Log) error {
@@ -334,7 +334,7 @@ func (f *failingStable) Set(k, v []byte) error {
 	return f.stableBackend.Set(k, v)
 }
 
-// injected opens real logs and puts failing backends in front of them.
+// injected opens real stores and wraps their backends for fault injection.
 func injected(t *testing.T) (*Logs, *failingLog, *failingStable) {
 	l := openTestLogs(t, openTestDir(t, filepath.Join(t.TempDir(), "data")), Bolt)
 	fl := &failingLog{LogStore: l.log.db}
@@ -347,7 +347,7 @@ func injected(t *testing.T) (*Logs, *failingLog, *failingStable) {
 	return l, fl, fs
 }
 
-func TestFirstFailureIsFinal(t *testing.T) {
+func TestLogs_FirstFailureIsPermanent(t *testing.T) {
 	cases := []struct {
 		name string
 		fail func(l *Logs, fl *failingLog, fs *failingStable) error
@@ -396,7 +396,7 @@ func TestFirstFailureIsFinal(t *testing.T) {
 			if _, more := <-l.Failed(); more {
 				t.Error("Failed delivered twice")
 			}
-			// The disk is well again, but this process does not trust it.
+			// The disk works again, but the stores must keep rejecting writes.
 			fl.store, fl.del, fs.set = nil, nil, nil
 			calls := fl.calls
 			for name, err := range map[string]error{
@@ -413,7 +413,7 @@ func TestFirstFailureIsFinal(t *testing.T) {
 			if fl.calls != calls {
 				t.Error("the log store was touched after the failure")
 			}
-			// Reads go on, and Raft can follow newer terms.
+			// Reads still work, and Raft can still follow newer terms.
 			logtest.WantEntry(t, l.Log, 1, 1, 10)
 			if err := l.Stable.SetUint64([]byte(CurrentTermKey), 12); err != nil {
 				t.Error(err)
@@ -425,8 +425,8 @@ func TestFirstFailureIsFinal(t *testing.T) {
 	}
 }
 
-// A heartbeat that was compared with one term must not store it over the next one.
-func TestTheTermStandsWhileAHeartbeatIsHandledAndNeverGoesBack(t *testing.T) {
+// A heartbeat that was checked against one term must not overwrite a newer term.
+func TestInTerm_BlocksTermChangeAndTermNeverDecreases(t *testing.T) {
 	d := openTestDir(t, filepath.Join(t.TempDir(), "data"))
 	l := openTestLogs(t, d, WAL)
 	set := func(term uint64) error { return l.Stable.SetUint64([]byte(CurrentTermKey), term) }
@@ -454,7 +454,7 @@ func TestTheTermStandsWhileAHeartbeatIsHandledAndNeverGoesBack(t *testing.T) {
 	if err := set(3); err == nil {
 		t.Error("the term went back")
 	}
-	l.stable.changing.Lock() // a new one is on its way to the disk
+	l.stable.changing.Lock() // simulate a new term being written
 	if l.InTerm(4, func() { t.Error("called while the term changes") }) {
 		t.Error("it is about to be another term")
 	}
@@ -464,7 +464,7 @@ func TestTheTermStandsWhileAHeartbeatIsHandledAndNeverGoesBack(t *testing.T) {
 	}
 }
 
-func TestDamagedEntryIsReportedAndFinal(t *testing.T) {
+func TestGetLog_CorruptEntryIsPermanentFailure(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	l := openTestLogs(t, d, WAL)
@@ -489,8 +489,9 @@ func TestDamagedEntryIsReportedAndFinal(t *testing.T) {
 	logtest.WantEntry(t, l.Log, 2, 1, 1000)
 }
 
-// What the state holds is not lost with an entry: the log goes on, and a leader sends a copy to who lacks the entry.
-func TestADamagedEntryThatTheStateHoldsCountsAsDropped(t *testing.T) {
+// If the state includes a corrupt entry, no data is lost. The log stays usable, and a leader sends
+// a state transfer to followers that need the entry.
+func TestGetLog_TreatsCorruptAppliedEntryAsCompacted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	l := openTestLogs(t, openTestDir(t, path), WAL)
 	logtest.Append(t, l.Log, 1, 300, 1000)
@@ -504,21 +505,21 @@ func TestADamagedEntryThatTheStateHoldsCountsAsDropped(t *testing.T) {
 	held := uint64(1)
 	l.Stored(func() uint64 { return held })
 	var e raft.Log
-	if err := l.Log.GetLog(1, &e); err != raft.ErrLogNotFound { // Raft compares it so
+	if err := l.Log.GetLog(1, &e); err != raft.ErrLogNotFound { // Raft compares the error with ==
 		t.Fatalf("got %v", err)
 	}
 	if err := l.Log.StoreLog(logtest.Entry(301, 1, 10)); err != nil {
 		t.Errorf("append after it: %v", err)
 	}
-	held = 0 // now only the log has it
+	held = 0 // now the entry exists only in the log
 	if err := l.Log.GetLog(1, &e); !errors.Is(err, command.ErrDamaged) || l.Err() == nil {
 		t.Errorf("got %v, failure %v", err, l.Err())
 	}
 }
 
-// What an entry carries is a byte of a page like any other to bbolt, and would go to
-// the followers as it is.
-func TestNoFlippedBitOfABoltEntryIsRead(t *testing.T) {
+// bbolt does not verify values, so without a checksum a corrupt entry would be replicated to the
+// followers.
+func TestBoltLog_DetectsFlippedBitInEntry(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	l := openTestLogs(t, d, Bolt)
@@ -551,7 +552,7 @@ func TestNoFlippedBitOfABoltEntryIsRead(t *testing.T) {
 	}
 }
 
-func TestDamagedFileIsRefusedWithoutEndingTheProcess(t *testing.T) {
+func TestOpen_RejectsCorruptFileWithoutCrashing(t *testing.T) {
 	for _, c := range []struct{ kind, file string }{
 		{WAL, StableFile},
 		{WAL, filepath.Join(WALDir, metadb.FileName)},
@@ -566,13 +567,13 @@ func TestDamagedFileIsRefusedWithoutEndingTheProcess(t *testing.T) {
 				t.Fatal(err)
 			}
 			b := bytes.Clone(whole)
-			for i := 2 * os.Getpagesize(); i < len(b); i++ { // all but the header
+			for i := 2 * os.Getpagesize(); i < len(b); i++ { // everything except the meta pages
 				b[i] = 0xff
 			}
 			write(t, name, b)
 			_, err = d.OpenLogs(c.kind)
 			wantError(t, err, "cannot be opened")
-			// One word at a time in the headers of pages and elements.
+			// Corrupt one word at a time in the page and element headers.
 			pages := len(whole) / os.Getpagesize()
 			for page := 2; page < pages; page += 1 + pages/12 {
 				for i := 0; i < 48; i += 4 {
@@ -590,11 +591,10 @@ func TestDamagedFileIsRefusedWithoutEndingTheProcess(t *testing.T) {
 	}
 }
 
-// raft-wal ends a log where it meets something that it cannot make sense of, and starts
-// over there: as it must when a crash has cut a writeX short. But what comes after such a
-// writeX was never written, so where something does, entries are lost that were
-// acknowledged.
-func TestALogWithDamageBeforeItsEndIsRefused(t *testing.T) {
+// raft-wal truncates the log at the first frame that it cannot parse, which is correct for a write
+// torn by a crash. But nothing can follow a torn write. If complete writes do follow, truncating
+// would lose acknowledged entries.
+func TestOpen_RejectsCorruptionBeforeEndOfWAL(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	l := openTestLogs(t, d, WAL)
@@ -626,15 +626,15 @@ func TestALogWithDamageBeforeItsEndIsRefused(t *testing.T) {
 		if i%7 != 0 && whole[at] != segment.FrameCommit {
 			continue
 		}
-		// The kind, and bits of the length that move the end. What moves none is found when
-		// the entry is read.
+		// Flip bits in the frame type, and bits of the length that move the end of the frame. Other
+		// corruption is detected when the entry is read.
 		for _, flip := range []struct {
 			off int
 			bit byte
 		}{{0, 1}, {0, 2}, {0, 0x40}, {4, 0x10}, {4, 0x80}, {5, 1}} {
 			b := bytes.Clone(whole)
 			if b[at+flip.off] ^= flip.bit; flip.off > 0 && whole[at] == segment.FrameCommit {
-				continue // the checksum of a writeX that is not the last one is not looked at
+				continue // raft-wal verifies only the checksum of the last write
 			}
 			if err := opens(b); err == nil {
 				t.Errorf("frame %d of %d: byte %d was flipped by %#x, and nobody noticed", i, len(frames), flip.off, flip.bit)
@@ -643,8 +643,8 @@ func TestALogWithDamageBeforeItsEndIsRefused(t *testing.T) {
 			}
 		}
 	}
-	// A writeX that was cut short, whatever of it there is, and what is left of one that was
-	// written over.
+	// The log must open with any part of the last write missing, and with the remains of a torn
+	// write that was partly overwritten.
 	last := frames[len(frames)-4]
 	for n := 0; n < len(whole[last:]) && n < 600; n += 16 {
 		b := bytes.Clone(whole)
@@ -666,7 +666,7 @@ func TestALogWithDamageBeforeItsEndIsRefused(t *testing.T) {
 	logtest.WantBounds(t, l.Log, 1, 58)
 }
 
-// walFrames is where the frames of a segment begin.
+// walFrames returns the offsets of the frames in a segment.
 func walFrames(b []byte) (at []int) {
 	for i := walFileHeader; b[i] != 0; {
 		at = append(at, i)
@@ -679,7 +679,7 @@ func walFrames(b []byte) (at []int) {
 	return at
 }
 
-func TestMisplacedEntryIsReported(t *testing.T) {
+func TestGetLog_DetectsEntryAtWrongIndex(t *testing.T) {
 	l, fl, _ := injected(t)
 	logtest.Append(t, l.Log, 1, 300, 10)
 	fl.wrong = true
@@ -689,7 +689,7 @@ func TestMisplacedEntryIsReported(t *testing.T) {
 	}
 }
 
-func TestNearlyFullDiskIsRefusedButNotFinal(t *testing.T) {
+func TestStoreLogs_LowSpaceIsNotPermanentFailure(t *testing.T) {
 	l, fl, _ := injected(t)
 	limits := disk.DefaultLimits
 	free := limits.Floor() - 1
@@ -704,7 +704,7 @@ func TestNearlyFullDiskIsRefusedButNotFinal(t *testing.T) {
 	if l.Err() != nil {
 		t.Error("it counts as a failure")
 	}
-	if err := l.Log.DeleteRange(1, 1); err != nil { // gives space back
+	if err := l.Log.DeleteRange(1, 1); err != nil { // deleting frees space, so it is allowed
 		t.Error(err)
 	}
 	free = limits.Floor()
@@ -713,7 +713,7 @@ func TestNearlyFullDiskIsRefusedButNotFinal(t *testing.T) {
 	}
 }
 
-func TestVoteIsOneRecord(t *testing.T) {
+func TestStable_StoresVoteAtomically(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		want := func(term uint64, candidate string) {
 			t.Helper()
@@ -735,7 +735,7 @@ func TestVoteIsOneRecord(t *testing.T) {
 				t.Fatal(err)
 			}
 			if candidate == "" {
-				return // the crash comes here
+				return // simulate a crash here
 			}
 			if err := l.Stable.Set([]byte(LastVoteCandKey), []byte(candidate)); err != nil {
 				t.Fatal(err)
@@ -758,10 +758,9 @@ func TestVoteIsOneRecord(t *testing.T) {
 	})
 }
 
-// A term that reads as a lower one, a vote that is missing, or a file that has gone back
-// by one writeX is a vote given twice.
-// A file of the first release names no node. It is anybody's until it is written to.
-func TestVotesAreThoseOfTheNodeThatGaveThem(t *testing.T) {
+// Using another node's stable store could make a node vote twice in one term. A file from the first
+// release names no node, so any node may open it until the next write.
+func TestStable_RejectsFileOfAnotherNode(t *testing.T) {
 	d := openTestDir(t, filepath.Join(t.TempDir(), "data"))
 	path := filepath.Join(d.path, StableFile)
 	open := func(node string) (*Logs, error) {
@@ -774,7 +773,7 @@ func TestVotesAreThoseOfTheNodeThatGaveThem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for round := range uint64(2) { // the second after a step back to the first release
+	for round := range uint64(2) { // the second round simulates a downgrade to the first release
 		if err := errors.Join((&stableRecord{Term: 3 + round}).write(db), db.Close()); err != nil {
 			t.Fatal(err)
 		}
@@ -810,7 +809,7 @@ func TestVotesAreThoseOfTheNodeThatGaveThem(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var first struct { // as the first release reads it
+		var first struct { // the record as the first release decodes it
 			Term uint64 `json:"term"`
 		}
 		if err := json.Unmarshal(b[:len(b)-4], &first); err != nil || first.Term != 7 {
@@ -822,7 +821,7 @@ func TestVotesAreThoseOfTheNodeThatGaveThem(t *testing.T) {
 	}
 }
 
-func TestNoFlippedBitOfTheStableStoreIsRead(t *testing.T) {
+func TestStable_DetectsFlippedBits(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	d := openTestDir(t, path)
 	l := openTestLogs(t, d, WAL)
@@ -863,8 +862,7 @@ func TestNoFlippedBitOfTheStableStoreIsRead(t *testing.T) {
 	}
 }
 
-// flipBehind flips the lowest bit of the byte at an offset behind each place where a
-// text stands.
+// flipAfter flips the lowest bit of the byte at offset off after each occurrence of text in b.
 func flipBehind(b []byte, text string, off int) {
 	for at := 0; ; {
 		i := bytes.Index(b[at:], []byte(text))
@@ -876,7 +874,7 @@ func flipBehind(b []byte, text string, off int) {
 	}
 }
 
-func TestStableValuesSurviveARestart(t *testing.T) {
+func TestStable_TermSurvivesRestart(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		if _, err := l.Stable.GetUint64([]byte(CurrentTermKey)); err == nil || err.Error() != "not found" {
 			t.Errorf("absent term: %v", err)
@@ -891,7 +889,7 @@ func TestStableValuesSurviveARestart(t *testing.T) {
 	})
 }
 
-func TestPeersSeenSurviveARestart(t *testing.T) {
+func TestSetPeer_SurvivesRestart(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, reopen func() *Logs) {
 		want := map[string]peerproto.PeerSeen{"n2-a": {Starts: 3, LastIndex: 70}, "n3-b": {Starts: 1, LastIndex: 9}}
 		for id, v := range want {
@@ -902,7 +900,7 @@ func TestPeersSeenSurviveARestart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l.Peers()["n4"] = peerproto.PeerSeen{} // a copy
+		l.Peers()["n4"] = peerproto.PeerSeen{} // modifies only a copy
 		l = reopen()
 		if got := l.Peers(); !reflect.DeepEqual(got, want) {
 			t.Errorf("peers %v", got)
@@ -917,7 +915,7 @@ func TestPeersSeenSurviveARestart(t *testing.T) {
 	})
 }
 
-func TestRecentEntriesAreBounded(t *testing.T) {
+func TestRecentEntries_StaysWithinLimits(t *testing.T) {
 	var r recentEntries
 	check := func() {
 		t.Helper()
@@ -955,7 +953,7 @@ func TestRecentEntriesAreBounded(t *testing.T) {
 	add(1, 1000, 100)
 	has(1000, true)
 	has(800, false)
-	add(1001, 1040, 1<<20) // few large ones
+	add(1001, 1040, 1<<20) // a few large entries
 	has(1040, true)
 	has(1020, false)
 	r.forget(1, 1030)
@@ -970,7 +968,7 @@ func TestRecentEntriesAreBounded(t *testing.T) {
 	add(5000, 5001, 10) // after a reset
 	has(1036, false)
 	has(5000, true)
-	add(5002, 5002, recentBytes+1) // the last one is held however large it is
+	add(5002, 5002, recentBytes+1) // the last entry is kept regardless of its size
 	has(5001, false)
 	has(5002, true)
 	add(5003, 5003, 1)
@@ -978,8 +976,8 @@ func TestRecentEntriesAreBounded(t *testing.T) {
 	has(5003, true)
 }
 
-// noRotation is a table of segmentsX that refuses a second segment: the crash
-// between the append that fills the first one and the start of the next.
+// noRotation is a segment table that rejects a second segment. It simulates a crash between the
+// append that fills the first segment and the creation of the next.
 type noRotation struct{ *walMeta }
 
 func (m noRotation) CommitState(s types.PersistentState) error {
@@ -989,14 +987,14 @@ func (m noRotation) CommitState(s types.PersistentState) error {
 	return m.walMeta.CommitState(s)
 }
 
-func TestFullSegmentIsMendedAfterACrash(t *testing.T) {
+func TestOpenWAL_RepairsFullLastSegment(t *testing.T) {
 	for _, torn := range []bool{false, true} {
 		t.Run(fmt.Sprintf("torn=%v", torn), func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), WALDir)
 			last := fillSegment(t, dir)
 			if torn {
-				// The append that filled the segment reached the disk in part:
-				// its index is there, its end is not.
+				// The append that filled the segment was only partly written. Its index is on disk,
+				// but its end is not.
 				name := filepath.Join(dir, "00000000000000000001-0000000000000000.wal")
 				b, err := os.ReadFile(name)
 				if err != nil {
@@ -1007,7 +1005,7 @@ func TestFullSegmentIsMendedAfterACrash(t *testing.T) {
 				write(t, name, b)
 				last--
 			}
-			for range 3 { // opened twice without an append, too
+			for range 3 { // reopening without an append must work too
 				w, err := openWAL(dir, testSegment, nil, hclog.NewNullLogger())
 				if err != nil {
 					t.Fatal(err)
@@ -1039,15 +1037,16 @@ func TestFullSegmentIsMendedAfterACrash(t *testing.T) {
 	}
 }
 
-// A segment that was listed but not yet made when the crash came is no loss.
-func TestUnusedSegmentMayBeAbsent(t *testing.T) {
+// A crash may leave a segment listed in the table before its file was created. No entries are lost
+// in that case.
+func TestOpenWAL_AllowsMissingUnusedSegment(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), WALDir)
 	w, err := openWAL(dir, testSegment, nil, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
 	logtest.Append(t, w, 1, 10, 100)
-	if err := w.DeleteRange(1, 10); err != nil { // begins a segment
+	if err := w.DeleteRange(1, 10); err != nil { // starts a new segment
 		t.Fatal(err)
 	}
 	if err := w.Close(); err != nil {
@@ -1097,8 +1096,8 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// fillSegment fills the first segment of a new log and stops before the next
-// one begins. It returns the last index.
+// fillSegment fills the first segment of a new log and prevents the next segment from being
+// created. It returns the last index.
 func fillSegment(t *testing.T, dir string) uint64 {
 	t.Helper()
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -1127,16 +1126,16 @@ func fillSegment(t *testing.T, dir string) uint64 {
 	}
 }
 
-// Raft goes on as if a deleted end of the log were there until it has appended what
-// takes its place: it would look for these entries, and end the process.
-func TestAnEndOfTheLogThatCannotBeReplacedIsFinal(t *testing.T) {
+// Raft assumes that a deleted suffix still exists until it has appended the replacement. It would
+// try to read those entries and crash the process.
+func TestStoreLogs_LowSpaceAfterSuffixDeleteIsPermanentFailure(t *testing.T) {
 	l, _, _ := injected(t)
 	logtest.Append(t, l.Log, 1, 9, 10)
 	limits := disk.DefaultLimits
 	free := limits.Floor() - 1
 	l.log.disk.Space = func(string) (uint64, error) { return free, nil }
 	l.log.disk.Check()
-	if err := l.Log.DeleteRange(1, 3); err != nil { // the front, behind a snapshot
+	if err := l.Log.DeleteRange(1, 3); err != nil { // delete a prefix, as after a snapshot
 		t.Fatal(err)
 	}
 	if err := l.Log.StoreLog(logtest.Entry(10, 1, 10)); !errors.Is(err, disk.ErrNoSpace) || l.Err() != nil {
@@ -1157,12 +1156,12 @@ func TestAnEndOfTheLogThatCannotBeReplacedIsFinal(t *testing.T) {
 	}
 }
 
-func TestTheEndOfWhatAFileHoldsIsFoundBehindHolesAndZeros(t *testing.T) {
+func TestUsedEnd_SkipsHolesAndZeros(t *testing.T) {
 	const size = 3 << 20
 	for _, c := range []struct {
 		name     string
-		from, at int64 // at: of the last byte written; -1 for none
-		zeros    int64 // written behind it
+		from, at int64 // at is the offset of the last nonzero byte, or -1
+		zeros    int64 // number of zeros written after it
 		want     int64
 	}{
 		{"nothing", 32, -1, 0, 32},
@@ -1192,8 +1191,9 @@ func TestTheEndOfWhatAFileHoldsIsFoundBehindHolesAndZeros(t *testing.T) {
 	}
 }
 
-// An entry is what was proposed, or none: also when it was changed in this node's memory.
-func TestAnEntryThatWasChangedInMemoryIsNotKept(t *testing.T) {
+// The log never stores or returns an entry that differs from the proposed one, even if it was
+// corrupted in memory.
+func TestLogs_DetectsEntryCorruptedInMemory(t *testing.T) {
 	bothStores(t, func(t *testing.T, l *Logs, _ func() *Logs) {
 		entry := func(index uint64) *raft.Log {
 			data := bytes.Repeat([]byte{byte(index)}, 100)
@@ -1203,7 +1203,7 @@ func TestAnEntryThatWasChangedInMemoryIsNotKept(t *testing.T) {
 		if err := l.Log.StoreLog(first); err != nil {
 			t.Fatal(err)
 		}
-		first.Data[50] ^= 8 // the log may still hold the same bytes
+		first.Data[50] ^= 8 // the cache may share these bytes
 		var got raft.Log
 		if err := l.Log.GetLog(1, &got); err != nil || !bytes.Equal(got.Data, entry(1).Data) {
 			t.Errorf("entry 1: %v, %x", err, got.Data)
@@ -1217,9 +1217,9 @@ func TestAnEntryThatWasChangedInMemoryIsNotKept(t *testing.T) {
 	})
 }
 
-// A file that is cut anywhere, or has any byte changed, is reported or read,
-// and never ends the process.
-func TestADamagedTableOfSegmentsIsReadOrReported(t *testing.T) {
+// A segment table that is truncated or has a corrupt byte is either read or rejected, and never
+// crashes the process.
+func TestCheckWAL_SurvivesCorruptSegmentTable(t *testing.T) {
 	dir := wholeLog(t, WAL)
 	path := filepath.Join(dir, WALDir, metadb.FileName)
 	whole, err := os.ReadFile(path)

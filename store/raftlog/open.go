@@ -12,29 +12,30 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// Config says where Raft's stores lie, and on what.
+// Config holds the parameters for Open.
 type Config struct {
-	// Dir is the data directory, which this process holds.
+	// Dir is the data directory. This process must hold its lock.
 	Dir string
-	// Node is the id of the node that it belongs to.
+	// Node is the ID of the node that owns the directory.
 	Node string
-	// Kind is the kind of log to open; Recorded the one that the directory has, empty when it
-	// has none yet.
+	// Kind is the log backend to open. Recorded is the backend that the directory currently uses,
+	// or empty if it has no log yet.
 	Kind, Recorded string
-	// Record notes durably which kind counts from now on.
+	// Record durably stores the backend that the directory uses from now on.
 	Record func(kind string) error
-	// SegmentBytes is the size of a file of a WAL, and the space it takes in advance.
+	// SegmentBytes is the size of a WAL segment file. The space is preallocated.
 	SegmentBytes int
 	Disk         *disk.Disk
 	Log          hclog.Logger
-	// Step is called after each change on disk that a conversion makes, with the name of the step;
-	// its error ends the conversion there, as a crash would. For tests; it may be nil.
+	// Step is an optional hook for tests. It is called with the name of the step after each change
+	// that a conversion makes on disk. An error stops the conversion at that point, as a crash
+	// would.
 	Step func(step string) error
-	// Closed is called once the stores are closed; it may be nil.
+	// Closed, if not nil, is called after the stores have been closed.
 	Closed func()
 }
 
-// A PartError says which part of a data directory cannot be opened, and why.
+// A PartError reports that a file or directory within a data directory cannot be opened.
 type PartError struct {
 	Part string
 	Err  error
@@ -42,12 +43,13 @@ type PartError struct {
 
 func (e *PartError) Error() string { return e.Part + " cannot be opened: " + e.Err.Error() }
 
-// Unwrap returns why.
+// Unwrap returns the cause.
 func (e *PartError) Unwrap() error { return e.Err }
 
-// Open opens Raft's stores, or creates them. When the directory has its log in the other kind,
-// the log is first copied, compared entry by entry, and the other kind recorded. A crash on
-// the way leaves the old log in use or the new one, whole in either case.
+// Open opens Raft's stores, creating them if necessary. If the directory's log uses the other
+// backend, Open first copies the log, verifies the copy entry by entry, and records the new
+// backend. After a crash during this conversion, either the old or the new log is in use, and it is
+// complete.
 func Open(c Config) (*Logs, error) {
 	if c.Kind != WAL && c.Kind != Bolt {
 		return nil, fmt.Errorf("log store %q is not known; choose %s or %s", c.Kind, WAL, Bolt)
@@ -105,7 +107,7 @@ func (c *Config) open() (_ *Logs, err error) {
 	return l, nil
 }
 
-// openBackend opens the log of a kind, or creates it.
+// openBackend opens or creates the log of the given kind.
 func (c *Config) openBackend(kind string) (logBackend, error) {
 	path := filepath.Join(c.Dir, PathOf(kind))
 	if kind == Bolt {
@@ -125,7 +127,8 @@ func (c *Config) step(name string) error {
 	return c.Step(name)
 }
 
-// PathOf is the name in a data directory of the log of a kind.
+// PathOf returns the name of the file or directory, within a data directory, that holds a log of
+// the given kind.
 func PathOf(kind string) string {
 	if kind == Bolt {
 		return BoltFile
@@ -133,7 +136,7 @@ func PathOf(kind string) string {
 	return WALDir
 }
 
-// Other is the kind of log that is not this one.
+// Other returns WAL for Bolt, and Bolt for WAL.
 func Other(kind string) string {
 	if kind == Bolt {
 		return WAL
@@ -141,8 +144,8 @@ func Other(kind string) string {
 	return Bolt
 }
 
-// Inspect returns nil when the log of a kind is there and not cut short. It opens nothing for
-// writing and takes no lock.
+// Inspect returns an error if the log of the given kind is missing or truncated. It opens nothing
+// for writing and takes no lock.
 func Inspect(dir, kind string) error {
 	if kind == Bolt {
 		return boltfile.Check(filepath.Join(dir, BoltFile))

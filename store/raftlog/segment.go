@@ -11,25 +11,24 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// segmentWriter appends to a segment in raft-wal's format:
+// segmentWriter appends to a segment file in raft-wal's format, which is a file header followed by
+// a sequence of writes. Each write consists of entry frames, an index frame if the write fills the
+// segment, and a commit frame with the checksum of everything since the previous commit.
 //
-//	file header | writes
+// It replaces raft-wal's own writer, which collects each write in a buffer that grows by doubling
+// and lives as long as the segment. That buffer takes 64 MiB for each segment that holds a 32 MiB
+// value. segmentWriter writes large entries without copying them.
 //
-// where a write is its entries, the index of all of them if it filled the segment, and a commit
-// with the checksum of all that since the commit before. raft-wal's own writer gathers a write in a
-// buffer that grows by doubling, and keeps it as long as the segment: 64 MiB for each segment with a
-// value of 32 MiB. This one hands large entries to the system from where they are.
-//
-// It reads while it appends; raft-wal serialises all else.
+// Reads may run concurrently with an append. raft-wal serializes all other calls.
 type segmentWriter struct {
 	info  types.SegmentInfo
 	file  types.WritableFile
-	end   int64 // behind the last commit, 0 before the first one
-	named bool  // the name of the file is durable
-	// index is where the index begins, 0 while the segment takes entries.
+	end   int64 // offset after the last commit; 0 before the first
+	named bool  // the file's directory entry is durable
+	// index is the offset of the segment's index, or 0 until the segment is sealed.
 	index uint64
-	write segmentWrite // that is made, or was last
-	// entries are the offsets of those that are committed. What it points to is never changed.
+	write segmentWrite // the current or most recent write
+	// entries holds the file offsets of the committed entries. A published slice is never modified.
 	entries atomic.Pointer[[]uint32]
 }
 
@@ -41,12 +40,12 @@ func newSegmentWriter(info types.SegmentInfo, file types.WritableFile) *segmentW
 	return s
 }
 
-// resumeSegment is the writer of a segment that raft-wal has recovered as tail.
+// resumeSegment returns a writer that continues the segment that raft-wal has recovered as tail.
 func resumeSegment(info types.SegmentInfo, file types.WritableFile, tail types.SegmentWriter) (*segmentWriter, error) {
 	s := newSegmentWriter(info, file)
 	last := tail.LastIndex()
 	if last == 0 {
-		return s, nil // its header is written again
+		return s, nil // the first append rewrites the header
 	}
 	end, err := walEnd(file, tail)
 	if err != nil {
@@ -64,11 +63,11 @@ func resumeSegment(info types.SegmentInfo, file types.WritableFile, tail types.S
 		offsets = append(offsets, at)
 	}
 	s.entries.Store(&offsets)
-	s.end = end + walFrameHeader // the commit
+	s.end = end + walFrameHeader // skip the commit frame
 	return s, nil
 }
 
-// segmentOffsets says where in its segment an entry is.
+// segmentOffsets is implemented by segment writers that can report the file offset of an entry.
 type segmentOffsets interface {
 	OffsetForFrame(index uint64) (uint32, error)
 }
@@ -84,7 +83,7 @@ func (s *segmentWriter) LastIndex() uint64 {
 	return 0
 }
 
-// OffsetForFrame says where in the file an entry is.
+// OffsetForFrame returns the file offset of the entry at index.
 func (s *segmentWriter) OffsetForFrame(index uint64) (uint32, error) {
 	entries := *s.entries.Load()
 	if index < s.info.MinIndex || index < s.info.BaseIndex || index-s.info.BaseIndex >= uint64(len(entries)) {
@@ -131,7 +130,8 @@ func (s *segmentWriter) Append(entries []types.LogEntry) error {
 		if want := s.info.BaseIndex + uint64(len(offsets)); e.Index != want {
 			return fmt.Errorf("entry %d where %d belongs in the segment", e.Index, want)
 		}
-		// Behind what readers see of it, also where the memory is the same.
+		// This may share the array with concurrent readers, but it only writes beyond the length
+		// that they see.
 		offsets = append(offsets, uint32(w.at()))
 		w.frame(segment.FrameEntry, e.Data)
 	}
@@ -160,12 +160,14 @@ func (s *segmentWriter) begin() *segmentWrite {
 	return w
 }
 
-// evictUnit is in what pieces a segment leaves the page cache once it is durable. Raft reads recent
-// entries from memory and older ones rarely, so their pages would only displace those of the state;
-// and the system fills a page that was just freed much faster than one it has to provide.
+// evictUnit is the granularity at which durable segment data is evicted from the page cache. Raft
+// reads recent entries from memory and rarely reads older ones, so their pages would only displace
+// pages of the state file. The kernel also fills a recently freed page much faster than one that it
+// must first obtain.
 const evictUnit = 2 << 20
 
-// commit ends a write, behind which the segment has entries at those offsets.
+// commit completes and syncs the write w, adding the index if seal is set. It then publishes
+// offsets, the offsets of all entries in the segment, to readers.
 func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) error {
 	var index uint64
 	if seal {
@@ -191,7 +193,8 @@ func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) err
 	return nil
 }
 
-// sync makes what was written durable. raft-wal's first Sync covers the name of the file too.
+// sync makes the written data durable. The first call uses raft-wal's Sync, which also syncs the
+// directory entry.
 func (s *segmentWriter) sync() error {
 	if s.named {
 		return syncData(s.file)
@@ -201,22 +204,22 @@ func (s *segmentWriter) sync() error {
 	return err
 }
 
-// segmentWrite is a write on its way into the file.
+// segmentWrite buffers and checksums one write to a segment file.
 type segmentWrite struct {
 	file types.WritableFile
-	done int64  // all before this has been handed to the system
-	buf  []byte // follows it
-	sum  uint32 // of all that was handed over
+	done int64  // file offset up to which data has been written
+	buf  []byte // buffered data, to be written at done
+	sum  uint32 // checksum of this write's data up to done
 	err  error
 }
 
-// gatherBytes is how much of a write is gathered before it is handed to the system.
+// writeBufferSize is the number of bytes that a segmentWrite buffers before it writes to the file.
 const gatherBytes = 256 << 10
 
-// at is the offset of what is added next.
+// at returns the file offset at which the next frame will start.
 func (w *segmentWrite) at() int64 { return w.done + int64(len(w.buf)) }
 
-// flush hands what was gathered to the system.
+// flush writes the buffered data to the file.
 func (w *segmentWrite) flush() {
 	w.pass(w.buf)
 	w.buf = w.buf[:0]
@@ -230,7 +233,7 @@ func (w *segmentWrite) pass(b []byte) {
 	w.done += int64(len(b))
 }
 
-// frame adds an entry or an index, with zeros to where the next frame may begin.
+// frame adds an entry or index frame, padded with zeros to the frame alignment.
 func (w *segmentWrite) frame(kind byte, data []byte) {
 	w.head(kind, uint32(len(data)))
 	if len(w.buf)+len(data) > gatherBytes {
@@ -250,7 +253,7 @@ func (w *segmentWrite) head(kind byte, v uint32) {
 	w.buf = binary.LittleEndian.AppendUint32(append(w.buf, kind, 0, 0, 0), v)
 }
 
-// commit adds the commit, and hands all to the system.
+// commit adds the commit frame and flushes the buffer.
 func (w *segmentWrite) commit() {
 	sum := bytesutil.CRC32C(w.sum, w.buf)
 	w.head(segment.FrameCommit, sum)

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// unsynced is raft-wal's file system, but leaves it to the system when to write.
+// unsynced is raft-wal's file system with Sync disabled.
 type unsynced struct{ *walfs.FS }
 
 type unsyncedFile struct{ types.WritableFile }
@@ -30,8 +30,8 @@ func (fs unsynced) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return unsyncedFile{f}, err
 }
 
-// segmentPair is a segment that raft-wal writes and one that segmentWriter does, from the
-// same calls.
+// segmentPair holds two segments that receive the same calls. One is written by raft-wal and the
+// other by segmentWriter.
 type segmentPair struct {
 	t      *testing.T
 	info   types.SegmentInfo
@@ -67,7 +67,7 @@ func (p *segmentPair) close() {
 
 func (p *segmentPair) path(i int) string { return filepath.Join(p.dirs[i], segment.FileName(p.info)) }
 
-// reopen has both recover what is on disk.
+// reopen closes both segments and recovers them from disk.
 func (p *segmentPair) reopen() {
 	p.t.Helper()
 	p.close()
@@ -83,7 +83,7 @@ func (p *segmentPair) reopen() {
 	p.ours.file = unsyncedFile{p.ours.file}
 }
 
-// both does the same to both, and compares what comes of it, to the byte.
+// both applies do to both segments and checks that the files are identical.
 func (p *segmentPair) both(what string, do func(types.SegmentWriter) error) {
 	p.t.Helper()
 	if theirs, ours := do(p.theirs), do(p.ours); theirs != nil || ours != nil {
@@ -118,7 +118,7 @@ func (p *segmentPair) bytes(i int) []byte {
 	return b
 }
 
-// testWrite is n entries of random lengths, most of them short.
+// testWrite returns n entries with random contents of up to longest bytes each.
 func testWrite(r *rand.Rand, first uint64, n, longest int) (entries []types.LogEntry) {
 	for i := range n {
 		b := make([]byte, 1+r.IntN(longest))
@@ -130,8 +130,9 @@ func testWrite(r *rand.Rand, first uint64, n, longest int) (entries []types.LogE
 	return entries
 }
 
-// raft-wal reads what segmentWriter writes, also that of other versions: the files are the same.
-func TestASegmentIsWrittenAsRaftWALWritesIt(t *testing.T) {
+// The files are byte for byte identical, so raft-wal can read what segmentWriter writes, also in
+// other releases.
+func TestSegmentWriter_MatchesRaftWALFormat(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))
@@ -148,7 +149,7 @@ func TestASegmentIsWrittenAsRaftWALWritesIt(t *testing.T) {
 					break
 				}
 				switch r.IntN(8) {
-				case 0, 1: // with the first entries dropped meanwhile
+				case 0, 1: // reopen with a prefix of the entries deleted
 					p.info.MinIndex += r.Uint64N(next - p.info.MinIndex)
 					p.reopen()
 					p.compare("reopen")
@@ -156,7 +157,7 @@ func TestASegmentIsWrittenAsRaftWALWritesIt(t *testing.T) {
 					p.both("seal", func(w types.SegmentWriter) error { _, err := w.ForceSeal(); return err })
 				}
 			}
-			// As raft-wal opens a full segment.
+			// Open the file as raft-wal opens a sealed segment.
 			info = p.info
 			info.MaxIndex = next - 1
 			_, info.IndexStart, _ = p.ours.Sealed()
@@ -180,13 +181,13 @@ func TestASegmentIsWrittenAsRaftWALWritesIt(t *testing.T) {
 	}
 }
 
-// A write that a crash cuts at any byte is taken back whole, and the next one takes its place as
-// raft-wal's does.
-func TestASegmentGoesOnBehindAWriteCutShort(t *testing.T) {
+// A write that is torn at any byte is discarded completely, and the next write replaces it exactly
+// as in raft-wal.
+func TestSegmentWriter_ResumesAfterTornWrite(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 7))
 	info := types.SegmentInfo{ID: 7, BaseIndex: 5, MinIndex: 5, Codec: walCodecID, SizeLimit: 1000}
 	p := newSegmentPair(t, info)
-	var acked []int64 // where the writes end
+	var acked []int64 // end offsets of the writes
 	for next := uint64(5); ; next += 3 {
 		entries := testWrite(r, next, 3, 60)
 		p.both("append", func(w types.SegmentWriter) error { return w.Append(entries) })
@@ -216,7 +217,7 @@ func TestASegmentGoesOnBehindAWriteCutShort(t *testing.T) {
 			t.Fatalf("cut at %d: it ends with entry %d, not %d", cut, got, want)
 		}
 		if full, _, _ := p.ours.Sealed(); full {
-			continue // walMeta.Load puts another in its place
+			continue // walMeta.Load would replace this segment
 		}
 		for i := range more {
 			more[i].Index = max(want, 4) + 1 + uint64(i)

@@ -7,21 +7,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// logSizes remembers how large the entries were that this process appended, so that what a member
-// lacks can be told in bytes: some entries are thousands of times larger than others.
+// logSizes tracks the sizes of the entries that this process has appended, so that a follower's lag
+// can be estimated in bytes. A count of entries is not enough, because some entries are thousands
+// of times larger than others.
 type logSizes struct {
 	mu sync.Mutex
-	// marks are where the log stood, ascending; between two of them entries are taken to be equal.
+	// marks holds samples in ascending index order. The entries between two marks are assumed to
+	// have equal sizes.
 	marks []sizeMark // guarded by mu
-	end   sizeMark   // guarded by mu; where it stands now
+	end   sizeMark   // guarded by mu; the current end of the log
 }
 
-// sizeMark is how many bytes were appended up to an index.
+// sizeMark records the total number of bytes appended up to and including an index.
 type sizeMark struct{ index, bytes uint64 }
 
 const (
-	markBytes = 128 << 10 // between two marks
-	mostMarks = 8 << 10   // of which every second is forgotten when there are more
+	markBytes = 128 << 10 // approximate number of bytes between two marks
+	mostMarks = 8 << 10   // above this number, every second mark is dropped
 )
 
 func (s *logSizes) add(logs []*raft.Log) {
@@ -47,8 +49,8 @@ func (s *logSizes) add(logs []*raft.Log) {
 	}
 }
 
-// between is about how many bytes the entries behind after take, up to last. Those that were there before
-// this process are taken for mean bytes each.
+// between estimates the total size of the entries with after < index <= last. Entries that were
+// appended before the first mark count as mean bytes each.
 func (s *logSizes) between(after, last, mean uint64) uint64 {
 	if after >= last {
 		return 0
@@ -66,7 +68,7 @@ func (s *logSizes) between(after, last, mean uint64) uint64 {
 	return older + s.upTo(last) - s.upTo(after)
 }
 
-// upTo is how many bytes were appended up to an index. Called with mu held.
+// upTo estimates the number of bytes appended up to and including index. The caller holds s.mu.
 func (s *logSizes) upTo(index uint64) uint64 {
 	if index >= s.end.index {
 		return s.end.bytes

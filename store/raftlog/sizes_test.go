@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestWhatIsLackedIsToldInBytes(t *testing.T) {
+func TestLogSizes_EstimatesBytesBetweenIndexes(t *testing.T) {
 	var s logSizes
 	if got := s.between(10, 20, 100); got != 1000 {
 		t.Errorf("%d bytes by the mean size of an entry", got)
@@ -37,7 +37,7 @@ func TestWhatIsLackedIsToldInBytes(t *testing.T) {
 	if got, want := s.between(500, 4*mostMarks-1, 0)/markBytes, uint64(4*mostMarks-501); got < want-want/50 || got > want+want/50 {
 		t.Errorf("%d entries' worth after marks were forgotten, want %d", got, want)
 	}
-	s.add([]*raft.Log{{Index: 1_000_000, Data: make([]byte, 1000)}}) // behind a copy
+	s.add([]*raft.Log{{Index: 1_000_000, Data: make([]byte, 1000)}}) // a gap, as after a state transfer
 	if got := s.between(999_990, 1_000_000, 5); got != 9*5+1000+entryOverhead {
 		t.Errorf("%d bytes behind a copy", got)
 	}

@@ -24,31 +24,29 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// The keys of Raft's stable values, as the library names them.
+// The keys that hashicorp/raft uses in its stable store.
 const (
 	CurrentTermKey  = "CurrentTerm"
 	LastVoteTermKey = "LastVoteTerm"
 	LastVoteCandKey = "LastVoteCand"
 )
 
-// stableKey is the one name in stable.db, in the library's table.
+// stable.db holds a single record under stableKey, in raft-boltdb's bucket stableTable.
 const (
 	stableTable = "conf"
 	stableKey   = "holdfast.stable"
 )
 
-// openBolt opens a raft-boltdb file, or creates it: under another name first,
-// so that a crash leaves no half-made file under this one. begin puts into a new file
-// what is always there.
+// openBolt opens a raft-boltdb file, or creates it and calls begin to write its initial contents. A
+// new file is built under a temporary name, so that a crash cannot leave a partial file at path.
 func openBolt(path string, begin func(*raftboltdb.BoltStore) error) (*raftboltdb.BoltStore, error) {
 	open := func(path string) (s *raftboltdb.BoltStore, err error) {
 		err = boltfile.Guard(path, func() error {
 			s, err = raftboltdb.New(raftboltdb.Options{
 				Path: path,
 				BoltOptions: &bbolt.Options{
-					Timeout: time.Second, // the directory's lock is ours, so nobody has it
-					// The list of free pages is made anew at each start instead of
-					// being written with each commit.
+					Timeout: time.Second, // uncontended, as we hold the directory lock
+					// Rebuild the freelist at each start instead of writing it with every commit.
 					NoFreelistSync: true,
 					FreelistType:   bbolt.FreelistMapType,
 				},
@@ -85,16 +83,16 @@ func openBolt(path string, begin func(*raftboltdb.BoltStore) error) (*raftboltdb
 	return open(path)
 }
 
-// openStable opens stable.db, or creates it for a node.
+// openStable opens stable.db, or creates it for the given node.
 func openStable(path, node string) (*raftboltdb.BoltStore, error) {
 	return openBolt(path, func(db *raftboltdb.BoltStore) error {
 		return (&stableRecord{Node: node}).write(db)
 	})
 }
 
-// InspectStable returns nil when stable.db is there, not cut short, and not that of another node,
-// whose promises say nothing of what this one has promised. It opens nothing for writing and takes
-// no lock.
+// InspectStable returns an error if stable.db is missing, is truncated, or belongs to another node.
+// Another node's file says nothing about the votes that this node has cast. InspectStable opens
+// nothing for writing and takes no lock.
 func InspectStable(dir, node string) error {
 	f, err := boltfile.Open(filepath.Join(dir, StableFile))
 	if err != nil {
@@ -103,31 +101,31 @@ func InspectStable(dir, node string) error {
 	defer f.Close()
 	var r stableRecord
 	if b, err := f.Get(stableTable, stableKey); err != nil || r.decode(b) != nil {
-		return nil // being written, or damaged: to open it tells
+		return nil // a concurrent write or corruption; Open will detect the latter
 	}
 	return r.of(node)
 }
 
-// stableBackend is what keeps the stable values: raft-boltdb, or a test's.
+// stableBackend stores the stable record. It is raft-boltdb or a test's fake.
 type stableBackend interface {
 	raft.StableStore
 	Close() error
 }
 
-// stableRecord is all that the stable store holds. It is one record, so that no part of
-// it can be lost alone, or be older than the rest: a promise that is forgotten is one
-// that can be given twice. On disk it is JSON with a CRC32C (4 bytes, big endian) at its
-// end.
+// stableRecord is the entire contents of the stable store. It is a single record, so that no field
+// can be lost or be older than the others. A node that forgot its vote could vote twice in one
+// term. On disk, the record is JSON followed by a CRC-32C (4 bytes, big endian).
 type stableRecord struct {
-	// Node is the id of the node whose record it is. Builds that do not know it leave it out;
-	// then the next write puts it in again.
+	// Node is the ID of the node that owns the record. Older releases drop this field when they
+	// write the record, and the next write by a newer release restores it.
 	Node string `json:"node,omitempty"`
-	// Term is Raft's current term; 0 before there was one.
+	// Term is Raft's current term, or 0 before the first term.
 	Term uint64 `json:"term"`
-	// VoteTerm and Candidate are the last vote; 0 and nil when none was given.
+	// VoteTerm and Candidate describe the last vote. They are 0 and nil if the node has never
+	// voted.
 	VoteTerm  uint64 `json:"vote_term,omitempty"`
 	Candidate []byte `json:"candidate,omitempty"`
-	// Peers is what was last seen of each peer. It is replaced, never changed.
+	// Peers holds the last observed state of each peer. The map is replaced rather than modified.
 	Peers map[string]peerproto.PeerSeen `json:"peers,omitempty"`
 }
 
@@ -161,7 +159,7 @@ func (r *stableRecord) decode(b []byte) error {
 	return json.Unmarshal(b[:n], r)
 }
 
-// of returns an error when the record is known to be another node's.
+// checkOwner returns an error if the record names an owner other than node.
 func (r *stableRecord) of(node string) error {
 	if r.Node != "" && r.Node != node {
 		return fmt.Errorf("belongs to node %s, and its own is missing", r.Node)
@@ -169,31 +167,31 @@ func (r *stableRecord) of(node string) error {
 	return nil
 }
 
-// stableStore is Raft's stable store. What a call wrote is durable on return,
-// with two exceptions:
+// stableStore implements raft.StableStore. Writes are durable on return, with two exceptions:
 //
-//   - The library stores a vote as two values, the term first. The term is
-//     held back until the candidate comes, and both are written at once.
-//     Reads give the vote that is on disk.
-//   - After the first failed write of this process a new current term is kept
-//     in memory and reported as stored, where the library would otherwise end
-//     the process. That is safe: such a node grants no vote and stores no
-//     entry any more, so no majority ever counts on its term.
+//   - hashicorp/raft stores a vote as two values, first the term and then the candidate. The term
+//     is kept in memory until the candidate arrives, and both are written together. Reads return
+//     the vote that is on disk.
+//   - After the first failed write, a new current term is kept in memory and reported as stored,
+//     because hashicorp/raft would panic on an error. This is safe because the node no longer
+//     grants votes or stores entries, so no majority depends on its term.
 //
-// The term never goes back, and to store the one there is costs nothing: see inTerm.
+// The term never decreases, and storing the current term again does not touch the disk. See inTerm
+// for why this matters.
 type stableStore struct {
 	db      stableBackend
 	failure *disk.FirstError
 	disk    *disk.Disk
 	// writing is held during a write. Reads do not wait for it.
 	writing sync.Mutex
-	// stored is what is on disk. What it points to is never changed.
+	// stored is the record that is on disk. A published record is never modified.
 	stored atomic.Pointer[stableRecord]
-	// pendingTerm is that of a vote whose candidate has not come yet; 0: none.
+	// pendingTerm is the term of a vote whose candidate has not been set yet, or 0.
 	pendingTerm atomic.Uint64
-	// unsavedTerm is the current term when it could not be stored; 0: it could.
+	// unsavedTerm is the current term if it could not be written to disk, and otherwise 0.
 	unsavedTerm atomic.Uint64
-	// changing is held while a new current term is stored, and shared by inTerm.
+	// changing is locked exclusively while a new current term is stored. inTerm holds it for
+	// reading.
 	changing sync.RWMutex
 }
 
@@ -212,7 +210,8 @@ func newStableStore(db stableBackend, node string, l *disk.FirstError, disk *dis
 	return s, nil
 }
 
-// write changes the record, unless an earlier write failed.
+// write applies fn to a copy of the record and stores the result, unless an earlier write has
+// failed.
 func (s *stableStore) write(what string, fn func(r *stableRecord)) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -258,7 +257,7 @@ func (s *stableStore) SetUint64(key []byte, val uint64) error {
 		if now := s.term(); val == now {
 			return nil
 		} else if val < now {
-			return fmt.Errorf("the term is %d already, and would go back to %d", now, val) // Raft ends the process
+			return fmt.Errorf("the term is %d already, and would go back to %d", now, val) // Raft panics on this error
 		}
 		s.changing.Lock()
 		defer s.changing.Unlock()
@@ -270,16 +269,16 @@ func (s *stableStore) SetUint64(key []byte, val uint64) error {
 	return unknownStable(key)
 }
 
-// term is Raft's current term; 0 before there was one.
+// term returns Raft's current term, or 0 before the first term.
 func (s *stableStore) term() uint64 { return max(s.stored.Load().Term, s.unsavedTerm.Load()) }
 
-// inTerm runs fn while the current term is term and stays so, or says that it is another
-// one, or about to be.
+// inTerm runs fn while preventing the current term from changing. It returns false without running
+// fn if the current term is not term or is being changed.
 //
-// Raft handles heartbeats beside its main loop. One that finds a candidate makes it
-// a follower and stores the heartbeat's term, which it has compared before. If the main
-// loop had stored a new one meanwhile, the term went back, under a node that led in the
-// new one by then. So this is how such a heartbeat is to be handled.
+// hashicorp/raft handles heartbeats concurrently with its main loop. When a heartbeat reaches a
+// candidate, the handler compares the terms, becomes a follower and stores the heartbeat's term. If
+// the main loop stored a newer term in between, the term would go backward, possibly on a node that
+// already leads in the newer term. Heartbeats must therefore be handled inside inTerm.
 func (s *stableStore) inTerm(term uint64, fn func()) bool {
 	if !s.changing.TryRLock() {
 		return false
@@ -292,8 +291,8 @@ func (s *stableStore) inTerm(term uint64, fn func()) bool {
 	return true
 }
 
-// Get implements raft.StableStore. A key that was never set is the error "not
-// found", which the library compares by its text.
+// Get implements raft.StableStore. For a key that was never set, it returns an error with the text
+// "not found", which hashicorp/raft matches by its text.
 func (s *stableStore) Get(key []byte) ([]byte, error) {
 	if string(key) != LastVoteCandKey {
 		return nil, unknownStable(key)
@@ -322,10 +321,10 @@ func (s *stableStore) GetUint64(key []byte) (uint64, error) {
 	return val, nil
 }
 
-// setPeer records a peer; the zero value forgets it.
+// setPeer stores the record for a peer, or deletes it if v is the zero value.
 func (s *stableStore) setPeer(id string, v peerproto.PeerSeen) error {
 	if s.stored.Load().Peers[id] == v {
-		return nil // without waiting for a disk that hangs
+		return nil // avoids blocking on a stalled disk
 	}
 	return s.write("what was seen of a peer", func(r *stableRecord) {
 		peers := maps.Clone(r.Peers)

@@ -29,52 +29,50 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// SegmentBytes is the size at which raft-wal starts a new file, and the
-// space it takes for one in advance. On a disk that is full it is less, and no less
-// than MinSegmentBytes.
+// SegmentBytes is the size at which raft-wal starts a new segment file, and the space that it
+// preallocates for each file. While the disk is full, segments are smaller, but at least
+// MinSegmentBytes.
 const (
 	SegmentBytes    = 64 << 20
 	MinSegmentBytes = 1 << 20
 )
 
-// raft-wal's own layout, as far as it is looked at from outside.
+// The parts of raft-wal's file format that this package depends on.
 const (
 	walMagic      = 0x58eb6b0d
 	walFileHeader = 32
-	// walFrameHeader is the header of an entry, all of a commit, and what both are
-	// aligned to.
+	// walFrameHeader is the size of a frame header. It is also the size of a whole commit frame,
+	// and the alignment of all frames.
 	walFrameHeader = 8
-	// walInUse is our key in raft-wal's own table of stable values: the id of
-	// the newest segment that holds an entry.
+	// walInUse is the key in raft-wal's stable store under which this package records the ID of the
+	// newest segment that holds an entry.
 	walInUse = "holdfast.segment-in-use"
 )
 
-// A walLog is raft-wal with five gaps closed:
+// A walLog wraps raft-wal to fix five shortcomings:
 //
-//   - raft-wal does not check what it reads, and a damaged entry can end the
-//     process. Here each entry carries a checksum (walCodec).
-//   - raft-wal ends a log at whatever it can make nothing of, as at a write that
-//     a crash has cut short. Where whole writes follow, it is damage (lostBehind).
-//   - raft-wal takes an absent last segment for one it had no time to create,
-//     and starts it empty. Here the first entry of a segment is acknowledged
-//     only after the segment is noted as in use, so checkWAL can tell a loss
-//     from a crash.
-//   - A crash between the append that fills a segment and the start of the
-//     next one leaves a log that takes no entry ever again. It is mended when
-//     the log is opened.
-//   - Close closes the table of segments too, so that the log can be opened
-//     again by the same process.
+//   - raft-wal does not verify what it reads, and a corrupt entry can crash the process. walCodec
+//     adds a checksum to each entry.
+//   - raft-wal treats any unparsable frame as a torn write and truncates the log there.
+//     checkTornWrite reports corruption instead if complete writes follow.
+//   - raft-wal assumes that a missing last segment was never created, and recreates it empty.
+//     walTail records a segment as in use before its first entry is acknowledged, so checkWAL can
+//     distinguish data loss from a crash.
+//   - A crash between the append that fills a segment and the creation of the next segment leaves a
+//     log that never accepts another entry. walMeta.Load repairs such a log.
+//   - raft-wal does not close its segment table. Close does, so that the same process can reopen
+//     the log.
 type walLog struct {
 	*wal.WAL
 	meta  *walMeta
 	files *walFiles
 
 	storing sync.Mutex
-	scratch *[]byte // of the codec; guarded by storing
+	scratch *[]byte // the codec's buffer; guarded by storing
 }
 
-// openWAL opens the log in a directory, or creates it there. A crash while it
-// is created leaves a directory that can be opened again.
+// openWAL opens or creates the log in dir. A crash during creation leaves a directory that can be
+// opened again.
 func openWAL(dir string, segmentBytes int, watched *disk.Disk, log hclog.Logger) (*walLog, error) {
 	if err := os.Mkdir(dir, 0o700); err == nil {
 		if err := disk.SyncPath(filepath.Dir(dir)); err != nil {
@@ -105,9 +103,9 @@ func openWAL(dir string, segmentBytes int, watched *disk.Disk, log hclog.Logger)
 	return &walLog{WAL: w, meta: meta, files: files, scratch: codec.scratch}, nil
 }
 
-// StoreLogs implements raft.LogStore. raft-wal starts a new segment beside its
-// callers and only logs when that fails: what it then says of the full one it went on
-// with is given its cause.
+// StoreLogs implements raft.LogStore. raft-wal creates the next segment in the background and only
+// logs a failure to do so, after which appends fail with wal.ErrSealed. StoreLogs returns the
+// original cause instead.
 func (w *walLog) StoreLogs(logs []*raft.Log) error {
 	w.storing.Lock()
 	defer w.storing.Unlock()
@@ -130,18 +128,20 @@ func (w *walLog) Close() error {
 	return err
 }
 
-// walCodec is raft-wal's own encoding of an entry, made in one piece, with its
-// CRC32C at the end (4 bytes, big endian).
+// walCodec encodes an entry in raft-wal's binary format, in a single buffer, followed by a CRC-32C
+// (4 bytes, big endian).
 type walCodec struct {
 	binary wal.BinaryCodec
-	// scratch, if any, holds the entries of one append. segmentWriter keeps none of them.
+	// scratch, if not nil, is a reusable buffer for the entries of one append. Reuse is safe
+	// because segmentWriter does not retain entries.
 	scratch *[]byte
 }
 
-// keptScratch is up to which size the entries of an append take no new memory.
+// maxScratch is the total size up to which the entries of one append are encoded without
+// allocating.
 const keptScratch = 2 << 20
 
-// reserve returns an empty slice with room for an entry.
+// reserve returns an empty slice with a capacity of size bytes.
 func (c walCodec) reserve(size int) []byte {
 	if c.scratch == nil || len(*c.scratch)+size > keptScratch {
 		return make([]byte, 0, size)
@@ -153,8 +153,8 @@ func (c walCodec) reserve(size int) []byte {
 
 const walCodecID = wal.FirstExternalCodecID + 1
 
-// ID implements wal.Codec. raft-wal asks for it when it opens a segment, but
-// notes its own codec in those it makes; walMeta and walFiles put it right.
+// ID implements wal.Codec. raft-wal checks this ID when it opens a segment, but records its default
+// codec's ID in the segments that it creates. walMeta and walFiles correct that.
 func (walCodec) ID() uint64 { return walCodecID }
 
 // Encode implements wal.Codec.
@@ -165,14 +165,14 @@ func (c walCodec) Encode(l *raft.Log, w io.Writer) error {
 	}
 	b = binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, b))
 	if buf, ok := w.(*bytes.Buffer); ok && buf.Cap() == 0 {
-		*buf = *bytes.NewBuffer(b) // without another copy
+		*buf = *bytes.NewBuffer(b) // avoids another copy
 		return nil
 	}
 	_, err = w.Write(b)
 	return err
 }
 
-// appendEntry appends raft-wal's own encoding of an entry.
+// appendEntry appends an entry to b in raft-wal's binary format.
 func appendEntry(b []byte, l *raft.Log) ([]byte, error) {
 	b = binary.AppendUvarint(b, l.Index)
 	b = binary.AppendUvarint(b, l.Term)
@@ -193,8 +193,7 @@ func (c walCodec) Decode(b []byte, l *raft.Log) error {
 	return c.binary.Decode(b[:n], l)
 }
 
-// walMeta is raft-wal's table of segments. Loading it mends a full last
-// segment.
+// walMeta wraps raft-wal's segment table. It repairs a full last segment when the table is loaded.
 type walMeta struct {
 	*metadb.BoltMetaDB
 	files *walFiles
@@ -212,9 +211,9 @@ func (m *walMeta) CommitState(state types.PersistentState) error {
 	return boltfile.Guard(metadb.FileName, func() error { return m.BoltMetaDB.CommitState(state) })
 }
 
-// Load reads the table. When the last segment is full, its entries first move
-// to a longer one, which takes its place in one step: the file itself does not
-// tell whether the index it ends with was written whole.
+// Load reads the segment table. If the last segment is full but not marked as sealed, Load copies
+// its entries to a larger segment, which replaces it atomically. Marking it as sealed would be
+// unsafe, because the file does not reveal whether its index was written completely.
 func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 	state, err := m.BoltMetaDB.Load(dir)
 	if err != nil || len(state.Segments) == 0 {
@@ -259,27 +258,29 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 	return state, m.CommitState(state)
 }
 
-// walFiles makes raft-wal's segment files.
+// walFiles creates, opens and deletes raft-wal's segment files.
 type walFiles struct {
 	*segment.Filer
 	dir  string
 	meta *metadb.BoltMetaDB
 	disk *disk.Disk
-	// tail is the last segment as Load recovered it, until Open asks for it.
+	// tail caches the last segment that walMeta.Load recovered, until wal.Open asks for it through
+	// RecoverTail.
 	tail   types.SegmentWriter
 	tailID uint64
-	// begun is the newest segment and the size it was given. raft-wal serialises the
-	// calls that make one.
+	// newest holds the ID and size limit of the newest segment. It needs no lock, because raft-wal
+	// serializes the calls that create segments.
 	begun struct {
 		id    uint64
 		limit uint32
 	}
-	// refused is why the last segment could not be made, nil when it was.
+	// createErr is the error from the last attempt to create a segment, or nil if that succeeded.
 	refused atomic.Pointer[error]
 }
 
-// limit is the size of a segment: as wanted, or less while the disk is full, so that
-// there is one for votes and deletes. A segment keeps the size it was given first.
+// limit returns the size for segment id. The size is wanted, or less while the disk is full, so
+// that a segment can still be created for elections and deletes. Repeated calls for the same
+// segment never return more than the first call did.
 func (f *walFiles) limit(id uint64, wanted uint32) uint32 {
 	if f.begun.limit == 0 || f.begun.id != id {
 		f.begun.id, f.begun.limit = id, wanted
@@ -296,7 +297,7 @@ func (f *walFiles) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	var file types.WritableFile
 	err := disk.RetryScarce(func() (err error) {
 		if file, err = walfs.New().Create(f.dir, segment.FileName(info), uint64(info.SizeLimit)); disk.Scarce(err) {
-			_ = f.Filer.Delete(info.BaseIndex, info.ID) // it may be there already
+			_ = f.Filer.Delete(info.BaseIndex, info.ID) // remove a partly created file
 		}
 		return err
 	})
@@ -321,9 +322,8 @@ func (f *walFiles) Delete(baseIndex, id uint64) error {
 	return f.Filer.Delete(baseIndex, id)
 }
 
-// RecoverTail implements types.SegmentFiler. It also completes what a crash
-// right after Create may have left undone: the file's length and the
-// durability of its name.
+// RecoverTail implements types.SegmentFiler. It also completes the steps that a crash right after
+// Create may have skipped: extending the file to its full size, and syncing the directory.
 func (f *walFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if f.tail != nil && f.tailID == info.ID {
 		tail := f.tail
@@ -355,8 +355,8 @@ func (f *walFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	}
 	t := &walTail{SegmentWriter: w, id: info.ID, meta: f.meta, noted: walSegmentID(noted) == info.ID && noted != nil}
 	if w.LastIndex() > 0 {
-		// A crash came between the first append and the note. From now on the
-		// entries count.
+		// A crash may have happened between the first append and markInUse. The entries may be
+		// acknowledged from now on, so mark the segment.
 		if err := t.note(); err != nil {
 			w.Close()
 			return nil, err
@@ -365,10 +365,11 @@ func (f *walFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	return t, nil
 }
 
-// resume opens the last segment where raft-wal finds that it ends.
+// resume lets raft-wal find the end of the last segment, and returns a segmentWriter that continues
+// from there.
 func (f *walFiles) resume(info types.SegmentInfo, path string) (types.SegmentWriter, error) {
 	all := info
-	all.MinIndex = info.BaseIndex // what was dropped at the front still has its place in the index
+	all.MinIndex = info.BaseIndex // deleted entries at the front still have slots in the index
 	found, err := f.Filer.RecoverTail(all)
 	if err != nil {
 		return nil, err
@@ -389,8 +390,9 @@ func (f *walFiles) resume(info types.SegmentInfo, path string) (types.SegmentWri
 	return w, nil
 }
 
-// walEnd is the offset behind the last entry that raft-wal has found in its last segment.
-// A commit follows there, or the index of a full segment and a commit.
+// walEnd returns the file offset just after the last entry that raft-wal recovered in tail. That
+// entry is followed by a commit frame, or by an index frame and a commit frame if the segment is
+// full.
 func walEnd(b io.ReaderAt, tail types.SegmentWriter) (int64, error) {
 	last := tail.LastIndex()
 	if last == 0 {
@@ -411,8 +413,8 @@ func walEnd(b io.ReaderAt, tail types.SegmentWriter) (int64, error) {
 	return int64(off) + walFrameSize(head[:]), nil
 }
 
-// walFrameSize is how many bytes a frame takes, by its header. A commit has the checksum
-// of what it commits in the place of a length.
+// walFrameSize returns the total size of a frame, given its header. A commit frame has no body, and
+// holds a checksum in place of the length.
 func walFrameSize(head []byte) int64 {
 	if head[0] == segment.FrameCommit {
 		return walFrameHeader
@@ -421,11 +423,13 @@ func walFrameSize(head []byte) int64 {
 	return walFrameHeader + (size+walFrameHeader-1)/walFrameHeader*walFrameHeader
 }
 
-// lostBehind returns an error when a whole write lies behind the end that raft-wal has
-// found of a segment. Each write is begun when the one before it is durable, so what
-// raft-wal could make nothing of was durable then, and is lost now. What a crash leaves
-// is never that: of the last write of all there may be any part, or, if another one has
-// been written over its beginning, its end, which its checksum does not fit.
+// checkTornWrite returns an error if a complete write follows the point at which raft-wal considers
+// the segment to end.
+//
+// A write starts only after the previous write is durable. A complete later write therefore proves
+// that the unparsable data was once durable and is now corrupt. A crash cannot produce this
+// pattern. It leaves only parts of the last write, or the tail of a torn write whose start was
+// overwritten, and their checksums do not match.
 func lostBehind(path string, tail types.SegmentWriter) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -452,7 +456,7 @@ func lostBehind(path string, tail types.SegmentWriter) error {
 	return nil
 }
 
-// sizeFrom is the size of a file, but not below from.
+// sizeFrom returns the size of f, or from if that is larger.
 func sizeFrom(f *os.File, from int64) (int64, error) {
 	fi, err := f.Stat()
 	if err != nil {
@@ -461,9 +465,9 @@ func sizeFrom(f *os.File, from int64) (int64, error) {
 	return max(fi.Size(), from), nil
 }
 
-// usedEnd is the offset behind the last byte of a file that is not zero, from an offset on. A
-// segment takes its space in advance, so nearly all of it is zeros, and most was never
-// written: that is not read.
+// usedEnd returns the offset just after the last nonzero byte of f, or from if that is larger.
+// Segments are preallocated and so consist mostly of zeros. usedEnd does not read regions that were
+// never written.
 func usedEnd(f *os.File, from int64) (int64, error) {
 	end, err := dataEnd(f, from)
 	if err != nil {
@@ -484,7 +488,8 @@ func usedEnd(f *os.File, from int64) (int64, error) {
 	return from, nil
 }
 
-// wholeWrite reports whether b begins with entries and the commit that fits them.
+// completeWrite reports whether b starts with one or more frames followed by a commit frame whose
+// checksum matches them.
 func wholeWrite(b []byte) bool {
 	for at := int64(0); at+walFrameHeader <= int64(len(b)); {
 		head := b[at : at+walFrameHeader]
@@ -500,7 +505,7 @@ func wholeWrite(b []byte) bool {
 	return false
 }
 
-// dropTail closes a recovered segment nobody asked for.
+// dropTail closes the cached tail segment if raft-wal never asked for it.
 func (f *walFiles) dropTail() {
 	if f.tail != nil {
 		f.tail.Close()
@@ -508,10 +513,10 @@ func (f *walFiles) dropTail() {
 	}
 }
 
-// copySegment writes the entries of a segment into a new one, durably.
+// copySegment durably copies the entries of from into a new segment described by info.
 func (f *walFiles) copySegment(info types.SegmentInfo, from types.SegmentWriter) error {
 	if err := f.Delete(info.BaseIndex, info.ID); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err // an earlier attempt's file is in the way
+		return err // cannot remove the file of an earlier attempt
 	}
 	to, err := f.Create(info)
 	if err != nil {
@@ -540,8 +545,8 @@ func (f *walFiles) copySegment(info types.SegmentInfo, from types.SegmentWriter)
 	return nil
 }
 
-// walTail is the segment that takes entries. It notes that it is in use before
-// its first append returns. raft-wal serialises the calls.
+// walTail wraps the segment that receives appends. It records the segment as in use (see walInUse)
+// before the first append returns. raft-wal serializes the calls.
 type walTail struct {
 	types.SegmentWriter
 	id    uint64
@@ -577,9 +582,8 @@ func walSegmentID(b []byte) uint64 {
 	return binary.BigEndian.Uint64(b)
 }
 
-// checkWAL returns an error when a raft-wal directory lacks its table of
-// segments, or a segment of that table, or when one is cut short. It writes
-// nothing and takes no lock.
+// checkWAL returns an error if a raft-wal directory lacks its segment table, or if a segment in
+// that table is missing or truncated. It writes nothing and takes no lock.
 func checkWAL(dir string) error {
 	fi, err := os.Stat(dir)
 	if err != nil {
@@ -611,7 +615,7 @@ func checkWAL(dir string) error {
 	for _, s := range state.Segments {
 		open := s.SealTime.IsZero()
 		if open && (inUse == nil || walSegmentID(inUse) != s.ID) {
-			continue // holds no entry yet, so it need not be there
+			continue // the segment holds no entries yet, so it may be missing
 		}
 		if err := checkWALSegment(dir, s); err != nil {
 			return err
@@ -634,8 +638,8 @@ func checkWALSegment(dir string, s types.SegmentInfo) error {
 	if err != nil {
 		return err
 	}
-	// A full segment ends with an index of its entries; another has its whole
-	// space from the start.
+	// A sealed segment ends with the index of its entries. An unsealed segment is preallocated to
+	// its full size.
 	least := int64(s.SizeLimit)
 	if !s.SealTime.IsZero() {
 		least = walFileHeader

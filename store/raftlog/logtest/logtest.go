@@ -1,4 +1,4 @@
-// Package logtest makes entries of a Raft log for tests, and looks for them.
+// Package logtest provides helpers for tests that write and verify Raft log entries.
 package logtest
 
 import (
@@ -12,7 +12,8 @@ import (
 
 var entryTime = time.Date(2024, 5, 6, 7, 8, 9, 123456789, time.UTC)
 
-// Entry makes an entry whose contents follow from index and term.
+// Entry returns an entry with about size bytes of data. Its contents are determined by index and
+// term.
 func Entry(index, term uint64, size int) *raft.Log {
 	return &raft.Log{
 		Index: index, Term: term, Type: raft.LogType(index % 2 * 5),
@@ -22,13 +23,13 @@ func Entry(index, term uint64, size int) *raft.Log {
 	}
 }
 
-// Same reports whether two entries are equal. A moment may read back in another zone.
+// Same reports whether two entries are equal, ignoring the time zone of AppendedAt.
 func Same(a, b *raft.Log) bool {
 	return a.Index == b.Index && a.Term == b.Term && a.Type == b.Type && a.AppendedAt.Equal(b.AppendedAt) &&
 		bytes.Equal(a.Data, b.Data) && bytes.Equal(a.Extensions, b.Extensions)
 }
 
-// Append appends entries of term 1, some at a time.
+// Append stores the entries from first to last with term 1, in small batches.
 func Append(t testing.TB, s raft.LogStore, first, last uint64, size int) {
 	t.Helper()
 	for i := first; i <= last; {
@@ -42,7 +43,7 @@ func Append(t testing.TB, s raft.LogStore, first, last uint64, size int) {
 	}
 }
 
-// WantEntry fails the test unless a log has the entry that Entry makes.
+// WantEntry fails the test unless s holds the entry that Entry returns for these arguments.
 func WantEntry(t testing.TB, s raft.LogStore, index, term uint64, size int) {
 	t.Helper()
 	var got raft.Log
@@ -54,7 +55,7 @@ func WantEntry(t testing.TB, s raft.LogStore, index, term uint64, size int) {
 	}
 }
 
-// WantBounds fails the test unless a log goes from one index to another.
+// WantBounds fails the test unless s has the given first and last index.
 func WantBounds(t testing.TB, s raft.LogStore, first, last uint64) {
 	t.Helper()
 	f, err := s.FirstIndex()
