@@ -25,11 +25,11 @@ func (t *Transport) ReadEntriesFrom(log raft.LogStore) { t.entries.Store(&log) }
 // safe because Raft reads args.Entries after the call to learn which entries were sent.
 func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kind raftKind, bytes int) {
 	if len(args.Entries) == 0 {
-		return raftBare, 0
+		return raftEmptyAppend, 0
 	}
-	most := p.mostAppendBytes()
+	limit := p.appendLimit()
 	for i, e := range args.Entries {
-		if bytes+entryBytes(e) > most && i > 0 {
+		if bytes+entryBytes(e) > limit && i > 0 {
 			args.Entries = args.Entries[:i]
 			return raftAppend, bytes
 		}
@@ -41,9 +41,9 @@ func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kin
 	}
 	// Add only committed entries. Uncommitted ones could be overwritten while they are being read,
 	// if this node loses leadership.
-	for next := args.Entries[len(args.Entries)-1].Index + 1; next <= args.LeaderCommitIndex && len(args.Entries) < maxExtended && bytes < most; next++ {
+	for next := args.Entries[len(args.Entries)-1].Index + 1; next <= args.LeaderCommitIndex && len(args.Entries) < maxExtended && bytes < limit; next++ {
 		e := new(raft.Log)
-		if err := (*log).GetLog(next, e); err != nil || bytes+entryBytes(e) > most {
+		if err := (*log).GetLog(next, e); err != nil || bytes+entryBytes(e) > limit {
 			break // Raft hits the same error on its next request, and handles it
 		}
 		args.Entries, bytes = append(args.Entries, e), bytes+entryBytes(e)

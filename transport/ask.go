@@ -7,7 +7,7 @@ import (
 
 // hedgeAfter is how long Ask lets a connection stay silent before it repeats the request on a new
 // connection.
-const askAgain = 250 * time.Millisecond
+const hedgeAfter = 250 * time.Millisecond
 
 // Ask is like Call, for requests that are safe to send twice.
 //
@@ -25,16 +25,16 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 	first, answered := context.WithCancel(ctx)
 	defer answered()
 	type outcome struct {
-		answer []byte
-		err    error
+		response []byte
+		err      error
 	}
 	second := make(chan outcome, 1)
-	heard := l.heard.Load()
-	again := time.AfterFunc(askAgain, func() {
-		for now := l.heard.Load(); now != heard; now = l.heard.Load() {
+	heard := l.reads.Load()
+	again := time.AfterFunc(hedgeAfter, func() {
+		for now := l.reads.Load(); now != heard; now = l.reads.Load() {
 			heard = now
 			select {
-			case <-time.After(askAgain):
+			case <-time.After(hedgeAfter):
 			case <-first.Done():
 				second <- outcome{err: first.Err()}
 				return
@@ -42,18 +42,18 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 		}
 		c.retire(l)
 		var o outcome
-		if o.answer, o.err = t.Call(ctx, to, method, req); o.err == nil {
+		if o.response, o.err = t.Call(ctx, to, method, req); o.err == nil {
 			answered()
 		}
 		second <- o
 	})
-	answer, err := t.Call(first, to, method, req)
+	response, err := t.Call(first, to, method, req)
 	if err == nil || again.Stop() {
-		return answer, err
+		return response, err
 	}
 	answered() // the first call failed; wait for the second only if it has started
 	if o := <-second; o.err == nil {
-		return o.answer, nil
+		return o.response, nil
 	}
-	return answer, err
+	return response, err
 }

@@ -11,7 +11,7 @@ import (
 // A learner receives new entries in batches, unless a request on the learner is waiting for them.
 func TestPipeline_BatchesEntriesForLearners(t *testing.T) {
 	var learns atomic.Bool
-	b := newBook()
+	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n1"))
 	cfg.BatchDelay, cfg.Node.(*testNode).votes = time.Hour, func(string) bool { return !learns.Load() }
 	n1, n2 := start(t, b, cfg, nil), start(t, b, testConfig(t, b, hello("n2")), nil)
@@ -66,7 +66,7 @@ func TestPipeline_SuppressesRedundantRequests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tell := func(commit uint64) {
+	notify := func(commit uint64) {
 		t.Helper()
 		args := replication("n1", 1, 10)
 		args.LeaderCommitIndex = commit
@@ -75,13 +75,13 @@ func TestPipeline_SuppressesRedundantRequests(t *testing.T) {
 		}
 	}
 	for range 20 {
-		tell(7)
+		notify(7)
 	}
-	tell(8)
+	notify(8)
 	if a, b := soon(t, "the first", commits), soon(t, "the news", commits); a != 7 || b != 8 {
 		t.Errorf("the peer was told of commits %d and %d; want 7 and 8", a, b)
 	}
-	eventually(t, "it is told again, so that a dead connection shows", func() bool { tell(8); return len(commits) > 0 })
+	eventually(t, "it is told again, so that a dead connection shows", func() bool { notify(8); return len(commits) > 0 })
 	p.Close()
 	if _, err := p.AppendEntries(replication("n1", 1, 10), &raft.AppendEntriesResponse{}); err == nil {
 		t.Error("a closed pipeline took a request")

@@ -55,9 +55,9 @@ func (t *Transport) call(ctx context.Context, to destination, method uint8, req 
 		if err != nil {
 			return nil, err
 		}
-		answer, err := l.call(ctx, method, req)
+		response, err := l.call(ctx, method, req)
 		if !errors.Is(err, errLinkGone) {
-			return answer, err
+			return response, err
 		}
 		// The connection failed before it accepted the request, so it is safe to dial again.
 		c.live.CompareAndSwap(l, nil)
@@ -138,10 +138,10 @@ func (c *caller) retire(l *callLink) {
 // connect dials and reports the result to the callers waiting on d. It then reads from the
 // connection until the connection fails.
 func (c *caller) connect(d *dialing) {
-	conn, err := c.reach()
+	conn, err := c.dialConn()
 	if err == nil {
 		d.link = newCallLink(conn, c.to)
-		if !c.t.spawn(func() { d.link.fail(d.link.write(d.link.beat)) }) {
+		if !c.t.spawn(func() { d.link.fail(d.link.writeLoop(d.link.checkIdle)) }) {
 			conn.Close()
 			d.link, err = nil, command.ErrStopping
 		}
@@ -158,12 +158,12 @@ func (c *caller) connect(d *dialing) {
 	if err != nil {
 		return
 	}
-	d.link.fail(d.link.frames(d.link.answered))
+	d.link.fail(d.link.readFrames(d.link.handleResponse))
 	c.live.CompareAndSwap(d.link, nil)
-	d.link.abandon()
+	d.link.failPending()
 }
 
-func (c *caller) reach() (*conn, error) {
+func (c *caller) dialConn() (*conn, error) {
 	if c.to.id != "" {
 		return c.t.dialPeer(c.t.ctx, purposeCall, c.to.id)
 	}
@@ -188,7 +188,7 @@ type callLink struct {
 type waiter struct {
 	start, end uint64        // stream offsets of the request frame
 	done       chan struct{} // receives one value when response or err is set
-	answer     []byte
+	response   []byte
 	err        error
 }
 
@@ -229,10 +229,10 @@ func (l *callLink) call(ctx context.Context, method uint8, req []byte) ([]byte, 
 		}
 		<-w.done // the response arrived just as ctx expired
 	}
-	answer, err := w.answer, w.err
-	w.answer, w.err = nil, nil
+	response, err := w.response, w.err
+	w.response, w.err = nil, nil
 	l.t.waiters.Put(w)
-	return answer, err
+	return response, err
 }
 
 // giveUp abandons a call whose context is done. It withdraws the request if that has not been sent
@@ -251,10 +251,10 @@ func (l *callLink) giveUp(ctx context.Context, id uint64, w *waiter) error {
 	if len(l.buf) <= bufferLimit {
 		_, _, _ = l.put(ctx, frameCancel, 0, id, 0, nil)
 	}
-	return unknown(l.to, ctx.Err())
+	return outcomeUnknown(l.to, ctx.Err())
 }
 
-func unknown(to destination, err error) error {
+func outcomeUnknown(to destination, err error) error {
 	return fmt.Errorf("call %v: %w: %w", to, command.ErrOutcomeUnknown, err)
 }
 
@@ -270,7 +270,7 @@ func remaining(ctx context.Context) uint32 {
 }
 
 // handleResponse delivers a response frame to the call that is waiting for it.
-func (l *callLink) answered(f frame) error {
+func (l *callLink) handleResponse(f frame) error {
 	l.mu.Lock()
 	w, ok := l.waiting[f.id]
 	delete(l.waiting, f.id)
@@ -279,26 +279,26 @@ func (l *callLink) answered(f frame) error {
 		return nil // the caller has given up
 	}
 	switch f.kind {
-	case frameAnswer:
-		w.answer = f.body
+	case frameResponse:
+		w.response = f.body
 	case frameError:
-		w.err = errorFrom(l.remote, f.body)
+		w.err = decodePeerError(l.remote, f.body)
 	default:
-		w.err = unknown(l.to, fmt.Errorf("answer of unknown kind %d", f.kind))
+		w.err = outcomeUnknown(l.to, fmt.Errorf("answer of unknown kind %d", f.kind))
 	}
 	w.done <- struct{}{}
 	return nil
 }
 
 // failPending fails all calls that are waiting on a failed link.
-func (l *callLink) abandon() {
+func (l *callLink) failPending() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, w := range l.waiting {
 		delete(l.waiting, id)
 		switch {
 		case w.end <= l.maySent:
-			w.err = unknown(l.to, fmt.Errorf("%w: %w", errDisconnect, l.err))
+			w.err = outcomeUnknown(l.to, fmt.Errorf("%w: %w", errDisconnect, l.err))
 		case l.t.ctx.Err() != nil:
 			w.err = command.ErrStopping
 		default:
@@ -310,7 +310,7 @@ func (l *callLink) abandon() {
 
 // checkIdle runs at every ping interval. It fails the link with errIdle if the link has been unused
 // for callIdle, or is retired and has no calls left.
-func (l *callLink) beat() error {
+func (l *callLink) checkIdle() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.used || len(l.waiting) > 0 {
@@ -350,16 +350,16 @@ func (t *Transport) serveCalls(c *conn) error {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	l := &servedLink{link: newLink(c), ctx: ctx, calls: make(map[uint64]context.CancelFunc)}
-	if !t.spawn(func() { l.fail(l.write(func() error { return nil })) }) {
+	if !t.spawn(func() { l.fail(l.writeLoop(func() error { return nil })) }) {
 		return nil
 	}
-	err := l.frames(l.asked)
+	err := l.readFrames(l.handleFrame)
 	l.fail(err)
 	return err
 }
 
 // handleFrame passes a request frame to a worker, or cancels the call that a cancel frame names.
-func (l *servedLink) asked(f frame) error {
+func (l *servedLink) handleFrame(f frame) error {
 	switch f.kind {
 	case frameCancel:
 		l.mu.Lock()
@@ -390,7 +390,7 @@ func (l *servedLink) asked(f frame) error {
 	l.mu.Unlock()
 	if busy {
 		j.cancel()
-		l.answer(f.id, frameError, command.EncodeError(fmt.Errorf("more than %d calls at once", maxServed)))
+		l.respond(f.id, frameError, command.EncodeError(fmt.Errorf("more than %d calls at once", maxServed)))
 		return nil
 	}
 	// Prefer an idle worker, whose stack has already grown.
@@ -406,14 +406,14 @@ func (l *servedLink) asked(f frame) error {
 }
 
 // maxIdleWorkers is the number of workers that stay alive to wait for another job.
-const keepIdle = 64
+const maxIdleWorkers = 64
 
 // worker handles j, and then further jobs from any connection.
 func (t *Transport) worker(j job) {
 	for {
 		j.serve(t.handler)
 		j = job{}
-		if t.idle.Add(1) > keepIdle {
+		if t.idle.Add(1) > maxIdleWorkers {
 			t.idle.Add(-1)
 			return
 		}
@@ -427,28 +427,28 @@ func (t *Transport) worker(j job) {
 }
 
 func (j *job) serve(h Handler) {
-	answer, err := h.Call(j.ctx, j.l.remote, j.method, j.req)
+	response, err := h.Call(j.ctx, j.l.remote, j.method, j.req)
 	// If the handler was interrupted by its context, its error says nothing about the outcome, so
 	// no response is sent. Either the caller has given up, or it will see the connection close and
 	// report an unknown outcome.
 	interrupted := j.ctx.Err() != nil && errors.Is(err, j.ctx.Err())
-	kind := frameAnswer
-	if err == nil && len(answer) > maxCall {
+	kind := frameResponse
+	if err == nil && len(response) > maxCall {
 		err = errTooLarge
 	}
 	if err != nil {
-		kind, answer = frameError, command.EncodeError(err)
+		kind, response = frameError, command.EncodeError(err)
 	}
 	j.l.mu.Lock()
 	delete(j.l.calls, j.id)
 	j.l.mu.Unlock()
 	j.cancel()
 	if !interrupted {
-		j.l.answer(j.id, kind, answer)
+		j.l.respond(j.id, kind, response)
 	}
 }
 
-func (l *servedLink) answer(id uint64, kind frameKind, body []byte) {
+func (l *servedLink) respond(id uint64, kind frameKind, body []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// If the link has failed, the response is dropped.

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func pair(t testing.TB, h Handler) (n1, n2 *Transport, b *book) {
-	b = newBook()
+func pair(t testing.TB, h Handler) (n1, n2 *Transport, b *addrBook) {
+	b = newAddrBook()
 	return start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), h), b
 }
 
@@ -33,9 +33,9 @@ func TestCall_SlowCallDoesNotBlockOthers(t *testing.T) {
 		}
 		return append([]byte(from.Name), req...), nil
 	}})
-	slow := later(func() error { _, err := n1.Call(within(t, patience), "n2", 1, nil); return err })
+	slow := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
 	for i := range 100 {
-		got, err := n1.Call(within(t, patience), "n2", 2, []byte{byte(i)})
+		got, err := n1.Call(within(t, testTimeout), "n2", 2, []byte{byte(i)})
 		if err != nil || !bytes.Equal(got, append([]byte("n1"), byte(i))) {
 			t.Fatalf("call %d: %q, %v", i, got, err)
 		}
@@ -61,7 +61,7 @@ func TestCall_MatchesResponsesToCallers(t *testing.T) {
 					req = make([]byte, 3<<20) // larger than the write buffer limit
 				}
 				binary.BigEndian.PutUint64(req, uint64(g<<32|i))
-				got, err := n1.Call(within(t, patience), "n2", 1, req)
+				got, err := n1.Call(within(t, testTimeout), "n2", 1, req)
 				if err != nil || !bytes.Equal(got, req) {
 					t.Errorf("caller %d call %d: %d bytes for %d, %v", g, i, len(got), len(req), err)
 					return
@@ -84,10 +84,10 @@ func TestCall_PreservesErrorCodes(t *testing.T) {
 		}
 		return nil, errors.New("plain")
 	}})
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); !errors.Is(err, command.ErrNotLeader) {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); !errors.Is(err, command.ErrNotLeader) {
 		t.Errorf("got %v", err)
 	}
-	if _, err := n1.Call(within(t, patience), "n2", 2, nil); !errors.Is(err, command.ErrPeer) {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 2, nil); !errors.Is(err, command.ErrPeer) {
 		t.Errorf("got %q", err)
 	}
 }
@@ -104,11 +104,11 @@ func TestCall_ReportsUnsentRequestsAsNotSent(t *testing.T) {
 		req  []byte
 		want error
 	}{
-		"nobody listens":  {within(t, patience), "dead", nil, syscall.ECONNREFUSED},
-		"unknown id":      {within(t, patience), "n9", nil, nil},
+		"nobody listens":  {within(t, testTimeout), "dead", nil, syscall.ECONNREFUSED},
+		"unknown id":      {within(t, testTimeout), "n9", nil, nil},
 		"ended already":   {ended, "n2", nil, context.Canceled},
-		"far too large":   {within(t, patience), "n2", make([]byte, maxCall+1), errTooLarge},
-		"another node":    {within(t, patience), "n1as2", nil, command.ErrWrongIdentity},
+		"far too large":   {within(t, testTimeout), "n2", make([]byte, maxCall+1), errTooLarge},
+		"another node":    {within(t, testTimeout), "n1as2", nil, command.ErrWrongIdentity},
 		"ended, no route": {ended, "dead", nil, context.Canceled},
 	} {
 		b.set("n1as2", n2.Addr())
@@ -118,7 +118,7 @@ func TestCall_ReportsUnsentRequestsAsNotSent(t *testing.T) {
 		}
 	}
 	n1.Close()
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); !errors.Is(err, command.ErrStopping) {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); !errors.Is(err, command.ErrStopping) {
 		t.Errorf("closed: %v", err)
 	}
 }
@@ -140,7 +140,7 @@ func TestCall_ReportsUnknownOutcome(t *testing.T) {
 	t.Run("peer dies", func(t *testing.T) {
 		h, arrived, _ := hanging()
 		n1, n2, _ := pair(t, h)
-		call := later(func() error { _, err := n1.Call(within(t, patience), "n2", 1, nil); return err })
+		call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
 		soon(t, "arrival", arrived)
 		n2.Close()
 		if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
@@ -150,7 +150,7 @@ func TestCall_ReportsUnknownOutcome(t *testing.T) {
 	t.Run("this node closes", func(t *testing.T) {
 		h, arrived, ended := hanging()
 		n1, _, _ := pair(t, h)
-		call := later(func() error { _, err := n1.Call(within(t, patience), "n2", 1, nil); return err })
+		call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
 		soon(t, "arrival", arrived)
 		n1.Close()
 		if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
@@ -184,7 +184,7 @@ func TestCall_ReportsUnknownOutcome(t *testing.T) {
 	t.Run("peer is disconnected", func(t *testing.T) {
 		h, arrived, _ := hanging()
 		n1, _, _ := pair(t, h)
-		call := later(func() error { _, err := n1.Call(within(t, patience), "n2", 1, nil); return err })
+		call := later(func() error { _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); return err })
 		soon(t, "arrival", arrived)
 		n1.Disconnect("n2")
 		if err := soon(t, "failure", call); !errors.Is(err, command.ErrOutcomeUnknown) {
@@ -199,7 +199,7 @@ func TestCall_ReportsUnknownOutcome(t *testing.T) {
 // Missing pings reveal a peer that has stopped sending although its connection is still open.
 func TestCall_FailsWhenPeerIsSilent(t *testing.T) {
 	h, arrived, _ := hanging()
-	b := newBook()
+	b := newAddrBook()
 	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), h)
 	var silent atomic.Bool
 	stop := make(chan struct{})
@@ -228,7 +228,7 @@ func TestCall_FailsWhenPeerIsSilent(t *testing.T) {
 // Pings keep an unused connection open, so that the death of the peer is noticed immediately.
 func TestCall_PingsKeepIdleConnectionOpen(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	before := n1.Peers()["n2"]
@@ -251,20 +251,20 @@ func TestCall_PingsKeepIdleConnectionOpen(t *testing.T) {
 // The first call after the peer has restarted succeeds.
 func TestCall_SucceedsAfterPeerRestart(t *testing.T) {
 	n1, n2, b := pair(t, nil)
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	n2.Close()
 	eventually(t, "the peer's end is noticed", func() bool { return !n1.Peers()["n2"].Connected })
 	start(t, b, testConfig(t, b, hello("n2")), nil)
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // Callers that arrive during a dial share that dial and its error.
 func TestCall_ConcurrentCallersShareOneDial(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	n2, err := Listen(testConfig(t, b, hello("n2"))) // Serve is never called
 	if err != nil {
@@ -289,7 +289,7 @@ func TestCall_ConcurrentCallersShareOneDial(t *testing.T) {
 
 // A connection that is made before Serve is handled once Serve is called.
 func TestServe_HandlesConnectionsMadeEarlier(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	n2, err := Listen(testConfig(t, b, hello("n2")))
 	if err != nil {
@@ -308,7 +308,7 @@ func TestServe_HandlesConnectionsMadeEarlier(t *testing.T) {
 // behind.
 func TestClose_StopsAllCallsAndGoroutines(t *testing.T) {
 	h, arrived, _ := hanging()
-	b := newBook()
+	b := newAddrBook()
 	var ts []*cuttable
 	for _, name := range []string{"n1", "n2", "n3"} {
 		cfg := testConfig(t, b, hello(name))
@@ -377,14 +377,14 @@ func BenchmarkCall(b *testing.B) {
 // executed by the peer, while the caller is told that it was not sent and repeats it.
 func TestLink_WritesNothingAfterFailure(t *testing.T) {
 	n1, _, _ := pair(t, nil)
-	c, err := n1.dialPeer(within(t, patience), purposeCall, "n2")
+	c, err := n1.dialPeer(within(t, testTimeout), purposeCall, "n2")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	l, before := newLink(c), c.written.Load()
 	l.ping()
-	l.err = errChanged
+	l.err = errCorruptInTransit
 	if _, err := l.writeBuffered(); err == nil || c.written.Load() != before {
 		t.Errorf("%d bytes were sent: %v", c.written.Load()-before, err)
 	}

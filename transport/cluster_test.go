@@ -43,7 +43,7 @@ func TestTransport_RunsThreeNodeRaftCluster(t *testing.T) {
 		fsm  *counter
 		logs *raft.InmemStore
 	}
-	b := newBook()
+	b := newAddrBook()
 	names := []string{"n1", "n2", "n3"}
 	members := map[string]*member{}
 	run := func(name string, logs *raft.InmemStore) *member {
@@ -113,7 +113,7 @@ func TestTransport_RunsThreeNodeRaftCluster(t *testing.T) {
 		l := leader()
 		var fs []raft.ApplyFuture
 		for range n {
-			fs = append(fs, l.r.Apply(fmt.Appendf(nil, "%d", written), patience))
+			fs = append(fs, l.r.Apply(fmt.Appendf(nil, "%d", written), testTimeout))
 			written++
 		}
 		for _, f := range fs {

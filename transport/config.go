@@ -15,7 +15,7 @@ const (
 	DefaultTimeout      = 3 * time.Second
 	DefaultDialTimeout  = 2 * time.Second
 	DefaultIdleTimeout  = 30 * time.Second
-	DefaultGather       = 10 * time.Millisecond
+	DefaultBatchDelay   = 10 * time.Millisecond
 	DefaultPingInterval = time.Second
 	DefaultDeadAfter    = 3 * time.Second
 )
@@ -97,7 +97,7 @@ func (c Config) withDefaults() (Config, error) {
 		{"Timeout", &c.Timeout, DefaultTimeout},
 		{"DialTimeout", &c.DialTimeout, DefaultDialTimeout},
 		{"IdleTimeout", &c.IdleTimeout, DefaultIdleTimeout},
-		{"Gather", &c.BatchDelay, DefaultGather},
+		{"Gather", &c.BatchDelay, DefaultBatchDelay},
 		{"PingInterval", &c.PingInterval, DefaultPingInterval},
 		{"DeadAfter", &c.DeadAfter, max(DefaultDeadAfter, 3*c.PingInterval)},
 	} {
@@ -119,7 +119,7 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // checkDialable returns an error if other nodes could not dial addr.
-func dialable(addr string) error {
+func checkDialable(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return fmt.Errorf("advertised address %q: %w; give it as host:port", addr, err)

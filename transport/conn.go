@@ -15,17 +15,17 @@ import (
 // write at a time.
 type conn struct {
 	net.Conn
-	t        *Transport
-	purpose  purpose
-	remote   command.Hello // the peer's identity from the handshake
-	peer     *peer         // nil before the handshake
-	far      *wanShaper    // paces bulk writes; nil if the peer is at this site
-	packs    bool          // the peer accepts compressed replication
-	probes   bool          // the peer responds to probes
-	dialled  bool          // this node opened the connection
-	opened   time.Time
-	written  atomic.Uint64 // bytes accepted by the kernel
-	lastRead atomic.Int64  // when bytes last arrived, in Unix nanoseconds
+	t             *Transport
+	purpose       purpose
+	remote        command.Hello // the peer's identity from the handshake
+	peer          *peer         // nil before the handshake
+	shaper        *wanShaper    // paces bulk writes; nil if the peer is at this site
+	canCompress   bool          // the peer accepts compressed replication
+	acceptsProbes bool          // the peer responds to probes
+	dialed        bool          // this node opened the connection
+	opened        time.Time
+	written       atomic.Uint64 // bytes accepted by the kernel
+	lastRead      atomic.Int64  // when bytes last arrived, in Unix nanoseconds
 	// in and out add checksums to the data after the handshake. If one is nil, data in that
 	// direction passes unchanged.
 	in  *recordReader
@@ -72,7 +72,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 }
 
 func (c *conn) Write(b []byte) (n int, err error) {
-	if len(b) > minProbe && c.dialled && c.peer != nil && c.purpose < purposeProbe {
+	if len(b) > minProbe && c.dialed && c.peer != nil && c.purpose < purposeProbe {
 		if largest := &c.peer.traffic[c.purpose].largest; int64(len(b)) > largest.Load() {
 			largest.Store(int64(len(b)))
 		}
@@ -90,7 +90,7 @@ func (c *conn) receive(b []byte) (int, error) {
 		return c.Conn.Read(b)
 	}
 	n, err := c.in.read(c.Conn, b)
-	if errors.Is(err, errChanged) {
+	if errors.Is(err, errCorruptInTransit) {
 		c.t.log.Warn("bytes were changed on their way: the connection ends", "peer", c.remote.Name, "purpose", c.purpose, "address", c.RemoteAddr())
 	}
 	return n, err

@@ -28,9 +28,9 @@ const (
 	// chunkSize is the maximum size of a chunk's body, both before and after compression. It bounds
 	// the receiver's allocations regardless of what the peer sends. Smaller chunks are slower over
 	// loopback, and larger ones are no faster.
-	chunkSize  = 256 << 10
-	maxCopyAsk = 1 << 20
-	endSize    = 8
+	chunkSize          = 256 << 10
+	maxTransferRequest = 1 << 20
+	endSize            = 8
 )
 
 // chunkKind identifies the contents of a chunk's body.
@@ -56,7 +56,7 @@ var (
 )
 
 // finishChunk fills in the header, which occupies the first chunkHeader bytes of chunk.
-func seal(chunk []byte, kind chunkKind) {
+func finishChunk(chunk []byte, kind chunkKind) {
 	binary.BigEndian.PutUint32(chunk, uint32(kind)<<24|uint32(len(chunk)-chunkHeader))
 	binary.BigEndian.PutUint32(chunk[4:], chunkSum(chunk[:4], chunk[chunkHeader:]))
 }
@@ -73,7 +73,7 @@ func chunkSum(head, body []byte) uint32 {
 // peer's handler. Canceling ctx aborts the transfer. The caller must close the reader, and may do
 // so at any time.
 func (t *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error) {
-	c, err := t.dialPeer(ctx, purposeCopy, to)
+	c, err := t.dialPeer(ctx, purposeTransfer, to)
 	if err != nil {
 		return nil, t.orStopping(err)
 	}
@@ -83,7 +83,7 @@ func (t *Transport) FetchCopy(ctx context.Context, to string, req []byte) (io.Re
 // FetchCopyAddr is like FetchCopy, but requests the transfer from whichever node of this cluster
 // listens at addr.
 func (t *Transport) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error) {
-	c, err := t.dial(ctx, purposeCopy, "", addr)
+	c, err := t.dial(ctx, purposeTransfer, "", addr)
 	if err != nil {
 		return nil, t.orStopping(err)
 	}
@@ -98,33 +98,33 @@ func (t *Transport) orStopping(err error) error {
 }
 
 func (t *Transport) fetch(ctx context.Context, c *conn, req []byte) (io.ReadCloser, error) {
-	if len(req) > maxCopyAsk {
+	if len(req) > maxTransferRequest {
 		c.Close()
 		return nil, fmt.Errorf("copy request of %d bytes is too large", len(req))
 	}
-	s := &copyReader{c: c, ctx: ctx, count: copyMeter{&c.peer.copies.received, &t.copies.received}}
+	s := &transferReader{c: c, ctx: ctx, count: transferMeter{&c.peer.transfers.received, &t.transfers.received}}
 	s.count.begin()
 	s.end = sync.OnceFunc(s.count.end)
 	s.stop = context.AfterFunc(ctx, func() { c.Close() })
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(req)), uint32(len(req)))
-	_, err := writeMoving(c, append(b, req...), t.cfg.IdleTimeout)
+	_, err := writeWithProgress(c, append(b, req...), t.cfg.IdleTimeout)
 	if err == nil {
 		err = s.next()
 	}
 	if err != nil && err != io.EOF {
 		s.Close()
-		return nil, s.reason(err)
+		return nil, s.wrapError(err)
 	}
 	s.err = err
 	return s, nil
 }
 
 // transferReader is the receiving side of a state transfer.
-type copyReader struct {
+type transferReader struct {
 	c     *conn
 	ctx   context.Context
 	stop  func() bool
-	count copyMeter
+	count transferMeter
 	end   func() // calls count.end at most once
 
 	chunk []byte // verified data that has not been read yet
@@ -136,13 +136,13 @@ type copyReader struct {
 }
 
 // Read implements io.Reader.
-func (s *copyReader) Read(b []byte) (int, error) {
+func (s *transferReader) Read(b []byte) (int, error) {
 	for len(s.chunk) == 0 {
 		if s.err != nil {
 			return 0, s.err
 		}
 		if err := s.next(); err != nil {
-			s.err = s.reason(err)
+			s.err = s.wrapError(err)
 		}
 	}
 	n := copy(b, s.chunk)
@@ -151,14 +151,14 @@ func (s *copyReader) Read(b []byte) (int, error) {
 }
 
 // Close implements io.Closer.
-func (s *copyReader) Close() error {
+func (s *transferReader) Close() error {
 	s.stop()
 	s.end()
 	return s.c.Close()
 }
 
 // wrapError converts the error that stopped the stream into the error for the caller.
-func (s *copyReader) reason(err error) error {
+func (s *transferReader) wrapError(err error) error {
 	var coded *command.Error
 	switch {
 	case err == io.EOF || errors.As(err, &coded):
@@ -168,14 +168,14 @@ func (s *copyReader) reason(err error) error {
 	case s.ctx.Err() != nil:
 		err = s.ctx.Err()
 	case !errors.Is(err, ErrCorrupt):
-		err = broken(s.c, s.total, err)
+		err = wrapStreamError(s.c, s.total, err)
 	}
 	return fmt.Errorf("copy from %s: %w", s.c.remote.Name, err)
 }
 
 // wrapStreamError wraps a network error as ErrIdle (for a timeout) or ErrCutOff (for any other
 // error), and adds the number of bytes transferred.
-func broken(c *conn, bytes uint64, err error) error {
+func wrapStreamError(c *conn, bytes uint64, err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("%w for %v after %d bytes: %w", ErrIdle, c.t.cfg.IdleTimeout, bytes, err)
 	}
@@ -184,7 +184,7 @@ func broken(c *conn, bytes uint64, err error) error {
 
 // next reads chunks until one contains stream data, and stores that data in s.chunk. It returns
 // io.EOF when it reads a valid end chunk.
-func (s *copyReader) next() error {
+func (s *transferReader) next() error {
 	for len(s.chunk) == 0 {
 		kind, body, err := s.receive()
 		if err != nil {
@@ -194,7 +194,7 @@ func (s *copyReader) next() error {
 		case chunkPlain:
 			s.chunk = body
 		case chunkZstd:
-			if s.chunk, err = s.unpack(body); err != nil {
+			if s.chunk, err = s.decompress(body); err != nil {
 				return fmt.Errorf("%w: after %d bytes: %w", ErrCorrupt, s.total, err)
 			}
 		case chunkAlive:
@@ -205,7 +205,7 @@ func (s *copyReader) next() error {
 			}
 			return io.EOF
 		case chunkError:
-			return errorFrom(s.c.remote, body)
+			return decodePeerError(s.c.remote, body)
 		default:
 			return fmt.Errorf("%w: chunk of unknown kind %d after %d bytes", ErrCorrupt, kind, s.total)
 		}
@@ -220,7 +220,7 @@ func (s *copyReader) next() error {
 
 // receive reads one chunk and verifies its checksum. The returned body is valid until the next
 // call.
-func (s *copyReader) receive() (chunkKind, []byte, error) {
+func (s *transferReader) receive() (chunkKind, []byte, error) {
 	var h [chunkHeader]byte
 	if err := s.fill(h[:]); err != nil {
 		return 0, nil, err
@@ -244,7 +244,7 @@ func (s *copyReader) receive() (chunkKind, []byte, error) {
 }
 
 // fill reads exactly len(b) bytes from the connection. Each read may take up to Config.IdleTimeout.
-func (s *copyReader) fill(b []byte) error {
+func (s *transferReader) fill(b []byte) error {
 	n, err := io.ReadFull(idleReader{s.c}, b)
 	s.count.wire(n)
 	if err == io.EOF {
@@ -255,7 +255,7 @@ func (s *copyReader) fill(b []byte) error {
 
 // decompress decompresses the body of a chunk. It never allocates more than chunkSize for the
 // result, whatever size the body claims to have.
-func (s *copyReader) unpack(body []byte) ([]byte, error) {
+func (s *transferReader) decompress(body []byte) ([]byte, error) {
 	if s.zstd == nil {
 		// A decoder with concurrency 1 and no input stream starts no goroutines, so it does not
 		// need to be closed.

@@ -39,9 +39,9 @@ func copying(content []byte) Handler {
 }
 
 // compressing wraps a handler so that its streams are compressed from the first byte.
-func packing(h Handler) Handler {
+func compressing(h Handler) Handler {
 	return handlerFuncs{copy: func(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
-		w.(*copyWriter).pace = pace{packed: true, plainCost: time.Hour}
+		w.(*transferWriter).chooser = compressionChooser{compress: true, plainCost: time.Hour}
 		return h.Copy(ctx, from, req, w)
 	}}
 }
@@ -54,9 +54,9 @@ func TestTransfer_DeliversAllSizes(t *testing.T) {
 		nil, randomBytes(1), randomBytes(chunkSize - 1), randomBytes(chunkSize), randomBytes(chunkSize + 1), randomBytes(5<<20 + 3),
 		recordBytes(10), recordBytes(chunkSize), recordBytes(3<<20 + 7), mixed,
 	} {
-		for name, h := range map[string]Handler{"plain": copying(content), "packed": packing(copying(content))} {
+		for name, h := range map[string]Handler{"plain": copying(content), "packed": compressing(copying(content))} {
 			n1, n2, _ := pair(t, h)
-			r, err := n1.FetchCopy(within(t, patience), "n2", []byte("all"))
+			r, err := n1.FetchCopy(within(t, testTimeout), "n2", []byte("all"))
 			if err != nil {
 				t.Fatalf("%s, %d bytes: %v", name, len(content), err)
 			}
@@ -65,7 +65,7 @@ func TestTransfer_DeliversAllSizes(t *testing.T) {
 				t.Errorf("%s, %d bytes: got %d, %v", name, len(content), len(got), err)
 			}
 			r.Close()
-			if r, err = n1.FetchCopyAddr(within(t, patience), n2.Addr(), nil); err != nil {
+			if r, err = n1.FetchCopyAddr(within(t, testTimeout), n2.Addr(), nil); err != nil {
 				t.Fatal(err)
 			}
 			r.Close()
@@ -80,7 +80,7 @@ func TestTransfer_PassesRequestAndCallerToHandler(t *testing.T) {
 		_, err := w.Write([]byte(from.ID + " asks for " + string(req)))
 		return err
 	}})
-	r, err := n1.FetchCopy(within(t, patience), "n2", []byte("much"))
+	r, err := n1.FetchCopy(within(t, testTimeout), "n2", []byte("much"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,10 +100,10 @@ func TestTransfer_PreservesErrorCodes(t *testing.T) {
 		}
 		return command.ErrNotReady.With("x")
 	}})
-	if _, err := n1.FetchCopy(within(t, patience), "n2", nil); !errors.Is(err, command.ErrNotReady) {
+	if _, err := n1.FetchCopy(within(t, testTimeout), "n2", nil); !errors.Is(err, command.ErrNotReady) {
 		t.Errorf("at once: %v", err)
 	}
-	r, err := n1.FetchCopy(within(t, patience), "n2", []byte("late"))
+	r, err := n1.FetchCopy(within(t, testTimeout), "n2", []byte("late"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,7 @@ func TestTransfer_PreservesErrorCodes(t *testing.T) {
 
 // tamper starts a relay for one state transfer and returns its address. At the given offset after
 // the handshake, the relay flips a bit if flip is set, and otherwise closes the connection.
-func sever(t *testing.T, to string, at int64, flip bool) (addr string) {
+func tamper(t *testing.T, to string, at int64, flip bool) (addr string) {
 	var seen, greeted atomic.Int64
 	return newRelay(t, to, func(toServer bool, p []byte) int {
 		if toServer || greeted.CompareAndSwap(0, 1) {
@@ -156,7 +156,7 @@ func TestTransfer_DetectsCorruptionAndTruncation(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n1, n2, b := pair(t, copying(content))
-			b.set("n2", sever(t, n2.Addr(), tc.at, tc.flip))
+			b.set("n2", tamper(t, n2.Addr(), tc.at, tc.flip))
 			got, err := fetchAll(t, n1)
 			if !errors.Is(err, tc.want) || errors.Is(err, io.EOF) {
 				t.Errorf("got %v after %d bytes", err, len(got))
@@ -171,14 +171,14 @@ func TestTransfer_DetectsCorruptionAndTruncation(t *testing.T) {
 	}
 	t.Run("compressed", func(t *testing.T) {
 		content := recordBytes(3*chunkSize + 100)
-		n1, n2, b := pair(t, packing(copying(content)))
+		n1, n2, b := pair(t, compressing(copying(content)))
 		if got, err := fetchAll(t, n1); err != nil || !bytes.Equal(got, content) {
 			t.Fatal(len(got), err)
 		}
 		sent, _ := n2.Copies()
 		for at := int64(sent.Wire) - 1; at >= 0; at -= 20011 {
 			for _, flip := range []bool{true, false} {
-				b.set("n2", sever(t, n2.Addr(), at, flip))
+				b.set("n2", tamper(t, n2.Addr(), at, flip))
 				got, err := fetchAll(t, n1)
 				if err == nil || !errors.Is(err, ErrCutOff) && !errors.Is(err, ErrCorrupt) {
 					t.Errorf("byte %d, flip %v: %v after %d bytes", at, flip, err, len(got))
@@ -193,7 +193,7 @@ func TestTransfer_DetectsCorruptionAndTruncation(t *testing.T) {
 
 // fetchAll reads a state transfer from n2 until it ends or fails.
 func fetchAll(t *testing.T, n *Transport) ([]byte, error) {
-	r, err := n.FetchCopy(within(t, patience), "n2", nil)
+	r, err := n.FetchCopy(within(t, testTimeout), "n2", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func TestTransfer_TimesOutDuringPartition(t *testing.T) {
 		wrote <- err
 		return err
 	}}, func(c *Config) { c.IdleTimeout = 200 * time.Millisecond })
-	r, err := n1.FetchCopy(within(t, patience), "e1", nil)
+	r, err := n1.FetchCopy(within(t, testTimeout), "e1", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func TestTransfer_BoundsMemoryForForgedChunks(t *testing.T) {
 	}
 	forge := func(kind chunkKind, body []byte) []byte {
 		chunk := append(make([]byte, chunkHeader), body...)
-		seal(chunk, kind)
+		finishChunk(chunk, kind)
 		return chunk
 	}
 	for name, forged := range map[string][]byte{
@@ -269,7 +269,7 @@ func TestTransfer_BoundsMemoryForForgedChunks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n1, _, _ := pair(t, handlerFuncs{copy: func(ctx context.Context, _ command.Hello, _ []byte, w io.Writer) error {
-				if _, err := w.(*copyWriter).c.Write(forged); err != nil {
+				if _, err := w.(*transferWriter).c.Write(forged); err != nil {
 					return err
 				}
 				<-ctx.Done()
@@ -303,13 +303,13 @@ func TestTransfer_StopsWhenHandlerIsStuck(t *testing.T) {
 		return ctx.Err()
 	}}
 	t.Run("by time", func(t *testing.T) {
-		b := newBook()
+		b := newAddrBook()
 		c1, c2 := testConfig(t, b, hello("n1")), testConfig(t, b, hello("n2"))
 		c1.IdleTimeout = 100 * time.Millisecond
 		c2.IdleTimeout = c1.IdleTimeout / 4 // n2 stops sending keep-alives soon after its handler hangs
 		n1 := start(t, b, c1, nil)
 		start(t, b, c2, h)
-		r, err := n1.FetchCopy(within(t, patience), "n2", nil)
+		r, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -38,7 +38,7 @@ func BenchmarkCopyStream(b *testing.B) {
 			n1, n2, _ := pair(b, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 				for range b.N {
 					if bc.slow { // force compression, although loopback is fast
-						w.(*copyWriter).pace = pace{packed: true}
+						w.(*transferWriter).chooser = compressionChooser{compress: true}
 					}
 					if _, err := w.Write(bc.content); err != nil {
 						return err

@@ -13,45 +13,45 @@ type CopyCount struct {
 // Copies returns the totals for all state transfers that this node has sent and received, including
 // those with peers that have since been disconnected.
 func (t *Transport) Copies() (sent, received CopyCount) {
-	return t.copies.sent.count(), t.copies.received.count()
+	return t.transfers.sent.count(), t.transfers.received.count()
 }
 
 // transferCounters holds the counters for both directions, either for one peer or for the whole
 // node.
-type copyCounters struct{ sent, received copyCounter }
+type transferCounters struct{ sent, received transferCounter }
 
-type copyCounter struct {
+type transferCounter struct {
 	streams, wire, payload atomic.Uint64
 	open                   atomic.Int64
 }
 
-func (c *copyCounter) count() CopyCount {
+func (c *transferCounter) count() CopyCount {
 	return CopyCount{Streams: c.streams.Load(), Open: int(c.open.Load()), Wire: c.wire.Load(), Payload: c.payload.Load()}
 }
 
 // transferMeter holds the two counters that a transfer updates: the peer's and the node's total.
-type copyMeter [2]*copyCounter
+type transferMeter [2]*transferCounter
 
-func (m copyMeter) begin() {
+func (m transferMeter) begin() {
 	for _, c := range m {
 		c.streams.Add(1)
 		c.open.Add(1)
 	}
 }
 
-func (m copyMeter) end() {
+func (m transferMeter) end() {
 	for _, c := range m {
 		c.open.Add(-1)
 	}
 }
 
-func (m copyMeter) wire(n int) {
+func (m transferMeter) wire(n int) {
 	for _, c := range m {
 		c.wire.Add(uint64(n))
 	}
 }
 
-func (m copyMeter) payload(n int) {
+func (m transferMeter) payload(n int) {
 	for _, c := range m {
 		c.payload.Add(uint64(n))
 	}

@@ -15,7 +15,7 @@ import (
 
 // sender starts n2 with the given transfer rate limit, and n1 and n3 as receivers.
 func sender(t *testing.T, bytesPerSecond int64, idle time.Duration, h Handler) (n1, n2, n3 *Transport) {
-	b := newBook()
+	b := newAddrBook()
 	nodes := make(map[string]*Transport)
 	for _, name := range []string{"n1", "n2", "n3"} {
 		cfg := testConfig(t, b, hello(name))
@@ -40,11 +40,11 @@ var endless = handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []by
 // All transfers together stay within the rate, and two equally fast receivers get equal shares.
 func TestTransferRate_IsSharedEqually(t *testing.T) {
 	const perSecond, enough = 4 << 20, 3 << 19
-	n1, n2, n3 := sender(t, perSecond, patience, endless)
+	n1, n2, n3 := sender(t, perSecond, testTimeout, endless)
 	began := time.Now()
 	var streams []io.ReadCloser
 	for _, n := range []*Transport{n1, n3} {
-		r, err := n.FetchCopy(within(t, patience), "n2", nil)
+		r, err := n.FetchCopy(within(t, testTimeout), "n2", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestTransferRate_IsSharedEqually(t *testing.T) {
 		r.Close()
 	}
 	both.Wait()
-	if least := time.Duration(float64(sent.Wire-uint64(n2.copyLimit.Burst())) / perSecond * float64(time.Second)); took < least {
+	if least := time.Duration(float64(sent.Wire-uint64(n2.transferLimit.Burst())) / perSecond * float64(time.Second)); took < least {
 		t.Errorf("%d bytes went within %v, which should have taken %v", sent.Wire, took, least)
 	}
 	if small, large := min(got[0], got[1]), max(got[0], got[1]); small < large*3/4 {
@@ -75,10 +75,10 @@ func TestTransferRate_IsSharedEqually(t *testing.T) {
 
 // Calls and replication run at full speed next to a transfer that is heavily throttled.
 func TestTransferRate_DoesNotLimitOtherTraffic(t *testing.T) {
-	n1, n2, _ := sender(t, 1<<10, patience, endless)
+	n1, n2, _ := sender(t, 1<<10, testTimeout, endless)
 	consume(n1, acknowledge)
 	fetched := later(func() error {
-		r, err := n1.FetchCopy(within(t, patience), "n2", nil)
+		r, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
 		if err == nil {
 			r.Close()
 		}
@@ -86,7 +86,7 @@ func TestTransferRate_DoesNotLimitOtherTraffic(t *testing.T) {
 	})
 	eventually(t, "a copy is under way", func() bool { sent, _ := n2.Copies(); return sent.Wire > 0 })
 	large := randomBytes(1 << 20) // would take 17 minutes at the limited rate
-	if got, err := n1.Call(within(t, patience), "n2", 1, large); err != nil || !bytes.Equal(got, large) {
+	if got, err := n1.Call(within(t, testTimeout), "n2", 1, large); err != nil || !bytes.Equal(got, large) {
 		t.Errorf("call: %d bytes, %v", len(got), err)
 	}
 	if err := n2.AppendEntries("n1", "n1", replication("n2", 1, 1, large), new(raft.AppendEntriesResponse)); err != nil {
@@ -136,7 +136,7 @@ func TestTransfer_KeepAlivesCoverSlowHandler(t *testing.T) {
 	}})
 	wire := func() uint64 { _, received := n1.Copies(); return received.Wire }
 	wait := func() { // waits for more than twice IdleTimeout
-		until := wire() + (2*beatsPerIdle+1)*chunkHeader
+		until := wire() + (2*keepAlivesPerIdle+1)*chunkHeader
 		eventually(t, "signs of life", func() bool { return wire() >= until })
 	}
 	var r io.ReadCloser
@@ -169,14 +169,14 @@ func TestTransfer_KeepAlivesCoverSlowHandler(t *testing.T) {
 
 // Keep-alives stop a fixed time after the handler's last write, and not earlier.
 func TestTransfer_KeepAlivesStopForHungHandler(t *testing.T) {
-	const beats = longestSilence * beatsPerIdle
+	const beats = maxSilentTimeouts * keepAlivesPerIdle
 	n1, n2, _ := sender(t, 0, time.Hour, handlerFuncs{copy: func(_ context.Context, _ command.Hello, _ []byte, w io.Writer) error {
 		for range 2 {
 			if _, err := w.Write([]byte("x")); err != nil {
 				return err
 			}
 			for range 2 * beats {
-				w.(*copyWriter).beat()
+				w.(*transferWriter).tick()
 			}
 		}
 		return nil
@@ -195,8 +195,8 @@ func TestTransfer_KeepAlivesStopForHungHandler(t *testing.T) {
 // A receiver that does not read does not slow down another receiver.
 func TestTransfer_SlowReceiverDoesNotBlockOthers(t *testing.T) {
 	content := randomBytes(32 << 20)
-	n1, n2, n3 := sender(t, 0, patience, copying(content))
-	slow, err := n1.FetchCopy(within(t, patience), "n2", nil)
+	n1, n2, n3 := sender(t, 0, testTimeout, copying(content))
+	slow, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,7 +214,7 @@ func TestTransfer_SlowReceiverDoesNotBlockOthers(t *testing.T) {
 
 func TestTransfer_CompressesOnSlowLink(t *testing.T) {
 	content := recordBytes(4 << 20)
-	n1, n2, _ := sender(t, 1<<20, patience, copying(content))
+	n1, n2, _ := sender(t, 1<<20, testTimeout, copying(content))
 	if got, err := fetchAll(t, n1); err != nil || !bytes.Equal(got, content) {
 		t.Fatalf("%d bytes, %v", len(got), err)
 	}
@@ -230,8 +230,8 @@ func TestCompressionChooser_AdaptsToConditions(t *testing.T) {
 		shrinks      float64 // compression ratio
 	}
 	for name, tc := range map[string]struct {
-		spells []spell
-		packed [2]float64 // range for the compressed share of the last phase
+		spells     []spell
+		compressed [2]float64 // range for the compressed share of the last phase
 	}{
 		"fast link":                      {[]spell{{1000, 200, .2}}, [2]float64{0, 0}},
 		"slow link":                      {[]spell{{10, 200, .2}}, [2]float64{.9, 1}},
@@ -246,28 +246,28 @@ func TestCompressionChooser_AdaptsToConditions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			const chunk = chunkSize >> 10
-			var p pace
+			var p compressionChooser
 			var share float64
 			for _, s := range tc.spells {
 				const chunks = 512 << 10 / chunk
-				packed := 0
+				compressed := 0
 				for range chunks {
 					mib := float64(chunk) / 1024
 					cost := mib / s.link
-					if p.packed {
-						packed++
+					if p.compress {
+						compressed++
 						// The kernel sends one chunk while the next is being compressed.
 						cost = max(mib*s.shrinks/s.link, mib/s.packer)
-						if s.shrinks > worthwhile {
+						if s.shrinks > maxCompressedRatio {
 							cost = mib/s.link + mib/s.packer
 						}
 					}
-					p.took(chunkSize, time.Duration(cost*float64(time.Second)))
+					p.record(chunkSize, time.Duration(cost*float64(time.Second)))
 				}
-				share = float64(packed) / chunks
+				share = float64(compressed) / chunks
 			}
-			if share < tc.packed[0] || share > tc.packed[1] {
-				t.Errorf("%.2f of the bytes were packed, not %.2f to %.2f", share, tc.packed[0], tc.packed[1])
+			if share < tc.compressed[0] || share > tc.compressed[1] {
+				t.Errorf("%.2f of the bytes were packed, not %.2f to %.2f", share, tc.compressed[0], tc.compressed[1])
 			}
 		})
 	}
@@ -276,13 +276,13 @@ func TestCompressionChooser_AdaptsToConditions(t *testing.T) {
 // Both sides count transfers, per peer and in total.
 func TestTransfer_UpdatesCounters(t *testing.T) {
 	content := recordBytes(1 << 20)
-	n1, n2, n3 := sender(t, 0, patience, packing(copying(content)))
+	n1, n2, n3 := sender(t, 0, testTimeout, compressing(copying(content)))
 	for _, n := range []*Transport{n1, n3} {
 		if _, err := fetchAll(t, n); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r, err := n1.FetchCopy(within(t, patience), "n2", nil)
+	r, err := n1.FetchCopy(within(t, testTimeout), "n2", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,14 +9,14 @@ import (
 
 // credentialConn is a connection that can report the identity in the peer's certificate. Credential
 // returns an error if the peer is not allowed to connect without a certificate.
-type certified interface {
+type credentialConn interface {
 	Credential() (command.Credential, error)
 }
 
 // certifiedBeneath finds it beneath what else stands between the transport and the network.
-func certifiedBeneath(nc net.Conn) (certified, bool) {
+func certifiedBeneath(nc net.Conn) (credentialConn, bool) {
 	for {
-		if c, ok := nc.(certified); ok {
+		if c, ok := nc.(credentialConn); ok {
 			return c, true
 		}
 		inner, ok := nc.(interface{ NetConn() net.Conn })
@@ -29,30 +29,30 @@ func certifiedBeneath(nc net.Conn) (certified, bool) {
 
 // verifyCertificate checks the identity that a peer claims in the handshake against its
 // certificate, if the connection uses certificates. It sets peer.MayOnlyLearn from the certificate.
-func prove(c *conn, peer *command.Hello) error {
+func verifyCertificate(c *conn, peer *command.Hello) error {
 	known, ok := certifiedBeneath(c.Conn)
 	if !ok {
 		return nil
 	}
-	proof, err := known.Credential()
+	credential, err := known.Credential()
 	switch {
 	case err != nil:
 		return err
 	// The peer received its certificate just after it opened this connection.
-	case proof == command.Credential{} && peer.TLS:
+	case credential == command.Credential{} && peer.TLS:
 		return command.ErrTLSRequired.With("%s has a certificate and does not show it", peer.Name)
-	case proof == command.Credential{}:
+	case credential == command.Credential{}:
 		return nil // a node without TLS, which is currently allowed
-	case !proof.Is(*peer):
-		return command.ErrWrongCertificate.With("%s at site %s shows that of %s at site %s", peer.ID, peer.Site, proof.Node, proof.Site)
+	case !credential.Is(*peer):
+		return command.ErrWrongCertificate.With("%s at site %s shows that of %s at site %s", peer.ID, peer.Site, credential.Node, credential.Site)
 	}
-	peer.MayOnlyLearn = !proof.Votes
+	peer.MayOnlyLearn = !credential.Votes
 	return nil
 }
 
 // learnerCertificateError returns the error for a peer that tries to act as a voter with a
 // learner's certificate.
-func onlyLearns(peer command.Hello) error {
+func learnerCertificateError(peer command.Hello) error {
 	return command.ErrWrongCertificate.With("that of %s is a learner's, and learners neither vote nor lead", peer.Name)
 }
 
@@ -63,14 +63,14 @@ func isEncrypted(nc net.Conn) bool {
 	if !ok {
 		return false
 	}
-	proof, _ := known.Credential()
-	return proof != command.Credential{}
+	credential, _ := known.Credential()
+	return credential != command.Credential{}
 }
 
 // decodePeerError decodes an error sent by a peer. Errors that make this node stop or discard its
 // data are accepted only from voters. If the peer has a learner's certificate, such an error is
 // wrapped in a command.UnconfirmedError.
-func errorFrom(peer command.Hello, encoded []byte) error {
+func decodePeerError(peer command.Hello, encoded []byte) error {
 	err := command.DecodeError(encoded)
 	if peer.MayOnlyLearn && (command.Permanent(err) || errors.Is(err, command.ErrAhead) || errors.Is(err, command.ErrFenced)) {
 		return &command.UnconfirmedError{Claim: err}

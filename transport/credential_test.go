@@ -13,41 +13,41 @@ import (
 )
 
 // fakeCredential is the credential, or the rejection, that a node sees on all of its connections.
-type shown struct {
+type fakeCredential struct {
 	credential command.Credential
 	refusal    error
 }
 
-func (s shown) Credential() (command.Credential, error) { return s.credential, s.refusal }
+func (s fakeCredential) Credential() (command.Credential, error) { return s.credential, s.refusal }
 
-type shownConn struct {
+type fakeCredentialConn struct {
 	net.Conn
-	shown
+	fakeCredential
 }
 
-type shownListener struct {
+type fakeCredentialListener struct {
 	net.Listener
-	shown
+	fakeCredential
 }
 
-func (l shownListener) Accept() (net.Conn, error) {
+func (l fakeCredentialListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return shownConn{c, l.shown}, err
+	return fakeCredentialConn{c, l.fakeCredential}, err
 }
 
 // install returns cfg with a listener and a dialer whose connections report s.
-func (s shown) to(cfg Config) Config {
-	cfg.DialTimeout = patience
+func (s fakeCredential) install(cfg Config) Config {
+	cfg.DialTimeout = testTimeout
 	cfg.Listener = func(address string) (net.Listener, error) {
 		l, err := net.Listen("tcp", address)
-		return shownListener{l, s}, err
+		return fakeCredentialListener{l, s}, err
 	}
 	cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 		if err != nil {
 			return nil, err
 		}
-		return shownConn{c, s}, nil
+		return fakeCredentialConn{c, s}, nil
 	}
 	return cfg
 }
@@ -65,16 +65,16 @@ func meet(t *testing.T, from, to *Transport, p purpose) error {
 // one.
 func TestHandshake_UnauthenticatedPeerCannotFenceNode(t *testing.T) {
 	for name, c := range map[string]struct {
-		shown
+		fakeCredential
 		told int32
 	}{
-		"no TLS":                {shown{refusal: command.ErrTLSRequired}, 0},
-		"another's certificate": {shown{credential: command.Credential{Site: "west", Node: "w1"}}, 0},
-		"its own certificate":   {shown{credential: command.Credential{Site: "home", Node: "n2", Votes: true}}, 2},
+		"no TLS":                {fakeCredential{refusal: command.ErrTLSRequired}, 0},
+		"another's certificate": {fakeCredential{credential: command.Credential{Site: "west", Node: "w1"}}, 0},
+		"its own certificate":   {fakeCredential{credential: command.Credential{Site: "home", Node: "n2", Votes: true}}, 2},
 	} {
-		b := newBook()
+		b := newAddrBook()
 		var told, none atomic.Int32
-		cfg := c.to(testConfig(t, b, hello("n1")))
+		cfg := c.install(testConfig(t, b, hello("n1")))
 		cfg.Node.(*testNode).newer = func([]command.Fork) { told.Add(1) }
 		n1 := start(t, b, cfg, nil)
 		n2 := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
@@ -100,10 +100,10 @@ func TestHandshake_CertificateMustMatchNode(t *testing.T) {
 		{"e1", "e1-b-01", "e1", "east", command.ErrWrongCertificate},
 		{"e1-01", "n2-01", "e1-01", "east", command.ErrWrongCertificate},
 	} {
-		b, h := newBook(), hello(c.name)
+		b, h := newAddrBook(), hello(c.name)
 		h.ID, h.Site = c.id, c.site
-		n1 := start(t, b, shown{credential: command.Credential{Site: "east", Node: c.certified}}.to(testConfig(t, b, hello("n1"))), nil)
-		peer := start(t, b, shown{}.to(testConfig(t, b, h)), nil)
+		n1 := start(t, b, fakeCredential{credential: command.Credential{Site: "east", Node: c.certified}}.install(testConfig(t, b, hello("n1"))), nil)
+		peer := start(t, b, fakeCredential{}.install(testConfig(t, b, h)), nil)
 		_, identified := n1.Identify(t.Context(), peer.Addr())
 		for how, err := range map[string]error{"dials": meet(t, peer, n1, purposeCall), "is dialled": meet(t, n1, peer, purposeCall), "is identified": identified} {
 			if !errors.Is(err, c.want) {
@@ -117,10 +117,10 @@ func TestHandshake_CertificateMustMatchNode(t *testing.T) {
 // dialed. The certificate must be checked in both directions.
 func TestHandshake_LearnerCertificateCannotLeadOrVote(t *testing.T) {
 	for votes, want := range map[bool]error{false: nil, true: command.ErrWrongCertificate} {
-		b := newBook()
-		cfg := shown{credential: command.Credential{Site: "home", Node: "n2"}}.to(testConfig(t, b, hello("n1")))
+		b := newAddrBook()
+		cfg := fakeCredential{credential: command.Credential{Site: "home", Node: "n2"}}.install(testConfig(t, b, hello("n1")))
 		cfg.Node.(*testNode).votes = func(string) bool { return votes }
-		n1, n2 := start(t, b, cfg, nil), start(t, b, shown{}.to(testConfig(t, b, hello("n2"))), nil)
+		n1, n2 := start(t, b, cfg, nil), start(t, b, fakeCredential{}.install(testConfig(t, b, hello("n2"))), nil)
 		if err := meet(t, n2, n1, purposeRaft); !errors.Is(err, command.ErrWrongCertificate) {
 			t.Errorf("it may send Raft's requests: %v", err)
 		}
@@ -134,9 +134,9 @@ func TestHandshake_LearnerCertificateCannotLeadOrVote(t *testing.T) {
 }
 
 func TestServeRaft_RejectsImpersonationAndCorruptEntries(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	certified := func(name, peer string) *Transport {
-		return start(t, b, shown{credential: command.Credential{Site: "home", Node: peer, Votes: true}}.to(testConfig(t, b, hello(name))), nil)
+		return start(t, b, fakeCredential{credential: command.Credential{Site: "home", Node: peer, Votes: true}}.install(testConfig(t, b, hello(name))), nil)
 	}
 	n1, n2 := certified("n1", "n2"), certified("n2", "n1")
 	consume(n2, acknowledge)
@@ -154,9 +154,9 @@ func TestServeRaft_RejectsImpersonationAndCorruptEntries(t *testing.T) {
 }
 
 func TestHandshake_LearnerCannotAnnounceANewHome(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	var told, none atomic.Int32
-	cfg := shown{credential: command.Credential{Site: "home", Node: "n2"}}.to(testConfig(t, b, hello("n1")))
+	cfg := fakeCredential{credential: command.Credential{Site: "home", Node: "n2"}}.install(testConfig(t, b, hello("n1")))
 	cfg.Node.(*testNode).newer = func([]command.Fork) { told.Add(1) }
 	n1 := start(t, b, cfg, nil)
 	learner := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})

@@ -30,7 +30,7 @@ type cuttable struct {
 }
 
 // startCuttable starts a transport whose connections go through a cutnet.Switch.
-func startCuttable(t *testing.T, b *book, cfg Config, h Handler) *cuttable {
+func startCuttable(t *testing.T, b *addrBook, cfg Config, h Handler) *cuttable {
 	self := cfg.Node.Hello()
 	s := cutnet.New(cutnet.Config{Name: self.Name, Site: self.Site, Introduction: Introduction, Patience: cfg.DeadAfter})
 	cfg.Listener, cfg.Dial = s.Over(
@@ -43,11 +43,11 @@ func startCuttable(t *testing.T, b *book, cfg Config, h Handler) *cuttable {
 }
 
 // faulty starts one node at the home site and one at site east, with a way to partition them.
-func faulty(t *testing.T, h Handler, change func(*Config)) (n1, e1 *cuttable, b *book) {
-	b = newBook()
+func faulty(t *testing.T, h Handler, change func(*Config)) (n1, e1 *cuttable, b *addrBook) {
+	b = newAddrBook()
 	for _, who := range []command.Hello{hello("n1"), east("e1")} {
 		cfg := testConfig(t, b, who)
-		cfg.Timeout, cfg.DeadAfter, cfg.IdleTimeout = patience, patience, patience // partitions heal before these expire
+		cfg.Timeout, cfg.DeadAfter, cfg.IdleTimeout = testTimeout, testTimeout, testTimeout // partitions heal before these expire
 		if change != nil {
 			change(&cfg)
 		}
@@ -91,7 +91,7 @@ func TestPartition_HealsWithoutDataLoss(t *testing.T) {
 	}, nil)
 	consume(e1.Transport, acknowledge)
 	// Open the connections first, so that the partition affects established ones.
-	if _, err := n1.Call(within(t, patience), "e1", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "e1", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := n1.AppendEntries("e1", "e1", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{}); err != nil {
@@ -122,7 +122,7 @@ func TestPartition_HealsWithoutDataLoss(t *testing.T) {
 		return n1.AppendEntries("e1", "e1", replication("n1", 1, 2, []byte("y")), &raft.AppendEntriesResponse{})
 	})
 	eventually(t, "all three stall", func() bool {
-		return stalls(purposeCall, n1) && stalls(purposeRaft, n1) && stalls(purposeCopy, n1, e1)
+		return stalls(purposeCall, n1) && stalls(purposeRaft, n1) && stalls(purposeTransfer, n1, e1)
 	})
 	for what, ch := range map[string]<-chan error{"copy": copied, "call": called, "replication": replicated} {
 		select {
@@ -151,7 +151,7 @@ func TestCall_WithdrawnRequestIsNeverExecuted(t *testing.T) {
 		seen.Or(1 << method)
 		return nil, nil
 	}}, nil)
-	if _, err := n1.Call(within(t, patience), "e1", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "e1", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	n1.Cut([]string{"east"})
@@ -180,7 +180,7 @@ func TestCall_WithdrawnRequestIsNeverExecuted(t *testing.T) {
 	}
 	n1.Cut(nil)
 	e1.Cut(nil)
-	if _, err := n1.Call(within(t, patience), "e1", 4, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "e1", 4, nil); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the first and the last arrive", func() bool { return seen.Load()&^(1<<2) == 1<<1|1<<4 })
@@ -221,13 +221,13 @@ func TestPartition_BlocksOutgoingDial(t *testing.T) {
 	var passed atomic.Int64
 	b.set("e1", newRelay(t, e1.Addr(), func(_ bool, b []byte) int { passed.Add(1); return len(b) }).addr())
 	eventually(t, "the peer is known", func() bool {
-		_, err := n1.dialPeer(within(t, patience), purposeRaft, "e1")
+		_, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1")
 		return err == nil
 	})
 	n1.Cut([]string{"east"})
 	before := passed.Load()
 	began := time.Now()
-	_, err := n1.dialPeer(within(t, patience), purposeRaft, "e1")
+	_, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1")
 	if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took < n1.cfg.DialTimeout {
 		t.Errorf("%v after %v", err, took)
 	}
@@ -236,7 +236,7 @@ func TestPartition_BlocksOutgoingDial(t *testing.T) {
 		t.Errorf("something passed: %v", err)
 	}
 	for healed := false; !healed; { // retry until the partition heals during a dial
-		dial := later(func() error { _, err := n1.dialPeer(within(t, patience), purposeRaft, "e1"); return err })
+		dial := later(func() error { _, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1"); return err })
 		n1.Cut(nil)
 		healed = soon(t, "dial", dial) == nil
 	}
@@ -245,17 +245,17 @@ func TestPartition_BlocksOutgoingDial(t *testing.T) {
 // A node that connects from across a one-sided partition gets no response to its greeting.
 func TestPartition_BlocksIncomingHandshake(t *testing.T) {
 	const brief = 200 * time.Millisecond // much shorter than the other side's handshake timeout
-	n1, e1, _ := faulty(t, nil, func(c *Config) { c.DialTimeout = patience })
+	n1, e1, _ := faulty(t, nil, func(c *Config) { c.DialTimeout = testTimeout })
 	e1.Cut([]string{"east"})
 	if _, err := n1.dialPeer(within(t, brief), purposeRaft, "e1"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v", err)
 	}
 	e1.Cut(nil)
-	if _, err := n1.dialPeer(within(t, patience), purposeRaft, "e1"); err != nil {
+	if _, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "e1"); err != nil {
 		t.Fatal(err)
 	}
 	// In the other direction, the dialing side learns the peer's site from the greeting.
-	e2 := start(t, newBook(), testConfig(t, newBook(), east("e2")), nil)
+	e2 := start(t, newAddrBook(), testConfig(t, newAddrBook(), east("e2")), nil)
 	n1.Cut([]string{"east"})
 	if _, err := n1.dial(within(t, brief), purposeCall, "", e2.Addr()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v", err)
@@ -270,7 +270,7 @@ func TestPartition_DoesNotAffectSameSide(t *testing.T) {
 	for _, n := range []*cuttable{n1, n2} {
 		n.Cut([]string{"east"})
 	}
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 }

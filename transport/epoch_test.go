@@ -15,7 +15,7 @@ import (
 
 // withForks starts a node in the given epoch that knows of the given forks. told counts how often
 // the node is notified of a new home at site east.
-func withForks(t *testing.T, b *book, name string, epoch uint64, told *atomic.Int32, forks ...command.Fork) *Transport {
+func withForks(t *testing.T, b *addrBook, name string, epoch uint64, told *atomic.Int32, forks ...command.Fork) *Transport {
 	t.Helper()
 	h := hello(name)
 	h.Epoch = epoch
@@ -35,7 +35,7 @@ func TestHandshake_NotifiesNodeOfNewerEpoch(t *testing.T) {
 	fork := command.Fork{Epoch: 2, Site: "east", Begins: 7}
 	for name, newer := range map[string]uint64{"the new home": 2, "one that has heard of it": 1} {
 		for _, oldDials := range []bool{true, false} {
-			b := newBook()
+			b := newAddrBook()
 			var old, told atomic.Int32
 			n1 := withForks(t, b, "n1", 1, &old)
 			n2 := withForks(t, b, "n2", newer, &told, fork)
@@ -60,7 +60,7 @@ func TestHandshake_NotifiesNodeOfNewerEpoch(t *testing.T) {
 // Two sites that were promoted independently reject each other, although their epoch numbers are
 // equal.
 func TestHandshake_RejectsOtherHomeOfSameEpoch(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	var none atomic.Int32
 	n1 := withForks(t, b, "n1", 2, &none, command.Fork{Epoch: 2, Site: "east", Begins: 7})
 	n2 := withForks(t, b, "n2", 2, &none, command.Fork{Epoch: 2, Site: "west", Begins: 7})
@@ -73,7 +73,7 @@ func TestHandshake_RejectsOtherHomeOfSameEpoch(t *testing.T) {
 
 // An operator must decide what to do with the diverged writes, so each node logs them once.
 func TestHandshake_LogsDivergenceOfTwoHomesOnce(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	home := func(name, site string, at, revision uint64) (*Transport, *strings.Builder) {
 		h, logged := hello(name), new(strings.Builder)
 		h.Epoch, h.Revision = 2, revision

@@ -34,9 +34,9 @@ const (
 type purpose uint8
 
 const (
-	purposeRaft purpose = 1
-	purposeCall purpose = 2
-	purposeCopy purpose = 3
+	purposeRaft     purpose = 1
+	purposeCall     purpose = 2
+	purposeTransfer purpose = 3
 	// purposeWatch connections carry liveness pings; see watch.go.
 	purposeWatch purpose = 4
 	// purposeProbe is a flag that is added to the purpose of a probe connection; see probe.go. The
@@ -50,7 +50,7 @@ func (p purpose) String() string {
 		return "raft"
 	case purposeCall:
 		return "call"
-	case purposeCopy:
+	case purposeTransfer:
 		return "copy"
 	case purposeWatch:
 		return "watch"
@@ -168,8 +168,8 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 			if a.Epoch == b.Epoch && !command.SameFork(a, b) {
 				err := fmt.Errorf("%s knows %s as the home of epoch %d, %s knows %s: two sites were promoted, each without the other; stop one of the two homes and rejoin its nodes",
 					mine.Name, a.Site, a.Epoch, theirs.Name, b.Site)
-				if _, told := t.apart.LoadOrStore(b.Site+b.At.String(), true); !told {
-					t.log.Error("another home is met", "error", err, a.Site, wroteSince(mine.Hello, a), b.Site, wroteSince(theirs.Hello, b))
+				if _, told := t.loggedForks.LoadOrStore(b.Site+b.At.String(), true); !told {
+					t.log.Error("another home is met", "error", err, a.Site, describeDivergence(mine.Hello, a), b.Site, describeDivergence(theirs.Hello, b))
 				}
 				return err
 			}
@@ -185,7 +185,7 @@ func (t *Transport) checkForks(mine, theirs *greeting) error {
 
 // describeDivergence describes, for the log, how many revisions the home site of fork f has written
 // since the fork, according to the node h.
-func wroteSince(h command.Hello, f command.Fork) string {
+func describeDivergence(h command.Hello, f command.Fork) string {
 	if h.Revision < f.Begins {
 		return fmt.Sprintf("went on from revision %d", f.Revision)
 	}
@@ -194,7 +194,7 @@ func wroteSince(h command.Hello, f command.Fork) string {
 
 // acceptHandshake runs the accepting side of the handshake. On success, c has its purpose set and
 // is attached to its peer.
-func (t *Transport) welcome(c *conn) error {
+func (t *Transport) acceptHandshake(c *conn) error {
 	if err := c.SetDeadline(time.Now().Add(t.cfg.DialTimeout + peerproto.MaxRoundTrip)); err != nil {
 		return err
 	}
@@ -208,21 +208,21 @@ func (t *Transport) welcome(c *conn) error {
 	}
 	c.purpose, c.remote = p, theirs.Hello
 	mine := t.greeting("", isEncrypted(c.Conn))
-	proof := prove(c, &theirs.Hello)
+	certErr := verifyCertificate(c, &theirs.Hello)
 	c.remote = theirs.Hello
-	var apart error
-	if proof == nil { // only an authenticated peer may fence this node
-		apart = t.checkForks(&mine, &theirs)
+	var forkErr error
+	if certErr == nil { // only an authenticated peer may fence this node
+		forkErr = t.checkForks(&mine, &theirs)
 	}
 	switch {
-	case proof != nil:
-		err = proof
+	case certErr != nil:
+		err = certErr
 	case p == purposeRaft && theirs.MayOnlyLearn:
-		err = onlyLearns(theirs.Hello)
+		err = learnerCertificateError(theirs.Hello)
 	case p < purposeRaft || p > purposeWatch:
 		err = fmt.Errorf("connection for unknown %v", p)
-	case apart != nil:
-		err = apart
+	case forkErr != nil:
+		err = forkErr
 	case theirs.Want != "" && theirs.Want != mine.ID:
 		err = command.ErrWrongIdentity.With("%s was wanted, this is %s", theirs.Want, mine.ID)
 	default:
@@ -241,7 +241,7 @@ func (t *Transport) welcome(c *conn) error {
 	}
 	// Register the peer before responding. Once the peer has read the response, it may rely on this
 	// node knowing it.
-	t.introduced(c, theirs.Hello)
+	t.register(c, theirs.Hello)
 	sum, err := writeGreeting(c, p, mine)
 	if err != nil {
 		return err
@@ -273,11 +273,11 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 	if !ok {
 		return nil, command.ErrStopping
 	}
-	c.purpose, c.dialled = p, true
+	c.purpose, c.dialed = p, true
 	// The handshake does not take a context, so interrupt it with a deadline in the past.
 	uninterrupted := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
 	began := time.Now()
-	hello, err := t.introduce(c, want, addr)
+	hello, err := t.dialHandshake(c, want, addr)
 	if !uninterrupted() && err == nil {
 		err = ctx.Err()
 	}
@@ -291,8 +291,8 @@ func (t *Transport) dial(ctx context.Context, p purpose, want, addr string) (*co
 		}
 		return nil, dialError(want, addr, err)
 	}
-	t.introduced(c, hello)
-	if c.far != nil {
+	t.register(c, hello)
+	if c.shaper != nil {
 		c.peer.noteRoundTrip(time.Since(began))
 	}
 	return c, nil
@@ -306,7 +306,7 @@ func dialError(want, addr string, err error) error {
 }
 
 // dialHandshake runs the dialing side of the handshake and returns the peer's identity.
-func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error) {
+func (t *Transport) dialHandshake(c *conn, want, addr string) (command.Hello, error) {
 	mine := t.greeting(want, isEncrypted(c.Conn))
 	mine.Probe = c.purpose&purposeProbe != 0
 	p := c.purpose &^ purposeProbe
@@ -318,30 +318,30 @@ func (t *Transport) introduce(c *conn, want, addr string) (command.Hello, error)
 	if err != nil {
 		return command.Hello{}, err
 	}
-	c.remote, c.packs, c.probes = theirs.Hello, theirs.Packs, theirs.Probe
+	c.remote, c.canCompress, c.acceptsProbes = theirs.Hello, theirs.Packs, theirs.Probe
 	name := want
 	if name == "" {
 		name = addr
 	}
-	if err := prove(c, &theirs.Hello); err != nil {
+	if err := verifyCertificate(c, &theirs.Hello); err != nil {
 		return command.Hello{}, &RefusedError{Peer: addr, Err: err}
 	}
 	c.remote = theirs.Hello
-	apart := t.checkForks(&mine, &theirs)
+	forkErr := t.checkForks(&mine, &theirs)
 	own := checkPeer(mine.Hello, theirs.Hello, p)
 	switch {
-	case apart != nil:
-		return command.Hello{}, &RefusedError{Peer: name, Err: apart}
+	case forkErr != nil:
+		return command.Hello{}, &RefusedError{Peer: name, Err: forkErr}
 	case want != "" && theirs.ID != want:
 		return command.Hello{}, &RefusedError{Peer: name, Err: command.ErrWrongIdentity.With("%s was wanted, %s answered", want, theirs.ID)}
 	case errors.Is(own, command.ErrStaleEpoch):
 		return command.Hello{}, &RefusedError{Peer: name, Err: own}
 	case len(theirs.Refusal) > 0:
-		reason := errorFrom(theirs.Hello, theirs.Refusal)
+		reason := decodePeerError(theirs.Hello, theirs.Refusal)
 		t.cfg.Node.Refused(theirs.Hello, reason)
 		return command.Hello{}, &RefusedError{Peer: name, ByPeer: true, Err: reason}
 	case own == nil && p == purposeRaft && theirs.MayOnlyLearn && t.cfg.Node.Votes(theirs.ID):
-		own = onlyLearns(theirs.Hello) // Raft would count its responses as a voter's
+		own = learnerCertificateError(theirs.Hello) // Raft would count its responses as a voter's
 	case own == nil:
 		own = t.cfg.Node.Check(theirs.Hello)
 	}
@@ -453,7 +453,7 @@ func readGreeting(r io.Reader) (purpose, greeting, error) {
 	if g.Records || g.Sum != "" {
 		digits, sum := greetingSum(whole)
 		if g.Sum != string(digits) || g.Sum != fmt.Sprintf("%08x", sum) {
-			return 0, g, fmt.Errorf("introduction: %w", errChanged)
+			return 0, g, fmt.Errorf("introduction: %w", errCorruptInTransit)
 		}
 		g.sum = sum
 	}

@@ -43,12 +43,12 @@ func TestHandshake_AcceptsOnlyCompatibleNodes(t *testing.T) {
 		{name: "a rule without a code", dialler: same, other: same, want: "n2", check1: checked, call: checked, bulk: checked},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			b := newBook()
+			b := newAddrBook()
 			cfg1, cfg2 := testConfig(t, b, tc.dialler(hello("n1"))), testConfig(t, b, tc.other(hello("n2")))
 			cfg1.Node.(*testNode).check = func(command.Hello) error { return tc.check1 }
 			cfg2.Node.(*testNode).check = func(command.Hello) error { return tc.check2 }
 			n1, n2 := start(t, b, cfg1, nil), start(t, b, cfg2, nil)
-			for _, p := range []purpose{purposeRaft, purposeCall, purposeCopy} {
+			for _, p := range []purpose{purposeRaft, purposeCall, purposeTransfer} {
 				expect := tc.bulk
 				if p == purposeCall {
 					expect = tc.call
@@ -75,29 +75,29 @@ func TestHandshake_AcceptsOnlyCompatibleNodes(t *testing.T) {
 // A node that is not in the members table can be reached at the address that it advertised in its
 // handshake.
 func TestHandshake_RecordsPeerAddress(t *testing.T) {
-	known, unknown := newBook(), newBook()
+	known, unknown := newAddrBook(), newAddrBook()
 	n1 := start(t, known, testConfig(t, known, hello("n1")), nil)
 	n2 := start(t, unknown, testConfig(t, unknown, hello("n2")), nil)
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err == nil {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err == nil {
 		t.Fatal("n2 was reached though nobody knows where it is")
 	}
-	if _, err := n2.CallAddr(within(t, patience), n1.Addr(), 1, nil); err != nil {
+	if _, err := n2.CallAddr(within(t, testTimeout), n1.Addr(), 1, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
 		t.Fatalf("n2 introduced itself and is not known: %v", err)
 	}
 }
 
 // When the members table is out of date, the address given to Learn is used.
 func TestDialPeer_FallsBackToLearnedAddress(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), nil)
 	n3 := start(t, b, testConfig(t, b, hello("n3")), nil)
 	for name, wrong := range map[string]string{"nobody there": freeAddr(t), "another node there": n3.Addr()} {
 		b.set("n2", wrong)
 		n1.Learn("n2", n2.Addr())
-		if c, err := n1.dialPeer(within(t, patience), purposeRaft, "n2"); err != nil {
+		if c, err := n1.dialPeer(within(t, testTimeout), purposeRaft, "n2"); err != nil {
 			t.Errorf("%s: %v", name, err)
 		} else {
 			c.Close()
@@ -116,7 +116,7 @@ func freeAddr(t *testing.T) string {
 
 // Malformed input closes only the connection on which it arrives.
 func TestServe_SurvivesMalformedInput(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, testConfig(t, b, hello("n2")), nil)
 	for name, say := range map[string]string{
 		"http":             "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -138,25 +138,25 @@ func TestServe_SurvivesMalformedInput(t *testing.T) {
 		}
 		io.WriteString(c, say)
 		c.(*net.TCPConn).CloseWrite()
-		answer, err := io.ReadAll(c)
+		response, err := io.ReadAll(c)
 		if err != nil && !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("%s: connection was not closed: %v", name, err)
 		}
 		if name == "another version" {
-			if _, _, err := readGreeting(strings.NewReader(string(answer))); err != nil {
+			if _, _, err := readGreeting(strings.NewReader(string(response))); err != nil {
 				t.Errorf("%s: was not told ours: %v", name, err)
 			}
 		}
 		c.Close()
 	}
-	if _, err := n2.Call(within(t, patience), "n1", 1, nil); err != nil {
+	if _, err := n2.Call(within(t, testTimeout), "n1", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // The table lists the errors that an operator can see at startup.
 func TestListen_ExplainsConfigurationErrors(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	taken := start(t, b, testConfig(t, b, hello("n1")), nil).Addr()
 	for name, tc := range map[string]struct {
 		change func(*Config)

@@ -20,7 +20,7 @@ import (
 )
 
 // testTimeout limits the wait for events that should happen promptly.
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 func TestMain(m *testing.M) {
 	code := m.Run()
@@ -45,20 +45,20 @@ func ownGoroutines() []string {
 }
 
 // addrBook maps server IDs to addresses. It stands in for the members table.
-type book struct {
+type addrBook struct {
 	mu    sync.Mutex
 	addrs map[string]string
 }
 
-func newBook() *book { return &book{addrs: make(map[string]string)} }
+func newAddrBook() *addrBook { return &addrBook{addrs: make(map[string]string)} }
 
-func (b *book) set(id, addr string) {
+func (b *addrBook) set(id, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.addrs[id] = addr
 }
 
-func (b *book) resolve(id string) (string, bool) {
+func (b *addrBook) resolve(id string) (string, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	a, ok := b.addrs[id]
@@ -141,7 +141,7 @@ func (n *testNode) BeforeInstall(ctx context.Context, to string) error {
 }
 
 // testConfig returns a configuration with short timeouts, which the test may modify.
-func testConfig(tb testing.TB, b *book, h command.Hello) Config {
+func testConfig(tb testing.TB, b *addrBook, h command.Hello) Config {
 	cfg := Config{
 		Listen:       "127.0.0.1:0",
 		Node:         &testNode{Stranger: Stranger{h}, resolve: b.resolve},
@@ -167,7 +167,7 @@ func (w testWriter) Write(b []byte) (int, error) {
 }
 
 // start starts a transport, adds it to b, and closes it when the test finishes.
-func start(tb testing.TB, b *book, cfg Config, h Handler) *Transport {
+func start(tb testing.TB, b *addrBook, cfg Config, h Handler) *Transport {
 	tb.Helper()
 	t, err := Listen(cfg)
 	if err != nil {
@@ -185,7 +185,7 @@ func start(tb testing.TB, b *book, cfg Config, h Handler) *Transport {
 // eventually polls ok until it returns true, and fails the test after testTimeout.
 func eventually(tb testing.TB, what string, ok func() bool) {
 	tb.Helper()
-	for end := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			tb.Fatalf("never: %s", what)
 		}
@@ -198,7 +198,7 @@ func soon[T any](tb testing.TB, what string, ch <-chan T) T {
 	select {
 	case v := <-ch:
 		return v
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		tb.Fatalf("never: %s", what)
 		panic("unreachable")
 	}

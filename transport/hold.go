@@ -14,10 +14,10 @@ import (
 // Delays between retries of held replication. The delay is random between minHoldDelay and
 // maxHoldDelay, or rejectedHoldDelay if the peer is reachable but the handshake is rejected.
 const (
-	shortestHold = 100 * time.Millisecond
-	longestHold  = 250 * time.Millisecond
-	refusedHold  = time.Second
-	pausedHold   = time.Second // between heartbeats to a paused peer
+	minHoldDelay       = 100 * time.Millisecond
+	maxHoldDelay       = 250 * time.Millisecond
+	rejectedHoldDelay  = time.Second
+	pausedPollInterval = time.Second // between heartbeats to a paused peer
 )
 
 // leadership records whether this node is the leader. Its context is canceled and replaced by each
@@ -27,17 +27,17 @@ type leadership struct {
 	parent context.Context
 	leads  bool
 	ctx    context.Context
-	end    context.CancelFunc
+	cancel context.CancelFunc
 }
 
 func (l *leadership) init(parent context.Context) {
 	l.parent = parent
-	l.ctx, l.end = context.WithCancel(parent)
+	l.ctx, l.cancel = context.WithCancel(parent)
 }
 
 // contextFor returns a context that is canceled when this node stops leading or p is disconnected.
 // It also reports whether this node is the leader.
-func (l *leadership) spell(p *peer) (ctx context.Context, cancel context.CancelFunc, leads bool) {
+func (l *leadership) contextFor(p *peer) (ctx context.Context, cancel context.CancelFunc, leads bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ctx, end := context.WithCancel(l.ctx)
@@ -60,8 +60,8 @@ func (t *Transport) SetLeading(leads bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !leads {
-		l.end()
-		l.ctx, l.end = context.WithCancel(l.parent)
+		l.cancel()
+		l.ctx, l.cancel = context.WithCancel(l.parent)
 	}
 	l.leads = leads
 }
@@ -74,7 +74,7 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 		return err
 	}
 	p := t.peer(to)
-	ctx, cancel, leads := t.lead.spell(p)
+	ctx, cancel, leads := t.lead.contextFor(p)
 	defer cancel()
 	if !leads {
 		return err
@@ -83,10 +83,10 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 	t.log.Info("peer is away, replication to it waits", "peer", to, "error", err)
 	back := p.returned()
 	for {
-		pause := shortestHold + rand.N(longestHold-shortestHold)
+		pause := minHoldDelay + rand.N(maxHoldDelay-minHoldDelay)
 		var refused *RefusedError
 		if errors.As(err, &refused) {
-			pause = refusedHold
+			pause = rejectedHoldDelay
 		}
 		select {
 		case <-back:
@@ -111,9 +111,9 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 // are small, once a second and whenever the peer connects to this node. It returns nil when the
 // peer has resumed or is unreachable, and the caller should then retry its request. It returns an
 // error if this node stops leading.
-func (t *Transport) untilResumed(to string, header raft.RPCHeader, term uint64) error {
+func (t *Transport) waitUntilResumed(to string, header raft.RPCHeader, term uint64) error {
 	p := t.peer(to)
-	ctx, cancel, leads := t.lead.spell(p)
+	ctx, cancel, leads := t.lead.contextFor(p)
 	defer cancel()
 	if leads && !p.paused.Swap(true) {
 		t.log.Info("peer is paused, replication to it waits", "peer", to)
@@ -121,7 +121,7 @@ func (t *Transport) untilResumed(to string, header raft.RPCHeader, term uint64) 
 	for leads {
 		back := p.returned() // before the request, so that no reconnect is missed
 		beat := raft.AppendEntriesRequest{RPCHeader: header, Term: term}
-		err := t.request(ctx, to, raftBare, &beat, new(raft.AppendEntriesResponse))
+		err := t.request(ctx, to, raftEmptyAppend, &beat, new(raft.AppendEntriesResponse))
 		if !errors.Is(err, errPaused) {
 			if err == nil {
 				p.behind.Store(true)
@@ -133,7 +133,7 @@ func (t *Transport) untilResumed(to string, header raft.RPCHeader, term uint64) 
 		}
 		select {
 		case <-back:
-		case <-time.After(pausedHold):
+		case <-time.After(pausedPollInterval):
 		case <-ctx.Done():
 			leads = false
 		}

@@ -31,7 +31,7 @@ func (t *Transport) Identify(ctx context.Context, addr string) (command.Hello, e
 	}
 	_, theirs, err := readGreeting(c)
 	if err == nil {
-		err = prove(c, &theirs.Hello)
+		err = verifyCertificate(c, &theirs.Hello)
 	}
 	if err != nil {
 		return command.Hello{}, dialError("", addr, err)

@@ -36,13 +36,13 @@ const (
 type frameKind uint8
 
 const (
-	frameVoid    frameKind = 0 // withdrawn before sending; ignored
-	frameRequest frameKind = 1
-	frameAnswer  frameKind = 2
-	frameError   frameKind = 3
-	frameCancel  frameKind = 4
-	framePing    frameKind = 5
-	framePong    frameKind = 6
+	frameVoid     frameKind = 0 // withdrawn before sending; ignored
+	frameRequest  frameKind = 1
+	frameResponse frameKind = 2
+	frameError    frameKind = 3
+	frameCancel   frameKind = 4
+	framePing     frameKind = 5
+	framePong     frameKind = 6
 )
 
 type frame struct {
@@ -67,7 +67,7 @@ type link struct {
 	*conn
 	epoch time.Time // base time for ping timestamps
 
-	heard atomic.Uint64 // number of reads that returned data
+	reads atomic.Uint64 // number of reads that returned data
 	wake  chan struct{} // tells the writer that buf is no longer empty
 
 	mu       sync.Mutex  // guards the fields below
@@ -138,7 +138,7 @@ func (l *link) withdraw(start uint64) bool {
 
 // writeLoop writes buffered frames and pings until the link fails. It calls onTick at every ping
 // interval, and stops if onTick returns an error.
-func (l *link) write(beat func() error) error {
+func (l *link) writeLoop(onTick func() error) error {
 	ticker := time.NewTicker(l.t.cfg.PingInterval)
 	defer ticker.Stop()
 	// Count silence in ticks rather than elapsed time. After the process was suspended, the reader
@@ -146,7 +146,7 @@ func (l *link) write(beat func() error) error {
 	var silent int
 	var heard uint64
 	var crowded int // number of further writes that expect concurrent callers
-	if l.far != nil && l.dialled {
+	if l.shaper != nil && l.dialed {
 		l.ping() // replaces the handshake's estimate of the round-trip time
 	}
 	for {
@@ -155,12 +155,12 @@ func (l *link) write(beat func() error) error {
 			return net.ErrClosed
 		case <-l.wake:
 		case <-ticker.C:
-			if now := l.heard.Load(); now != heard {
+			if now := l.reads.Load(); now != heard {
 				heard, silent = now, 0
 			} else if silent++; silent >= int(l.deadAfter()/l.t.cfg.PingInterval) {
 				return errSilent
 			}
-			if err := beat(); err != nil {
+			if err := onTick(); err != nil {
 				return err
 			}
 			l.ping()
@@ -214,8 +214,8 @@ func (l *link) writeBuffered() (frames int, err error) {
 // site, acknowledged bytes also count as progress, since the kernel may accept nothing for several
 // round trips.
 func (l *link) flush(b []byte) (done int, err error) {
-	if l.far != nil {
-		return writeMoving(l.conn, b, l.deadAfter())
+	if l.shaper != nil {
+		return writeWithProgress(l.conn, b, l.deadAfter())
 	}
 	for done < len(b) {
 		if err := l.SetWriteDeadline(time.Now().Add(l.deadAfter())); err != nil {
@@ -250,7 +250,7 @@ func (l *link) ping() {
 }
 
 // handleControl handles ping, pong and void frames, and reports whether f was one of them.
-func (l *link) control(f frame) bool {
+func (l *link) handleControl(f frame) bool {
 	switch f.kind {
 	case framePing:
 		l.mu.Lock()
@@ -260,7 +260,7 @@ func (l *link) control(f frame) bool {
 		l.mu.Unlock()
 	case framePong:
 		if rtt := time.Since(l.epoch) - time.Duration(f.id); rtt > 0 {
-			l.peer.measured(rtt)
+			l.peer.recordPing(rtt)
 		}
 	case frameVoid:
 	default:
@@ -271,7 +271,7 @@ func (l *link) control(f frame) bool {
 
 // readFrames calls fn for each frame other than control frames, until the connection closes or fn
 // returns an error.
-func (l *link) frames(fn func(frame) error) error {
+func (l *link) readFrames(fn func(frame) error) error {
 	r := bufio.NewReaderSize(countReads{l}, readBufferSize)
 	var h [frameHeader]byte
 	for {
@@ -289,7 +289,7 @@ func (l *link) frames(fn func(frame) error) error {
 				return err
 			}
 		}
-		if l.control(f) {
+		if l.handleControl(f) {
 			continue
 		}
 		if err := fn(f); err != nil {
@@ -305,7 +305,7 @@ type countReads struct{ l *link }
 func (c countReads) Read(b []byte) (int, error) {
 	n, err := c.l.conn.Read(b)
 	if n > 0 {
-		c.l.heard.Add(1)
+		c.l.reads.Add(1)
 	}
 	return n, err
 }

@@ -13,7 +13,7 @@ import (
 const (
 	// For fastProbePeriods periods after a fault begins, all links between voters are probed
 	// fastProbeFactor times as often. The leader needs fresh results to choose a successor.
-	hurryPeriods, hurryFactor = 4, 4
+	fastProbePeriods, fastProbeFactor = 4, 4
 	// reportPeriods is the number of periods for which a result reported by a peer stays valid.
 	reportPeriods = 5
 )
@@ -21,7 +21,7 @@ const (
 // monitor holds the results of probing links. Voters exchange their results with each probe, so
 // that each of them also knows the links of its neighbours.
 type monitor struct {
-	news wake.Signal // notified when a link changes its state
+	changed wake.Signal // notified when a link changes its state
 
 	mu     sync.Mutex
 	period time.Duration             // guarded by mu, as are links and their fields
@@ -155,7 +155,7 @@ func (m *monitor) receive(from string, report []peerproto.LinkProbe) {
 	calm := !m.recentFault()
 	l.reported = report
 	if calm && m.recentFault() {
-		m.news.Notify()
+		m.changed.Notify()
 	}
 }
 
@@ -163,7 +163,7 @@ func (m *monitor) receive(from string, report []peerproto.LinkProbe) {
 // caller holds mu.
 func (m *monitor) recentFault() bool {
 	recent := func(p peerproto.LinkProbe) bool {
-		return p.State.Faulty() && time.Since(p.Since) < hurryPeriods*m.period
+		return p.State.Faulty() && time.Since(p.Since) < fastProbePeriods*m.period
 	}
 	for _, l := range m.links {
 		if recent(l.own()) || slices.ContainsFunc(l.reported, recent) {

@@ -20,7 +20,7 @@ func (c *conn) acked() (bytes uint64, ok bool) {
 
 // writeWithProgress writes all of b, however long that takes. It fails if the write makes no
 // progress for the duration idle.
-func writeMoving(c *conn, b []byte, idle time.Duration) (done int, err error) {
+func writeWithProgress(c *conn, b []byte, idle time.Duration) (done int, err error) {
 	acked, known := c.acked()
 	for {
 		if err := c.SetWriteDeadline(time.Now().Add(idle)); err != nil {
@@ -42,7 +42,7 @@ func writeMoving(c *conn, b []byte, idle time.Duration) (done int, err error) {
 // responseReader reads the responses to Raft requests. It waits while the request is still being
 // delivered and makes progress, and for conn.responseTimeout after the peer has received all of it.
 // It is not safe for concurrent use.
-type answerReader struct {
+type responseReader struct {
 	c    *conn
 	size int64 // size of the request in bytes
 }
@@ -52,7 +52,7 @@ type answerReader struct {
 const checksPerTimeout = 6
 
 // Read implements io.Reader.
-func (r *answerReader) Read(b []byte) (int, error) {
+func (r *responseReader) Read(b []byte) (int, error) {
 	acked, known := r.c.acked()
 	for moved := time.Now(); ; {
 		if err := r.c.SetReadDeadline(time.Now().Add(r.c.t.cfg.Timeout / checksPerTimeout)); err != nil {
@@ -63,7 +63,7 @@ func (r *answerReader) Read(b []byte) (int, error) {
 			return n, err
 		}
 		now, _ := r.c.acked()
-		limit := r.c.allowance(r.size)
+		limit := r.c.responseTimeout(r.size)
 		if known && now < r.c.written.Load() {
 			limit = r.c.stallLimit(r.size)
 		}

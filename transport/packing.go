@@ -20,29 +20,29 @@ import (
 const (
 	// minCompressSize is the smallest body that is compressed. Smaller bodies consist mostly of
 	// headers.
-	packLeast = 1 << 10
+	minCompressSize = 1 << 10
 	// typicalEntryOverhead is the approximate size of an encoded entry without its data.
-	usualEntryHead = 16
+	typicalEntryOverhead = 16
 	// After a request fails to compress, the next firstSkip bytes are sent uncompressed. The amount
 	// doubles with each consecutive failure, up to maxSkip.
 	firstSkip = 64 << 10
-	mostSkip  = 64 << 20
+	maxSkip   = 64 << 20
 )
 
 // CompressionCount holds statistics for compressed replication to a peer since the process started.
-type PackCount struct {
+type CompressionCount struct {
 	Requests    uint64
 	Plain, Wire uint64 // bytes before and after compression
 }
 
-type packCounter struct{ requests, plain, wire atomic.Uint64 }
+type compressionCounter struct{ requests, plain, wire atomic.Uint64 }
 
-func (c *packCounter) count() PackCount {
-	return PackCount{Requests: c.requests.Load(), Plain: c.plain.Load(), Wire: c.wire.Load()}
+func (c *compressionCounter) count() CompressionCount {
+	return CompressionCount{Requests: c.requests.Load(), Plain: c.plain.Load(), Wire: c.wire.Load()}
 }
 
 // compressBackoff suspends compression for a peer after requests have failed to compress.
-type shrinkage struct {
+type compressBackoff struct {
 	mu     sync.Mutex
 	skip   int // guarded by mu; bytes to send uncompressed before the next attempt
 	misses int // guarded by mu; consecutive requests that failed to compress
@@ -50,8 +50,8 @@ type shrinkage struct {
 
 // shouldTry reports whether to try compressing a body of n bytes, and counts those bytes against
 // the backoff.
-func (p *shrinkage) worth(n int) bool {
-	if n < packLeast {
+func (p *compressBackoff) shouldTry(n int) bool {
+	if n < minCompressSize {
 		return false
 	}
 	p.mu.Lock()
@@ -61,33 +61,33 @@ func (p *shrinkage) worth(n int) bool {
 }
 
 // record notes whether compression made a request sufficiently smaller.
-func (p *shrinkage) shrank(yes bool) {
+func (p *compressBackoff) record(yes bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if yes {
 		p.misses = 0
 		return
 	}
-	p.skip = min(firstSkip<<min(p.misses, 20), mostSkip)
+	p.skip = min(firstSkip<<min(p.misses, 20), maxSkip)
 	p.misses++
 }
 
 // shouldCompress reports whether to try compressing a request with these entries.
-func (rc *raftConn) worthPacking(entries []*raft.Log) bool {
+func (rc *raftConn) shouldCompress(entries []*raft.Log) bool {
 	p := rc.peer
-	if !rc.packs || rc.far == nil || p.shortest.below(nearby) || p.pace.fast() {
+	if !rc.canCompress || rc.shaper == nil || p.minRTT.below(lanRoundTrip) || p.rate.fast() {
 		return false
 	}
 	size := 0
 	for _, e := range entries {
-		size += len(e.Data) + len(e.Extensions) + usualEntryHead
+		size += len(e.Data) + len(e.Extensions) + typicalEntryOverhead
 	}
-	return p.shrinkage.worth(size)
+	return p.backoff.shouldTry(size)
 }
 
 // compress returns a compressed version of a complete raftAppend frame. If compression saves too
 // little, it returns frame unchanged.
-func (rc *raftConn) pack(frame []byte) []byte {
+func (rc *raftConn) compress(frame []byte) []byte {
 	p := rc.peer
 	plain := frame[raftHeader:]
 	if rc.zstd == nil {
@@ -95,29 +95,29 @@ func (rc *raftConn) pack(frame []byte) []byte {
 		rc.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(true))
 	}
-	b := append(rc.packed[:0], make([]byte, raftHeader)...)
+	b := append(rc.compressed[:0], make([]byte, raftHeader)...)
 	b = binary.AppendUvarint(b, uint64(len(plain)))
 	b = rc.zstd.EncodeAll(plain, b)
 	if cap(b) <= keepScratch {
-		rc.packed = b
+		rc.compressed = b
 	}
-	ok := float64(len(b)) <= worthwhile*float64(len(frame))
-	p.shrinkage.shrank(ok)
-	if !ok || finishFrame(b, raftPacked, 0) != nil {
+	ok := float64(len(b)) <= maxCompressedRatio*float64(len(frame))
+	p.backoff.record(ok)
+	if !ok || finishFrame(b, raftCompressed, 0) != nil {
 		return frame
 	}
-	p.packs.requests.Add(1)
-	p.packs.plain.Add(uint64(len(frame)))
-	p.packs.wire.Add(uint64(len(b)))
+	p.compressed.requests.Add(1)
+	p.compressed.plain.Add(uint64(len(frame)))
+	p.compressed.wire.Add(uint64(len(b)))
 	return b
 }
 
 // decompressor reverses raftConn.compress. It is used only by its connection's goroutine.
-type unpacker struct{ zstd *zstd.Decoder }
+type decompressor struct{ zstd *zstd.Decoder }
 
 // decompress returns the uncompressed body. It allocates no more than the length that body
 // declares.
-func (u *unpacker) unpack(body []byte) ([]byte, error) {
+func (u *decompressor) decompress(body []byte) ([]byte, error) {
 	size, n := binary.Uvarint(body)
 	if n <= 0 || size > maxRaftBody {
 		return nil, fmt.Errorf("%w: packed request of %d bytes", errMessage, size)
@@ -145,89 +145,89 @@ const (
 	// lanRoundTrip is the round-trip time below which a peer counts as being on the local network,
 	// even if it belongs to another site. Compression would only slow down replication to such a
 	// peer.
-	nearby = time.Millisecond
+	lanRoundTrip = time.Millisecond
 	// minRateSample is the size of the smallest request that is used to measure the replication
 	// rate.
-	paceRequest = 32 << 10
+	minRateSample = 32 << 10
 	// minAppendBytes is the lowest value of appendLimit. firstWANAppendBytes is the limit for a
 	// peer at another site until its rate has been measured.
-	leastAppendBytes = 32 << 10
-	farAppendBytes   = 256 << 10
+	minAppendBytes      = 32 << 10
+	firstWANAppendBytes = 256 << 10
 	// fastLinkRate is the rate in bytes per second above which compression is not used. It
 	// corresponds to slowLinkCost.
-	fastLink = float64(1<<20) / (float64(slowLink) / float64(time.Second))
+	fastLinkRate = float64(1<<20) / (float64(slowLinkCost) / float64(time.Second))
 )
 
 // replicationRate estimates how many bytes of entries per second a peer has recently received and
 // acknowledged.
-type replicationPace struct {
+type replicationRate struct {
 	mu        sync.Mutex
 	perSecond float64 // 0 if unknown; mu guards this and the fields below
 	// bytes and seconds are sums over past requests, with a weight that decays over time. A request
 	// that finished quickly because the buffers were empty therefore counts less than a request
 	// that took long.
 	bytes, seconds float64
-	taken          uint64 // index of the last acknowledged entry
+	acked          uint64 // index of the last acknowledged entry
 	at             time.Time
 	last           time.Duration // duration of the last request
 }
 
 // rateDecay is the time constant with which the weight of a request decays.
-const paceMemory = 4 * time.Second
+const rateDecay = 4 * time.Second
 
 // record notes that the peer responded to a request with the given bytes of entries after d.
-func (p *replicationPace) took(bytes int, d time.Duration) {
-	if bytes < paceRequest || d <= 0 {
+func (p *replicationRate) record(bytes int, d time.Duration) {
+	if bytes < minRateSample || d <= 0 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	kept := math.Exp(-float64(d) / float64(paceMemory))
+	kept := math.Exp(-float64(d) / float64(rateDecay))
 	p.bytes, p.seconds = p.bytes*kept+float64(bytes), p.seconds*kept+d.Seconds()
 	p.perSecond = p.bytes / p.seconds
 }
 
 // advance notes that the peer acknowledged all entries up to index at the given time, in a request
 // that took d.
-func (p *replicationPace) through(index uint64, at time.Time, d time.Duration) {
+func (p *replicationRate) advance(index uint64, at time.Time, d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.taken, p.at, p.last = index, at, d
+	p.acked, p.at, p.last = index, at, d
 }
 
 // estimate returns the last acknowledged index, the rate in bytes per second, and an estimate of
 // how many bytes of the next request have been delivered by now. The last two are 0 if the next
 // acknowledgment is long overdue.
-func (p *replicationPace) moving(now time.Time) (taken uint64, perSecond, underWay float64) {
+func (p *replicationRate) estimate(now time.Time) (taken uint64, perSecond, underWay float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	since := now.Sub(p.at)
 	if since > 3*max(p.last, requestTime) {
-		return p.taken, 0, 0
+		return p.acked, 0, 0
 	}
-	return p.taken, p.perSecond, p.perSecond * min(since, requestTime).Seconds()
+	return p.acked, p.perSecond, p.perSecond * min(since, requestTime).Seconds()
 }
 
 // appendLimit returns how many bytes of entries one request may carry. The rate is measured from
 // request to response, so the round-trip time is added to requestTime. Otherwise requests on a
 // high-latency link would shrink until they reach the minimum.
-func (p *peer) mostAppendBytes() int {
-	p.pace.mu.Lock()
-	perSecond := p.pace.perSecond
-	p.pace.mu.Unlock()
-	switch far := p.far.Load(); {
+func (p *peer) appendLimit() int {
+	p.rate.mu.Lock()
+	perSecond := p.rate.perSecond
+	p.rate.mu.Unlock()
+	switch far := p.otherSite.Load(); {
 	case perSecond > 0:
-		d := requestTime + min(p.shortest.get(), p.measuredRoundTrip())
-		return int(min(max(perSecond*d.Seconds(), leastAppendBytes), maxAppendBytes))
+		d := requestTime + min(p.minRTT.get(), p.measuredRoundTrip())
+		return int(min(max(perSecond*d.Seconds(), minAppendBytes), maxAppendBytes))
 	case far:
-		return farAppendBytes
+		return firstWANAppendBytes
 	}
 	return maxAppendBytes
 }
 
 // fast reports whether the measured rate is so high that compression would slow replication down.
-func (p *replicationPace) fast() bool {
+func (p *replicationRate) fast() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.perSecond > fastLink
+	return p.perSecond > fastLinkRate
 }

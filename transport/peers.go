@@ -35,7 +35,7 @@ type PeerInfo struct {
 	// Paused is true if the peer has told this node, as leader, that its replication is paused.
 	Paused bool
 	// Compressed counts the compressed replication requests sent to the peer.
-	Packed PackCount
+	Packed CompressionCount
 	// Hello is the identity from the peer's latest handshake.
 	Hello command.Hello
 }
@@ -44,20 +44,20 @@ type PeerInfo struct {
 type peer struct {
 	id     string
 	ctx    context.Context // canceled by Disconnect, which fails operations waiting for the peer
-	forget context.CancelFunc
+	cancel context.CancelFunc
 
 	sent, received atomic.Uint64
-	copies         copyCounters
+	transfers      transferCounters
 	contact        atomic.Int64 // unix nanoseconds
 	rtt            atomic.Int64 // nanoseconds, smoothed
 	latestRTT      atomic.Int64 // nanoseconds
-	shortest       shortest     // lowest recent round-trip time
-	far            atomic.Bool  // the peer is at another site
+	minRTT         minRTT       // lowest recent round-trip time
+	otherSite      atomic.Bool  // the peer is at another site
 	entries        atomic.Uint64
 	paused         atomic.Bool // according to its last response to replication
-	packs          packCounter
-	shrinkage      shrinkage
-	pace           replicationPace
+	compressed     compressionCounter
+	backoff        compressBackoff
+	rate           replicationRate
 	progress       progress
 	traffic        [purposeWatch + 1]traffic // indexed by purpose
 	window         window                    // limits bulk data in flight to another site
@@ -91,7 +91,7 @@ const dialFailureMemory = 30 * time.Second
 
 func newPeer(ctx context.Context, id string) *peer {
 	p := &peer{id: id, conns: make(map[*conn]struct{}), back: make(chan struct{}), hurry: make(chan struct{}, 1)}
-	p.ctx, p.forget = context.WithCancel(ctx)
+	p.ctx, p.cancel = context.WithCancel(ctx)
 	return p
 }
 
@@ -118,7 +118,7 @@ func (p *peer) returned() <-chan struct{} {
 // wait for their timeouts although the peer is back. A higher start count at the same address
 // proves that the earlier run is over. At a different address it proves nothing, because a clone of
 // the data directory may be running next to the original.
-func (p *peer) outlivedLocked(now command.Hello) (conns []*conn) {
+func (p *peer) staleConnsLocked(now command.Hello) (conns []*conn) {
 	for c := range p.conns {
 		if c.remote.Starts > 0 && c.remote.Starts < now.Starts && c.remote.RaftAddr == now.RaftAddr {
 			conns = append(conns, c)
@@ -139,10 +139,10 @@ func (p *peer) info() PeerInfo {
 		BytesReceived:  p.received.Load(),
 		EntriesSent:    p.entries.Load(),
 		Paused:         p.paused.Load(),
-		Packed:         p.packs.count(),
+		Packed:         p.compressed.count(),
 		Hello:          p.hello,
-		CopiesSent:     p.copies.sent.count(),
-		CopiesReceived: p.copies.received.count(),
+		CopiesSent:     p.transfers.sent.count(),
+		CopiesReceived: p.transfers.received.count(),
 	}
 	for c := range p.conns {
 		i.Encrypted = i.Encrypted && isEncrypted(c.Conn)
@@ -178,8 +178,8 @@ func (t *Transport) Link(id string) command.Link {
 		Connected: i.Connected, LastContact: i.LastContact, RemoteAddr: i.RemoteAddr,
 		BytesSent: i.BytesSent, EntriesSent: i.EntriesSent, Paused: i.Paused,
 	}
-	l.Taken, l.Pace, l.UnderWay = p.pace.moving(time.Now())
-	if f := p.traffic[purposeCopy].dialFailure.Load(); f != nil && time.Since(f.at) < dialFailureMemory {
+	l.Taken, l.Pace, l.UnderWay = p.rate.estimate(time.Now())
+	if f := p.traffic[purposeTransfer].dialFailure.Load(); f != nil && time.Since(f.at) < dialFailureMemory {
 		l.TransferError = f.err.Error()
 	}
 	return l
@@ -273,7 +273,7 @@ func (t *Transport) Disconnect(id string) {
 	if !ok {
 		return
 	}
-	p.forget()
+	p.cancel()
 	p.mu.Lock()
 	conns := make([]*conn, 0, len(p.conns))
 	for c := range p.conns {

@@ -16,27 +16,27 @@ const maxInFlight = 2
 // A pipeline to another site may have one more request in flight for each wanSpacing of round-trip
 // time, up to maxWANInFlight. Otherwise latency alone would limit the throughput.
 const (
-	farSpacing     = 100 * time.Millisecond
-	maxFarInFlight = 32
+	wanSpacing     = 100 * time.Millisecond
+	maxWANInFlight = 32
 )
 
 // pipeline implements raft.AppendPipeline. It sends replication requests without waiting for each
 // response. Requests are written by the caller of AppendEntries, and a separate goroutine reads the
 // responses.
 type pipeline struct {
-	t      *Transport
-	rc     *raftConn
-	queue  chan *appendFuture // sent requests, for the reader goroutine
-	taken  chan struct{}      // signals that the reader has taken from queue
-	answer chan raft.AppendFuture
+	t         *Transport
+	rc        *raftConn
+	queue     chan *appendFuture // sent requests, for the reader goroutine
+	taken     chan struct{}      // signals that the reader has taken from queue
+	responses chan raft.AppendFuture
 
 	// commit and lastSent are the commit index and the time of the last request sent. Only the
 	// caller of AppendEntries accesses them.
-	commit uint64
-	told   time.Time
+	commit   uint64
+	lastSent time.Time
 	// outstanding counts the requests with entries whose responses have not been passed to Raft
 	// yet.
-	unanswered atomic.Int32
+	outstanding atomic.Int32
 }
 
 // resendInterval is the minimum interval between pipelined requests that carry no new entries and
@@ -47,7 +47,7 @@ type pipeline struct {
 // No request is suppressed while a peer at the same site has entries outstanding. During a
 // leadership transfer, Raft sends requests in a tight loop until those entries are acknowledged,
 // and only maxInFlight slows that loop down.
-const tellAgain = 250 * time.Millisecond
+const resendInterval = 250 * time.Millisecond
 
 // appendFuture implements raft.AppendFuture.
 type appendFuture struct {
@@ -88,7 +88,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 	var err error
 	switch behind := peer.behind.Swap(false); {
 	case peer.measuredRoundTrip() >= distantRoundTrip:
-		rc, _, err = t.borrow(t.ctx, peer.id)
+		rc, _, err = t.getConn(t.ctx, peer.id)
 	case behind:
 		err = raft.ErrPipelineReplicationNotSupported
 	default:
@@ -98,15 +98,15 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 		return nil, err
 	}
 	depth := maxInFlight
-	if rc.far != nil {
-		depth = maxFarInFlight
+	if rc.shaper != nil {
+		depth = maxWANInFlight
 	}
 	p := &pipeline{
-		t:      t,
-		rc:     rc,
-		queue:  make(chan *appendFuture, depth-2), // the reader and AppendEntries each hold one more
-		taken:  make(chan struct{}, 1),
-		answer: make(chan raft.AppendFuture, maxInFlight),
+		t:         t,
+		rc:        rc,
+		queue:     make(chan *appendFuture, depth-2), // the reader and AppendEntries each hold one more
+		taken:     make(chan struct{}, 1),
+		responses: make(chan raft.AppendFuture, maxInFlight),
 	}
 	if !t.spawn(p.read) {
 		rc.Close()
@@ -123,7 +123,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 // resendInterval ago. Its future never completes.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	f := &appendFuture{start: time.Now(), args: args, resp: resp, done: make(chan struct{})}
-	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.commit && (p.rc.far != nil || p.unanswered.Load() == 0) && f.start.Sub(p.told) < tellAgain {
+	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.commit && (p.rc.shaper != nil || p.outstanding.Load() == 0) && f.start.Sub(p.lastSent) < resendInterval {
 		select {
 		case <-p.rc.done:
 			return nil, raft.ErrPipelineShutdown
@@ -131,7 +131,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 			return f, nil
 		}
 	}
-	p.commit, p.told = args.LeaderCommitIndex, f.start
+	p.commit, p.lastSent = args.LeaderCommitIndex, f.start
 	kind, bytes := p.t.prepareAppend(p.rc.peer, args)
 	f.bytes = bytes
 	b, size, err := p.rc.encode(kind, args)
@@ -152,7 +152,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	select {
 	case p.queue <- f:
 		if len(args.Entries) > 0 {
-			p.unanswered.Add(1)
+			p.outstanding.Add(1)
 		}
 		p.awaitRoom()
 		p.delayBatch(len(args.Entries))
@@ -165,7 +165,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 // awaitRoom blocks until the round-trip time allows another request in flight, or the pipeline is
 // closed.
 func (p *pipeline) awaitRoom() {
-	for len(p.queue) > 0 && len(p.queue) > int(p.rc.peer.measuredRoundTrip()/farSpacing) {
+	for len(p.queue) > 0 && len(p.queue) > int(p.rc.peer.measuredRoundTrip()/wanSpacing) {
 		select {
 		case <-p.taken:
 		case <-p.rc.done:
@@ -177,7 +177,7 @@ func (p *pipeline) awaitRoom() {
 // Consumer implements raft.AppendPipeline. It delivers only requests that got a response, because
 // Raft treats everything on this channel as contact with the peer. A broken pipeline is reported by
 // the next call to AppendEntries instead.
-func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answer }
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 // Close implements raft.AppendPipeline.
 func (p *pipeline) Close() error {
@@ -201,9 +201,9 @@ func (p *pipeline) read() {
 			err := p.rc.receive(f.resp, f.size)
 			p.rc.peer.progress.busy.Add(-1)
 			if err == nil {
-				p.rc.peer.answered(f.args, f.resp, f.bytes, time.Since(f.start))
-				p.rc.peer.progress.answered(f.args, f.resp)
-				err = p.t.holdAnswer(f.args, f.resp, p.rc.done)
+				p.rc.peer.recordAppend(f.args, f.resp, f.bytes, time.Since(f.start))
+				p.rc.peer.progress.recordResponse(f.args, f.resp)
+				err = p.t.awaitDurable(f.args, f.resp, p.rc.done)
 			}
 			f.respond(err)
 			if err != nil {
@@ -213,9 +213,9 @@ func (p *pipeline) read() {
 				return
 			}
 			select {
-			case p.answer <- f:
+			case p.responses <- f:
 				if len(f.args.Entries) > 0 {
-					p.unanswered.Add(-1)
+					p.outstanding.Add(-1)
 				}
 			case <-p.rc.done:
 				return

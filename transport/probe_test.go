@@ -66,10 +66,10 @@ func TestProber_ReportsUnknownForPeerWithoutProbes(t *testing.T) {
 			_, _ = writeGreeting(c, p, greeting{Hello: hello("old")})
 		}
 	}()
-	bk := newBook()
+	bk := newAddrBook()
 	bk.set("old", l.Addr().String())
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
-	p := &prober{t: a, to: "old", kind: purposeCall, voter: true, period: patience}
+	p := &prober{t: a, to: "old", kind: purposeCall, voter: true, period: testTimeout}
 	if state, err := p.probe(t.Context(), a.peer("old")); state != peerproto.LinkUnknown || err != nil {
 		t.Errorf("the probe gave state %d, %v", state, err)
 	}
@@ -78,7 +78,7 @@ func TestProber_ReportsUnknownForPeerWithoutProbes(t *testing.T) {
 // A firewall that loses its state kills all established connections at once. The prober replaces
 // them, so that they do not each have to time out.
 func TestProber_ReplacesDeadConnections(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	var cut atomic.Bool
 	patient := func(name string) Config {
 		cfg := testConfig(t, bk, hello(name))
@@ -92,7 +92,7 @@ func TestProber_ReplacesDeadConnections(t *testing.T) {
 	request := func() error {
 		return a.AppendEntries("b", "b", heartbeat("a", 1), new(raft.AppendEntriesResponse))
 	}
-	call := func() error { _, err := a.Call(within(t, patience), "b", 1, nil); return err }
+	call := func() error { _, err := a.Call(within(t, testTimeout), "b", 1, nil); return err }
 	if err := errors.Join(request(), call()); err != nil {
 		t.Fatal(err)
 	}
@@ -111,11 +111,11 @@ func TestProber_ReplacesDeadConnections(t *testing.T) {
 }
 
 func TestPrune_ForgetsOnlyInactiveNonMembers(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	for _, name := range []string{"member", "connected", "gone"} {
 		other := start(t, bk, testConfig(t, bk, hello(name)), nil)
-		if _, err := a.Call(within(t, patience), name, 1, nil); err != nil {
+		if _, err := a.Call(within(t, testTimeout), name, 1, nil); err != nil {
 			t.Fatal(err)
 		}
 		if name != "connected" {

@@ -35,10 +35,10 @@ type prober struct {
 }
 
 func (p *prober) run(ctx context.Context) {
-	defer p.hangUp()
+	defer p.closeConn()
 	for {
 		peer := p.t.peer(p.to)
-		news, returned, began := p.t.monitor.news.Wait(), peer.returned(), time.Now()
+		news, returned, began := p.t.monitor.changed.Wait(), peer.returned(), time.Now()
 		state, err := p.probe(ctx, peer)
 		if ctx.Err() != nil {
 			return
@@ -92,7 +92,7 @@ func (p *prober) record(state peerproto.LinkState, err error, began time.Time) t
 		p.failures, p.size, r.Detail = 0, 0, ""
 	}
 	if r.State, r.Latest = state, began; state.Faulty() != was.Faulty() {
-		m.news.Notify()
+		m.changed.Notify()
 	}
 	switch {
 	case state == peerproto.LinkUnknown, !p.voter && state == peerproto.LinkOK:
@@ -100,7 +100,7 @@ func (p *prober) record(state peerproto.LinkState, err error, began time.Time) t
 	case !p.voter && state.LosesLargeMessages(): // the link may be slow, so limit the bandwidth for probes
 		return min(4*now.Sub(began), slowPeriods*p.period)
 	case p.voter && m.recentFault():
-		return p.period / hurryFactor
+		return p.period / fastProbeFactor
 	}
 	return p.period
 }
@@ -114,7 +114,7 @@ func (p *prober) probe(ctx context.Context, peer *peer) (peerproto.LinkState, er
 	// If other traffic has failed to open a new connection, a probe on an older connection proves
 	// nothing.
 	if f := peer.traffic[p.kind].dialFailure.Load(); !p.voter || f != nil && p.conn != nil && f.at.After(p.conn.opened) {
-		p.hangUp()
+		p.closeConn()
 	}
 	if p.conn != nil {
 		return p.step(ctx, peer, probeMessage{size: p.size}, peerproto.LinkSendFails)
@@ -146,8 +146,8 @@ func (p *prober) dial(ctx context.Context, peer *peer) (err error) {
 		}
 		return err
 	}
-	if !p.conn.probes {
-		p.hangUp()
+	if !p.conn.acceptsProbes {
+		p.closeConn()
 		return errNoProbes
 	}
 	return nil
@@ -166,19 +166,19 @@ func (p *prober) step(ctx context.Context, peer *peer, m probeMessage, ifFailed 
 	case ctx.Err() == nil: // the connection broke, which says nothing about sizes
 		ifFailed = peerproto.LinkUnreachable
 	}
-	p.hangUp()
+	p.closeConn()
 	return ifFailed, err
 }
 
 // timeout returns how long one step may take. Between voters it leaves room for two lost packets.
 func (p *prober) timeout(peer *peer) time.Duration {
 	if p.voter {
-		return p.period*3/4 + min(4*peer.shortest.get(), p.period)
+		return p.period*3/4 + min(4*peer.minRTT.get(), p.period)
 	}
 	return p.t.cfg.Timeout + 3*peer.roundTrip()
 }
 
-func (p *prober) hangUp() {
+func (p *prober) closeConn() {
 	if p.conn != nil {
 		p.conn.abort()
 		p.conn = nil
@@ -213,7 +213,7 @@ func withRunningTimeout(ctx context.Context, d time.Duration) (context.Context, 
 // dead, for example because a firewall has lost its state, and each would otherwise have to time
 // out.
 func (t *Transport) dropSilent(p *peer, since time.Time) {
-	silent := func(c *conn) bool { return c.dialled && c.opened.Before(since) && c.lastRead.Load() < since.UnixNano() }
+	silent := func(c *conn) bool { return c.dialed && c.opened.Before(since) && c.lastRead.Load() < since.UnixNano() }
 	t.closeConns(func(c *conn) bool { return c.peer == p && c.purpose == purposeRaft && silent(c) })
 	c := t.caller(destination{id: p.id})
 	if l := c.live.Load(); l != nil && silent(l.conn) {

@@ -19,17 +19,17 @@ import (
 type progress struct {
 	busy atomic.Int32 // requests and snapshot installations in progress
 
-	mu       sync.Mutex
-	term     uint64      // mu guards this and the fields below
-	index    uint64      // last entry that the peer is known to hold
-	refusals int         // rejected requests since index last advanced
-	failure  string      // error of the last request, if it got no response
-	at       time.Time   // when index last advanced
-	moved    wake.Signal // notified when index advances
+	mu         sync.Mutex
+	term       uint64      // mu guards this and the fields below
+	index      uint64      // last entry that the peer is known to hold
+	rejections int         // rejected requests since index last advanced
+	failure    string      // error of the last request, if it got no response
+	at         time.Time   // when index last advanced
+	advanced   wake.Signal // notified when index advances
 }
 
 // recordResponse updates the progress from a response to AppendEntries.
-func (p *progress) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+func (p *progress) recordResponse(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	if isHeartbeat(args) || resp.Term > args.Term {
 		return
 	}
@@ -40,15 +40,15 @@ func (p *progress) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if args.Term > p.term {
-		p.term, p.index, p.refusals, p.failure, p.at = args.Term, 0, 0, "", time.Now()
+		p.term, p.index, p.rejections, p.failure, p.at = args.Term, 0, 0, "", time.Now()
 	}
 	switch {
 	case args.Term < p.term:
 	case !resp.Success:
-		p.refusals, p.failure = p.refusals+1, ""
+		p.rejections, p.failure = p.rejections+1, ""
 	case held > p.index:
-		p.index, p.refusals, p.failure, p.at = held, 0, "", time.Now()
-		p.moved.Notify()
+		p.index, p.rejections, p.failure, p.at = held, 0, "", time.Now()
+		p.advanced.Notify()
 	default: // the peer already had all of these entries
 		p.failure = ""
 	}
@@ -68,10 +68,10 @@ func (p *progress) failed(err error) {
 
 // startTransfer clears the recorded failures when the peer starts to catch up by state transfer
 // instead of through the log.
-func (p *progress) copying() {
+func (p *progress) startTransfer() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.refusals, p.failure = 0, ""
+	p.rejections, p.failure = 0, ""
 }
 
 // wait returns nil if the peer holds the log up to index in the given term. Otherwise it returns a
@@ -82,7 +82,7 @@ func (p *progress) wait(term, index uint64) <-chan struct{} {
 	if p.term == term && p.index >= index {
 		return nil
 	}
-	return p.moved.Wait()
+	return p.advanced.Wait()
 }
 
 // AwaitReplicated blocks until a peer has acknowledged the log up to index in the given term, in
@@ -106,5 +106,5 @@ func (t *Transport) Replication(id string) peerproto.Replication {
 	p := &t.peer(id).progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return peerproto.Replication{Term: p.term, Index: p.index, Refusals: p.refusals, Failure: p.failure, At: p.at, Busy: p.busy.Load() > 0}
+	return peerproto.Replication{Term: p.term, Index: p.index, Refusals: p.rejections, Failure: p.failure, At: p.at, Busy: p.busy.Load() > 0}
 }

@@ -22,7 +22,7 @@ func TestProgress_CountsOnlyCurrentTerm(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	holds := later(func() error { return n1.AwaitReplicated(within(t, patience), "n2", 5, 9) })
+	holds := later(func() error { return n1.AwaitReplicated(within(t, testTimeout), "n2", 5, 9) })
 	send(4, 1, 20)
 	send(5, 8, 0)
 	select {
@@ -48,7 +48,7 @@ func TestProgress_CountsOnlyCurrentTerm(t *testing.T) {
 // If the state includes the preceding entry but the log does not, the request is passed to Raft as
 // if it started a log. It commits nothing beyond its own entries.
 func TestAppendEntries_AcceptsPreviousEntryHeldOnlyByState(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n2"))
 	cfg.Node.(*testNode).holdsEntry = func(index, term uint64) bool { return index == 9 && term == 4 }
 	n1, n2 := start(t, b, testConfig(t, b, hello("n1")), nil), start(t, b, cfg, nil)

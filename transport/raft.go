@@ -39,12 +39,12 @@ func (e remoteError) Error() string { return string(e) }
 // pipeline.
 type raftConn struct {
 	*conn
-	answers answerReader
-	r       *bufio.Reader // buffers the responseReader
-	out     []byte        // reusable buffer for encoded requests
-	packed  []byte        // reusable buffer for compressed requests
-	inserts []insert      // large entries of the most recently encoded request
-	zstd    *zstd.Encoder
+	responses  responseReader
+	r          *bufio.Reader // buffers the responseReader
+	out        []byte        // reusable buffer for encoded requests
+	compressed []byte        // reusable buffer for compressed requests
+	inserts    []insert      // large entries of the most recently encoded request
+	zstd       *zstd.Encoder
 }
 
 // Consumer implements raft.Transport. The channel delivers requests from other nodes and requests
@@ -78,7 +78,7 @@ func (t *Transport) SetHeartbeatHandler(cb func(raft.RPC)) {
 // that will never happen or gone is closed, and the response is then dropped. If HoldAnswers is not
 // called, entries count as durable as soon as Raft's log store has returned.
 func (t *Transport) HoldAnswers(until func(index uint64, gone <-chan struct{}) bool) {
-	t.held.Store(&until)
+	t.untilDurable.Store(&until)
 }
 
 // errLogEnded is the error for an AppendEntries response that is dropped because the local log did
@@ -86,8 +86,8 @@ func (t *Transport) HoldAnswers(until func(index uint64, gone <-chan struct{}) b
 var errLogEnded = errors.New("this node's log ends before it has what the answer is about")
 
 // awaitDurable blocks until a response to AppendEntries may be passed on. See HoldAnswers.
-func (t *Transport) holdAnswer(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, gone <-chan struct{}) error {
-	until := t.held.Load()
+func (t *Transport) awaitDurable(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, gone <-chan struct{}) error {
+	until := t.untilDurable.Load()
 	if until == nil || !resp.Success {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 		began := time.Now()
 		err := t.request(ctx, string(id), kind, args, resp)
 		if err == nil {
-			p.answered(args, resp, bytes, time.Since(began))
+			p.recordAppend(args, resp, bytes, time.Since(began))
 		} else if !beat {
 			p.progress.failed(err)
 		}
@@ -151,15 +151,15 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 		}
 		if !errors.Is(err, errPaused) {
 			if err == nil && !beat && !resp.Success {
-				t.skip(string(id), args, resp)
+				t.skipAhead(string(id), args, resp)
 			}
 			if err == nil {
-				p.progress.answered(args, resp)
-				err = t.holdAnswer(args, resp, t.ctx.Done())
+				p.progress.recordResponse(args, resp)
+				err = t.awaitDurable(args, resp, t.ctx.Done())
 			}
 			return err
 		}
-		if err := t.untilResumed(string(id), args.RPCHeader, args.Term); err != nil {
+		if err := t.waitUntilResumed(string(id), args.RPCHeader, args.Term); err != nil {
 			return err
 		}
 	}
@@ -167,17 +167,17 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 
 // recordAppend updates the peer's statistics after it has responded to a request with the given
 // bytes of entries.
-func (p *peer) answered(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, bytes int, took time.Duration) {
+func (p *peer) recordAppend(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, bytes int, took time.Duration) {
 	if p.paused.Load() {
 		p.paused.Store(false)
 	}
 	if len(args.Entries) == 0 {
 		return
 	}
-	p.pace.took(bytes, took)
+	p.rate.record(bytes, took)
 	if resp.Success {
 		p.entries.Add(uint64(len(args.Entries)))
-		p.pace.through(args.Entries[len(args.Entries)-1].Index, time.Now(), took)
+		p.rate.advance(args.Entries[len(args.Entries)-1].Index, time.Now(), took)
 	}
 }
 
@@ -194,7 +194,7 @@ const appendPause = 250 * time.Millisecond
 // The match is tested with an ordinary empty AppendEntries request, so the peer's Raft makes the
 // decision. A peer that had the previous entry but failed to append may hold some of the new
 // entries. It is tested in the same way, after appendPause.
-func (t *Transport) skip(to string, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+func (t *Transport) skipAhead(to string, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	last := resp.LastLog
 	if resp.Term > args.Term || last <= args.PrevLogEntry {
 		return
@@ -213,15 +213,15 @@ func (t *Transport) skip(to string, args *raft.AppendEntriesRequest, resp *raft.
 	}
 	ask := *args
 	ask.PrevLogEntry, ask.PrevLogTerm, ask.Entries = last, term, nil // not a heartbeat, since last is not 0
-	var answer raft.AppendEntriesResponse
-	if err := t.request(t.ctx, to, raftBare, &ask, &answer); err != nil || !answer.Success {
+	var response raft.AppendEntriesResponse
+	if err := t.request(t.ctx, to, raftEmptyAppend, &ask, &response); err != nil || !response.Success {
 		return // Raft handles the original response
 	}
 	if lacked {
 		t.log.Info("peer has more than its log: replication skips that", "peer", to, "from", args.PrevLogEntry+1, "to", last)
 	}
 	args.Entries = []*raft.Log{{Index: last, Term: term}}
-	*resp = answer
+	*resp = response
 }
 
 var errMuted = errors.New("this node must not be heard as a leader now")
@@ -238,7 +238,7 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 // meanwhile.
 func (t *Transport) request(ctx context.Context, to string, kind raftKind, args, resp any) error {
 	for {
-		rc, reused, err := t.borrow(ctx, to)
+		rc, reused, err := t.getConn(ctx, to)
 		if err != nil {
 			return err
 		}
@@ -250,7 +250,7 @@ func (t *Transport) request(ctx context.Context, to string, kind raftKind, args,
 		interrupted()
 		var remote remoteError
 		if err == nil || errors.As(err, &remote) {
-			t.giveBack(rc)
+			t.putConn(rc)
 			return err
 		}
 		rc.abort()
@@ -275,7 +275,7 @@ func timedOut(err error) bool {
 }
 
 // getConn takes a Raft connection from the peer's pool, or dials a new one.
-func (t *Transport) borrow(ctx context.Context, to string) (rc *raftConn, reused bool, err error) {
+func (t *Transport) getConn(ctx context.Context, to string) (rc *raftConn, reused bool, err error) {
 	p := t.peer(to)
 	for {
 		p.mu.Lock()
@@ -306,13 +306,13 @@ func (t *Transport) dialRaft(ctx context.Context, to string) (*raftConn, error) 
 		}
 		return nil, err
 	}
-	rc := &raftConn{conn: c, answers: answerReader{c: c}}
-	rc.r = bufio.NewReader(&rc.answers)
+	rc := &raftConn{conn: c, responses: responseReader{c: c}}
+	rc.r = bufio.NewReader(&rc.responses)
 	return rc, nil
 }
 
 // putConn returns a healthy connection to the pool, or closes it if the pool is full.
-func (t *Transport) giveBack(rc *raftConn) {
+func (t *Transport) putConn(rc *raftConn) {
 	p := rc.peer
 	p.mu.Lock()
 	_, open := p.conns[rc.conn]
@@ -338,7 +338,7 @@ func (p *peer) closeIdle() {
 }
 
 // responseTimeout returns how long the peer may take to respond to a message of n bytes.
-func (c *conn) allowance(n int64) time.Duration {
+func (c *conn) responseTimeout(n int64) time.Duration {
 	return c.timeout() + c.t.cfg.Timeout*time.Duration(n/timeoutScale)
 }
 
@@ -346,10 +346,10 @@ func (c *conn) allowance(n int64) time.Duration {
 // sites the limit grows with the size, because a proxy may accept bytes in bursts and forward them
 // slowly.
 func (c *conn) stallLimit(n int64) time.Duration {
-	if c.far == nil {
+	if c.shaper == nil {
 		return c.timeout()
 	}
-	return c.allowance(n)
+	return c.responseTimeout(n)
 }
 
 // encode encodes a request and returns its frame, which is valid until the next call. Unless the
@@ -359,7 +359,7 @@ func (rc *raftConn) encode(kind raftKind, args any) (b []byte, size int, err err
 	b = append(rc.out[:0], make([]byte, raftHeader)...)
 	rc.inserts = rc.inserts[:0]
 	req, appends := args.(*raft.AppendEntriesRequest)
-	packs := appends && rc.worthPacking(req.Entries)
+	packs := appends && rc.shouldCompress(req.Entries)
 	if appends && !packs {
 		b = appendEntries(b, req, &rc.inserts)
 	} else {
@@ -373,7 +373,7 @@ func (rc *raftConn) encode(kind raftKind, args any) (b []byte, size int, err err
 		more += len(in.data)
 	}
 	if err = finishFrame(b, kind, more); err == nil && packs {
-		b = rc.pack(b)
+		b = rc.compress(b)
 	}
 	return b, len(b) + more, err
 }
@@ -382,7 +382,7 @@ func (rc *raftConn) encode(kind raftKind, args any) (b []byte, size int, err err
 // shaping. All other requests are sent without delay.
 func (rc *raftConn) write(b []byte, kind raftKind, idle time.Duration) (err error) {
 	if kind != raftAppend {
-		_, err = writeMoving(rc.conn, b, idle)
+		_, err = writeWithProgress(rc.conn, b, idle)
 		return err
 	}
 	done := 0
@@ -401,7 +401,7 @@ func (rc *raftConn) write(b []byte, kind raftKind, idle time.Duration) (err erro
 
 // receive reads the response to a request of size bytes into resp.
 func (rc *raftConn) receive(resp any, size int64) error {
-	rc.answers.size = size
+	rc.responses.size = size
 	var h [raftHeader]byte
 	if _, err := io.ReadFull(rc.r, h[:]); err != nil {
 		return err
@@ -415,7 +415,7 @@ func (rc *raftConn) receive(resp any, size int64) error {
 		return err
 	}
 	switch raftKind(h[4]) {
-	case raftAnswer:
+	case raftResponse:
 		return decodeMessage(body, resp)
 	case raftError:
 		return remoteError(body) // may equal errPaused
@@ -440,10 +440,10 @@ func (rc *raftConn) exchange(kind raftKind, args, resp any) error {
 func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	to := string(id)
 	p := t.peer(to)
-	p.progress.copying()
+	p.progress.startTransfer()
 	p.progress.busy.Add(1)
 	defer p.progress.busy.Add(-1)
-	ctx, cancel, _ := t.lead.spell(p)
+	ctx, cancel, _ := t.lead.contextFor(p)
 	defer cancel()
 	for {
 		err := t.cfg.Node.BeforeInstall(ctx, to)
@@ -453,7 +453,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args
 		if !errors.Is(err, command.ErrPaused) {
 			return fmt.Errorf("prepare %s for a snapshot: %w", to, err)
 		}
-		if err := t.untilResumed(to, args.RPCHeader, args.Term); err != nil {
+		if err := t.waitUntilResumed(to, args.RPCHeader, args.Term); err != nil {
 			return err
 		}
 	}
@@ -474,8 +474,8 @@ func (rc *raftConn) install(args *raft.InstallSnapshotRequest, resp *raft.Instal
 	if err != nil {
 		return err
 	}
-	idle := rc.allowance(args.Size)
-	if _, err := writeMoving(rc.conn, b, idle); err != nil {
+	idle := rc.responseTimeout(args.Size)
+	if _, err := writeWithProgress(rc.conn, b, idle); err != nil {
 		return err
 	}
 	if _, err := io.Copy(bulkWriter{rc.conn, idle}, data); err != nil {

@@ -132,7 +132,7 @@ func consume(t *Transport, fn func(raft.RPC)) {
 }
 
 func TestRaftRequests_ReturnResponsesAndErrors(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n2"))
 	var mayLead atomic.Bool
 	cfg.Node.(*testNode).mayStand = mayLead.Load
@@ -184,7 +184,7 @@ func TestAppendEntries_SkipsEntriesPeerGotByTransfer(t *testing.T) {
 		"this node leads no longer": {ours: 3, theirs: 3, term: 5},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBook()
+			b := newAddrBook()
 			cfg := testConfig(t, b, hello("n1"))
 			cfg.Node.(*testNode).entryTerm = func(index uint64) (uint64, bool) { return c.ours, index == last && c.ours != 0 }
 			n1 := start(t, b, cfg, handlerFuncs{})
@@ -210,7 +210,7 @@ func TestAppendEntries_SkipsEntriesPeerGotByTransfer(t *testing.T) {
 // the rest in a tight loop.
 func TestAppendEntries_PausesAfterFailedAppend(t *testing.T) {
 	const last = 11
-	b := newBook()
+	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n1"))
 	cfg.Node.(*testNode).entryTerm = func(index uint64) (uint64, bool) { return 4, index == last }
 	n1 := start(t, b, cfg, handlerFuncs{})
@@ -282,7 +282,7 @@ func TestHeartbeat_BypassesBlockedReplication(t *testing.T) {
 
 // Only Raft's main loop may change the term.
 func TestHeartbeat_OfOtherTermGoesToMainLoop(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	cfg := testConfig(t, b, hello("n2"))
 	cfg.Node.(*testNode).inTerm = func(term uint64, fn func()) bool {
@@ -431,28 +431,28 @@ func TestRaftRequests_ReplaceDeadPooledConnections(t *testing.T) {
 // The leader holds replication to an unreachable peer. Each case ends the wait in a different way.
 func TestAppendEntries_IsHeldForUnreachablePeer(t *testing.T) {
 	for name, tc := range map[string]struct {
-		end      func(t *testing.T, n1 *Transport, b *book)
+		end      func(t *testing.T, n1 *Transport, b *addrBook)
 		answered bool
 	}{
-		"until it listens": {func(t *testing.T, n1 *Transport, b *book) {
+		"until it listens": {func(t *testing.T, n1 *Transport, b *addrBook) {
 			consume(start(t, b, testConfig(t, b, hello("n2")), nil), acknowledge)
 		}, true},
-		"until it introduces itself": {func(t *testing.T, n1 *Transport, b *book) {
-			other := newBook() // n1 must learn the address from the handshake
+		"until it introduces itself": {func(t *testing.T, n1 *Transport, b *addrBook) {
+			other := newAddrBook() // n1 must learn the address from the handshake
 			n2 := start(t, other, testConfig(t, other, hello("n2")), nil)
 			consume(n2, acknowledge)
-			if _, err := n2.CallAddr(within(t, patience), n1.Addr(), 1, nil); err != nil {
+			if _, err := n2.CallAddr(within(t, testTimeout), n1.Addr(), 1, nil); err != nil {
 				t.Fatal(err)
 			}
 		}, true},
-		"until this node leads no more": {func(_ *testing.T, n1 *Transport, _ *book) { n1.SetLeading(false) }, false},
-		"until it is disconnected":      {func(_ *testing.T, n1 *Transport, _ *book) { n1.Disconnect("n2") }, false},
-		"until this node closes":        {func(_ *testing.T, n1 *Transport, _ *book) { n1.Close() }, false},
+		"until this node leads no more": {func(_ *testing.T, n1 *Transport, _ *addrBook) { n1.SetLeading(false) }, false},
+		"until it is disconnected":      {func(_ *testing.T, n1 *Transport, _ *addrBook) { n1.Disconnect("n2") }, false},
+		"until this node closes":        {func(_ *testing.T, n1 *Transport, _ *addrBook) { n1.Close() }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBook()
+			b := newAddrBook()
 			n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
-			tries := turnstile(t, b, "n2")
+			tries := rejectingListener(t, b, "n2")
 			n1.SetLeading(true)
 			held := later(func() error {
 				return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
@@ -466,7 +466,7 @@ func TestAppendEntries_IsHeldForUnreachablePeer(t *testing.T) {
 					t.Fatal("vote answered by nobody")
 				}
 			}
-			stays(t, held, tries, 15)
+			assertHeld(t, held, tries, 15)
 			tc.end(t, n1, b)
 			if err := soon(t, "end of the wait", held); (err == nil) != tc.answered {
 				t.Fatalf("got %v", err)
@@ -474,7 +474,7 @@ func TestAppendEntries_IsHeldForUnreachablePeer(t *testing.T) {
 		})
 	}
 	t.Run("not when not leading", func(t *testing.T) {
-		b := newBook()
+		b := newAddrBook()
 		n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 		b.set("n2", freeAddr(t))
 		n1.SetLeading(true)
@@ -495,7 +495,7 @@ func TestAppendEntries_IsHeldForUnreachablePeer(t *testing.T) {
 
 // rejectingListener listens in place of the node id and closes every connection at once. It returns
 // the number of connection attempts.
-func turnstile(t *testing.T, b *book, id string) *atomic.Int64 {
+func rejectingListener(t *testing.T, b *addrBook, id string) *atomic.Int64 {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -517,7 +517,7 @@ func turnstile(t *testing.T, b *book, id string) *atomic.Int64 {
 }
 
 // assertHeld checks that a held request has not returned after n connection attempts.
-func stays(t *testing.T, held <-chan error, tries *atomic.Int64, n int64) {
+func assertHeld(t *testing.T, held <-chan error, tries *atomic.Int64, n int64) {
 	t.Helper()
 	eventually(t, "enough tries", func() bool { return tries.Load() >= n })
 	select {
@@ -530,7 +530,7 @@ func stays(t *testing.T, held <-chan error, tries *atomic.Int64, n int64) {
 // Replication is also held for a peer that accepts connections but never responds, like a stopped
 // process.
 func TestAppendEntries_IsHeldForUnresponsivePeer(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n1"))
 	cfg.DialTimeout = 50 * time.Millisecond
 	n1 := start(t, b, cfg, nil)
@@ -545,7 +545,7 @@ func TestAppendEntries_IsHeldForUnresponsivePeer(t *testing.T) {
 	held := later(func() error {
 		return n1.AppendEntries("n2", "n2", replication("n1", 1, 1, []byte("x")), &raft.AppendEntriesResponse{})
 	})
-	stays(t, held, &dials, 3)
+	assertHeld(t, held, &dials, 3)
 	n2.Serve(handlerFuncs{})
 	consume(n2, acknowledge)
 	if err := soon(t, "answer", held); err != nil {
@@ -556,7 +556,7 @@ func TestAppendEntries_IsHeldForUnresponsivePeer(t *testing.T) {
 // Raft receives only the highest pending commit index, in a message that the leader could have
 // sent.
 func TestInjectCommit_CoalescesPendingIndexes(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	n1 := start(t, b, testConfig(t, b, hello("n1")), nil)
 	n1.InjectCommit("n2", 3, 10, 2)
 	first := soon(t, "first", n1.Consumer())
@@ -592,7 +592,7 @@ func TestInjectCommit_CoalescesPendingIndexes(t *testing.T) {
 // The snapshot request is sent only after BeforeInstall succeeds. Losing leadership cancels
 // BeforeInstall.
 func TestInstallSnapshot_WaitsForBeforeInstall(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	cfg := testConfig(t, b, hello("n1"))
 	var before func(ctx context.Context, to string) error
 	cfg.Node.(*testNode).beforeInstall = func(ctx context.Context, to string) error { return before(ctx, to) }
@@ -651,7 +651,7 @@ func TestInstallSnapshot_WaitsForBeforeInstall(t *testing.T) {
 // Raft requests in flight fail, calls are not affected, and the next Raft request succeeds.
 func TestCloseStreams_ClosesOnlyRaftConnections(t *testing.T) {
 	n1, n2, _ := pair(t, nil)
-	if _, err := n1.Call(within(t, patience), "n2", 1, nil); err != nil {
+	if _, err := n1.Call(within(t, testTimeout), "n2", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	inFlight := later(func() error {
@@ -684,7 +684,7 @@ func TestCloseStreams_ClosesOnlyRaftConnections(t *testing.T) {
 // BenchmarkAppendEntries compares this transport with hashicorp/raft's NetworkTransport for small
 // entries, with and without a pipeline.
 func BenchmarkAppendEntries(b *testing.B) {
-	bk := newBook()
+	bk := newAddrBook()
 	n1, n2 := start(b, bk, testConfig(b, bk, hello("n1")), nil), start(b, bk, testConfig(b, bk, hello("n2")), nil)
 	consume(n2, acknowledge)
 
@@ -757,7 +757,7 @@ func BenchmarkAppendEntries(b *testing.B) {
 // A muted leader sends neither heartbeats nor entries, with or without a pipeline, and its
 // replication is held.
 func TestAppendEntries_SendsNothingWhileMuted(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	var muted atomic.Bool
 	cfg := testConfig(t, b, hello("n1"))
 	cfg.Node.(*testNode).muted = muted.Load
@@ -785,7 +785,7 @@ func TestAppendEntries_SendsNothingWhileMuted(t *testing.T) {
 	select {
 	case err := <-held:
 		t.Errorf("replication ended: %v", err)
-	case <-time.After(2 * longestHold):
+	case <-time.After(2 * maxHoldDelay):
 	}
 	if n := heard.Load(); n > 0 {
 		t.Errorf("%d requests arrived", n)

@@ -24,15 +24,15 @@ type raftKind uint8
 
 const (
 	// raftAppend is an AppendEntries request with entries, and raftEmptyAppend is one without.
-	raftAppend     raftKind = 1
-	raftBare       raftKind = 2
-	raftVote       raftKind = 3
-	raftPreVote    raftKind = 4
-	raftInstall    raftKind = 5 // the body is followed by Size bytes of snapshot
-	raftTimeoutNow raftKind = 6
-	raftAnswer     raftKind = 7
-	raftError      raftKind = 8 // the body is an error message
-	raftPacked     raftKind = 9 // a compressed raftAppend; see raft_compress.go
+	raftAppend      raftKind = 1
+	raftEmptyAppend raftKind = 2
+	raftVote        raftKind = 3
+	raftPreVote     raftKind = 4
+	raftInstall     raftKind = 5 // the body is followed by Size bytes of snapshot
+	raftTimeoutNow  raftKind = 6
+	raftResponse    raftKind = 7
+	raftError       raftKind = 8 // the body is an error message
+	raftCompressed  raftKind = 9 // a compressed raftAppend; see raft_compress.go
 )
 
 const (
@@ -90,10 +90,10 @@ const largeEntry = 64 << 10
 // appendEntries appends an encoded AppendEntries request to b. If inserts is not nil, the data of
 // large entries is added to *inserts instead of being copied.
 func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []byte {
-	apart := func(e *raft.Log) bool { return inserts != nil && len(e.Data) >= largeEntry }
+	separate := func(e *raft.Log) bool { return inserts != nil && len(e.Data) >= largeEntry }
 	size := 0
 	for _, e := range m.Entries {
-		if size += len(e.Extensions) + maxEntryHead; !apart(e) {
+		if size += len(e.Extensions) + maxEntryHead; !separate(e) {
 			size += len(e.Data)
 		}
 	}
@@ -108,7 +108,7 @@ func appendEntries(b []byte, m *raft.AppendEntriesRequest, inserts *[]insert) []
 		b = binary.AppendUvarint(b, e.Index)
 		b = binary.AppendUvarint(b, e.Term)
 		b = append(b, byte(e.Type))
-		if apart(e) {
+		if separate(e) {
 			b = binary.AppendUvarint(b, uint64(len(e.Data)))
 			*inserts = append(*inserts, insert{len(b), e.Data})
 		} else {

@@ -26,10 +26,10 @@ const (
 	// go out in one write.
 	smallRecord = 16 << 10
 	// initialRecordBuffer is the size of a reader's buffer until it encounters a larger record.
-	firstRecords = 4 << 10
+	initialRecordBuffer = 4 << 10
 )
 
-var errChanged = errors.New("bytes were changed on their way")
+var errCorruptInTransit = errors.New("bytes were changed on their way")
 
 // recordSum returns the checksum of a record, given the checksum of the previous record.
 func recordSum(last uint32, length, b []byte) uint32 {
@@ -44,10 +44,10 @@ func (c *conn) useRecords(dialled, accepted uint32, dialler bool) {
 	binary.BigEndian.PutUint32(b[:], dialled)
 	binary.BigEndian.PutUint32(b[4:], accepted)
 	sum := bytesutil.CRC32C(0, b[:])
-	if c.purpose != purposeCopy || dialler {
+	if c.purpose != purposeTransfer || dialler {
 		c.out = &recordWriter{sum: sum}
 	}
-	if c.purpose != purposeCopy || !dialler {
+	if c.purpose != purposeTransfer || !dialler {
 		c.in = &recordReader{sum: sum}
 	}
 }
@@ -59,8 +59,8 @@ type recordWriter struct {
 	head [recordHead]byte
 	// For the current record, headWritten counts the header bytes already written, and left counts
 	// the data bytes still to be written.
-	headed, left int
-	scratch      []byte
+	headWritten, left int
+	scratch           []byte
 }
 
 // write writes b as records. It adds the number of bytes that the kernel accepted, including
@@ -72,9 +72,9 @@ func (r *recordWriter) write(nc net.Conn, b []byte, taken *atomic.Uint64) (done 
 			binary.BigEndian.PutUint32(r.head[:], uint32(len(record)))
 			r.sum = recordSum(r.sum, r.head[:4], record)
 			binary.BigEndian.PutUint32(r.head[4:], r.sum)
-			r.headed, r.left = 0, len(record)
+			r.headWritten, r.left = 0, len(record)
 		}
-		head, bytes := r.head[r.headed:], b[done:min(len(b), done+r.left)]
+		head, bytes := r.head[r.headWritten:], b[done:min(len(b), done+r.left)]
 		var n int
 		switch {
 		case len(head) == 0:
@@ -89,7 +89,7 @@ func (r *recordWriter) write(nc net.Conn, b []byte, taken *atomic.Uint64) (done 
 		}
 		taken.Add(uint64(max(n, 0)))
 		ofHead := min(n, len(head))
-		r.headed += ofHead
+		r.headWritten += ofHead
 		r.left -= n - ofHead
 		done += n - ofHead
 	}
@@ -138,7 +138,7 @@ func (r *recordReader) next() (size int, err error) {
 	}
 	length := binary.BigEndian.Uint32(r.buf)
 	if length == 0 || length > maxRecord {
-		return 0, errChanged
+		return 0, errCorruptInTransit
 	}
 	size = recordHead + int(length)
 	if len(r.buf) < size {
@@ -146,7 +146,7 @@ func (r *recordReader) next() (size int, err error) {
 	}
 	bytes := r.buf[recordHead:size]
 	if r.sum = recordSum(r.sum, r.buf[:4], bytes); r.sum != binary.BigEndian.Uint32(r.buf[4:]) {
-		return 0, errChanged
+		return 0, errCorruptInTransit
 	}
 	r.plain, r.buf = bytes, r.buf[size:]
 	return size, nil
@@ -156,10 +156,10 @@ func (r *recordReader) next() (size int, err error) {
 // because the buffered data may be moved.
 func (r *recordReader) makeRoom(size int) {
 	switch {
-	case size > firstRecords && len(r.room) < recordHead+maxRecord:
+	case size > initialRecordBuffer && len(r.room) < recordHead+maxRecord:
 		r.room = make([]byte, recordHead+maxRecord)
 	case r.room == nil:
-		r.room = make([]byte, firstRecords)
+		r.room = make([]byte, initialRecordBuffer)
 	case len(r.buf) > 0 && size <= cap(r.buf):
 		return
 	}

@@ -23,13 +23,13 @@ import (
 
 // bufferConn is a connection backed by a buffer. If lazy is set, most writes accept only part of
 // the data and then report a timeout.
-type tape struct {
+type bufferConn struct {
 	net.Conn
 	bytes.Buffer
 	lazy *rand.Rand
 }
 
-func (t *tape) Write(b []byte) (int, error) {
+func (t *bufferConn) Write(b []byte) (int, error) {
 	if t.lazy == nil || t.lazy.IntN(3) == 0 {
 		return t.Buffer.Write(b)
 	}
@@ -37,15 +37,15 @@ func (t *tape) Write(b []byte) (int, error) {
 	return n, os.ErrDeadlineExceeded
 }
 
-func (t *tape) Read(b []byte) (int, error) { return t.Buffer.Read(b) }
+func (t *bufferConn) Read(b []byte) (int, error) { return t.Buffer.Read(b) }
 
 func TestRecords_RoundTripWithPartialWrites(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var sent []byte
-	line := &tape{lazy: rng}
+	line := &bufferConn{lazy: rng}
 	in, out := &recordReader{sum: 1}, &recordWriter{sum: 1}
 	var taken atomic.Uint64
-	for _, size := range []int{1, 0, 7, 4 << 10, smallRecord, smallRecord + 1, maxRecord, 3*maxRecord + 5, 2, firstRecords - recordHead, 100} {
+	for _, size := range []int{1, 0, 7, 4 << 10, smallRecord, smallRecord + 1, maxRecord, 3*maxRecord + 5, 2, initialRecordBuffer - recordHead, 100} {
 		b := make([]byte, size)
 		for i := range b {
 			b[i] = byte(rng.Uint32())
@@ -79,7 +79,7 @@ func TestRecords_RoundTripWithPartialWrites(t *testing.T) {
 // Whichever bit is flipped in transit, the reader returns only data that was sent.
 func TestRecords_DetectEveryFlippedBit(t *testing.T) {
 	const sent = "one two three"
-	line, out := &tape{}, &recordWriter{sum: 1}
+	line, out := &bufferConn{}, &recordWriter{sum: 1}
 	for _, word := range strings.SplitAfter(sent, " ") {
 		if _, err := out.write(line, []byte(word), new(atomic.Uint64)); err != nil {
 			t.Fatal(err)
@@ -88,7 +88,7 @@ func TestRecords_DetectEveryFlippedBit(t *testing.T) {
 	for bit := range 8 * line.Len() {
 		changed := bytes.Clone(line.Bytes())
 		changed[bit/8] ^= 1 << (bit % 8)
-		from, in := &tape{Buffer: *bytes.NewBuffer(changed)}, &recordReader{sum: 1}
+		from, in := &bufferConn{Buffer: *bytes.NewBuffer(changed)}, &recordReader{sum: 1}
 		var got []byte
 		var err error
 		for b := make([]byte, 100); err == nil; {
@@ -123,7 +123,7 @@ func TestGreeting_DetectsEveryFlippedBit(t *testing.T) {
 
 // A link that flips bits causes retries, but never a wrong response.
 func TestRecords_ProtectCallsAndReplication(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := start(t, bk, testConfig(t, bk, hello("b")), nil)
 	var passed, flipped atomic.Int64
@@ -151,8 +151,8 @@ func TestRecords_ProtectCallsAndReplication(t *testing.T) {
 		}
 	}()
 	for i := range uint64(60) {
-		if answer, err := a.Call(within(t, patience), "b", 1, entry); err == nil && !bytes.Equal(answer, entry) {
-			t.Errorf("call %d was answered with %q", i, answer)
+		if response, err := a.Call(within(t, testTimeout), "b", 1, entry); err == nil && !bytes.Equal(response, entry) {
+			t.Errorf("call %d was answered with %q", i, response)
 		}
 		req := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: i, PrevLogTerm: 1, Entries: []*raft.Log{{Index: i + 1, Term: 1, Data: entry}}}
 		var resp raft.AppendEntriesResponse
@@ -167,14 +167,14 @@ func TestRecords_ProtectCallsAndReplication(t *testing.T) {
 
 // A peer from a release without records can still connect, and is sent no records.
 func TestRecords_AreNotUsedWithOlderPeer(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	c, err := net.Dial("tcp", a.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	body, err := json.Marshal(struct {
 		command.Hello
 		Want  string `json:"want,omitempty"`

@@ -13,8 +13,8 @@ import (
 const roundTripLimit = 2 * peerproto.MaxRoundTrip
 
 // recordPing records the round-trip time of a ping.
-func (p *peer) measured(rtt time.Duration) {
-	p.shortest.note(time.Now(), rtt)
+func (p *peer) recordPing(rtt time.Duration) {
+	p.minRTT.note(time.Now(), rtt)
 	p.noteRoundTrip(rtt)
 	if old := p.rtt.Load(); old > 0 {
 		rtt = time.Duration(old) + (rtt-time.Duration(old))/8
@@ -29,7 +29,7 @@ func (p *peer) noteRoundTrip(rtt time.Duration) { p.latestRTT.Store(int64(max(rt
 // measuredRoundTrip returns the round trip to a peer at another site. It rises with the first slow
 // sample and falls gradually. It is 0 within the site, and before the first sample.
 func (p *peer) measuredRoundTrip() time.Duration {
-	if !p.far.Load() {
+	if !p.otherSite.Load() {
 		return 0
 	}
 	return min(time.Duration(max(p.rtt.Load(), p.latestRTT.Load())), roundTripLimit)
@@ -37,7 +37,7 @@ func (p *peer) measuredRoundTrip() time.Duration {
 
 // roundTrip is like measuredRoundTrip, but assumes the worst before the first sample.
 func (p *peer) roundTrip() time.Duration {
-	if p.far.Load() && p.latestRTT.Load() == 0 {
+	if p.otherSite.Load() && p.latestRTT.Load() == 0 {
 		return peerproto.MaxRoundTrip
 	}
 	return p.measuredRoundTrip()
@@ -74,7 +74,7 @@ func (t *Transport) dialTimeout(id string) time.Duration {
 	if p == nil {
 		return t.cfg.DialTimeout + 3*peerproto.MaxRoundTrip
 	}
-	if p.contact.Load() != 0 && !p.far.Load() {
+	if p.contact.Load() != 0 && !p.otherSite.Load() {
 		return t.cfg.DialTimeout
 	}
 	return t.cfg.DialTimeout + 3*max(p.roundTrip(), peerproto.MaxRoundTrip)

@@ -7,12 +7,12 @@ import (
 
 func TestRoundTrip_PingReplacesSlowHandshake(t *testing.T) {
 	var p peer
-	p.far.Store(true)
+	p.otherSite.Store(true)
 	p.noteRoundTrip(2 * time.Second)
 	if got := p.roundTrip(); got != 2*time.Second {
 		t.Errorf("round trip after the introduction = %v, want 2s", got)
 	}
-	p.measured(time.Millisecond)
+	p.recordPing(time.Millisecond)
 	if got := p.roundTrip(); got != time.Millisecond {
 		t.Errorf("round trip after a ping = %v, want 1ms", got)
 	}

@@ -28,9 +28,9 @@ const errPaused = remoteError("replication to this node is paused")
 // Raft's heartbeat handler.
 func (t *Transport) serveRaft(c *conn) error {
 	r := bufio.NewReaderSize(c, raftReadBuffer)
-	answer := make(chan raft.RPCResponse, 1) // empty between requests
+	response := make(chan raft.RPCResponse, 1) // empty between requests
 	var in, out []byte
-	var packed unpacker
+	var compressed decompressor
 	certified := isEncrypted(c.Conn)
 	for {
 		var h [raftHeader]byte
@@ -45,7 +45,7 @@ func (t *Transport) serveRaft(c *conn) error {
 			return fmt.Errorf("%w: %d bytes", errMessage, n)
 		}
 		var body []byte
-		if kind == raftBare && n <= keepScratch {
+		if kind == raftEmptyAppend && n <= keepScratch {
 			// The buffer can be reused, because Raft retains nothing from a request without
 			// entries.
 			if uint32(cap(in)) < n {
@@ -58,17 +58,17 @@ func (t *Transport) serveRaft(c *conn) error {
 		if _, err := io.ReadFull(r, body); err != nil {
 			return err
 		}
-		if kind == raftPacked {
+		if kind == raftCompressed {
 			var err error
-			if body, err = packed.unpack(body); err != nil {
+			if body, err = compressed.decompress(body); err != nil {
 				return err
 			}
 			kind = raftAppend
 		}
-		rpc := raft.RPC{RespChan: answer}
+		rpc := raft.RPC{RespChan: response}
 		var data *io.LimitedReader
 		switch kind {
-		case raftAppend, raftBare:
+		case raftAppend, raftEmptyAppend:
 			rpc.Command = new(raft.AppendEntriesRequest)
 		case raftVote:
 			rpc.Command = new(raft.RequestVoteRequest)
@@ -98,19 +98,19 @@ func (t *Transport) serveRaft(c *conn) error {
 		case *raft.InstallSnapshotRequest:
 			// Raft's main loop reads the snapshot data, and must not block on a peer that has
 			// disappeared.
-			if err := c.SetReadDeadline(time.Now().Add(c.allowance(req.Size))); err != nil {
+			if err := c.SetReadDeadline(time.Now().Add(c.responseTimeout(req.Size))); err != nil {
 				return err
 			}
 			data = &io.LimitedReader{R: r, N: req.Size}
 			rpc.Reader = data
 		}
 
-		resp, err := t.ask(c, rpc, answer)
+		resp, err := t.dispatch(c, rpc, response)
 		if err != nil {
 			return err
 		}
 		if said, ok := resp.Response.(*raft.AppendEntriesResponse); ok && resp.Error == nil {
-			if err := t.holdAnswer(rpc.Command.(*raft.AppendEntriesRequest), said, c.done); err != nil {
+			if err := t.awaitDurable(rpc.Command.(*raft.AppendEntriesRequest), said, c.done); err != nil {
 				return err
 			}
 		}
@@ -123,7 +123,7 @@ func (t *Transport) serveRaft(c *conn) error {
 			}
 		}
 		b := append(out[:0], make([]byte, raftHeader)...)
-		k := raftAnswer
+		k := raftResponse
 		if resp.Error != nil {
 			k = raftError
 			b = append(b, resp.Error.Error()...)
@@ -147,7 +147,7 @@ func (t *Transport) serveRaft(c *conn) error {
 
 // dispatch passes a request to Raft and waits for the response. If it returns an error, the
 // connection has been closed.
-func (t *Transport) ask(c *conn, rpc raft.RPC, answer <-chan raft.RPCResponse) (raft.RPCResponse, error) {
+func (t *Transport) dispatch(c *conn, rpc raft.RPC, response <-chan raft.RPCResponse) (raft.RPCResponse, error) {
 	switch rpc.Command.(type) {
 	case *raft.AppendEntriesRequest, *raft.InstallSnapshotRequest:
 		if t.cfg.Node.Paused() {
@@ -163,14 +163,14 @@ func (t *Transport) ask(c *conn, rpc raft.RPC, answer <-chan raft.RPCResponse) (
 	case *raft.AppendEntriesRequest:
 		if fn := t.heartbeat.Load(); fn != nil && isHeartbeat(req) && req.Term != 0 && req.Addr != nil &&
 			t.cfg.Node.InTerm(req.Term, func() { (*fn)(rpc) }) {
-			return await(c, answer)
+			return await(c, response)
 		}
 	}
-	resp, err := t.toRaft(c, rpc, answer)
+	resp, err := t.toRaft(c, rpc, response)
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if err == nil && t.heldByState(req, resp) {
-			return t.toRaft(c, raft.RPC{Command: atTheBeginning(req), RespChan: rpc.RespChan}, answer)
+			return t.toRaft(c, raft.RPC{Command: withoutPrevEntry(req), RespChan: rpc.RespChan}, response)
 		}
 	case *raft.InstallSnapshotRequest:
 		if errors.Is(resp.Error, raft.ErrNothingNewToSnapshot) {
@@ -183,10 +183,10 @@ func (t *Transport) ask(c *conn, rpc raft.RPC, answer <-chan raft.RPCResponse) (
 	return resp, err
 }
 
-func (t *Transport) toRaft(c *conn, rpc raft.RPC, answer <-chan raft.RPCResponse) (raft.RPCResponse, error) {
+func (t *Transport) toRaft(c *conn, rpc raft.RPC, response <-chan raft.RPCResponse) (raft.RPCResponse, error) {
 	select {
 	case t.consume <- rpc:
-		return await(c, answer)
+		return await(c, response)
 	case <-c.done:
 		return raft.RPCResponse{}, raft.ErrTransportShutdown
 	}
@@ -208,7 +208,7 @@ func (t *Transport) heldByState(req *raft.AppendEntriesRequest, resp raft.RPCRes
 // withoutPrevEntry returns a copy of req that has no previous entry for Raft to check, as if its
 // entries started the log. Raft would commit up to the end of its log, including old entries beyond
 // those in the request, so the commit index is capped at the request's last entry.
-func atTheBeginning(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+func withoutPrevEntry(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	r := *req
 	last := r.PrevLogEntry
 	if n := len(r.Entries); n > 0 {
@@ -219,9 +219,9 @@ func atTheBeginning(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	return &r
 }
 
-func await(c *conn, answer <-chan raft.RPCResponse) (raft.RPCResponse, error) {
+func await(c *conn, response <-chan raft.RPCResponse) (raft.RPCResponse, error) {
 	select {
-	case resp := <-answer:
+	case resp := <-response:
 		return resp, nil
 	case <-c.done:
 		return raft.RPCResponse{}, raft.ErrTransportShutdown
@@ -274,16 +274,16 @@ func (t *Transport) deliver() {
 		if req == nil {
 			return
 		}
-		answer := make(chan raft.RPCResponse, 1)
+		response := make(chan raft.RPCResponse, 1)
 		select {
-		case t.consume <- raft.RPC{Command: req, RespChan: answer}:
+		case t.consume <- raft.RPC{Command: req, RespChan: response}:
 		case <-t.ctx.Done():
 			return
 		}
 		// A Raft instance that is shutting down never responds, and a new instance may replace it.
 		timeout := time.NewTimer(t.cfg.Timeout)
 		select {
-		case <-answer:
+		case <-response:
 		case <-timeout.C:
 		case <-t.ctx.Done():
 		}
@@ -301,14 +301,14 @@ func (t *Transport) InjectTimeoutNow(ctx context.Context) error {
 	if !t.cfg.Node.MayStand() {
 		return errMayNotLead
 	}
-	return t.tellRaft(ctx, &raft.TimeoutNowRequest{RPCHeader: headerOf(t.self)})
+	return t.injectRequest(ctx, &raft.TimeoutNowRequest{RPCHeader: headerOf(t.self)})
 }
 
 // InjectTerm makes the local Raft advance to a later term that the given voter is in, as any
 // message from that term would. It injects a vote request with an empty log, so that Raft adopts
 // the term without granting the vote. It returns when Raft has handled the request or ctx is done.
 func (t *Transport) InjectTerm(ctx context.Context, voter string, term uint64) error {
-	return t.tellRaft(ctx, &raft.RequestVoteRequest{RPCHeader: headerOf(voter), Term: term, LeadershipTransfer: true})
+	return t.injectRequest(ctx, &raft.RequestVoteRequest{RPCHeader: headerOf(voter), Term: term, LeadershipTransfer: true})
 }
 
 // headerOf returns the RPC header that identifies the server id as the sender.
@@ -317,17 +317,17 @@ func headerOf(id string) raft.RPCHeader {
 }
 
 // injectRequest passes a request to the local Raft and waits for the response.
-func (t *Transport) tellRaft(ctx context.Context, req any) error {
-	answer := make(chan raft.RPCResponse, 1)
+func (t *Transport) injectRequest(ctx context.Context, req any) error {
+	response := make(chan raft.RPCResponse, 1)
 	select {
-	case t.consume <- raft.RPC{Command: req, RespChan: answer}:
+	case t.consume <- raft.RPC{Command: req, RespChan: response}:
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-t.ctx.Done():
 		return raft.ErrTransportShutdown
 	}
 	select {
-	case resp := <-answer:
+	case resp := <-response:
 		return resp.Error
 	case <-ctx.Done():
 		return ctx.Err()

@@ -16,7 +16,7 @@ import (
 // A peer that died during a partition could not close its connections. Once it has restarted, no
 // request keeps waiting on those connections.
 func TestHandshake_ClosesConnectionsToEarlierRunOfPeer(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	patient := func(name string, starts uint64) Config {
 		h := hello(name)
 		h.Starts = starts
@@ -45,7 +45,7 @@ func TestHandshake_ClosesConnectionsToEarlierRunOfPeer(t *testing.T) {
 	}
 	b := start(t, bk, patient("b", 1), nil)
 	answers(b)
-	if _, err := a.Call(within(t, patience), "b", 1, nil); err != nil {
+	if _, err := a.Call(within(t, testTimeout), "b", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := vote(); err != nil {
@@ -60,13 +60,13 @@ func TestHandshake_ClosesConnectionsToEarlierRunOfPeer(t *testing.T) {
 	again.Listen = b.Addr()
 	b = start(t, bk, again, nil)
 	answers(b)
-	if _, err := b.Call(within(t, patience), "a", 1, nil); err != nil {
+	if _, err := b.Call(within(t, testTimeout), "a", 1, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := soon(t, "the call to the earlier run ends", waiting); err == nil {
 		t.Error("a call to a dead process was answered")
 	}
-	if _, err := a.Call(within(t, patience), "b", 1, nil); err != nil {
+	if _, err := a.Call(within(t, testTimeout), "b", 1, nil); err != nil {
 		t.Errorf("call: %v", err)
 	}
 	if err := soon(t, "a vote", later(vote)); err != nil {
@@ -76,7 +76,7 @@ func TestHandshake_ClosesConnectionsToEarlierRunOfPeer(t *testing.T) {
 
 // Ask gets a response even if the existing connection is stuck after a partition.
 func TestAsk_RepeatsRequestWhenConnectionIsStuck(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	cfg := testConfig(t, bk, hello("a"))
 	cfg.PingInterval, cfg.DeadAfter = time.Minute, 3*time.Minute
 	var cut atomic.Bool
@@ -88,13 +88,13 @@ func TestAsk_RepeatsRequestWhenConnectionIsStuck(t *testing.T) {
 		}
 		return req, nil
 	}})
-	ask := func(method uint8) (answer string, err error) {
-		b, err := a.Ask(within(t, patience), "b", method, []byte("term?"))
+	ask := func(method uint8) (response string, err error) {
+		b, err := a.Ask(within(t, testTimeout), "b", method, []byte("term?"))
 		return string(b), err
 	}
 	for range 2 { // first on a new connection, then on the existing one
-		if answer, err := ask(1); err != nil || answer != "term?" {
-			t.Fatal(answer, err)
+		if response, err := ask(1); err != nil || response != "term?" {
+			t.Fatal(response, err)
 		}
 		if _, err := ask(2); !errors.Is(err, command.ErrNoTarget) {
 			t.Fatal(err)
@@ -102,16 +102,16 @@ func TestAsk_RepeatsRequestWhenConnectionIsStuck(t *testing.T) {
 	}
 	stuck := a.caller(destination{id: "b"}).live.Load()
 	cut.Store(true)
-	if answer, err := ask(1); err != nil || answer != "term?" {
-		t.Errorf("behind a cut: %q, %v", answer, err)
+	if response, err := ask(1); err != nil || response != "term?" {
+		t.Errorf("behind a cut: %q, %v", response, err)
 	}
-	if _, err := a.Call(within(t, patience), "b", 1, nil); err != nil {
+	if _, err := a.Call(within(t, testTimeout), "b", 1, nil); err != nil {
 		t.Errorf("a call behind it: %v", err)
 	}
-	if err := stuck.beat(); err != nil {
+	if err := stuck.checkIdle(); err != nil {
 		t.Errorf("a connection in use ends with %v", err)
 	}
-	if err := stuck.beat(); err == nil {
+	if err := stuck.checkIdle(); err == nil {
 		t.Error("a connection that was replaced stays")
 	}
 }

@@ -38,17 +38,17 @@ type Handler interface {
 // Transport carries all traffic between this node and other nodes over one port. It implements
 // raft.Transport, using server IDs as server addresses.
 type Transport struct {
-	cfg       Config
-	log       hclog.Logger
-	self      string // Raft server id
-	site      string
-	advertise string
-	listener  net.Listener
-	handler   Handler       // set by Serve before any connection is accepted
-	copyLimit *rate.Limiter // enforces Config.CopyRate; nil if unlimited
-	copies    copyCounters
+	cfg           Config
+	log           hclog.Logger
+	self          string // Raft server id
+	site          string
+	advertise     string
+	listener      net.Listener
+	handler       Handler       // set by Serve before any connection is accepted
+	transferLimit *rate.Limiter // enforces Config.CopyRate; nil if unlimited
+	transfers     transferCounters
 
-	apart sync.Map // conflicting forks already logged, by site and time
+	loggedForks sync.Map // conflicting forks already logged, by site and time
 
 	ctx   context.Context // canceled by Close
 	stop  context.CancelFunc
@@ -70,12 +70,12 @@ type Transport struct {
 	waiters sync.Pool
 
 	// State for Raft traffic; see the raft*.go files.
-	consume   chan raft.RPC
-	heartbeat atomic.Pointer[func(raft.RPC)]
-	held      atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
-	entries   atomic.Pointer[raft.LogStore] // see ReadEntriesFrom
-	inject    injector
-	lead      leadership
+	consume      chan raft.RPC
+	heartbeat    atomic.Pointer[func(raft.RPC)]
+	untilDurable atomic.Pointer[func(index uint64, gone <-chan struct{}) bool]
+	entries      atomic.Pointer[raft.LogStore] // see ReadEntriesFrom
+	inject       injector
+	lead         leadership
 
 	monitor monitor
 }
@@ -104,7 +104,7 @@ func Listen(cfg Config) (*Transport, error) {
 	if advertise == "" {
 		advertise = l.Addr().String()
 	}
-	if err := dialable(advertise); err != nil {
+	if err := checkDialable(advertise); err != nil {
 		l.Close()
 		if cfg.Advertise == "" {
 			err = fmt.Errorf("node port %s: %w", cfg.Listen, err)
@@ -113,21 +113,21 @@ func Listen(cfg Config) (*Transport, error) {
 	}
 	self := cfg.Node.Hello()
 	t := &Transport{
-		cfg:       cfg,
-		log:       cfg.Log,
-		self:      self.ID,
-		site:      self.Site,
-		advertise: advertise,
-		listener:  l,
-		copyLimit: newLimiter(cfg.CopyRate),
-		conns:     make(map[*conn]struct{}),
-		peers:     make(map[string]*peer),
-		hints:     make(map[string]string),
-		wan:       make(map[string]*rate.Limiter),
-		callers:   make(map[destination]*caller),
-		work:      make(chan job),
-		waiters:   sync.Pool{New: newWaiter},
-		consume:   make(chan raft.RPC),
+		cfg:           cfg,
+		log:           cfg.Log,
+		self:          self.ID,
+		site:          self.Site,
+		advertise:     advertise,
+		listener:      l,
+		transferLimit: newLimiter(cfg.CopyRate),
+		conns:         make(map[*conn]struct{}),
+		peers:         make(map[string]*peer),
+		hints:         make(map[string]string),
+		wan:           make(map[string]*rate.Limiter),
+		callers:       make(map[destination]*caller),
+		work:          make(chan job),
+		waiters:       sync.Pool{New: newWaiter},
+		consume:       make(chan raft.RPC),
 	}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.lead.init(t.ctx)
@@ -223,7 +223,7 @@ func (t *Transport) accept() {
 // serve performs the handshake on an accepted connection and then handles its requests.
 func (t *Transport) serve(c *conn) {
 	defer c.Close()
-	if err := t.welcome(c); err != nil {
+	if err := t.acceptHandshake(c); err != nil {
 		t.log.Debug("connection refused", "from", c.RemoteAddr(), "peer", c.remote.Name, "error", err)
 		return
 	}
@@ -233,8 +233,8 @@ func (t *Transport) serve(c *conn) {
 		err = t.serveRaft(c)
 	case purposeCall:
 		err = t.serveCalls(c)
-	case purposeCopy:
-		err = t.serveCopy(c)
+	case purposeTransfer:
+		err = t.serveTransfer(c)
 	case purposeWatch:
 		err = t.serveWatch(c)
 	default:
@@ -285,9 +285,9 @@ func (t *Transport) Drop(unwelcome func(End) bool) {
 	for c := range t.conns {
 		end := End{Address: c.RemoteAddr()}
 		if known, ok := certifiedBeneath(c.Conn); ok {
-			proof, _ := known.Credential()
-			end.Encrypted = proof != command.Credential{}
-			end.MayOnlyLearn = end.Encrypted && !proof.Votes
+			credential, _ := known.Credential()
+			end.Encrypted = credential != command.Credential{}
+			end.MayOnlyLearn = end.Encrypted && !credential.Votes
 		}
 		if unwelcome(end) {
 			_ = c.Conn.Close() // the connection's reader notices and cleans up
@@ -311,13 +311,13 @@ func tcpOf(nc net.Conn) *net.TCPConn {
 
 // register attaches a connection to its peer after the handshake, and closes any connections to an
 // earlier run of that peer.
-func (t *Transport) introduced(c *conn, hello command.Hello) {
-	for _, old := range t.enter(c, hello) {
+func (t *Transport) register(c *conn, hello command.Hello) {
+	for _, old := range t.attach(c, hello) {
 		old.Close()
 	}
 }
 
-func (t *Transport) enter(c *conn, hello command.Hello) (outlived []*conn) {
+func (t *Transport) attach(c *conn, hello command.Hello) (stale []*conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.peerLocked(hello.ID)
@@ -326,20 +326,20 @@ func (t *Transport) enter(c *conn, hello command.Hello) (outlived []*conn) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if outlived = p.outlivedLocked(hello); len(outlived) == len(p.conns) {
+	if stale = p.staleConnsLocked(hello); len(stale) == len(p.conns) {
 		// No data is in flight to the peer, and the route may have changed since the last
 		// measurement.
 		p.window.reset()
-		p.shortest.reset()
+		p.minRTT.reset()
 	}
 	p.hello, p.remote = hello, c.RemoteAddr().String()
-	p.far.Store(hello.Site != t.site)
+	p.otherSite.Store(hello.Site != t.site)
 	p.contact.Store(time.Now().UnixNano())
 	if _, open := t.conns[c]; open { // it may have been closed in the meantime
 		p.conns[c] = struct{}{}
 	}
-	c.peer, c.far = p, t.farLocked(p, hello.Site)
-	return outlived
+	c.peer, c.shaper = p, t.shaperLocked(p, hello.Site)
+	return stale
 }
 
 // forget removes a closed connection from the transport and from its peer.

@@ -20,7 +20,7 @@ type wanShaper struct {
 
 // shaperLocked returns the shaper for a connection to p at the given site, or nil if that is this
 // node's own site. The caller holds t.mu.
-func (t *Transport) farLocked(p *peer, site string) *wanShaper {
+func (t *Transport) shaperLocked(p *peer, site string) *wanShaper {
 	if site == t.site {
 		return nil
 	}
@@ -35,17 +35,17 @@ func (t *Transport) farLocked(p *peer, site string) *wanShaper {
 // writeBulk writes data that may be delayed by WAN shaping. It has no overall timeout, but fails if
 // it makes no progress for the duration idle.
 func (c *conn) writeBulk(b []byte, idle time.Duration) (done int, err error) {
-	if c.far == nil {
-		return writeMoving(c, b, idle)
+	if c.shaper == nil {
+		return writeWithProgress(c, b, idle)
 	}
 	for done < len(b) && err == nil {
-		piece := b[done:min(len(b), done+c.far.piece())]
+		piece := b[done:min(len(b), done+c.shaper.writeSize())]
 		if err = c.waitRate(len(piece)); err == nil {
 			err = c.waitWindow(len(piece), idle)
 		}
 		if err == nil {
 			var n int
-			n, err = writeMoving(c, piece, idle)
+			n, err = writeWithProgress(c, piece, idle)
 			done += n
 		}
 	}
@@ -53,8 +53,8 @@ func (c *conn) writeBulk(b []byte, idle time.Duration) (done int, err error) {
 }
 
 // writeSize returns the maximum number of bytes to write at once.
-func (f *wanShaper) piece() int {
-	n := f.window.piece()
+func (f *wanShaper) writeSize() int {
+	n := f.window.writeSize()
 	if f.limit != nil {
 		n = min(n, f.limit.Burst())
 	}
@@ -63,10 +63,10 @@ func (f *wanShaper) piece() int {
 
 // waitRate blocks until the site's rate limit allows sending the given number of bytes.
 func (c *conn) waitRate(bytes int) error {
-	if c.far.limit == nil {
+	if c.shaper.limit == nil {
 		return nil
 	}
-	r := c.far.limit.ReserveN(time.Now(), bytes)
+	r := c.shaper.limit.ReserveN(time.Now(), bytes)
 	wait := time.NewTimer(r.Delay())
 	defer wait.Stop()
 	select {
@@ -81,7 +81,7 @@ func (c *conn) waitRate(bytes int) error {
 // waitWindow blocks until the window has room for the given number of bytes, or no data is in
 // flight.
 func (c *conn) waitWindow(bytes int, idle time.Duration) error {
-	w := c.far.window
+	w := c.shaper.window
 	limited := false
 	moved, least := time.Now(), -1
 	for pause := time.Millisecond; ; pause = min(2*pause, 16*time.Millisecond) {
@@ -105,7 +105,7 @@ func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 		}
 	}
 	if now, shortest, ok := roundTrips(c); ok {
-		w.judge(time.Now(), now, shortest, limited)
+		w.adjust(time.Now(), now, shortest, limited)
 	}
 	return nil
 }
@@ -114,20 +114,20 @@ const (
 	// firstWindow is the initial window size. minWindow still allows 40 KB/s at a round-trip time
 	// of 200 ms. maxWindow exceeds the data that Raft ever has in flight.
 	firstWindow = 32 << 10
-	leastWindow = 8 << 10
-	mostWindow  = 16 << 20
+	minWindow   = 8 << 10
+	maxWindow   = 16 << 20
 	// Limits on the size of one write. The minimum is a few packets.
-	mostPiece  = 128 << 10
-	leastPiece = 4 << 10
+	maxWriteSize = 128 << 10
+	minWriteSize = 4 << 10
 	// maxQueueDelay is how much delay bulk data may add to other traffic on the link. Any
 	// round-trip time above the minimum is taken to be time spent in a queue, mostly behind bulk
 	// data.
-	longQueue = 150 * time.Millisecond
+	maxQueueDelay = 150 * time.Millisecond
 )
 
 // minRTT tracks the lowest recent round-trip time, which is the latency to a peer without queuing
 // delay. The zero value holds no measurement.
-type shortest struct {
+type minRTT struct {
 	mu sync.Mutex
 	d  time.Duration // mu guards d and at
 	at time.Time
@@ -135,33 +135,33 @@ type shortest struct {
 
 // minRTTLifetime is how long a minimum round-trip time stays valid. It expires because routes
 // change.
-const shortestKept = 10 * time.Minute
+const minRTTLifetime = 10 * time.Minute
 
 // note records a round-trip time and returns the current minimum.
-func (s *shortest) note(at time.Time, d time.Duration) time.Duration {
+func (s *minRTT) note(at time.Time, d time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.d == 0 || d < s.d || at.Sub(s.at) > shortestKept {
+	if s.d == 0 || d < s.d || at.Sub(s.at) > minRTTLifetime {
 		s.d, s.at = d, at
 	}
 	return s.d
 }
 
-func (s *shortest) reset() {
+func (s *minRTT) reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.d = 0
 }
 
 // get returns the shortest round trip, or 0 if none is known.
-func (s *shortest) get() time.Duration {
+func (s *minRTT) get() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.d
 }
 
 // below reports whether the minimum is known and less than d.
-func (s *shortest) below(d time.Duration) bool {
+func (s *minRTT) below(d time.Duration) bool {
 	known := s.get()
 	return known > 0 && known < d
 }
@@ -176,22 +176,22 @@ func (s *shortest) below(d time.Duration) bool {
 // Instead the route has become longer, as when a site falls back to a satellite link. The delay
 // then counts as part of the base latency.
 type window struct {
-	shortest shortest
-	mu       sync.Mutex
-	size     int // 0 until first used; mu guards this and the fields below
-	met      bool
-	changed  time.Time
-	atLeast  time.Duration // the last round-trip time, if it was high at the minimum window
-	floor    time.Duration // base round-trip time of a route that has become longer
-	floorAt  time.Time
+	minRTT       minRTT
+	mu           sync.Mutex
+	size         int // 0 until first used; mu guards this and the fields below
+	congested    bool
+	changed      time.Time
+	rttAtMinimum time.Duration // the last round-trip time, if it was high at the minimum window
+	floor        time.Duration // base round-trip time of a route that has become longer
+	floorAt      time.Time
 }
 
 // reset discards all measurements.
 func (w *window) reset() {
-	w.shortest.reset()
+	w.minRTT.reset()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.size, w.met, w.atLeast, w.floor = firstWindow, false, 0, 0
+	w.size, w.congested, w.rttAtMinimum, w.floor = firstWindow, false, 0, 0
 }
 
 func (w *window) bytes() int {
@@ -203,33 +203,33 @@ func (w *window) bytes() int {
 	return w.size
 }
 
-func (w *window) piece() int { return min(max(w.bytes()/4, leastPiece), mostPiece) }
+func (w *window) writeSize() int { return min(max(w.bytes()/4, minWriteSize), maxWriteSize) }
 
 // adjust resizes the window, given a connection's current and minimum round-trip times. limited
 // reports whether the writer had to wait for room in the window.
-func (w *window) judge(at time.Time, now, shortest time.Duration, limited bool) {
-	shortest = w.shortest.note(at, shortest)
+func (w *window) adjust(at time.Time, now, shortest time.Duration, limited bool) {
+	shortest = w.minRTT.note(at, shortest)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.floor = min(w.floor, now); at.Sub(w.floorAt) > shortestKept {
+	if w.floor = min(w.floor, now); at.Sub(w.floorAt) > minRTTLifetime {
 		w.floor = 0
 	}
 	if at.Sub(w.changed) < now {
 		return // the last change has not taken effect yet
 	}
-	queue, before := now-max(shortest, w.floor), w.atLeast
-	w.atLeast = 0
+	queue, before := now-max(shortest, w.floor), w.rttAtMinimum
+	w.rttAtMinimum = 0
 	switch {
-	case queue > longQueue && w.size == leastWindow && before > 0 && now > before-before/10:
-		w.size, w.met, w.changed, w.floor, w.floorAt = firstWindow, false, at, now, at
-	case queue > longQueue && w.size == leastWindow:
-		w.atLeast, w.changed = now, at
-	case queue > longQueue:
-		w.size, w.met, w.changed = max(w.size/2, leastWindow), true, at
-	case queue > longQueue/2 || !limited:
-	case w.met:
-		w.size, w.changed = min(w.size+w.size/8, mostWindow), at
+	case queue > maxQueueDelay && w.size == minWindow && before > 0 && now > before-before/10:
+		w.size, w.congested, w.changed, w.floor, w.floorAt = firstWindow, false, at, now, at
+	case queue > maxQueueDelay && w.size == minWindow:
+		w.rttAtMinimum, w.changed = now, at
+	case queue > maxQueueDelay:
+		w.size, w.congested, w.changed = max(w.size/2, minWindow), true, at
+	case queue > maxQueueDelay/2 || !limited:
+	case w.congested:
+		w.size, w.changed = min(w.size+w.size/8, maxWindow), at
 	default:
-		w.size, w.changed = min(2*w.size, mostWindow), at
+		w.size, w.changed = min(2*w.size, maxWindow), at
 	}
 }

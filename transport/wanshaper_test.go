@@ -25,8 +25,8 @@ func at(site, name string) command.Hello {
 
 // sites starts n1 and n2 at the home site and e1 at site east. edit, if not nil, modifies the
 // configuration of n1.
-func sites(t *testing.T, edit func(*Config), h Handler) (n1, n2, e1 *Transport, b *book) {
-	b = newBook()
+func sites(t *testing.T, edit func(*Config), h Handler) (n1, n2, e1 *Transport, b *addrBook) {
+	b = newAddrBook()
 	cfg := testConfig(t, b, at("home", "n1"))
 	if edit != nil {
 		edit(&cfg)
@@ -64,7 +64,7 @@ func TestAppendEntries_DoesNotTimeOutWhileMakingProgress(t *testing.T) {
 	for _, site := range []string{"home", "east"} {
 		t.Run(site, func(t *testing.T) {
 			t.Parallel()
-			b := newBook()
+			b := newAddrBook()
 			cfg := testConfig(t, b, at("home", "n1"))
 			cfg.Timeout = 100 * time.Millisecond
 			n1 := start(t, b, cfg, nil)
@@ -90,8 +90,8 @@ func TestAppendEntries_DoesNotTimeOutWhileMakingProgress(t *testing.T) {
 			if f := soon(t, "answer", p.Consumer()); f.Error() != nil || f.Response().LastLog != 2 {
 				t.Errorf("pipeline: %v, %+v", f.Error(), f.Response())
 			}
-			if most := n1.peer("n2").mostAppendBytes(); most > 2*perSecond*int(requestTime/time.Second) {
-				t.Errorf("the next request may carry %d bytes", most)
+			if limit := n1.peer("n2").appendLimit(); limit > 2*perSecond*int(requestTime/time.Second) {
+				t.Errorf("the next request may carry %d bytes", limit)
 			}
 		})
 	}
@@ -99,7 +99,7 @@ func TestAppendEntries_DoesNotTimeOutWhileMakingProgress(t *testing.T) {
 
 // A request without a response times out, even if the local kernel accepted all of it.
 func TestAppendEntries_TimesOutWhenStalled(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	cfg := testConfig(t, b, at("home", "n1"))
 	cfg.Timeout = 100 * time.Millisecond
 	n1 := start(t, b, cfg, nil)
@@ -122,13 +122,13 @@ func TestCompression_IsSkippedOnLocalNetwork(t *testing.T) {
 	n1, _, _, _ := sites(t, nil, nil)
 	e1 := n1.peer("e1")
 	for i, far := range []bool{true, false, false} {
-		e1.measured([]time.Duration{2 * nearby, nearby / 2, 2 * nearby}[i]) // the last sample includes queuing delay
-		before := e1.packs.count().Requests
+		e1.recordPing([]time.Duration{2 * lanRoundTrip, lanRoundTrip / 2, 2 * lanRoundTrip}[i]) // the last sample includes queuing delay
+		before := e1.compressed.count().Requests
 		if err := n1.AppendEntries("e1", "e1", replication("n1", 1, uint64(i+1), recordBytes(16<<10)), new(raft.AppendEntriesResponse)); err != nil {
 			t.Fatal(err)
 		}
-		if packed := e1.packs.count().Requests > before; packed != far {
-			t.Errorf("request %d: compressed %v", i, packed)
+		if compressed := e1.compressed.count().Requests > before; compressed != far {
+			t.Errorf("request %d: compressed %v", i, compressed)
 		}
 	}
 }
@@ -167,16 +167,16 @@ func TestCompression_AppliesToReplicationBetweenSites(t *testing.T) {
 				}
 			}
 		}
-		packed := n1.Peers()[to].Packed
-		if want := to == "e1" || to == "e2"; packed.Requests != map[bool]uint64{true: 1}[want] {
-			t.Errorf("%s: %+v", to, packed)
-		} else if want && (packed.Plain < uint64(len(value)) || packed.Wire > packed.Plain*2/3) {
-			t.Errorf("%s: %+v", to, packed)
+		compressed := n1.Peers()[to].Packed
+		if want := to == "e1" || to == "e2"; compressed.Requests != map[bool]uint64{true: 1}[want] {
+			t.Errorf("%s: %+v", to, compressed)
+		} else if want && (compressed.Plain < uint64(len(value)) || compressed.Wire > compressed.Plain*2/3) {
+			t.Errorf("%s: %+v", to, compressed)
 		}
 	}
 	// Incompressible data is not compressed again and again.
 	for i := range 8 {
-		pace := &n1.peer("e1").pace // reset the rate; loopback is too fast for compression
+		pace := &n1.peer("e1").rate // reset the rate; loopback is too fast for compression
 		pace.mu.Lock()
 		pace.perSecond = 0
 		pace.mu.Unlock()
@@ -184,7 +184,7 @@ func TestCompression_AppliesToReplicationBetweenSites(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if p := &n1.peer("e1").shrinkage; n1.Peers()["e1"].Packed.Requests != 1 || p.misses == 0 || p.misses > 2 {
+	if p := &n1.peer("e1").backoff; n1.Peers()["e1"].Packed.Requests != 1 || p.misses == 0 || p.misses > 2 {
 		t.Errorf("%d tries, %+v", p.misses, n1.Peers()["e1"].Packed)
 	}
 }
@@ -193,7 +193,7 @@ func TestDecompress_RejectsCorruptBody(t *testing.T) {
 	for name, body := range map[string][]byte{
 		"nothing": {}, "no frame": {5, 1, 2, 3}, "too large": {0xff, 0xff, 0xff, 0xff, 0xff, 1},
 	} {
-		if _, err := new(unpacker).unpack(body); err == nil {
+		if _, err := new(decompressor).decompress(body); err == nil {
 			t.Errorf("%s was taken", name)
 		}
 	}
@@ -221,7 +221,7 @@ func TestWANRate_LimitsOnlyBulkDataToOtherSite(t *testing.T) {
 		if err := n1.RequestVote("e1", "e1", &raft.RequestVoteRequest{RPCHeader: header("n1"), Term: 1}, new(raft.RequestVoteResponse)); err != nil {
 			t.Error(err)
 		}
-		if _, err := n1.Call(within(t, patience), "e1", 1, noise); err != nil {
+		if _, err := n1.Call(within(t, testTimeout), "e1", 1, noise); err != nil {
 			t.Error(err)
 		}
 		if err := append1("n2"); err != nil {
@@ -243,7 +243,7 @@ func TestWANRate_LimitsOnlyBulkDataToOtherSite(t *testing.T) {
 }
 
 func fetchFrom(t *testing.T, n *Transport, from string) ([]byte, error) {
-	r, err := n.FetchCopy(within(t, patience), from, nil)
+	r, err := n.FetchCopy(within(t, testTimeout), from, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -278,9 +278,9 @@ func TestWindow_AdaptsToLink(t *testing.T) {
 					took += rtt
 				}
 				now = now.Add(rtt)
-				w.judge(now, rtt, link.rtt, true)
+				w.adjust(now, rtt, link.rtt, true)
 			}
-			if longest > 2*longQueue {
+			if longest > 2*maxQueueDelay {
 				t.Errorf("others wait %v", longest)
 			}
 			if rate := carried / took.Seconds(); rate < link.perSecond*0.6 {
@@ -294,11 +294,11 @@ func TestWindow_GrowsAgainOnALongerRoute(t *testing.T) {
 	const before, after = 30 * time.Millisecond, time.Second
 	var w window
 	now := time.Unix(0, 0)
-	w.judge(now, before, before, false)
+	w.adjust(now, before, before, false)
 	for range 10 {
 		now = now.Add(after)
 		w.bytes()
-		w.judge(now, after, before, true) // the kernel still reports the old route's minimum
+		w.adjust(now, after, before, true) // the kernel still reports the old route's minimum
 	}
 	if size := w.bytes(); size < 1<<20 {
 		t.Errorf("after ten round trips on a wide link the window has %d bytes", size)
@@ -314,7 +314,7 @@ func TestWindow_StaysSmallOnAVerySlowLink(t *testing.T) {
 	for i := range 300 {
 		rtt := distance + time.Duration(w.bytes())*time.Second/perSecond
 		now = now.Add(rtt)
-		if w.judge(now, rtt, distance, true); i > 20 && w.bytes() > 2*leastWindow {
+		if w.adjust(now, rtt, distance, true); i > 20 && w.bytes() > 2*minWindow {
 			t.Fatalf("after %d round trips the window has %d bytes", i, w.bytes())
 		}
 	}
@@ -323,7 +323,7 @@ func TestWindow_StaysSmallOnAVerySlowLink(t *testing.T) {
 // The leader holds replication and heartbeats for a paused peer, and none of them reaches the
 // peer's Raft. They resume as soon as the peer calls Announce.
 func TestAppendEntries_IsHeldForPausedPeer(t *testing.T) {
-	b := newBook()
+	b := newAddrBook()
 	var paused atomic.Bool
 	paused.Store(true)
 	cfg := testConfig(t, b, at("east", "e1"))
@@ -382,7 +382,7 @@ func TestAppendEntries_IsHeldForPausedPeer(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if took := time.Since(resumed); took > pausedHold/2 {
+	if took := time.Since(resumed); took > pausedPollInterval/2 {
 		t.Errorf("it went on after %v", took)
 	}
 	if n1.Link("e1").Paused {
@@ -402,22 +402,22 @@ func TestAppendEntries_IsHeldForPausedPeer(t *testing.T) {
 
 func TestReplicationRate_EstimatesProgress(t *testing.T) {
 	const perSecond = 2 << 20
-	var p replicationPace
+	var p replicationRate
 	now := time.Now()
-	if _, pace, _ := p.moving(now); pace != 0 {
+	if _, pace, _ := p.estimate(now); pace != 0 {
 		t.Errorf("pace %.0f before anything was sent", pace)
 	}
-	p.took(256<<10, time.Millisecond) // quick, because the buffers were empty
+	p.record(256<<10, time.Millisecond) // quick, because the buffers were empty
 	for i := range 3 {
 		now = now.Add(2 * time.Second)
-		p.took(2*perSecond, 2*time.Second)
-		p.through(uint64(i+1)*40, now, 2*time.Second)
-		taken, pace, there := p.moving(now.Add(time.Second))
+		p.record(2*perSecond, 2*time.Second)
+		p.advance(uint64(i+1)*40, now, 2*time.Second)
+		taken, pace, there := p.estimate(now.Add(time.Second))
 		if taken != uint64(i+1)*40 || pace < perSecond || pace > perSecond*1.1 || there != pace {
 			t.Errorf("request %d: up to %d at %.0f bytes per second, %.0f on their way", i, taken, pace, there)
 		}
 	}
-	if _, pace, _ := p.moving(now.Add(time.Minute)); pace != 0 {
+	if _, pace, _ := p.estimate(now.Add(time.Minute)); pace != 0 {
 		t.Errorf("pace %.0f though nothing was taken for a minute", pace)
 	}
 }

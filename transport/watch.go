@@ -22,14 +22,14 @@ import (
 //
 //	timestamp (8) | term (8) | is leader (1) | length (2) | reason why it must not lead
 const (
-	pingSize = 8
-	pongSize = 8 + 8 + 1 + 2
-	maxUnfit = 512 // limit on the length of that reason
+	pingSize       = 8
+	pongSize       = 8 + 8 + 1 + 2
+	maxReasonBytes = 512 // limit on the length of that reason
 )
 
 // longPauseIntervals is the length of a pause of this process, in ping intervals, after which the
 // count of missed pings restarts from zero.
-const longPause = 4
+const longPauseIntervals = 4
 
 // Watch tracks whether a peer's process is alive until ctx is done. It calls notify with a liveness
 // report whenever the report changes. The calls are never concurrent, and notify must not block.
@@ -39,28 +39,28 @@ const longPause = 4
 // redials immediately if the connection is lost. Data from the peer on any connection counts as a
 // sign of life, so packet loss on one connection does not look like silence. The watched process is
 // the one from the peer's latest handshake before the call, or else the first one that responds.
-func (t *Transport) Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Pulse)) {
+func (t *Transport) Watch(ctx context.Context, id string, interval time.Duration, notify func(peerproto.Pulse)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)()
 	p := t.peer(id)
 	p.mu.Lock()
-	w := &watch{t: t, peer: p, beat: beat, process: p.hello.Incarnation, tell: tell}
+	w := &watch{t: t, peer: p, interval: interval, process: p.hello.Incarnation, notify: notify}
 	p.mu.Unlock()
 	ended := make(chan struct{})
-	if !t.spawn(func() { defer close(ended); w.attend(ctx) }) {
+	if !t.spawn(func() { defer close(ended); w.keepConnected(ctx) }) {
 		return
 	}
-	w.count(ctx)
+	w.countMisses(ctx)
 	<-ended
 }
 
 // watch holds the state of one call to Watch.
 type watch struct {
-	t    *Transport
-	peer *peer
-	beat time.Duration
-	tell func(peerproto.Pulse)
+	t        *Transport
+	peer     *peer
+	interval time.Duration
+	notify   func(peerproto.Pulse)
 
 	mu       sync.Mutex
 	process  string          // guarded by mu; incarnation of the watched process
@@ -73,14 +73,14 @@ func (w *watch) update(change func(p *peerproto.Pulse)) {
 	defer w.mu.Unlock()
 	old := w.liveness
 	if change(&w.liveness); w.liveness != old {
-		w.tell(w.liveness)
+		w.notify(w.liveness)
 	}
 }
 
 // countMisses counts the consecutive intervals in which nothing arrived from the peer. It runs on
 // the goroutine that called Watch.
-func (w *watch) count(ctx context.Context) {
-	timer := time.NewTimer(w.beat)
+func (w *watch) countMisses(ctx context.Context) {
+	timer := time.NewTimer(w.interval)
 	defer timer.Stop()
 	last, heard := time.Now(), w.peer.received.Load()
 	for {
@@ -98,25 +98,25 @@ func (w *watch) count(ctx context.Context) {
 		last = now
 		w.update(func(p *peerproto.Pulse) {
 			switch {
-			case heard != before, took > longPause*w.beat:
+			case heard != before, took > longPauseIntervals*w.interval:
 				p.Missed = 0
-			case took <= 2*w.beat:
+			case took <= 2*w.interval:
 				p.Missed++
 			}
 		})
-		timer.Reset(w.beat) // unlike a ticker, this never shortens an interval
+		timer.Reset(w.interval) // unlike a ticker, this never shortens an interval
 	}
 }
 
 // keepConnected dials the peer and reads its responses, redialing until ctx is done.
-func (w *watch) attend(ctx context.Context) {
-	shortest := max(w.beat/8, time.Millisecond)
+func (w *watch) keepConnected(ctx context.Context) {
+	shortest := max(w.interval/8, time.Millisecond)
 	pause := shortest
 	for ctx.Err() == nil {
 		c, refused, err := w.dial(ctx)
 		if err == nil {
 			pause = shortest
-			w.met(c.remote.Incarnation)
+			w.noteIncarnation(c.remote.Incarnation)
 			w.listen(ctx, c)
 			continue
 		}
@@ -127,7 +127,7 @@ func (w *watch) attend(ctx context.Context) {
 		case <-time.After(pause):
 		case <-ctx.Done():
 		}
-		pause = min(2*pause, max(w.beat, shortest))
+		pause = min(2*pause, max(w.interval, shortest))
 	}
 }
 
@@ -147,7 +147,7 @@ func (w *watch) dial(ctx context.Context) (c *conn, refused bool, err error) {
 }
 
 // noteIncarnation records which process responded, and whether it has replaced the watched process.
-func (w *watch) met(incarnation string) {
+func (w *watch) noteIncarnation(incarnation string) {
 	w.update(func(p *peerproto.Pulse) {
 		if w.process == "" {
 			w.process = incarnation
@@ -166,7 +166,7 @@ func (w *watch) listen(ctx context.Context, c *conn) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	epoch := time.Now()
-	if !w.t.spawn(func() { c.ping(w.beat, epoch) }) {
+	if !w.t.spawn(func() { c.ping(w.interval, epoch) }) {
 		return
 	}
 	r := bufio.NewReader(c)
@@ -179,7 +179,7 @@ func (w *watch) listen(ctx context.Context, c *conn) {
 			return
 		}
 		if rtt := time.Since(epoch) - time.Duration(stamp); rtt > 0 {
-			c.peer.measured(rtt)
+			c.peer.recordPing(rtt)
 		}
 		w.update(func(p *peerproto.Pulse) {
 			if !p.Replaced {
@@ -190,9 +190,9 @@ func (w *watch) listen(ctx context.Context, c *conn) {
 }
 
 // ping writes a ping once per interval until the connection is closed.
-func (c *conn) ping(beat time.Duration, epoch time.Time) {
+func (c *conn) ping(interval time.Duration, epoch time.Time) {
 	defer c.Close()
-	tick := time.NewTicker(beat)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	var b [pingSize]byte
 	for {
@@ -233,7 +233,7 @@ func (t *Transport) serveWatch(c *conn) error {
 }
 
 func appendPong(b []byte, stamp uint64, said peerproto.Condition) []byte {
-	unfit := said.Unfit[:min(len(said.Unfit), maxUnfit)]
+	unfit := said.Unfit[:min(len(said.Unfit), maxReasonBytes)]
 	b = binary.BigEndian.AppendUint64(b, stamp)
 	b = binary.BigEndian.AppendUint64(b, said.Term)
 	b = appendBool(b, said.Leads)
@@ -248,7 +248,7 @@ func readPong(r io.Reader) (stamp uint64, said peerproto.Condition, err error) {
 	}
 	said.Term, said.Leads = binary.BigEndian.Uint64(b[8:]), b[16] != 0
 	n := binary.BigEndian.Uint16(b[17:])
-	if n > maxUnfit {
+	if n > maxReasonBytes {
 		return 0, said, fmt.Errorf("reason of %d bytes", n)
 	}
 	unfit := make([]byte, n)

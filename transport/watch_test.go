@@ -31,7 +31,7 @@ func follow(tb testing.TB, t *Transport, id string, beat time.Duration) (pulse f
 
 // run starts an incarnation of node b at the given address. The node reports the condition that
 // said returns.
-func run(tb testing.TB, bk *book, listen, incarnation string, said func() peerproto.Condition) *Transport {
+func run(tb testing.TB, bk *addrBook, listen, incarnation string, said func() peerproto.Condition) *Transport {
 	h := hello("b")
 	h.Incarnation = incarnation
 	cfg := testConfig(tb, bk, h)
@@ -44,7 +44,7 @@ func leads(term uint64) func() peerproto.Condition {
 }
 
 func TestWatch_DetectsExitAndReplacement(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := run(t, bk, "127.0.0.1:0", "first", leads(7))
 	pulse := follow(t, a, "b", time.Second)
@@ -67,7 +67,7 @@ func TestWatch_DetectsExitAndReplacement(t *testing.T) {
 }
 
 func TestWatch_DetectsReplacementBeforeItStarted(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	b := run(t, bk, "127.0.0.1:0", "first", nil)
 	if _, err := a.Call(t.Context(), "b", 1, nil); err != nil {
@@ -81,24 +81,24 @@ func TestWatch_DetectsReplacementBeforeItStarted(t *testing.T) {
 }
 
 func TestWatch_ReportsWhyPeerMustNotLead(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	unfit := ""
 	var mu sync.Mutex
 	run(t, bk, "127.0.0.1:0", "first", func() peerproto.Condition { mu.Lock(); defer mu.Unlock(); return peerproto.Condition{Unfit: unfit} })
 	pulse := follow(t, a, "b", 5*time.Millisecond)
-	for _, reason := range []string{"", "its disk hangs", strings.Repeat("x", maxUnfit)} {
+	for _, reason := range []string{"", "its disk hangs", strings.Repeat("x", maxReasonBytes)} {
 		mu.Lock()
 		unfit = reason + reason[:min(len(reason), 100)]
 		mu.Unlock()
-		want := unfit[:min(len(unfit), maxUnfit)]
+		want := unfit[:min(len(unfit), maxReasonBytes)]
 		eventually(t, "it says so", func() bool { return pulse().Said.Unfit == want })
 	}
 }
 
 func TestWatch_CountsTrafficOnAnyConnection(t *testing.T) {
 	const beat = 20 * time.Millisecond
-	bk := newBook()
+	bk := newAddrBook()
 	quiet := func(cfg Config) Config {
 		cfg.PingInterval, cfg.DeadAfter = time.Minute, 3*time.Minute
 		return cfg
@@ -140,13 +140,13 @@ func TestWatch_IgnoresLocalPause(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*beat)
 		defer cancel()
 		var told []int
-		w := &watch{peer: newPeer(t.Context(), "b"), beat: beat, tell: func(p peerproto.Pulse) {
+		w := &watch{peer: newPeer(t.Context(), "b"), interval: beat, notify: func(p peerproto.Pulse) {
 			told = append(told, p.Missed)
 			if len(told) == 4 {
 				time.Sleep(10 * beat) // simulate a stopped process
 			}
 		}}
-		w.count(ctx)
+		w.countMisses(ctx)
 		for i, want := range []int{1, 2, 3, 4, 0, 1, 2, 3} {
 			if i >= len(told) || told[i] != want {
 				t.Fatalf("beats of silence told: %v", told)
@@ -156,7 +156,7 @@ func TestWatch_IgnoresLocalPause(t *testing.T) {
 }
 
 func TestWatch_ReturnsWhenTransportCloses(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	a := start(t, bk, testConfig(t, bk, hello("a")), nil)
 	bk.set("b", "127.0.0.1:1")
 	ended := make(chan struct{})
@@ -170,7 +170,7 @@ func TestWatch_ReturnsWhenTransportCloses(t *testing.T) {
 
 // A locally injected TimeoutNow is subject to the same check as one from another node.
 func TestInjectTimeoutNow_RequiresMayStand(t *testing.T) {
-	bk := newBook()
+	bk := newAddrBook()
 	cfg := testConfig(t, bk, hello("a"))
 	may := false
 	cfg.Node.(*testNode).mayStand = func() bool { return may }

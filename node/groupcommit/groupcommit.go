@@ -45,8 +45,8 @@ type Group struct {
 
 	mu       sync.Mutex
 	term     uint64        // guarded by mu; the term in which this node leads, or 0
-	held     bool          // guarded by mu; Lock is blocking new writes
-	doubt    bool          // guarded by mu; an entry of this term has an unknown outcome
+	locked   bool          // guarded by mu; Lock is blocking new writes
+	inDoubt  bool          // guarded by mu; an entry of this term has an unknown outcome
 	failed   time.Time     // guarded by mu; when an entry last failed to commit
 	pending  []*proposal   // guarded by mu; in order of arrival
 	bytes    int           // guarded by mu; total size of the pending writes
@@ -106,7 +106,7 @@ func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 	}
 	p := &proposal{Write: w, arrived: time.Now(), done: make(chan struct{})}
 	g.mu.Lock()
-	err := g.refuses(w)
+	err := g.admit(w)
 	if err == nil {
 		err = g.enqueue(p)
 	}
@@ -128,8 +128,8 @@ func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 }
 
 // admit returns an error if w must be rejected. The caller holds g.mu.
-func (g *Group) refuses(w Write) error {
-	if g.term == 0 || g.held || w.Term != 0 && w.Term != g.term {
+func (g *Group) admit(w Write) error {
+	if g.term == 0 || g.locked || w.Term != 0 && w.Term != g.term {
 		return command.ErrNotLeader
 	}
 	if g.revoked.has(w.ID) {
@@ -153,7 +153,7 @@ func (g *Group) ready() bool {
 	switch waiting, inFlight := len(g.pending), 0; {
 	case waiting == 0 || len(g.inFlight) >= g.cfg.MaxInFlight:
 		return false
-	case waiting >= maxGroup || g.bytes >= command.MaxEntry || g.held:
+	case waiting >= maxGroup || g.bytes >= command.MaxEntry || g.locked:
 		return true
 	default:
 		for _, b := range g.inFlight {
@@ -206,10 +206,10 @@ func (g *Group) run(term uint64, b *batch) {
 		g.mu.Lock()
 		g.completed(b) // before the writers can submit their next writes
 		g.mu.Unlock()
-		answer(b.writes, results, err)
+		deliver(b.writes, results, err)
 		g.mu.Lock()
 		if term == g.term && errors.Is(err, command.ErrOutcomeUnknown) {
-			g.doubt = true
+			g.inDoubt = true
 		}
 		if err != nil {
 			g.failed = time.Now()
@@ -233,14 +233,14 @@ func (g *Group) completed(b *batch) {
 		latency += now.Sub(p.arrived)
 	}
 	g.pacer.observe(len(b.writes), latency, len(b.writes)+len(g.pending) > 1 || len(g.inFlight) > 1)
-	if !g.pacer.awaits(len(g.pending), len(b.writes)) {
+	if !g.pacer.expectWriters(len(g.pending), len(b.writes)) {
 		return
 	}
 	if g.overdue != nil {
-		g.overdue.Reset(longestWait)
+		g.overdue.Reset(maxWriterWait)
 		return
 	}
-	g.overdue = time.AfterFunc(longestWait, func() {
+	g.overdue = time.AfterFunc(maxWriterWait, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.pacer.awaited = 0
@@ -271,7 +271,7 @@ func (g *Group) commit(term uint64, writes []*proposal) ([]command.Result, error
 }
 
 // deliver passes each write its result, or err if the entry failed, and wakes the callers.
-func answer(writes []*proposal, results []command.Result, err error) {
+func deliver(writes []*proposal, results []command.Result, err error) {
 	for i, p := range writes {
 		switch {
 		case err != nil:
@@ -315,8 +315,8 @@ func outcome(f raft.ApplyFuture, commands int) ([]command.Result, error) {
 func (g *Group) Lead(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.refuseAll()
-	g.term, g.held, g.doubt, g.revoked = term, false, false, revokedSet{}
+	g.rejectQueued()
+	g.term, g.locked, g.inDoubt, g.revoked = term, false, false, revokedSet{}
 }
 
 // NoteRefusal records that Raft rejected an entry that was proposed without using the group. It
@@ -339,7 +339,7 @@ func (g *Group) FailedWithin(d time.Duration) bool {
 func (g *Group) End() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.refuseAll()
+	g.rejectQueued()
 	g.term = 0
 }
 
@@ -347,11 +347,11 @@ func (g *Group) End() {
 func (g *Group) RefusePending() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.refuseAll()
+	g.rejectQueued()
 }
 
 // rejectQueued rejects all queued writes with command.ErrNotLeader. The caller holds g.mu.
-func (g *Group) refuseAll() {
+func (g *Group) rejectQueued() {
 	for _, p := range g.pending {
 		p.err = command.ErrNotLeader
 		close(p.done)
@@ -365,7 +365,7 @@ func (g *Group) refuseAll() {
 func (g *Group) Lock() (idle <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.held = true
+	g.locked = true
 	g.launch()
 	if len(g.inFlight) == 0 {
 		return nil
@@ -380,7 +380,7 @@ func (g *Group) Lock() (idle <-chan struct{}) {
 func (g *Group) Unlock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.held = false
+	g.locked = false
 }
 
 // Fence settles the outcome of the write with the given ID and term. If the write is queued or in
@@ -393,7 +393,7 @@ func (g *Group) Unlock() {
 // fenced in this term.
 func (g *Group) Fence(ctx context.Context, term uint64, id command.ID) error {
 	g.mu.Lock()
-	if g.term != term || term == 0 || g.doubt {
+	if g.term != term || term == 0 || g.inDoubt {
 		g.mu.Unlock()
 		return command.ErrNotLeader
 	}

@@ -19,10 +19,10 @@ type pacer struct {
 	serial  bool
 	awaited int // queued writes needed to propose when nothing is in flight
 
-	period   period
-	periods  int           // periods since the last trial
-	patience int           // periods to wait between trials
-	toBeat   time.Duration // during a trial, the previous period's latency; otherwise 0
+	period        period
+	periods       int           // periods since the last trial
+	trialInterval int           // periods to wait between trials
+	toBeat        time.Duration // during a trial, the previous period's latency; otherwise 0
 }
 
 // period holds statistics for consecutive entries under one policy.
@@ -39,12 +39,12 @@ const (
 	settleEntries = 4
 	// maxTrialInterval is the maximum number of periods between trials. It determines the share of
 	// entries that use the worse policy.
-	mostPatience = 32
+	maxTrialInterval = 32
 )
 
 // maxWriterWait limits how long the serial policy waits for clients to write again. On a busy CPU,
 // delivering their responses and receiving their next writes takes some time.
-const longestWait = 2 * time.Millisecond
+const maxWriterWait = 2 * time.Millisecond
 
 // ready reports whether to propose an entry now, given the numbers of queued and in-flight writes.
 func (t *pacer) ready(waiting, inFlight int) bool {
@@ -78,12 +78,12 @@ func (t *pacer) choose(latency time.Duration, contended bool) {
 	t.periods++
 	switch trial := t.toBeat > 0; {
 	case trial && contended && latency < t.toBeat:
-		t.toBeat, t.periods, t.patience = 0, 0, 1
+		t.toBeat, t.periods, t.trialInterval = 0, 0, 1
 	case trial:
-		t.serial, t.toBeat, t.periods, t.patience = !t.serial, 0, 0, min(2*t.patience+2, mostPatience)
+		t.serial, t.toBeat, t.periods, t.trialInterval = !t.serial, 0, 0, min(2*t.trialInterval+2, maxTrialInterval)
 	case !contended: // the policy hardly matters, and overlapping adds no needless wait
 		t.serial = false
-	case t.periods >= t.patience && latency > 0:
+	case t.periods >= t.trialInterval && latency > 0:
 		t.serial, t.toBeat = !t.serial, latency
 	}
 }
@@ -91,7 +91,7 @@ func (t *pacer) choose(latency time.Duration, contended bool) {
 // expectWriters sets how many writes the next entry waits for under the serial policy. The target
 // is 15/16 of the queued writes plus the writes that just completed, whose clients are expected to
 // write again. It reports whether the queue is still below the target.
-func (t *pacer) awaits(waiting, answered int) bool {
+func (t *pacer) expectWriters(waiting, answered int) bool {
 	t.awaited = 0
 	if t.serial {
 		t.awaited = (waiting + answered) * 15 / 16

@@ -131,7 +131,7 @@ func TestPacer_LimitsWaitForAbsentWriters(t *testing.T) {
 		if _, err := g.Submit(t.Context(), putOf("k", 1)); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took != a.takes+longestWait {
+		if took := time.Since(began); took != a.takes+maxWriterWait {
 			t.Errorf("a write took %v, of which the entry %v", took, a.takes)
 		}
 		time.Sleep(time.Second)

@@ -57,7 +57,7 @@ func (l *Limits) Floor() uint64 { return l.Reserve / 8 }
 
 // recoverAt returns the free space at which a full disk stops counting as full. It is a little
 // above Reserve, so that the state does not flap with every write.
-func (l *Limits) clear() uint64 { return l.Reserve + l.Reserve/8 }
+func (l *Limits) recoverAt() uint64 { return l.Reserve + l.Reserve/8 }
 
 // Disk monitors the disk of a data directory: the operations in progress, their latency, and the
 // free space. Look and the other status methods use only cached values, so they work even while the
@@ -195,21 +195,21 @@ const (
 
 // Begin records the start of a disk operation, and returns a function to call when it finishes. The
 // disk counts as stalled if the operation takes longer than factor times Limits.Stall.
-func (d *Disk) Begin(what string, patience int) (end func()) {
+func (d *Disk) Begin(what string, factor int) (end func()) {
 	if d == nil {
 		return func() {}
 	}
-	c := d.calls.begin(what, patience)
+	c := d.calls.begin(what, factor)
 	return func() { d.calls.end(c) }
 }
 
 // BeginSteps is like Begin, for an operation with many steps whose total time depends on CPU load.
 // The time limit applies to each step, and calling step restarts it.
-func (d *Disk) BeginSteps(what string, patience int) (step, end func()) {
+func (d *Disk) BeginSteps(what string, factor int) (step, end func()) {
 	if d == nil {
 		return func() {}, func() {}
 	}
-	c := d.calls.begin(what, patience)
+	c := d.calls.begin(what, factor)
 	return func() { d.calls.renew(c) }, func() { d.calls.end(c) }
 }
 
@@ -232,7 +232,7 @@ func (d *Disk) Timed(what string, bytes int) (end func()) {
 
 // spaceCacheTTL is how long CheckSpace reuses a measurement that showed plenty of free space. It is
 // too short for any writer to use up the reserve.
-const lookAge = 10 * time.Millisecond
+const spaceCacheTTL = 10 * time.Millisecond
 
 // CheckSpace returns ErrNoSpace if the free space is below Limits.Floor, so that only terms and
 // votes may be written. It first tries to make room by deleting the ballast file.
@@ -241,7 +241,7 @@ func (d *Disk) CheckSpace() error {
 		return nil
 	}
 	limits := d.limits.Load()
-	if seen := d.seen.Load(); seen != nil && seen.free >= limits.clear()+limits.ballast() && time.Since(seen.at) < lookAge {
+	if seen := d.seen.Load(); seen != nil && seen.free >= limits.recoverAt()+limits.ballast() && time.Since(seen.at) < spaceCacheTTL {
 		return nil
 	}
 	floor := limits.Floor()
@@ -322,7 +322,7 @@ func (d *Disk) measure() (uint64, error) {
 			d.log.Error("the disk is full: writes that add data are refused while this node leads",
 				"free", mib(free), "reserve", mib(limits.Reserve))
 		}
-	case full && usable >= limits.clear():
+	case full && usable >= limits.recoverAt():
 		if d.full.CompareAndSwap(true, false) {
 			d.log.Info("there is space on the disk again", "free", mib(free))
 		}
@@ -333,7 +333,7 @@ func (d *Disk) measure() (uint64, error) {
 func mib(n uint64) string { return fmt.Sprintf("%dMiB", n>>20) }
 
 // checkInterval is how often Watch calls Check.
-const guardPeriod = 200 * time.Millisecond
+const checkInterval = 200 * time.Millisecond
 
 // Watch sets the limits, creates the ballast file if there is room, and then calls Check
 // periodically in the background until StopWatching is called.
@@ -349,7 +349,7 @@ func (d *Disk) Watch(limits Limits) {
 
 func (d *Disk) run() {
 	defer close(d.done)
-	tick := time.NewTicker(guardPeriod)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -394,7 +394,7 @@ func (d *Disk) Check() {
 		d.ballast.Store(err == nil && uint64(fi.Size()) == limits.ballast())
 	}
 	free, err := d.measure()
-	if err != nil || failed || d.ballast.Load() || free < limits.clear()+limits.ballast() {
+	if err != nil || failed || d.ballast.Load() || free < limits.recoverAt()+limits.ballast() {
 		return
 	}
 	if err := makeBallast(path, limits.ballast()); err != nil {
@@ -464,13 +464,13 @@ type calls struct {
 // call is one disk operation in progress.
 type call struct {
 	what       string
-	patience   int
+	factor     int
 	since      time.Time
 	prev, next *call
 }
 
-func (l *calls) begin(what string, patience int) *call {
-	c := &call{what: what, patience: patience}
+func (l *calls) begin(what string, factor int) *call {
+	c := &call{what: what, factor: factor}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.add(c)
@@ -528,7 +528,7 @@ func (l *calls) oldest(limit time.Duration) (age time.Duration, what string, lat
 		if what == "" {
 			age, what = a, c.what
 		}
-		if limit > 0 && a > limit*time.Duration(c.patience) {
+		if limit > 0 && a > limit*time.Duration(c.factor) {
 			return a, c.what, true
 		}
 	}

@@ -103,7 +103,7 @@ func TestLatency_TracksRecentSamples(t *testing.T) {
 
 // diskWithFree returns a Disk with a 16 MiB reserve, whose free space is *free minus the ballast
 // file.
-func guarded16(t *testing.T, free *uint64) *Disk {
+func diskWithFree(t *testing.T, free *uint64) *Disk {
 	t.Helper()
 	path := t.TempDir()
 	d := New(path, hclog.NewNullLogger(), nil)
@@ -134,10 +134,10 @@ func TestCheckSpace_CachesMeasurementBriefly(t *testing.T) {
 			t.Errorf("the system was asked %d times at once", asked)
 		}
 		free = 0
-		time.Sleep(lookAge)
+		time.Sleep(spaceCacheTTL)
 		for range 2 {
 			if err := d.CheckSpace(); !errors.Is(err, ErrNoSpace) {
-				t.Errorf("%v later: %v", lookAge, err)
+				t.Errorf("%v later: %v", spaceCacheTTL, err)
 			}
 		}
 		free = 1 << 40
@@ -151,7 +151,7 @@ func TestCheckSpace_CachesMeasurementBriefly(t *testing.T) {
 // appends rejected. Everything recovers once space is available.
 func TestBallast_IsDeletedWhenFullAndRecreated(t *testing.T) {
 	free := uint64(100 << 20)
-	d := guarded16(t, &free)
+	d := diskWithFree(t, &free)
 	has := func() bool { _, err := os.Stat(filepath.Join(d.path, BallastName)); return err == nil }
 	d.Check()
 	if v := d.Look(); v.State != command.DiskOK || !has() {

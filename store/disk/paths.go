@@ -77,7 +77,7 @@ func (d *Disk) pathsMoved() error {
 
 // displaced returns a watched path that no longer refers to its file, and the reason. If there are
 // several and prefer is among them, it returns prefer.
-func (d *Disk) displaced(rather string) (path string, why error) {
+func (d *Disk) displaced(prefer string) (path string, why error) {
 	d.paths.mu.Lock()
 	held := maps.Clone(d.paths.byPath)
 	d.paths.mu.Unlock()
@@ -89,7 +89,7 @@ func (d *Disk) displaced(rather string) (path string, why error) {
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			err = ErrMoved
 		}
-		if path, why = name, err; name == rather {
+		if path, why = name, err; name == prefer {
 			break
 		}
 	}

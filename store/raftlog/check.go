@@ -66,7 +66,7 @@ func CheckStable(dir, node string, report func(Finding)) (term uint64) {
 			return err
 		}
 		if node != "" {
-			if err := r.of(node); err != nil {
+			if err := r.checkOwner(node); err != nil {
 				return err
 			}
 		}
@@ -219,7 +219,7 @@ func (c *logChecker) wal() {
 		c.failed(tableName, err)
 		return
 	}
-	files := segment.NewFiler(dir, walReader{walfs.New()})
+	files := segment.NewFiler(dir, readOnlyFS{walfs.New()})
 	for i, s := range state.Segments {
 		if s.SealTime.IsZero() != (i == len(state.Segments)-1) {
 			c.report(Finding{File: tableName, What: "it does not have exactly one segment that takes entries, at the end"})
@@ -246,7 +246,7 @@ func (c *logChecker) segment(files *segment.Filer, s types.SegmentInfo) error {
 			return err
 		}
 		from, last = tail, tail.LastIndex()
-		if err := c.rest(s, tail); err != nil {
+		if err := c.checkTail(s, tail); err != nil {
 			return err
 		}
 	} else {
@@ -272,13 +272,13 @@ func (c *logChecker) segment(files *segment.Filer, s types.SegmentInfo) error {
 // checkTail reports a note if data follows the last complete entry of the last segment. A write
 // torn by a crash and a corrupt last entry look the same. In both cases raft-wal resumes after the
 // last entry that it can parse.
-func (c *logChecker) rest(s types.SegmentInfo, tail types.SegmentWriter) error {
+func (c *logChecker) checkTail(s types.SegmentInfo, tail types.SegmentWriter) error {
 	f, err := os.Open(filepath.Join(c.dir, c.file))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if err := lostBehind(f.Name(), tail); err != nil {
+	if err := checkTornWrite(f.Name(), tail); err != nil {
 		return err
 	}
 	if full, _, err := tail.Sealed(); full || err != nil {
@@ -307,15 +307,15 @@ func (c *logChecker) rest(s types.SegmentInfo, tail types.SegmentWriter) error {
 }
 
 // readOnlyFS gives raft-wal read-only access to files.
-type walReader struct{ types.VFS }
+type readOnlyFS struct{ types.VFS }
 
-func (walReader) Create(string, string, uint64) (types.WritableFile, error) {
+func (readOnlyFS) Create(string, string, uint64) (types.WritableFile, error) {
 	return nil, fs.ErrPermission
 }
-func (walReader) Delete(string, string) error { return fs.ErrPermission }
+func (readOnlyFS) Delete(string, string) error { return fs.ErrPermission }
 
 // OpenWriter opens the file read-only, so that writes to it fail.
-func (walReader) OpenWriter(dir, name string) (types.WritableFile, error) {
+func (readOnlyFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return os.Open(filepath.Join(dir, name))
 }
 

@@ -85,7 +85,7 @@ func (c *Config) copyLog(src logBackend, to string) (first, last uint64, err err
 	if last, err = src.LastIndex(); err != nil || last == 0 {
 		return 0, 0, err
 	}
-	if first, err = unbrokenFrom(src, last); err != nil {
+	if first, err = contiguousFrom(src, last); err != nil {
 		return 0, 0, err
 	}
 	var batch []*raft.Log
@@ -112,7 +112,7 @@ func (c *Config) copyLog(src logBackend, to string) (first, last uint64, err err
 }
 
 // contiguousFrom returns the lowest index such that src holds every entry from that index to last.
-func unbrokenFrom(src logBackend, last uint64) (uint64, error) {
+func contiguousFrom(src logBackend, last uint64) (uint64, error) {
 	first, err := src.FirstIndex()
 	if err != nil {
 		return 0, err

@@ -180,16 +180,16 @@ type logStore struct {
 	// readCache holds the entries most recently read from the backend. For a lagging follower, Raft
 	// reads more entries than the transport puts into one message, and then reads the rest again
 	// for the next message.
-	swept recentEntries
-	disk  *disk.Disk
-	log   hclog.Logger
+	readCache recentEntries
+	disk      *disk.Disk
+	log       hclog.Logger
 	// stored is the function set by Logs.Stored, or nil.
-	stored atomic.Pointer[func() uint64]
-	told   atomic.Uint64 // index of the last corrupt entry that was logged
+	stored     atomic.Pointer[func() uint64]
+	lastLogged atomic.Uint64 // index of the last corrupt entry that was logged
 	// truncated is set if a suffix of the log was deleted and nothing has been appended since. Raft
 	// updates its own last index only after the next successful append.
-	cut   atomic.Bool
-	sizes logSizes
+	truncated atomic.Bool
+	sizes     logSizes
 	// average holds the float64 bits of the mean entry size. Appends are never concurrent, so
 	// updating it needs no lock.
 	average atomic.Uint64
@@ -223,7 +223,7 @@ func newLogStore(db logBackend, kind string, l *disk.FirstError, disk *disk.Disk
 		} else if err != nil {
 			return nil, fmt.Errorf("read entry %d of the %s log: %w", i, kind, err)
 		}
-		s.weigh([]*raft.Log{&e})
+		s.updateAverage([]*raft.Log{&e})
 	}
 	return s, nil
 }
@@ -249,7 +249,7 @@ func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 		return err
 	}
 	if upTo := s.stored.Load(); upTo != nil && errors.Is(err, command.ErrDamaged) && index <= (*upTo)() {
-		if s.told.Swap(index) != index {
+		if s.lastLogged.Swap(index) != index {
 			s.log.Warn("an old entry of the Raft log is damaged: it counts as dropped, since the state holds it", "error", err)
 		}
 		return raft.ErrLogNotFound
@@ -259,7 +259,7 @@ func (s *logStore) GetLog(index uint64, log *raft.Log) error {
 }
 
 func (s *logStore) read(index uint64, log *raft.Log) error {
-	if (s.recent.get(index, log) || s.swept.get(index, log)) && command.CheckSeal(log.Data, log.Extensions) == nil {
+	if (s.recent.get(index, log) || s.readCache.get(index, log)) && command.CheckSeal(log.Data, log.Extensions) == nil {
 		return nil
 	}
 	done := s.disk.Begin("read the Raft log", disk.Patient) // an entry may be large
@@ -273,7 +273,7 @@ func (s *logStore) read(index uint64, log *raft.Log) error {
 	}
 	if err == nil {
 		e := *log
-		s.swept.add([]*raft.Log{&e})
+		s.readCache.add([]*raft.Log{&e})
 		return nil
 	}
 	if errors.Is(err, raft.ErrLogNotFound) {
@@ -300,7 +300,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	defer s.disk.Timed("append to the Raft log", entryBytes(logs))()
 	if err := s.disk.CheckSpace(); err != nil {
-		if s.cut.Load() {
+		if s.truncated.Load() {
 			err = s.failure.Fail(fmt.Errorf("append entry %d in the place of others: %w", logs[0].Index, err))
 		}
 		return err
@@ -309,10 +309,10 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		return s.failure.Fail(fmt.Errorf("append entries %d to %d to the %s log: %w",
 			logs[0].Index, logs[len(logs)-1].Index, s.kind, err))
 	}
-	s.cut.Store(false)
+	s.truncated.Store(false)
 	s.recent.add(logs)
 	s.sizes.add(logs)
-	s.weigh(logs)
+	s.updateAverage(logs)
 	return nil
 }
 
@@ -324,9 +324,9 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 	}
 	defer s.disk.Begin("truncate the Raft log", disk.Patient)()
 	s.recent.forget(first, last)
-	s.swept.forget(first, last)
+	s.readCache.forget(first, last)
 	if end, err := s.db.LastIndex(); err != nil || last >= end {
-		s.cut.Store(true)
+		s.truncated.Store(true)
 	}
 	if err := s.db.DeleteRange(first, last); err != nil {
 		return s.failure.Fail(fmt.Errorf("delete entries %d to %d from the %s log: %w", first, last, s.kind, err))
@@ -343,7 +343,7 @@ func entryBytes(logs []*raft.Log) (bytes int) {
 }
 
 // updateAverage adds the entries to the moving average of the entry size.
-func (s *logStore) weigh(logs []*raft.Log) {
+func (s *logStore) updateAverage(logs []*raft.Log) {
 	const memory = 256 // size of the averaging window, in entries
 	n := float64(len(logs))
 	mean, old := float64(entryBytes(logs))/n, math.Float64frombits(s.average.Load())

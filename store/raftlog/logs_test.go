@@ -846,8 +846,8 @@ func TestStable_DetectsFlippedBits(t *testing.T) {
 	}{
 		{"the first header", func(b []byte) { b[60] ^= 1 }},
 		{"the second header", func(b []byte) { b[page+60] ^= 1 }},
-		{"the record", func(b []byte) { flipBehind(b, `"term":`, 2) }},
-		{"its name", func(b []byte) { flipBehind(b, stableKey, -1) }},
+		{"the record", func(b []byte) { flipAfter(b, `"term":`, 2) }},
+		{"its name", func(b []byte) { flipAfter(b, stableKey, -1) }},
 	} {
 		b := bytes.Clone(whole)
 		spoil.do(b)
@@ -863,7 +863,7 @@ func TestStable_DetectsFlippedBits(t *testing.T) {
 }
 
 // flipAfter flips the lowest bit of the byte at offset off after each occurrence of text in b.
-func flipBehind(b []byte, text string, off int) {
+func flipAfter(b []byte, text string, off int) {
 	for at := 0; ; {
 		i := bytes.Index(b[at:], []byte(text))
 		if i < 0 {

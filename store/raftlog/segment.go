@@ -21,10 +21,10 @@ import (
 //
 // Reads may run concurrently with an append. raft-wal serializes all other calls.
 type segmentWriter struct {
-	info  types.SegmentInfo
-	file  types.WritableFile
-	end   int64 // offset after the last commit; 0 before the first
-	named bool  // the file's directory entry is durable
+	info      types.SegmentInfo
+	file      types.WritableFile
+	end       int64 // offset after the last commit; 0 before the first
+	dirSynced bool  // the file's directory entry is durable
 	// index is the offset of the segment's index, or 0 until the segment is sealed.
 	index uint64
 	write segmentWrite // the current or most recent write
@@ -196,11 +196,11 @@ func (s *segmentWriter) commit(w *segmentWrite, offsets []uint32, seal bool) err
 // sync makes the written data durable. The first call uses raft-wal's Sync, which also syncs the
 // directory entry.
 func (s *segmentWriter) sync() error {
-	if s.named {
+	if s.dirSynced {
 		return syncData(s.file)
 	}
 	err := s.file.Sync()
-	s.named = err == nil
+	s.dirSynced = err == nil
 	return err
 }
 
@@ -214,18 +214,18 @@ type segmentWrite struct {
 }
 
 // writeBufferSize is the number of bytes that a segmentWrite buffers before it writes to the file.
-const gatherBytes = 256 << 10
+const writeBufferSize = 256 << 10
 
 // at returns the file offset at which the next frame will start.
 func (w *segmentWrite) at() int64 { return w.done + int64(len(w.buf)) }
 
 // flush writes the buffered data to the file.
 func (w *segmentWrite) flush() {
-	w.pass(w.buf)
+	w.writeOut(w.buf)
 	w.buf = w.buf[:0]
 }
 
-func (w *segmentWrite) pass(b []byte) {
+func (w *segmentWrite) writeOut(b []byte) {
 	w.sum = bytesutil.CRC32C(w.sum, b)
 	if w.err == nil && len(b) > 0 {
 		_, w.err = w.file.WriteAt(b, w.done)
@@ -236,11 +236,11 @@ func (w *segmentWrite) pass(b []byte) {
 // frame adds an entry or index frame, padded with zeros to the frame alignment.
 func (w *segmentWrite) frame(kind byte, data []byte) {
 	w.head(kind, uint32(len(data)))
-	if len(w.buf)+len(data) > gatherBytes {
+	if len(w.buf)+len(data) > writeBufferSize {
 		w.flush()
 	}
-	if len(data) > gatherBytes {
-		w.pass(data)
+	if len(data) > writeBufferSize {
+		w.writeOut(data)
 	} else {
 		w.buf = append(w.buf, data...)
 	}

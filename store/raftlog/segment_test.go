@@ -141,7 +141,7 @@ func TestSegmentWriter_MatchesRaftWALFormat(t *testing.T) {
 			p := newSegmentPair(t, info)
 			next := base
 			for full := false; !full; full, _, _ = p.ours.Sealed() {
-				longest := []int{8, 200, 5000, 5000, 3 * gatherBytes}[r.IntN(5)]
+				longest := []int{8, 200, 5000, 5000, 3 * writeBufferSize}[r.IntN(5)]
 				entries := testWrite(r, next, 1+r.IntN(9), longest)
 				p.both(fmt.Sprintf("append %d entries at %d", len(entries), next), func(w types.SegmentWriter) error { return w.Append(entries) })
 				next += uint64(len(entries))

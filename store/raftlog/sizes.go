@@ -23,7 +23,7 @@ type sizeMark struct{ index, bytes uint64 }
 
 const (
 	markBytes = 128 << 10 // approximate number of bytes between two marks
-	mostMarks = 8 << 10   // above this number, every second mark is dropped
+	maxMarks  = 8 << 10   // above this number, every second mark is dropped
 )
 
 func (s *logSizes) add(logs []*raft.Log) {
@@ -40,7 +40,7 @@ func (s *logSizes) add(logs []*raft.Log) {
 		}
 		s.end = sizeMark{l.Index, s.end.bytes + size}
 	}
-	if len(s.marks) > mostMarks {
+	if len(s.marks) > maxMarks {
 		kept := s.marks[:0]
 		for i := 0; i < len(s.marks); i += 2 {
 			kept = append(kept, s.marks[i])

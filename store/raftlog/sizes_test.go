@@ -28,13 +28,13 @@ func TestLogSizes_EstimatesBytesBetweenIndexes(t *testing.T) {
 		}
 	}
 	data := make([]byte, markBytes)
-	for i := uint64(501); i < 4*mostMarks; i++ {
+	for i := uint64(501); i < 4*maxMarks; i++ {
 		s.add([]*raft.Log{{Index: i, Data: data}})
 	}
-	if n := len(s.marks); n > mostMarks {
+	if n := len(s.marks); n > maxMarks {
 		t.Errorf("%d marks", n)
 	}
-	if got, want := s.between(500, 4*mostMarks-1, 0)/markBytes, uint64(4*mostMarks-501); got < want-want/50 || got > want+want/50 {
+	if got, want := s.between(500, 4*maxMarks-1, 0)/markBytes, uint64(4*maxMarks-501); got < want-want/50 || got > want+want/50 {
 		t.Errorf("%d entries' worth after marks were forgotten, want %d", got, want)
 	}
 	s.add([]*raft.Log{{Index: 1_000_000, Data: make([]byte, 1000)}}) // a gap, as after a state transfer

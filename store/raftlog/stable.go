@@ -103,7 +103,7 @@ func InspectStable(dir, node string) error {
 	if b, err := f.Get(stableTable, stableKey); err != nil || r.decode(b) != nil {
 		return nil // a concurrent write or corruption; Open will detect the latter
 	}
-	return r.of(node)
+	return r.checkOwner(node)
 }
 
 // stableBackend stores the stable record. It is raft-boltdb or a test's fake.
@@ -160,7 +160,7 @@ func (r *stableRecord) decode(b []byte) error {
 }
 
 // checkOwner returns an error if the record names an owner other than node.
-func (r *stableRecord) of(node string) error {
+func (r *stableRecord) checkOwner(node string) error {
 	if r.Node != "" && r.Node != node {
 		return fmt.Errorf("belongs to node %s, and its own is missing", r.Node)
 	}
@@ -202,7 +202,7 @@ func newStableStore(db stableBackend, node string, l *disk.FirstError, disk *dis
 	if err := r.read(db); err != nil {
 		return nil, err
 	}
-	if err := r.of(node); err != nil {
+	if err := r.checkOwner(node); err != nil {
 		return nil, err
 	}
 	r.Node = node

@@ -111,7 +111,7 @@ func (w *walLog) StoreLogs(logs []*raft.Log) error {
 	defer w.storing.Unlock()
 	*w.scratch = (*w.scratch)[:0]
 	err := w.WAL.StoreLogs(logs)
-	if why := w.files.refused.Load(); why != nil && errors.Is(err, wal.ErrSealed) {
+	if why := w.files.createErr.Load(); why != nil && errors.Is(err, wal.ErrSealed) {
 		return fmt.Errorf("start a segment: %w", *why)
 	}
 	return err
@@ -139,11 +139,11 @@ type walCodec struct {
 
 // maxScratch is the total size up to which the entries of one append are encoded without
 // allocating.
-const keptScratch = 2 << 20
+const maxScratch = 2 << 20
 
 // reserve returns an empty slice with a capacity of size bytes.
 func (c walCodec) reserve(size int) []byte {
-	if c.scratch == nil || len(*c.scratch)+size > keptScratch {
+	if c.scratch == nil || len(*c.scratch)+size > maxScratch {
 		return make([]byte, 0, size)
 	}
 	from := len(*c.scratch)
@@ -220,7 +220,7 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 		return state, err
 	}
 	last := &state.Segments[len(state.Segments)-1]
-	m.files.begun.id, m.files.begun.limit = last.ID, last.SizeLimit
+	m.files.newest.id, m.files.newest.limit = last.ID, last.SizeLimit
 	if !last.SealTime.IsZero() {
 		return state, nil
 	}
@@ -249,7 +249,7 @@ func (m *walMeta) Load(dir string) (types.PersistentState, error) {
 		Codec:      walCodecID,
 		CreateTime: time.Now(),
 	}
-	m.files.begun.id, m.files.begun.limit = longer.ID, longer.SizeLimit
+	m.files.newest.id, m.files.newest.limit = longer.ID, longer.SizeLimit
 	if err := m.files.copySegment(longer, tail); err != nil {
 		return state, fmt.Errorf("mend full segment: %w", err)
 	}
@@ -270,25 +270,25 @@ type walFiles struct {
 	tailID uint64
 	// newest holds the ID and size limit of the newest segment. It needs no lock, because raft-wal
 	// serializes the calls that create segments.
-	begun struct {
+	newest struct {
 		id    uint64
 		limit uint32
 	}
 	// createErr is the error from the last attempt to create a segment, or nil if that succeeded.
-	refused atomic.Pointer[error]
+	createErr atomic.Pointer[error]
 }
 
 // limit returns the size for segment id. The size is wanted, or less while the disk is full, so
 // that a segment can still be created for elections and deletes. Repeated calls for the same
 // segment never return more than the first call did.
 func (f *walFiles) limit(id uint64, wanted uint32) uint32 {
-	if f.begun.limit == 0 || f.begun.id != id {
-		f.begun.id, f.begun.limit = id, wanted
+	if f.newest.limit == 0 || f.newest.id != id {
+		f.newest.id, f.newest.limit = id, wanted
 		if left, full := f.disk.SpaceLeft(); full {
-			f.begun.limit = uint32(min(uint64(wanted), max(left/8, MinSegmentBytes)))
+			f.newest.limit = uint32(min(uint64(wanted), max(left/8, MinSegmentBytes)))
 		}
 	}
-	return min(wanted, f.begun.limit)
+	return min(wanted, f.newest.limit)
 }
 
 // Create implements types.SegmentFiler.
@@ -302,10 +302,10 @@ func (f *walFiles) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 		return err
 	})
 	if err != nil {
-		f.refused.Store(&err)
+		f.createErr.Store(&err)
 		return nil, err
 	}
-	f.refused.Store(nil)
+	f.createErr.Store(nil)
 	f.disk.WatchPath(filepath.Join(f.dir, segment.FileName(info)))
 	return &walTail{SegmentWriter: newSegmentWriter(info, file), id: info.ID, meta: f.meta}, nil
 }
@@ -353,11 +353,11 @@ func (f *walFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 		w.Close()
 		return nil, err
 	}
-	t := &walTail{SegmentWriter: w, id: info.ID, meta: f.meta, noted: walSegmentID(noted) == info.ID && noted != nil}
+	t := &walTail{SegmentWriter: w, id: info.ID, meta: f.meta, marked: walSegmentID(noted) == info.ID && noted != nil}
 	if w.LastIndex() > 0 {
 		// A crash may have happened between the first append and markInUse. The entries may be
 		// acknowledged from now on, so mark the segment.
-		if err := t.note(); err != nil {
+		if err := t.markInUse(); err != nil {
 			w.Close()
 			return nil, err
 		}
@@ -375,7 +375,7 @@ func (f *walFiles) resume(info types.SegmentInfo, path string) (types.SegmentWri
 		return nil, err
 	}
 	defer found.Close()
-	if err := lostBehind(path, found); err != nil {
+	if err := checkTornWrite(path, found); err != nil {
 		return nil, err
 	}
 	file, err := walfs.New().OpenWriter(f.dir, segment.FileName(info))
@@ -430,7 +430,7 @@ func walFrameSize(head []byte) int64 {
 // that the unparsable data was once durable and is now corrupt. A crash cannot produce this
 // pattern. It leaves only parts of the last write, or the tail of a torn write whose start was
 // overwritten, and their checksums do not match.
-func lostBehind(path string, tail types.SegmentWriter) error {
+func checkTornWrite(path string, tail types.SegmentWriter) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -449,7 +449,7 @@ func lostBehind(path string, tail types.SegmentWriter) error {
 		return err
 	}
 	for at := 0; at+walFrameHeader <= len(rest); at += walFrameHeader {
-		if rest[at] == segment.FrameCommit && wholeWrite(rest[at+walFrameHeader:]) {
+		if rest[at] == segment.FrameCommit && completeWrite(rest[at+walFrameHeader:]) {
 			return command.ErrDamaged.With("entry %d cannot be read, and whole ones follow", tail.LastIndex()+1)
 		}
 	}
@@ -490,7 +490,7 @@ func usedEnd(f *os.File, from int64) (int64, error) {
 
 // completeWrite reports whether b starts with one or more frames followed by a commit frame whose
 // checksum matches them.
-func wholeWrite(b []byte) bool {
+func completeWrite(b []byte) bool {
 	for at := int64(0); at+walFrameHeader <= int64(len(b)); {
 		head := b[at : at+walFrameHeader]
 		switch head[0] {
@@ -549,9 +549,9 @@ func (f *walFiles) copySegment(info types.SegmentInfo, from types.SegmentWriter)
 // before the first append returns. raft-wal serializes the calls.
 type walTail struct {
 	types.SegmentWriter
-	id    uint64
-	meta  *metadb.BoltMetaDB
-	noted bool
+	id     uint64
+	meta   *metadb.BoltMetaDB
+	marked bool
 }
 
 // Append implements types.SegmentWriter.
@@ -559,11 +559,11 @@ func (t *walTail) Append(entries []types.LogEntry) error {
 	if err := t.SegmentWriter.Append(entries); err != nil {
 		return err
 	}
-	return t.note()
+	return t.markInUse()
 }
 
-func (t *walTail) note() error {
-	if t.noted {
+func (t *walTail) markInUse() error {
+	if t.marked {
 		return nil
 	}
 	if err := boltfile.Guard(metadb.FileName, func() error {
@@ -571,7 +571,7 @@ func (t *walTail) note() error {
 	}); err != nil {
 		return fmt.Errorf("note segment in use: %w", err)
 	}
-	t.noted = true
+	t.marked = true
 	return nil
 }
 
