@@ -41,7 +41,7 @@ func (t *Transport) prepareAppend(p *peer, args *raft.AppendEntriesRequest) (kin
 	}
 	// Add only committed entries. Uncommitted ones could be overwritten while they are being read,
 	// if this node loses leadership.
-	for next := args.Entries[len(args.Entries)-1].Index + 1; next <= args.LeaderCommitIndex && len(args.Entries) < maxExtended && bytes < limit; next++ {
+	for next := lastIndex(args) + 1; next <= args.LeaderCommitIndex && len(args.Entries) < maxExtended && bytes < limit; next++ {
 		e := new(raft.Log)
 		if err := (*log).GetLog(next, e); err != nil || bytes+entryBytes(e) > limit {
 			break // Raft hits the same error on its next request, and handles it

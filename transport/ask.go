@@ -3,6 +3,8 @@ package transport
 import (
 	"context"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // hedgeAfter is how long Ask lets a connection stay silent before it repeats the request on a new
@@ -22,8 +24,8 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	first, answered := context.WithCancel(ctx)
-	defer answered()
+	first, cancelFirst := context.WithCancel(ctx)
+	defer cancelFirst()
 	type outcome struct {
 		response []byte
 		err      error
@@ -33,9 +35,7 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 	again := time.AfterFunc(hedgeAfter, func() {
 		for now := l.reads.Load(); now != heard; now = l.reads.Load() {
 			heard = now
-			select {
-			case <-time.After(hedgeAfter):
-			case <-first.Done():
+			if !retry.Sleep(first, hedgeAfter) {
 				second <- outcome{err: first.Err()}
 				return
 			}
@@ -43,7 +43,7 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 		c.retire(l)
 		var o outcome
 		if o.response, o.err = t.Call(ctx, to, method, req); o.err == nil {
-			answered()
+			cancelFirst()
 		}
 		second <- o
 	})
@@ -51,7 +51,7 @@ func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte
 	if err == nil || again.Stop() {
 		return response, err
 	}
-	answered() // the first call failed; wait for the second only if it has started
+	cancelFirst() // the first call failed; wait for the second only if it has started
 	if o := <-second; o.err == nil {
 		return o.response, nil
 	}

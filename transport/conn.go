@@ -54,7 +54,7 @@ func (c *conn) Close() error {
 // abort closes the connection and discards unsent data. Otherwise the kernel would keep sending
 // that data over a link that may already be congested.
 func (c *conn) abort() {
-	if tc := tcpOf(c.Conn); tc != nil {
+	if tc, ok := unwrapConn[*net.TCPConn](c.Conn); ok {
 		_ = tc.SetLinger(0) // if this fails, the close is an ordinary one
 	}
 	c.Close()
@@ -103,4 +103,17 @@ func (c *conn) send(b []byte) (int, error) {
 		return n, err
 	}
 	return c.out.write(c.Conn, b, &c.written)
+}
+
+// unwrapConn returns the first connection of type T in the chain that starts at nc. It follows the
+// NetConn methods of wrappers such as tls.Conn.
+func unwrapConn[T any](nc net.Conn) (T, bool) {
+	for {
+		c, ok := nc.(T)
+		wrapper, wraps := nc.(interface{ NetConn() net.Conn })
+		if ok || !wraps {
+			return c, ok
+		}
+		nc = wrapper.NetConn()
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -153,8 +154,8 @@ func (w *transferWriter) flush() {
 // compress returns b compressed, preceded by room for the chunk header.
 func (w *transferWriter) compress(b []byte) []byte {
 	if w.zstd == nil {
-		// Without a stream it has no goroutines, so that it need not be closed. Its
-		// options are constants, so that there is no error.
+		// An encoder without an output stream starts no goroutines, so it does not need to be
+		// closed. The options are constants and cannot fail.
 		w.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(chunkSize), zstd.WithEncoderCRC(false))
 		w.compressed = make([]byte, chunkHeader, chunkHeader+w.zstd.MaxEncodedSize(chunkSize))
@@ -191,16 +192,7 @@ func (w *transferWriter) fail(err error) {
 // keepAlive calls tick periodically until the transfer is over. This keeps the receiver from timing
 // out while the handler is busy but not writing.
 func (w *transferWriter) keepAlive() {
-	ticker := time.NewTicker(w.c.t.cfg.IdleTimeout / keepAlivesPerIdle)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-w.ctx.Done():
-			return
-		case <-ticker.C:
-			w.tick()
-		}
-	}
+	retry.Every(w.ctx, w.c.t.cfg.IdleTimeout/keepAlivesPerIdle, w.tick)
 }
 
 func (w *transferWriter) tick() {

@@ -13,24 +13,10 @@ type credentialConn interface {
 	Credential() (command.Credential, error)
 }
 
-// certifiedBeneath finds it beneath what else stands between the transport and the network.
-func certifiedBeneath(nc net.Conn) (credentialConn, bool) {
-	for {
-		if c, ok := nc.(credentialConn); ok {
-			return c, true
-		}
-		inner, ok := nc.(interface{ NetConn() net.Conn })
-		if !ok {
-			return nil, false
-		}
-		nc = inner.NetConn()
-	}
-}
-
 // verifyCertificate checks the identity that a peer claims in the handshake against its
 // certificate, if the connection uses certificates. It sets peer.MayOnlyLearn from the certificate.
 func verifyCertificate(c *conn, peer *command.Hello) error {
-	known, ok := certifiedBeneath(c.Conn)
+	known, ok := unwrapConn[credentialConn](c.Conn)
 	if !ok {
 		return nil
 	}
@@ -56,16 +42,18 @@ func learnerCertificateError(peer command.Hello) error {
 	return command.ErrWrongCertificate.With("that of %s is a learner's, and learners neither vote nor lead", peer.Name)
 }
 
+// credentialOf returns the identity in the peer's certificate, or the zero value if nc does not
+// have one.
+func credentialOf(nc net.Conn) (credential command.Credential) {
+	if known, ok := unwrapConn[credentialConn](nc); ok {
+		credential, _ = known.Credential()
+	}
+	return credential
+}
+
 // isEncrypted reports whether nc is encrypted. Data on an encrypted connection needs no extra
 // checksums.
-func isEncrypted(nc net.Conn) bool {
-	known, ok := certifiedBeneath(nc)
-	if !ok {
-		return false
-	}
-	credential, _ := known.Credential()
-	return credential != command.Credential{}
-}
+func isEncrypted(nc net.Conn) bool { return credentialOf(nc) != command.Credential{} }
 
 // decodePeerError decodes an error sent by a peer. Errors that make this node stop or discard its
 // data are accepted only from voters. If the peer has a learner's certificate, such an error is

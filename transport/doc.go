@@ -25,7 +25,7 @@
 //
 //   - holds replication to an unreachable or paused peer, so that Raft does not count or log
 //     failures (raft_hold.go)
-//   - limits a request to the data that the peer accepts in about two seconds (raft_rate.go), and
+//   - limits a request to the data that the peer accepts in about two seconds (raft_append.go), and
 //     applies no timeout while the request makes progress (conn_progress.go)
 //   - compresses requests of 1 KiB or more to other sites, if that saves time (raft_compress.go)
 //   - repeats a request immediately if a pooled connection turns out to be dead

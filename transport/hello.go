@@ -249,7 +249,7 @@ func (t *Transport) acceptHandshake(c *conn) error {
 	if theirs.Records && mine.Records {
 		c.useRecords(theirs.sum, sum, false)
 	}
-	c.peer.announce()
+	c.peer.reconnected.Notify()
 	return c.SetDeadline(time.Time{})
 }
 

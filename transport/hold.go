@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Delays between retries of held replication. The delay is random between minHoldDelay and
@@ -69,8 +71,7 @@ func (t *Transport) SetLeading(leads bool) {
 // hold retries a replication request that failed with err until the peer responds. It gives up and
 // returns the last error if this node is not the leader or the peer is disconnected.
 func (t *Transport) hold(to string, err error, try func(context.Context) error) error {
-	var answered remoteError
-	if errors.As(err, &answered) {
+	if isRemote(err) {
 		return err
 	}
 	p := t.peer(to)
@@ -81,25 +82,21 @@ func (t *Transport) hold(to string, err error, try func(context.Context) error) 
 	}
 	began := time.Now()
 	t.log.Info("peer is away, replication to it waits", "peer", to, "error", err)
-	back := p.returned()
+	back := p.reconnected.Wait()
 	for {
 		pause := minHoldDelay + rand.N(maxHoldDelay-minHoldDelay)
-		var refused *RefusedError
-		if errors.As(err, &refused) {
+		if _, rejected := errors.AsType[*RefusedError](err); rejected {
 			pause = rejectedHoldDelay
 		}
-		select {
-		case <-back:
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !retry.SleepOr(ctx, pause, back) {
 			if t.ctx.Err() != nil {
 				return raft.ErrTransportShutdown
 			}
 			return err
 		}
-		back = p.returned() // before the retry, so that no reconnect is missed
+		back = p.reconnected.Wait() // before the retry, so that no reconnect is missed
 		err = try(ctx)
-		if err == nil || errors.As(err, &answered) {
+		if err == nil || isRemote(err) {
 			p.behind.Store(true)
 			t.log.Info("peer is back, replication to it goes on", "peer", to, "after", time.Since(began))
 			return err
@@ -119,7 +116,7 @@ func (t *Transport) waitUntilResumed(to string, header raft.RPCHeader, term uint
 		t.log.Info("peer is paused, replication to it waits", "peer", to)
 	}
 	for leads {
-		back := p.returned() // before the request, so that no reconnect is missed
+		back := p.reconnected.Wait() // before the request, so that no reconnect is missed
 		beat := raft.AppendEntriesRequest{RPCHeader: header, Term: term}
 		err := t.request(ctx, to, raftEmptyAppend, &beat, new(raft.AppendEntriesResponse))
 		if !errors.Is(err, errPaused) {
@@ -131,12 +128,7 @@ func (t *Transport) waitUntilResumed(to string, header raft.RPCHeader, term uint
 			}
 			return nil
 		}
-		select {
-		case <-back:
-		case <-time.After(pausedPollInterval):
-		case <-ctx.Done():
-			leads = false
-		}
+		leads = retry.SleepOr(ctx, pausedPollInterval, back)
 	}
 	if t.ctx.Err() != nil {
 		return raft.ErrTransportShutdown

@@ -61,10 +61,10 @@ func (p *compressBackoff) shouldTry(n int) bool {
 }
 
 // record notes whether compression made a request sufficiently smaller.
-func (p *compressBackoff) record(yes bool) {
+func (p *compressBackoff) record(shrank bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if yes {
+	if shrank {
 		p.misses = 0
 		return
 	}
@@ -80,7 +80,7 @@ func (rc *raftConn) shouldCompress(entries []*raft.Log) bool {
 	}
 	size := 0
 	for _, e := range entries {
-		size += len(e.Data) + len(e.Extensions) + typicalEntryOverhead
+		size += entryBytes(e) + typicalEntryOverhead
 	}
 	return p.backoff.shouldTry(size)
 }
@@ -91,7 +91,7 @@ func (rc *raftConn) compress(frame []byte) []byte {
 	p := rc.peer
 	plain := frame[raftHeader:]
 	if rc.zstd == nil {
-		// As for copies: no goroutines, and options that cannot fail.
+		// The encoder starts no goroutines, and its constant options cannot fail.
 		rc.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(true))
 	}

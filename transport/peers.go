@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
 // PeerInfo holds this node's connection state and traffic statistics for one peer.
@@ -63,13 +65,13 @@ type peer struct {
 	window         window                    // limits bulk data in flight to another site
 	behind         atomic.Bool               // replication was held, and no pipeline was requested since
 	hurry          chan struct{}             // buffers one call to Hurry
+	reconnected    wake.Signal               // notified when the peer connects to this node
 
 	mu     sync.Mutex // guards the fields below; lock order: Transport.mu first
 	hello  command.Hello
 	remote string
 	conns  map[*conn]struct{}
-	idle   []*raftConn   // pooled Raft connections, most recently used last
-	back   chan struct{} // closed and replaced when the peer connects
+	idle   []*raftConn // pooled Raft connections, most recently used last
 
 	contactAtPrune int64 // the value of contact at the previous Prune, plus 1
 }
@@ -90,25 +92,9 @@ type dialFailure struct {
 const dialFailureMemory = 30 * time.Second
 
 func newPeer(ctx context.Context, id string) *peer {
-	p := &peer{id: id, conns: make(map[*conn]struct{}), back: make(chan struct{}), hurry: make(chan struct{}, 1)}
+	p := &peer{id: id, conns: make(map[*conn]struct{}), hurry: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(ctx)
 	return p
-}
-
-// announce tells those who hold replication for a peer that it is back.
-func (p *peer) announce() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	close(p.back)
-	p.back = make(chan struct{})
-}
-
-// returned gives a channel that is closed when the peer next connects to this
-// node.
-func (p *peer) returned() <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.back
 }
 
 // staleConnsLocked returns the connections to earlier runs of a peer that has just identified
@@ -275,10 +261,7 @@ func (t *Transport) Disconnect(id string) {
 	}
 	p.cancel()
 	p.mu.Lock()
-	conns := make([]*conn, 0, len(p.conns))
-	for c := range p.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(p.conns))
 	p.mu.Unlock()
 	for _, c := range conns {
 		c.Close()

@@ -135,7 +135,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	kind, bytes := p.t.prepareAppend(p.rc.peer, args)
 	f.bytes = bytes
 	b, size, err := p.rc.encode(kind, args)
-	if err == nil && p.t.muted() {
+	if err == nil && p.t.cfg.Node.Muted() {
 		err = errMuted
 	}
 	if err == nil {

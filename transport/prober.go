@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // slowPeriods is the number of periods between probes of a healthy link that is not between two
@@ -38,7 +39,7 @@ func (p *prober) run(ctx context.Context) {
 	defer p.closeConn()
 	for {
 		peer := p.t.peer(p.to)
-		news, returned, began := p.t.monitor.changed.Wait(), peer.returned(), time.Now()
+		news, returned, began := p.t.monitor.changed.Wait(), peer.reconnected.Wait(), time.Now()
 		state, err := p.probe(ctx, peer)
 		if ctx.Err() != nil {
 			return
@@ -63,12 +64,8 @@ func (p *prober) run(ctx context.Context) {
 			}
 		}
 		// Two probers that wake each other must not spin.
-		if left := p.period/10 - time.Since(began); left > 0 {
-			select {
-			case <-time.After(left):
-			case <-ctx.Done():
-				return
-			}
+		if left := p.period/10 - time.Since(began); left > 0 && !retry.Sleep(ctx, left) {
+			return
 		}
 	}
 }
@@ -193,13 +190,8 @@ func withRunningTimeout(ctx context.Context, d time.Duration) (context.Context, 
 	const slices = 5
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		timer := time.NewTimer(d / slices)
-		defer timer.Stop()
 		for range slices {
-			select {
-			case <-timer.C:
-				timer.Reset(d / slices)
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, d/slices) {
 				return
 			}
 		}

@@ -33,10 +33,7 @@ func (p *progress) recordResponse(args *raft.AppendEntriesRequest, resp *raft.Ap
 	if isHeartbeat(args) || resp.Term > args.Term {
 		return
 	}
-	held := args.PrevLogEntry
-	if n := len(args.Entries); n > 0 {
-		held = args.Entries[n-1].Index
-	}
+	held := lastIndex(args)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if args.Term > p.term {
@@ -57,8 +54,7 @@ func (p *progress) recordResponse(args *raft.AppendEntriesRequest, resp *raft.Ap
 // failed records the error of a replication request, unless the peer sent that error or this node
 // caused it.
 func (p *progress) failed(err error) {
-	var remote remoteError
-	if errors.As(err, &remote) || errors.Is(err, errMuted) || errors.Is(err, errLogEnded) || errors.Is(err, net.ErrClosed) {
+	if isRemote(err) || errors.Is(err, errMuted) || errors.Is(err, errLogEnded) || errors.Is(err, net.ErrClosed) {
 		return
 	}
 	p.mu.Lock()

@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -34,6 +35,11 @@ const (
 type remoteError string
 
 func (e remoteError) Error() string { return string(e) }
+
+func isRemote(err error) bool {
+	_, ok := errors.AsType[remoteError](err)
+	return ok
+}
 
 // raftConn is the client side of a Raft connection. It carries either one request at a time or a
 // pipeline.
@@ -88,14 +94,7 @@ var errLogEnded = errors.New("this node's log ends before it has what the answer
 // awaitDurable blocks until a response to AppendEntries may be passed on. See HoldAnswers.
 func (t *Transport) awaitDurable(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, gone <-chan struct{}) error {
 	until := t.untilDurable.Load()
-	if until == nil || !resp.Success {
-		return nil
-	}
-	index := args.PrevLogEntry
-	if n := len(args.Entries); n > 0 {
-		index = args.Entries[n-1].Index
-	}
-	if !(*until)(index, gone) {
+	if until != nil && resp.Success && !(*until)(lastIndex(args), gone) {
 		return errLogEnded
 	}
 	return nil
@@ -128,7 +127,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 	kind, bytes := t.prepareAppend(p, args)
 	beat := isHeartbeat(args)
 	send := func(ctx context.Context) error {
-		if t.muted() {
+		if t.cfg.Node.Muted() {
 			return errMuted
 		}
 		if !beat {
@@ -177,7 +176,7 @@ func (p *peer) recordAppend(args *raft.AppendEntriesRequest, resp *raft.AppendEn
 	p.rate.record(bytes, took)
 	if resp.Success {
 		p.entries.Add(uint64(len(args.Entries)))
-		p.rate.advance(args.Entries[len(args.Entries)-1].Index, time.Now(), took)
+		p.rate.advance(lastIndex(args), time.Now(), took)
 	}
 }
 
@@ -204,12 +203,8 @@ func (t *Transport) skipAhead(to string, args *raft.AppendEntriesRequest, resp *
 		return
 	}
 	lacked := resp.NoRetryBackoff // Raft sets this for a missing entry, but not for a failed append
-	if !lacked {
-		select {
-		case <-time.After(appendPause):
-		case <-t.ctx.Done():
-			return
-		}
+	if !lacked && !retry.Sleep(t.ctx, appendPause) {
+		return
 	}
 	ask := *args
 	ask.PrevLogEntry, ask.PrevLogTerm, ask.Entries = last, term, nil // not a heartbeat, since last is not 0
@@ -226,7 +221,13 @@ func (t *Transport) skipAhead(to string, args *raft.AppendEntriesRequest, resp *
 
 var errMuted = errors.New("this node must not be heard as a leader now")
 
-func (t *Transport) muted() bool { return t.cfg.Node.Muted() }
+// lastIndex returns the index up to which the peer's log matches the leader's if it accepts a.
+func lastIndex(a *raft.AppendEntriesRequest) uint64 {
+	if n := len(a.Entries); n > 0 {
+		return a.Entries[n-1].Index
+	}
+	return a.PrevLogEntry
+}
 
 // isHeartbeat reports whether a is a heartbeat rather than replication, using the same test as
 // hashicorp/raft.
@@ -248,8 +249,7 @@ func (t *Transport) request(ctx context.Context, to string, kind raftKind, args,
 		}
 		err = rc.exchange(kind, args, resp)
 		interrupted()
-		var remote remoteError
-		if err == nil || errors.As(err, &remote) {
+		if err == nil || isRemote(err) {
 			t.putConn(rc)
 			return err
 		}

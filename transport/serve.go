@@ -210,12 +210,8 @@ func (t *Transport) heldByState(req *raft.AppendEntriesRequest, resp raft.RPCRes
 // those in the request, so the commit index is capped at the request's last entry.
 func withoutPrevEntry(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	r := *req
-	last := r.PrevLogEntry
-	if n := len(r.Entries); n > 0 {
-		last = r.Entries[n-1].Index
-	}
 	r.PrevLogEntry, r.PrevLogTerm = 0, 0
-	r.LeaderCommitIndex = min(r.LeaderCommitIndex, last)
+	r.LeaderCommitIndex = min(r.LeaderCommitIndex, lastIndex(req))
 	return &r
 }
 
@@ -281,13 +277,11 @@ func (t *Transport) deliver() {
 			return
 		}
 		// A Raft instance that is shutting down never responds, and a new instance may replace it.
-		timeout := time.NewTimer(t.cfg.Timeout)
 		select {
 		case <-response:
-		case <-timeout.C:
+		case <-time.After(t.cfg.Timeout):
 		case <-t.ctx.Done():
 		}
-		timeout.Stop()
 	}
 }
 

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Handler responds to requests from other nodes. Its methods are called concurrently, and must
@@ -159,10 +162,7 @@ func (t *Transport) Close() error {
 	t.mu.Lock()
 	first := !t.closed
 	t.closed = true
-	conns := make([]*conn, 0, len(t.conns))
-	for c := range t.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(t.conns))
 	t.mu.Unlock()
 	var err error
 	if first {
@@ -190,8 +190,7 @@ func (t *Transport) spawn(f func()) bool {
 
 // accept accepts connections until the transport is closed.
 func (t *Transport) accept() {
-	const firstPause, longestPause = 5 * time.Millisecond, time.Second
-	pause := firstPause
+	backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	for {
 		nc, err := t.listener.Accept()
 		if err != nil {
@@ -200,15 +199,12 @@ func (t *Transport) accept() {
 			}
 			// The error may be temporary, such as running out of file descriptors.
 			t.log.Error("cannot accept a connection", "error", err)
-			select {
-			case <-time.After(pause):
-			case <-t.ctx.Done():
+			if !backoff.Wait(t.ctx) {
 				return
 			}
-			pause = min(2*pause, longestPause)
 			continue
 		}
-		pause = firstPause
+		backoff.Reset()
 		c, ok := t.track(nc)
 		if !ok {
 			return
@@ -252,7 +248,7 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interv
 // track wraps and registers a new connection, so that Close will close it. If the transport is
 // already closed, track closes nc and returns false.
 func (t *Transport) track(nc net.Conn) (*conn, bool) {
-	if tc := tcpOf(nc); tc != nil {
+	if tc, ok := unwrapConn[*net.TCPConn](nc); ok {
 		// If these calls fail, the defaults are slower but still correct.
 		_ = tc.SetNoDelay(true)
 		_ = tc.SetKeepAliveConfig(keepAlive)
@@ -283,28 +279,10 @@ func (t *Transport) Drop(unwelcome func(End) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.conns {
-		end := End{Address: c.RemoteAddr()}
-		if known, ok := certifiedBeneath(c.Conn); ok {
-			credential, _ := known.Credential()
-			end.Encrypted = credential != command.Credential{}
-			end.MayOnlyLearn = end.Encrypted && !credential.Votes
-		}
-		if unwelcome(end) {
+		cred := credentialOf(c.Conn)
+		encrypted := cred != command.Credential{}
+		if unwelcome(End{Address: c.RemoteAddr(), Encrypted: encrypted, MayOnlyLearn: encrypted && !cred.Votes}) {
 			_ = c.Conn.Close() // the connection's reader notices and cleans up
-		}
-	}
-}
-
-// tcpOf is the TCP connection beneath one, nil if there is none.
-func tcpOf(nc net.Conn) *net.TCPConn {
-	for {
-		switch c := nc.(type) {
-		case *net.TCPConn:
-			return c
-		case interface{ NetConn() net.Conn }:
-			nc = c.NetConn()
-		default:
-			return nil
 		}
 	}
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"net"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -41,8 +42,8 @@ var errNoSocket = errors.New("connection is no TCP socket")
 
 // control calls f with the file descriptor of c. It does nothing if c is not a TCP connection.
 func (c *conn) control(f func(fd int)) error {
-	tc := tcpOf(c.Conn)
-	if tc == nil {
+	tc, ok := unwrapConn[*net.TCPConn](c.Conn)
+	if !ok {
 		return nil
 	}
 	raw, err := tc.SyscallConn()

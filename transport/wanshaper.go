@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // wanShaper paces bulk data (replication and state transfers) to a peer at another site. It keeps
@@ -84,7 +86,8 @@ func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 	w := c.shaper.window
 	limited := false
 	moved, least := time.Now(), -1
-	for pause := time.Millisecond; ; pause = min(2*pause, 16*time.Millisecond) {
+	backoff := retry.Backoff{Min: time.Millisecond, Max: 16 * time.Millisecond}
+	for {
 		left, ok := unacked(c)
 		if !ok {
 			return nil
@@ -99,7 +102,7 @@ func (c *conn) waitWindow(bytes int, idle time.Duration) error {
 			return os.ErrDeadlineExceeded
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.Next()):
 		case <-c.done:
 			return net.ErrClosed
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // After the handshake, the dialing side of a watch connection sends only pings:
@@ -110,12 +111,11 @@ func (w *watch) countMisses(ctx context.Context) {
 
 // keepConnected dials the peer and reads its responses, redialing until ctx is done.
 func (w *watch) keepConnected(ctx context.Context) {
-	shortest := max(w.interval/8, time.Millisecond)
-	pause := shortest
+	backoff := retry.Backoff{Min: max(w.interval/8, time.Millisecond), Max: w.interval}
 	for ctx.Err() == nil {
 		c, refused, err := w.dial(ctx)
 		if err == nil {
-			pause = shortest
+			backoff.Reset()
 			w.noteIncarnation(c.remote.Incarnation)
 			w.listen(ctx, c)
 			continue
@@ -123,11 +123,7 @@ func (w *watch) keepConnected(ctx context.Context) {
 		if refused {
 			w.update(func(p *peerproto.Pulse) { p.Refused = true })
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-		pause = min(2*pause, max(w.interval, shortest))
+		backoff.Wait(ctx)
 	}
 }
 

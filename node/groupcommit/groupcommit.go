@@ -1,3 +1,8 @@
+// Package groupcommit combines concurrent writes on the Raft leader into shared log entries.
+//
+// A Group queues the writes (queue.go), decides when to propose the next entry (pacer.go), and
+// returns a separate result for each write. It also lets a node that forwarded a write find out
+// whether the write can still be applied (Group.Fence).
 package groupcommit
 
 import (
@@ -129,10 +134,7 @@ func (g *Group) Submit(ctx context.Context, w Write) (command.Result, error) {
 
 // admit returns an error if w must be rejected. The caller holds g.mu.
 func (g *Group) admit(w Write) error {
-	if g.term == 0 || g.locked || w.Term != 0 && w.Term != g.term {
-		return command.ErrNotLeader
-	}
-	if g.revoked.has(w.ID) {
+	if g.term == 0 || g.locked || w.Term != 0 && w.Term != g.term || g.revoked.has(w.ID) {
 		return command.ErrNotLeader
 	}
 	if g.cfg.Admit == nil {

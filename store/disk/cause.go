@@ -11,8 +11,7 @@ import (
 // Plain strips the operation and path from an *os.PathError, for use in messages that already name
 // both. It returns other errors unchanged.
 func Plain(err error) error {
-	var pe *os.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*os.PathError](err); ok {
 		return pe.Err
 	}
 	return err

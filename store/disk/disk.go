@@ -4,6 +4,8 @@
 package disk
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -17,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // The names of the files that a Disk creates in a data directory.
@@ -84,8 +87,8 @@ type Disk struct {
 	watched   atomic.Bool // Watch is running, so the ballast should exist
 	ballast   atomic.Bool // the ballast file exists
 
-	stop chan struct{}
-	done chan struct{}
+	stop context.CancelFunc // set by Watch
+	done chan struct{}      // closed when the background checks have stopped
 	// Space returns the free bytes on the volume of path. Tests replace it.
 	Space func(path string) (uint64, error)
 }
@@ -100,7 +103,8 @@ type space struct {
 // failed. After such a failure, the file contents in the page cache may differ from those on the
 // disk.
 func New(path string, log hclog.Logger, failed func()) *Disk {
-	d := &Disk{path: path, log: log, failed: failed, failure: NewFirstError(nil), Space: Free, stop: make(chan struct{}), done: make(chan struct{})}
+	d := &Disk{path: path, log: log, failed: failed, failure: NewFirstError(nil), Space: Free, done: make(chan struct{})}
+	d.calls.root.prev, d.calls.root.next = &d.calls.root, &d.calls.root
 	limits := DefaultLimits
 	d.limits.Store(&limits)
 	return d
@@ -342,23 +346,14 @@ func (d *Disk) Watch(limits Limits) {
 	for _, name := range []string{BallastName + ".new", ProbeName} {
 		_ = os.Remove(filepath.Join(d.path, name)) // left by a killed process
 	}
+	ctx, stop := context.WithCancel(context.Background())
+	d.stop = stop
 	d.watched.Store(true)
 	d.Check()
-	go d.run()
-}
-
-func (d *Disk) run() {
-	defer close(d.done)
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			d.Check()
-		case <-d.stop:
-			return
-		}
-	}
+	go func() {
+		defer close(d.done)
+		retry.Every(ctx, checkInterval, d.Check)
+	}()
 }
 
 // StopWatching stops the background checks. It waits up to a second for a running check, which may
@@ -367,7 +362,7 @@ func (d *Disk) StopWatching() {
 	if !d.watched.CompareAndSwap(true, false) {
 		return
 	}
-	close(d.stop)
+	d.stop()
 	select {
 	case <-d.done:
 	case <-time.After(time.Second):
@@ -433,10 +428,7 @@ func makeBallast(path string, size uint64) (err error) {
 		return err
 	}
 	defer func() {
-		if cerr := f.Close(); err == nil {
-			err = cerr
-		}
-		if err == nil {
+		if err = cmp.Or(err, f.Close()); err == nil {
 			err = os.Rename(unfinished, path)
 		}
 		if err != nil {
@@ -457,8 +449,8 @@ func makeBallast(path string, size uint64) (err error) {
 
 // calls is a linked list of the disk operations in progress, oldest first.
 type calls struct {
-	mu          sync.Mutex
-	first, last *call // guarded by mu
+	mu   sync.Mutex
+	root call // guarded by mu; sentinel of the circular list
 }
 
 // call is one disk operation in progress.
@@ -495,27 +487,11 @@ func (l *calls) end(c *call) time.Duration {
 
 // add sets the start time of c and appends it to the list. The caller holds mu, as for remove.
 func (l *calls) add(c *call) {
-	c.since, c.prev, c.next = time.Now(), l.last, nil
-	if c.prev != nil {
-		c.prev.next = c
-	} else {
-		l.first = c
-	}
-	l.last = c
+	c.since, c.prev, c.next = time.Now(), l.root.prev, &l.root
+	c.prev.next, c.next.prev = c, c
 }
 
-func (l *calls) remove(c *call) {
-	if c.prev != nil {
-		c.prev.next = c.next
-	} else {
-		l.first = c.next
-	}
-	if c.next != nil {
-		c.next.prev = c.prev
-	} else {
-		l.last = c.prev
-	}
-}
+func (l *calls) remove(c *call) { c.prev.next, c.next.prev = c.next, c.prev }
 
 // oldest returns the age and description of the oldest operation in progress. If any operations
 // have exceeded their time limit, it returns the oldest of those instead, and late is true.
@@ -523,7 +499,7 @@ func (l *calls) oldest(limit time.Duration) (age time.Duration, what string, lat
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	for c := l.first; c != nil; c = c.next {
+	for c := l.root.next; c != &l.root; c = c.next {
 		a := now.Sub(c.since)
 		if what == "" {
 			age, what = a, c.what

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -83,7 +84,7 @@ func (d *Disk) displaced(prefer string) (path string, why error) {
 	d.paths.mu.Unlock()
 	for name, is := range held {
 		fi, err := os.Stat(name)
-		if errors.Is(err, fs.ErrPermission) || err == nil && sameAsAny(fi, is) {
+		if errors.Is(err, fs.ErrPermission) || err == nil && slices.ContainsFunc(is, func(h os.FileInfo) bool { return os.SameFile(fi, h) }) {
 			continue
 		}
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -94,13 +95,4 @@ func (d *Disk) displaced(prefer string) (path string, why error) {
 		}
 	}
 	return path, why
-}
-
-func sameAsAny(fi os.FileInfo, held []os.FileInfo) bool {
-	for _, h := range held {
-		if os.SameFile(fi, h) {
-			return true
-		}
-	}
-	return false
 }

@@ -3,6 +3,9 @@ package raftlog
 import (
 	"encoding/binary"
 	"errors"
+	"os"
+	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -10,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/store/boltfile"
+	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // A boltLog is a raft-boltdb log store with corruption checks and a way to release disk space.
@@ -18,23 +22,38 @@ import (
 // to all other nodes. A boltLog therefore appends a CRC-32C of the whole entry (4 bytes, big
 // endian) to the entry's extensions. It also converts the panics that bbolt raises for corrupt
 // pages into command.ErrDamaged.
-type boltLog struct{ *raftboltdb.BoltStore }
+type boltLog struct {
+	*raftboltdb.BoltStore
+	path string
+	// mu is shared by all transactions and held exclusively while holes are punched.
+	mu sync.RWMutex
+	// released is set if no entry was deleted since holes were last punched.
+	released atomic.Bool
+}
+
+// guard runs a transaction. It excludes releaseFreePages and recovers from bbolt's panics.
+func (s *boltLog) guard(tx func() error) error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return boltfile.Guard(BoltFile, tx)
+}
 
 // FirstIndex implements raft.LogStore.
-func (s boltLog) FirstIndex() (first uint64, err error) {
-	err = boltfile.Guard(BoltFile, func() (err error) { first, err = s.BoltStore.FirstIndex(); return err })
+func (s *boltLog) FirstIndex() (first uint64, err error) {
+	err = s.guard(func() (err error) { first, err = s.BoltStore.FirstIndex(); return err })
 	return first, err
 }
 
 // LastIndex implements raft.LogStore.
-func (s boltLog) LastIndex() (last uint64, err error) {
-	err = boltfile.Guard(BoltFile, func() (err error) { last, err = s.BoltStore.LastIndex(); return err })
+func (s *boltLog) LastIndex() (last uint64, err error) {
+	err = s.guard(func() (err error) { last, err = s.BoltStore.LastIndex(); return err })
 	return last, err
 }
 
 // DeleteRange implements raft.LogStore.
-func (s boltLog) DeleteRange(first, last uint64) error {
-	return boltfile.Guard(BoltFile, func() error { return s.BoltStore.DeleteRange(first, last) })
+func (s *boltLog) DeleteRange(first, last uint64) error {
+	defer s.released.Store(false)
+	return s.guard(func() error { return s.BoltStore.DeleteRange(first, last) })
 }
 
 const entrySumSize = 4
@@ -49,7 +68,7 @@ func entrySum(l *raft.Log) (uint32, error) {
 }
 
 // StoreLogs implements raft.LogStore.
-func (s boltLog) StoreLogs(logs []*raft.Log) error {
+func (s *boltLog) StoreLogs(logs []*raft.Log) error {
 	summed := make([]*raft.Log, len(logs))
 	for i, l := range logs {
 		sum, err := entrySum(l)
@@ -60,16 +79,16 @@ func (s boltLog) StoreLogs(logs []*raft.Log) error {
 		e.Extensions = binary.BigEndian.AppendUint32(e.Extensions[:len(e.Extensions):len(e.Extensions)], sum)
 		summed[i] = &e
 	}
-	return boltfile.Guard(BoltFile, func() error { return s.BoltStore.StoreLogs(summed) })
+	return s.guard(func() error { return s.BoltStore.StoreLogs(summed) })
 }
 
 // StoreLog implements raft.LogStore.
-func (s boltLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
+func (s *boltLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
 // GetLog implements raft.LogStore.
-func (s boltLog) GetLog(index uint64, log *raft.Log) error {
+func (s *boltLog) GetLog(index uint64, log *raft.Log) error {
 	// A corrupt value may fail to decode as an entry at all.
-	err := boltfile.Guard(BoltFile, func() error { return s.BoltStore.GetLog(index, log) })
+	err := s.guard(func() error { return s.BoltStore.GetLog(index, log) })
 	if errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, command.ErrDamaged) {
 		return err
 	} else if err != nil {
@@ -86,4 +105,29 @@ func (s boltLog) GetLog(index uint64, log *raft.Log) error {
 		}
 	}
 	return command.ErrDamaged.With("an entry of the Raft log does not match its checksum")
+}
+
+// releaseFreePages returns unused pages to the file system by punching holes in the file. bbolt
+// never does that by itself.
+func (s *boltLog) releaseFreePages() error {
+	if s.released.Swap(true) {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	pages, err := boltfile.Open(s.path)
+	if err != nil {
+		return err
+	}
+	defer pages.Close()
+	f, err := os.OpenFile(s.path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	// The meta page that frees the pages must be durable before their contents are discarded.
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	return pages.EachUnused(func(offset, length int64) error { return disk.PunchHole(f, offset, length) })
 }

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -188,35 +189,20 @@ func (c *logChecker) wal() {
 		return
 	}
 	err := boltfile.Guard(tableName, func() error { return db.View(knownSegments) })
-	if cerr := db.Close(); err == nil {
-		err = cerr
+	if err = cmp.Or(err, db.Close()); err != nil {
+		c.failed(tableName, err)
+		return
 	}
+	table, err := readSegmentTable(dir)
 	if err != nil {
 		c.failed(tableName, err)
 		return
 	}
-	var state types.PersistentState
-	if err := func() error {
-		table, err := boltfile.Open(filepath.Join(c.dir, tableName))
-		if err != nil {
-			return err
-		}
-		defer table.Close()
-		raw, err := table.Get(metadb.MetaBucket, metadb.MetaKey)
-		if err != nil {
-			return err
-		}
-		if err := json.Unmarshal(raw, &state); err != nil {
-			return err
-		}
-		// The JSON has no checksum, and Unmarshal ignores a corrupted field name, so compare it
-		// with its re-encoding.
-		if again, err := json.Marshal(state); err != nil || !bytes.Equal(raw, again) {
-			return errors.New("its list of segments is damaged")
-		}
-		return nil
-	}(); err != nil {
-		c.failed(tableName, err)
+	// The JSON has no checksum, and Unmarshal ignores a corrupted field name, so compare it with
+	// its re-encoding.
+	state := table.state
+	if again, err := json.Marshal(state); err != nil || !bytes.Equal(table.raw, again) {
+		c.failed(tableName, errors.New("its list of segments is damaged"))
 		return
 	}
 	files := segment.NewFiler(dir, readOnlyFS{walfs.New()})
@@ -331,6 +317,7 @@ func (c *logChecker) boltLog() {
 			return err
 		}
 		defer entries.Close()
+		log := &boltLog{BoltStore: entries}
 		return db.View(func(tx *bbolt.Tx) error {
 			logs := tx.Bucket([]byte("logs"))
 			if logs == nil {
@@ -342,7 +329,7 @@ func (c *logChecker) boltLog() {
 				}
 				var l raft.Log
 				index := binary.BigEndian.Uint64(k)
-				err := boltfile.Guard(BoltFile, func() error { return boltLog{entries}.GetLog(index, &l) })
+				err := boltfile.Guard(BoltFile, func() error { return log.GetLog(index, &l) })
 				c.entry(index, &l, err)
 				return nil
 			})

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -74,11 +75,7 @@ func (c *Config) copyLog(src logBackend, to string) (first, last uint64, err err
 	if err != nil {
 		return 0, 0, err
 	}
-	defer func() {
-		if cerr := dst.Close(); err == nil {
-			err = cerr
-		}
-	}()
+	defer func() { err = cmp.Or(err, dst.Close()) }()
 	if err := c.step("create " + to); err != nil {
 		return 0, 0, err
 	}
@@ -141,11 +138,7 @@ func (c *Config) verifyLog(src logBackend, to string, first, last uint64) error 
 		return err
 	}
 	defer dst.Close()
-	gotFirst, err := dst.FirstIndex()
-	if err != nil {
-		return err
-	}
-	gotLast, err := dst.LastIndex()
+	gotFirst, gotLast, err := bounds(dst)
 	if err != nil {
 		return err
 	}

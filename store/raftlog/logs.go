@@ -71,11 +71,13 @@ type Logs struct {
 func (l *Logs) Kind() string { return l.kind }
 
 // Bounds returns the first and last index in the log. Both are 0 if the log is empty.
-func (l *Logs) Bounds() (first, last uint64, err error) {
-	if first, err = l.log.FirstIndex(); err != nil {
+func (l *Logs) Bounds() (first, last uint64, err error) { return bounds(l.log) }
+
+func bounds(log raft.LogStore) (first, last uint64, err error) {
+	if first, err = log.FirstIndex(); err != nil {
 		return 0, 0, err
 	}
-	if last, err = l.log.LastIndex(); err != nil {
+	if last, err = log.LastIndex(); err != nil {
 		return 0, 0, err
 	}
 	return first, last, nil
@@ -120,7 +122,7 @@ func (l *Logs) Room() error {
 // ReleaseSpace returns the space of deleted entries to the file system, if the log store does not
 // do that by itself. Reads and appends wait meanwhile.
 func (l *Logs) ReleaseSpace() error {
-	if db, ok := l.log.db.(*sparseBoltLog); ok && l.failure.Err() == nil {
+	if db, ok := l.log.db.(*boltLog); ok && l.failure.Err() == nil {
 		return db.releaseFreePages()
 	}
 	return nil
@@ -205,11 +207,7 @@ const entryOverhead = 64
 
 func newLogStore(db logBackend, kind string, l *disk.FirstError, disk *disk.Disk, log hclog.Logger) (*logStore, error) {
 	s := &logStore{db: db, kind: kind, failure: l, disk: disk, log: log}
-	first, err := db.FirstIndex()
-	if err != nil {
-		return nil, err
-	}
-	last, err := db.LastIndex()
+	first, last, err := bounds(db)
 	if err != nil {
 		return nil, err
 	}

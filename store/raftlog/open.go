@@ -115,7 +115,7 @@ func (c *Config) openBackend(kind string) (logBackend, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &sparseBoltLog{boltLog: boltLog{db}, path: path}, nil
+		return &boltLog{BoltStore: db, path: path}, nil
 	}
 	return openWAL(path, c.SegmentBytes, c.Disk, c.Log)
 }

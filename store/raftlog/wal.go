@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -120,13 +121,8 @@ func (w *walLog) StoreLogs(logs []*raft.Log) error {
 // StoreLog implements raft.LogStore.
 func (w *walLog) StoreLog(log *raft.Log) error { return w.StoreLogs([]*raft.Log{log}) }
 
-func (w *walLog) Close() error {
-	err := w.WAL.Close()
-	if merr := w.meta.Close(); err == nil {
-		err = merr
-	}
-	return err
-}
+// Close closes the log and its segment table.
+func (w *walLog) Close() error { return cmp.Or(w.WAL.Close(), w.meta.Close()) }
 
 // walCodec encodes an entry in raft-wal's binary format, in a single buffer, followed by a CRC-32C
 // (4 bytes, big endian).
@@ -353,7 +349,7 @@ func (f *walFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 		w.Close()
 		return nil, err
 	}
-	t := &walTail{SegmentWriter: w, id: info.ID, meta: f.meta, marked: walSegmentID(noted) == info.ID && noted != nil}
+	t := &walTail{SegmentWriter: w, id: info.ID, meta: f.meta, marked: isInUse(noted, info.ID)}
 	if w.LastIndex() > 0 {
 		// A crash may have happened between the first append and markInUse. The entries may be
 		// acknowledged from now on, so mark the segment.
@@ -531,7 +527,7 @@ func (f *walFiles) copySegment(info types.SegmentInfo, from types.SegmentWriter)
 		if err != nil {
 			return err
 		}
-		batch = append(batch, types.LogEntry{Index: i, Data: append([]byte(nil), raw.Bs...)})
+		batch = append(batch, types.LogEntry{Index: i, Data: bytes.Clone(raw.Bs)})
 		size += len(raw.Bs)
 		raw.Close()
 		if size < batchBytes && i < from.LastIndex() {
@@ -575,11 +571,36 @@ func (t *walTail) markInUse() error {
 	return nil
 }
 
-func walSegmentID(b []byte) uint64 {
-	if len(b) != 8 {
-		return 0
+// isInUse reports whether mark, the value stored under walInUse, names the segment id.
+func isInUse(mark []byte, id uint64) bool {
+	if len(mark) != 8 {
+		return mark != nil && id == 0
 	}
-	return binary.BigEndian.Uint64(b)
+	return binary.BigEndian.Uint64(mark) == id
+}
+
+// segmentTable holds the contents of raft-wal's segment table.
+type segmentTable struct {
+	state types.PersistentState
+	raw   []byte // the stored JSON encoding of state
+	inUse []byte // the value of walInUse; nil if it is not set
+}
+
+// readSegmentTable reads the segment table of the log in dir without taking a lock.
+func readSegmentTable(dir string) (t segmentTable, err error) {
+	f, err := boltfile.Open(filepath.Join(dir, metadb.FileName))
+	if err != nil {
+		return t, err
+	}
+	defer f.Close()
+	if t.raw, err = f.Get(metadb.MetaBucket, metadb.MetaKey); err != nil {
+		return t, err
+	}
+	if err := json.Unmarshal(t.raw, &t.state); err != nil {
+		return t, err
+	}
+	t.inUse, err = f.Get(metadb.StableBucket, walInUse)
+	return t, err
 }
 
 // checkWAL returns an error if a raft-wal directory lacks its segment table, or if a segment in
@@ -592,29 +613,16 @@ func checkWAL(dir string) error {
 	if !fi.IsDir() {
 		return errors.New("is not a directory")
 	}
-	table, err := boltfile.Open(filepath.Join(dir, metadb.FileName))
+	table, err := readSegmentTable(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("lacks %s, its table of segments", metadb.FileName)
 	}
 	if err != nil {
 		return fmt.Errorf("has a bad table of segments: %s %w", metadb.FileName, disk.Plain(err))
 	}
-	defer table.Close()
-	raw, err := table.Get(metadb.MetaBucket, metadb.MetaKey)
-	if err != nil {
-		return fmt.Errorf("has a bad table of segments: %s %w", metadb.FileName, disk.Plain(err))
-	}
-	var state types.PersistentState
-	if err := json.Unmarshal(raw, &state); err != nil {
-		return fmt.Errorf("has a bad table of segments: %s %w", metadb.FileName, disk.Plain(err))
-	}
-	inUse, err := table.Get(metadb.StableBucket, walInUse)
-	if err != nil {
-		return fmt.Errorf("has a bad table of segments: %s %w", metadb.FileName, disk.Plain(err))
-	}
-	for _, s := range state.Segments {
+	for _, s := range table.state.Segments {
 		open := s.SealTime.IsZero()
-		if open && (inUse == nil || walSegmentID(inUse) != s.ID) {
+		if open && !isInUse(table.inUse, s.ID) {
 			continue // the segment holds no entries yet, so it may be missing
 		}
 		if err := checkWALSegment(dir, s); err != nil {
