@@ -152,9 +152,6 @@ func (t *Transport) Serve(h Handler) {
 // Addr returns the bound address as host:port.
 func (t *Transport) Addr() string { return t.listener.Addr().String() }
 
-// Advertise returns the host:port that other nodes are told to dial.
-func (t *Transport) Advertise() string { return t.advertise }
-
 // Close closes the listener and all connections, and fails all pending calls. It waits for all of
 // the transport's goroutines to exit, so handlers must honor their contexts. It may be called more
 // than once.
