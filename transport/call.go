@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // callIdle is how long a call connection may go unused before it is closed.
@@ -324,133 +324,53 @@ func (l *callLink) checkIdle() error {
 	return nil
 }
 
-// maxServed is the maximum number of calls that are handled concurrently for one connection.
-const maxServed = 1 << 14
+// hedgeAfter is how long Ask lets a connection stay silent before it repeats the request on a new
+// connection.
+const hedgeAfter = 250 * time.Millisecond
 
-// servedLink is the server side of a call connection.
-type servedLink struct {
-	*link
-	ctx context.Context // canceled when the connection closes
-
-	calls map[uint64]context.CancelFunc // calls in progress; guarded by link.mu
-}
-
-// job is an incoming request that a worker will handle.
-type job struct {
-	l      *servedLink
-	ctx    context.Context
-	cancel context.CancelFunc
-	id     uint64
-	method uint8
-	req    []byte
-}
-
-// serveCalls reads and dispatches requests until the connection closes.
-func (t *Transport) serveCalls(c *conn) error {
-	ctx, cancel := context.WithCancel(t.ctx)
+// Ask is like Call, for requests that are safe to send twice.
+//
+// A connection can stay stuck after a network partition has healed, because TCP's retransmission
+// delay grows to about the length of the partition. If the connection stays silent, Ask therefore
+// replaces it with a new one, sends the request again, and returns the first successful response.
+func (t *Transport) Ask(ctx context.Context, to string, method uint8, req []byte) ([]byte, error) {
+	c := t.caller(destination{id: to})
+	l := c.live.Load()
+	if l == nil {
+		return t.Call(ctx, to, method, req)
+	}
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	l := &servedLink{link: newLink(c), ctx: ctx, calls: make(map[uint64]context.CancelFunc)}
-	if !t.spawn(func() { l.fail(l.writeLoop(func() error { return nil })) }) {
-		return nil
+	first, cancelFirst := context.WithCancel(ctx)
+	defer cancelFirst()
+	type outcome struct {
+		response []byte
+		err      error
 	}
-	err := l.readFrames(l.handleFrame)
-	l.fail(err)
-	return err
-}
-
-// handleFrame passes a request frame to a worker, or cancels the call that a cancel frame names.
-func (l *servedLink) handleFrame(f frame) error {
-	switch f.kind {
-	case frameCancel:
-		l.mu.Lock()
-		cancel := l.calls[f.id]
-		l.mu.Unlock()
-		if cancel != nil {
-			cancel()
+	second := make(chan outcome, 1)
+	heard := l.reads.Load()
+	again := time.AfterFunc(hedgeAfter, func() {
+		for now := l.reads.Load(); now != heard; now = l.reads.Load() {
+			heard = now
+			if !retry.Sleep(first, hedgeAfter) {
+				second <- outcome{err: first.Err()}
+				return
+			}
 		}
-		return nil
-	case frameRequest:
-	default:
-		return fmt.Errorf("frame of unknown kind %d", f.kind)
-	}
-	if len(f.body) < requestHeader-frameHeader {
-		return errors.New("request is cut short")
-	}
-	j := job{l: l, id: f.id, method: f.method, req: f.body[4:]}
-	if ms := binary.BigEndian.Uint32(f.body); ms > 0 {
-		j.ctx, j.cancel = context.WithTimeout(l.ctx, time.Duration(ms)*time.Millisecond)
-	} else {
-		j.ctx, j.cancel = context.WithCancel(l.ctx)
-	}
-	l.mu.Lock()
-	busy := len(l.calls) >= maxServed
-	if !busy {
-		l.calls[f.id] = j.cancel
-	}
-	l.mu.Unlock()
-	if busy {
-		j.cancel()
-		l.respond(f.id, frameError, command.EncodeError(fmt.Errorf("more than %d calls at once", maxServed)))
-		return nil
-	}
-	// Prefer an idle worker, whose stack has already grown.
-	select {
-	case l.t.work <- j:
-		return nil
-	default:
-	}
-	if !l.t.spawn(func() { l.t.worker(j) }) {
-		j.cancel()
-	}
-	return nil
-}
-
-// maxIdleWorkers is the number of workers that stay alive to wait for another job.
-const maxIdleWorkers = 64
-
-// worker handles j, and then further jobs from any connection.
-func (t *Transport) worker(j job) {
-	for {
-		j.serve(t.handler)
-		j = job{}
-		if t.idle.Add(1) > maxIdleWorkers {
-			t.idle.Add(-1)
-			return
+		c.retire(l)
+		var o outcome
+		if o.response, o.err = t.Call(ctx, to, method, req); o.err == nil {
+			cancelFirst()
 		}
-		select {
-		case j = <-t.work:
-			t.idle.Add(-1)
-		case <-t.ctx.Done():
-			return
-		}
+		second <- o
+	})
+	response, err := t.Call(first, to, method, req)
+	if err == nil || again.Stop() {
+		return response, err
 	}
-}
-
-func (j *job) serve(h Handler) {
-	response, err := h.Call(j.ctx, j.l.remote, j.method, j.req)
-	// If the handler was interrupted by its context, its error says nothing about the outcome, so
-	// no response is sent. Either the caller has given up, or it will see the connection close and
-	// report an unknown outcome.
-	interrupted := j.ctx.Err() != nil && errors.Is(err, j.ctx.Err())
-	kind := frameResponse
-	if err == nil && len(response) > maxCall {
-		err = errTooLarge
+	cancelFirst() // the first call failed; wait for the second only if it has started
+	if o := <-second; o.err == nil {
+		return o.response, nil
 	}
-	if err != nil {
-		kind, response = frameError, command.EncodeError(err)
-	}
-	j.l.mu.Lock()
-	delete(j.l.calls, j.id)
-	j.l.mu.Unlock()
-	j.cancel()
-	if !interrupted {
-		j.l.respond(j.id, kind, response)
-	}
-}
-
-func (l *servedLink) respond(id uint64, kind frameKind, body []byte) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	// If the link has failed, the response is dropped.
-	_, _, _ = l.put(l.ctx, kind, 0, id, 0, body)
+	return response, err
 }

@@ -3,10 +3,8 @@ package transport
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/klauspost/compress/zstd"
@@ -135,99 +133,4 @@ func (u *decompressor) decompress(body []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: packed request: %w", errMessage, err)
 	}
 	return plain, nil
-}
-
-const (
-	// requestTime is the target duration of one request on a slow link. It bounds the work that is
-	// lost when a request fails, and the delay until the next request brings the peer a new commit
-	// index.
-	requestTime = 2 * time.Second
-	// lanRoundTrip is the round-trip time below which a peer counts as being on the local network,
-	// even if it belongs to another site. Compression would only slow down replication to such a
-	// peer.
-	lanRoundTrip = time.Millisecond
-	// minRateSample is the size of the smallest request that is used to measure the replication
-	// rate.
-	minRateSample = 32 << 10
-	// minAppendBytes is the lowest value of appendLimit. firstWANAppendBytes is the limit for a
-	// peer at another site until its rate has been measured.
-	minAppendBytes      = 32 << 10
-	firstWANAppendBytes = 256 << 10
-	// fastLinkRate is the rate in bytes per second above which compression is not used. It
-	// corresponds to slowLinkCost.
-	fastLinkRate = float64(1<<20) / (float64(slowLinkCost) / float64(time.Second))
-)
-
-// replicationRate estimates how many bytes of entries per second a peer has recently received and
-// acknowledged.
-type replicationRate struct {
-	mu        sync.Mutex
-	perSecond float64 // 0 if unknown; mu guards this and the fields below
-	// bytes and seconds are sums over past requests, with a weight that decays over time. A request
-	// that finished quickly because the buffers were empty therefore counts less than a request
-	// that took long.
-	bytes, seconds float64
-	acked          uint64 // index of the last acknowledged entry
-	at             time.Time
-	last           time.Duration // duration of the last request
-}
-
-// rateDecay is the time constant with which the weight of a request decays.
-const rateDecay = 4 * time.Second
-
-// record notes that the peer responded to a request with the given bytes of entries after d.
-func (p *replicationRate) record(bytes int, d time.Duration) {
-	if bytes < minRateSample || d <= 0 {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	kept := math.Exp(-float64(d) / float64(rateDecay))
-	p.bytes, p.seconds = p.bytes*kept+float64(bytes), p.seconds*kept+d.Seconds()
-	p.perSecond = p.bytes / p.seconds
-}
-
-// advance notes that the peer acknowledged all entries up to index at the given time, in a request
-// that took d.
-func (p *replicationRate) advance(index uint64, at time.Time, d time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.acked, p.at, p.last = index, at, d
-}
-
-// estimate returns the last acknowledged index, the rate in bytes per second, and an estimate of
-// how many bytes of the next request have been delivered by now. The last two are 0 if the next
-// acknowledgment is long overdue.
-func (p *replicationRate) estimate(now time.Time) (taken uint64, perSecond, underWay float64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	since := now.Sub(p.at)
-	if since > 3*max(p.last, requestTime) {
-		return p.acked, 0, 0
-	}
-	return p.acked, p.perSecond, p.perSecond * min(since, requestTime).Seconds()
-}
-
-// appendLimit returns how many bytes of entries one request may carry. The rate is measured from
-// request to response, so the round-trip time is added to requestTime. Otherwise requests on a
-// high-latency link would shrink until they reach the minimum.
-func (p *peer) appendLimit() int {
-	p.rate.mu.Lock()
-	perSecond := p.rate.perSecond
-	p.rate.mu.Unlock()
-	switch far := p.otherSite.Load(); {
-	case perSecond > 0:
-		d := requestTime + min(p.minRTT.get(), p.measuredRoundTrip())
-		return int(min(max(perSecond*d.Seconds(), minAppendBytes), maxAppendBytes))
-	case far:
-		return firstWANAppendBytes
-	}
-	return maxAppendBytes
-}
-
-// fast reports whether the measured rate is so high that compression would slow replication down.
-func (p *replicationRate) fast() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.perSecond > fastLinkRate
 }

@@ -17,3 +17,9 @@ func PunchHole(f *os.File, offset, length int64) error {
 		}
 	}
 }
+
+// reserveSpace preallocates size bytes for f. It returns unix.EOPNOTSUPP if the file system does
+// not support that.
+func reserveSpace(f *os.File, size int64) error {
+	return unix.Fallocate(int(f.Fd()), 0, 0, size)
+}
