@@ -39,7 +39,7 @@ var remedies = []struct {
 func Remedy(err error) string {
 	for _, r := range remedies {
 		for _, errno := range r.errs {
-			// bbolt keeps only the text of some errors, such as that of growing a file.
+			// bbolt keeps only the text of some errors, such as a failure to grow a file.
 			if errors.Is(err, errno) || err != nil && strings.HasSuffix(err.Error(), ": "+errno.Error()) {
 				return r.remedy
 			}
