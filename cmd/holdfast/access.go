@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
-// checkAccess reads who may talk to the node.
+// checkAccess validates the flags that restrict who can connect to the node, and completes a with
+// them.
 func (f *agentFlags) checkAccess(a *agent.Access) (err error) {
 	for _, list := range []struct {
 		flag  string
@@ -28,7 +29,7 @@ func (f *agentFlags) checkAccess(a *agent.Access) (err error) {
 	return nil
 }
 
-// parseRanges reads the ranges of a flag.
+// parseRanges parses the CIDR ranges or single addresses of a flag. It skips empty items.
 func parseRanges(flag string, given []string) (ranges []netip.Prefix, err error) {
 	for _, text := range given {
 		text = strings.TrimSpace(text)

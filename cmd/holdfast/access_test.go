@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
-// The ranges of addresses in the file with settings count without a new start; a file that is wrong changes nothing.
-func TestWhoMayTalkToANodeFollowsTheFileWithSettings(t *testing.T) {
+// Address ranges in the configuration file take effect without a restart. An invalid file changes
+// nothing.
+func TestAgent_ReloadsAccessRulesFromConfigFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yaml")
 	write := func(text string) {
 		t.Helper()

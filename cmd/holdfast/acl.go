@@ -211,7 +211,7 @@ func newTokenRead() *cobra.Command {
 	return cmd
 }
 
-// tokenFlags are what a token is made of.
+// tokenFlags are the flags that set the fields of a token.
 type tokenFlags struct {
 	description     string
 	policies, roles []string
@@ -232,7 +232,7 @@ func (f *tokenFlags) add(cmd *cobra.Command) {
 	fs.DurationVar(&f.ttl, "ttl", 0, "how long it holds (default: until it is deleted)")
 }
 
-// apply changes what the flags name.
+// apply sets the fields of t whose flags are on the command line.
 func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 	given := cmd.Flags().Changed
 	if given("ttl") && f.ttl <= 0 {
@@ -375,14 +375,15 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 	if b, err = wholeText(b); err != nil {
 		return "", refuse(saveAsUTF8, "the rules cannot be read: %w", err)
 	}
-	if len(bytes.TrimSpace(b)) == 0 { // as a pipe that failed leaves it
+	if len(bytes.TrimSpace(b)) == 0 { // a failed command earlier in the pipeline leaves empty input
 		return "", refuse("write {} for a policy that is to have none", "the input has no rules")
 	}
 	return string(b), nil
 }
 
-// openForToken is open, and finds the accessor of a token that is named by that, by its secret, as self or as anonymous.
-// Secrets look like accessors, and must not get into a path, which logs keep.
+// openForToken opens a client and resolves name to a token's accessor ID. name may be an accessor
+// ID, a secret, "self" or "anonymous". Secrets look like accessor IDs, but must never be put in a
+// URL path, because paths are logged.
 func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client.Client, accessor string, err error) {
 	if c, err = f.open(); err != nil {
 		return nil, "", err
@@ -406,7 +407,8 @@ func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client
 	if t, _, err := c.TokenBySecret(ctx, name); err == nil {
 		return c, t.AccessorID, nil
 	}
-	// The caller may not read tokens, or the node is too old for the lookup. Every token may read itself.
+	// Either the caller is not allowed to read tokens, or the node is too old to look one up by its
+	// secret. Every token can read itself, so try name as the request's token.
 	bearer := *f
 	bearer.token = name
 	own, err := bearer.open()
@@ -416,7 +418,9 @@ func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client
 	defer own.Close()
 	t, _, err := own.Token(ctx, "self")
 	if err != nil && strings.Contains(err.Error(), "ACL not found") {
-		return c, name, nil // no secret: maybe the accessor of a token that has ended, or that we may not list
+		// name is not a secret. It may be the accessor ID of a token that is gone, or that the
+		// caller cannot list.
+		return c, name, nil
 	}
 	return c, t.AccessorID, err
 }

@@ -112,7 +112,7 @@ Consul, in HCL or JSON. The one with the longest name decides:
 	return cmd
 }
 
-// findPolicy looks for a policy that need not be there.
+// findPolicy looks up a policy by name. A missing policy is not an error.
 func findPolicy(cmd *cobra.Command, c *client.Client, name string) (p client.Policy, found bool, err error) {
 	all, _, err := c.Policies(cmd.Context(), client.Consistent())
 	for _, p := range all {

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 )
 
-// startGuarded runs a node with --acl, at which commands are pointed.
+// startWithACL starts a node with --acl and points later commands at it.
 func startGuarded(t *testing.T, flags ...string) *lone {
 	t.Helper()
 	free := freeAddresses(t, 2)
@@ -44,7 +44,7 @@ func tokenFrom(t *testing.T, args ...string) (token client.Token) {
 	return token
 }
 
-func TestStatusSaysWhoIsMissingBeforeThereAreTokens(t *testing.T) {
+func TestStatus_NamesMissingVotersBeforeTokensExist(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		why := "node has no complete copy yet"
 		if r.URL.Path == "/readyz" {
@@ -58,7 +58,7 @@ func TestStatusSaysWhoIsMissingBeforeThereAreTokens(t *testing.T) {
 	cli(t, "", "status", "--http-addr", node.URL).refusal(t, "1 of 3 first voters")
 }
 
-func TestANodeThatWantsAClientCertificateIsNotCalledAbsent(t *testing.T) {
+func TestRemedy_SuggestsClientCertificateWhenRequired(t *testing.T) {
 	required := &net.OpError{Op: "remote error", Err: tls.AlertError(116)}
 	err := &client.UnreachableError{Tries: []client.Try{{Address: "https://n1:8501", Err: required}}}
 	if got := remedyFor(err); !strings.Contains(got, "--client-cert") {
@@ -66,7 +66,7 @@ func TestANodeThatWantsAClientCertificateIsNotCalledAbsent(t *testing.T) {
 	}
 }
 
-func TestTokensAtTheCommandLine(t *testing.T) {
+func TestACL_TokenCommands(t *testing.T) {
 	audit := filepath.Join(t.TempDir(), "audit")
 	l := startGuarded(t, "--bootstrap-expect=1", "--audit-log", audit)
 	l.request("GET", "/readyz", "")
@@ -153,7 +153,7 @@ func TestTokensAtTheCommandLine(t *testing.T) {
 			_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
 				if f, err := os.Open(path); err == nil {
 					defer f.Close()
-					b, _ := io.ReadAll(io.LimitReader(f, 4<<20)) // the rest is room taken in advance
+					b, _ := io.ReadAll(io.LimitReader(f, 4<<20)) // the rest is preallocated space
 					look(path, string(b))
 				}
 				return nil

@@ -27,69 +27,70 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// agentConfig is what the flags of agent say, complete and consistent.
+// Config is the validated configuration of the agent command.
 type agentConfig struct {
 	agent.Config
-	// FaultSwitch is the path of a unix socket through which a test cuts this
-	// node off from others, empty on a real one: see devcluster.ServeFaultSwitch. The
-	// transport runs with faults enabled only if it is set.
+	// FaultSwitch is the path of a Unix socket through which a test can cut this node off from the
+	// others; see devcluster.ServeFaultSwitch. It is empty in production. Fault injection is
+	// enabled in the transport only if it is set.
 	FaultSwitch string
-	// ConfigFile is the file with settings, empty when there is none.
+	// ConfigFile is the path of the configuration file, or empty if there is none.
 	ConfigFile string
-	// TimerSlack is how late timers of the process may be: see withTimerSlack.
+	// TimerSlack is how late the process's timers may fire. See WithTimerSlack.
 	TimerSlack time.Duration
-	// Tracing is off without an endpoint.
+	// Tracing configures the export of traces, which is off if it has no endpoint.
 	Tracing otlp.Config
 }
 
-// defaultTimerSlack is a fiftieth of the shortest time in which nodes expect to hear
-// of each other, and maxTimerSlack a fifth. With twice the default, reads beside a slow disk
-// would wait for it: a thread that looks for work, and naps meanwhile, keeps a processor.
+// Default and maximum of --timer-slack. They are 1/50 and 1/5 of the shortest interval at which
+// nodes expect to hear from each other. At twice the default, a slow disk would delay reads,
+// because a runtime thread that sleeps while it looks for work keeps holding its P.
 const (
 	defaultTimerSlack = time.Millisecond
 	maxTimerSlack     = 10 * time.Millisecond
 )
 
-// Bounds of --leader-priority and --leader-hold-off. Members report twice a second,
-// so a shorter hold-off would rest on a single report.
+// Bounds of --leader-priority and --leader-hold-off. Members report twice a second, so a shorter
+// hold-off would depend on a single report.
 const (
 	maxLeaderPriority = 100
 	minLeaderHoldOff  = time.Second
 )
 
-// Bounds of --max-value. The upper one is what a log entry and a follower's
-// memory can stand.
+// Bounds of --max-value. The maximum is limited by the size of a log entry and by the memory of a
+// follower.
 const (
 	minMaxValue = 1 << 10
 	maxMaxValue = 32 << 20
 )
 
-// Bounds of --session-ttl-min, --idempotency-retention and --idempotency-bytes. A
-// session is ended after twice its TTL, and clients must be able to outlive an
-// election; what is remembered is part of the state of every node.
+// Bounds of --session-ttl-min, --idempotency-retention and --idempotency-bytes. A session expires
+// after twice its TTL, and must be able to survive an election. The remembered results of
+// idempotent writes are part of every node's state.
 const (
 	minSessionTTLMin, maxSessionTTLMin          = time.Second, 24 * time.Hour
 	minOnceRetention, maxOnceRetention          = time.Second, 7 * 24 * time.Hour
 	minOnceBytes, maxOnceBytes         byteSize = 1 << 20, 4 << 30
 )
 
-// Bounds of what says how a disk does. A stall limit below what a sync may take on a
-// busy disk would move leadership for nothing. The least reserve has room for a small
-// segment of the log, a ballast and votes.
+// Bounds of the disk health flags. A stall limit below the time that a sync can take on a busy disk
+// would cause needless leadership transfers. The minimum reserve has room for a small log segment,
+// the ballast file and Raft's votes.
 const (
 	minStallLimit                           = 100 * time.Millisecond
 	minSlowLimit                            = time.Millisecond
 	minDiskReserve, maxDiskReserve byteSize = 8 << 20, 1 << 40
 )
 
-// minHistoryBytes is the least --history-bytes: below it a single large write
-// would leave nothing to catch up from.
+// minHistoryBytes is the minimum of --history-bytes. Below it, a single large write would push out
+// all the history that other nodes need to catch up.
 const minHistoryBytes = 1 << 20
 
-// minLogOutage is the least --log-retention-outage: a restart must not need a copy.
+// minLogOutage is the minimum of --log-retention-outage. It ensures that a node can restart without
+// needing a state transfer.
 const minLogOutage = time.Minute
 
-// agentFlags are the values of the agent's flags before they are checked.
+// agentFlags holds the agent's flag values before validation.
 type agentFlags struct {
 	agentConfig
 	role, defaultRead         string
@@ -142,7 +143,8 @@ and that over the file.`,
 			if f.withParent {
 				ctx = untilEnd(ctx, cmd.InOrStdin())
 			}
-			return withStatus(1, run(ctx, cfg)) // it has asked nobody for an answer
+			// Status 2 means that no node responded, which does not apply to the agent.
+			return withStatus(1, run(ctx, cfg))
 		},
 	}
 	fs := cmd.Flags()
@@ -212,11 +214,11 @@ and that over the file.`,
 	return cmd
 }
 
-// namePattern keeps names usable in addresses of the fault switch, in tables,
-// headers and file names.
+// NamePattern matches valid node, site and datacenter names. Such names are safe to use in fault
+// switch addresses, tables, HTTP headers and file names.
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-// check makes a configuration of the flags, or says what is wrong with them.
+// check validates the flags and returns the resulting configuration.
 func (f agentFlags) check() (agentConfig, error) {
 	c := f.agentConfig
 	c.Version = version
@@ -363,8 +365,8 @@ func (f agentFlags) check() (agentConfig, error) {
 	return c, nil
 }
 
-// checkDisk checks the limits of the disk and the standby directory, but for the
-// reserve.
+// checkDisk validates the disk's time limits and the standby directory. The caller validates
+// --disk-reserve.
 func (c *agentConfig) checkDisk() error {
 	for _, limit := range []struct {
 		flag  string
@@ -395,7 +397,7 @@ func (c *agentConfig) checkDisk() error {
 	return nil
 }
 
-// checkAddresses checks all addresses and fills in the advertised ones.
+// checkAddresses validates all addresses and sets the defaults of the advertised ones.
 func (c *agentConfig) checkAddresses() error {
 	for _, a := range []struct{ flag, address string }{{"--http", c.HTTP}, {"--https", c.HTTPS}} {
 		if a.address == "" || strings.HasPrefix(a.address, unixScheme) {
@@ -445,10 +447,11 @@ func (c *agentConfig) checkAddresses() error {
 	return nil
 }
 
-// unixScheme begins the address of a socket.
+// UnixScheme is the prefix of a Unix socket address.
 const unixScheme = "unix://"
 
-// clientAddress is where clients elsewhere reach the node: at the plain port if there is one.
+// ClientAddress returns the address at which clients on other hosts reach the node. It prefers the
+// plain HTTP port to the HTTPS port.
 func (c *agentConfig) clientAddress() string {
 	address, scheme := c.HTTP, ""
 	if address == "" || strings.HasPrefix(address, unixScheme) && c.HTTPS != "" {
@@ -465,7 +468,8 @@ func (c *agentConfig) clientAddress() string {
 	return scheme + address
 }
 
-// checkAddress refuses what is not host:port. An address to dial names a host.
+// checkAddress rejects an address that is not host:port. If dial is set, the address must also name
+// a specific host.
 func checkAddress(flag, address string, dial bool) error {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -483,7 +487,7 @@ func checkAddress(flag, address string, dial bool) error {
 	return nil
 }
 
-// anyHost reports whether an address to listen at stands for all of a host's.
+// anyHost reports whether a listen address stands for all interfaces.
 func anyHost(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
@@ -492,18 +496,18 @@ func anyHost(address string) bool {
 
 var errParentEnded = errors.New("the process that started this one has ended")
 
-// untilEnd returns a context that also ends with in, which is a pipe whose
-// other end the parent holds: it ends with the parent, however that ends.
+// cancelOnEOF returns a context that is also cancelled when in reaches EOF. in is a pipe whose
+// write end the parent process holds, so EOF arrives however the parent exits.
 func untilEnd(ctx context.Context, in io.Reader) context.Context {
 	ctx, cancel := context.WithCancelCause(ctx)
-	go func() { // ends with the parent, or with this process
+	go func() { // runs until the parent or this process exits
 		_, _ = io.Copy(io.Discard, in)
 		cancel(errParentEnded)
 	}()
 	return ctx
 }
 
-// byteSize is a flag that counts bytes: 65536, 64KiB, 64K, 1MiB.
+// ByteSize is a flag value that counts bytes, such as 65536, 64KiB, 64K or 1MiB.
 type byteSize int64
 
 var byteUnits = []struct {
@@ -511,10 +515,10 @@ var byteUnits = []struct {
 	size byteSize
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"G", 1 << 30}, {"M", 1 << 20}, {"K", 1 << 10}, {"B", 1}}
 
-// String gives the size in the largest unit that fits evenly.
+// String formats the size in the largest unit that divides it evenly.
 func (b *byteSize) String() string { return fmt.Sprint(*b) }
 
-// Format implements fmt.Formatter for values and pointers alike.
+// Format implements fmt.Formatter, so that a value prints like a pointer.
 func (b byteSize) Format(s fmt.State, _ rune) {
 	for _, u := range byteUnits[:3] {
 		if b != 0 && b%u.size == 0 {
@@ -542,7 +546,7 @@ func (b *byteSize) Set(text string) error {
 	return nil
 }
 
-// Type names the flag's type in help texts.
+// Type returns the name of the flag's type for help texts.
 func (*byteSize) Type() string { return "size" }
 
 func isDir(path string) bool {

@@ -19,14 +19,14 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// parseAgent runs an agent command line and returns what the node would be given.
+// parseAgent runs an agent command line and returns the configuration that the node would get.
 func parseAgent(t *testing.T, args ...string) (cfg agentConfig, r ran) {
 	t.Helper()
 	r = cliWith(t, func(_ context.Context, c agentConfig) error { cfg = c; return nil }, "", append([]string{"agent"}, args...)...)
 	return cfg, r
 }
 
-func TestAgentFlagsBecomeAConfiguration(t *testing.T) {
+func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 	dir := t.TempDir()
 	got, r := parseAgent(t, "--node", "n1", "--site", "berlin", "--home", "--data-dir", dir,
 		"--http", "0.0.0.0:8500", "--raft", "[::]:8300", "--advertise-raft", "n1.example:8300",
@@ -66,7 +66,7 @@ func TestAgentFlagsBecomeAConfiguration(t *testing.T) {
 	}
 }
 
-func TestAgentDefaults(t *testing.T) {
+func TestAgent_Defaults(t *testing.T) {
 	got, r := parseAgent(t, "--node", "e1", "--site", "east", "--data-dir", "data", "--join", "n1:8300")
 	abs, err := filepath.Abs("data")
 	if err != nil {
@@ -87,7 +87,7 @@ func TestAgentDefaults(t *testing.T) {
 	}
 }
 
-func TestBadAgentFlagsAreRefused(t *testing.T) {
+func TestAgent_RejectsInvalidFlags(t *testing.T) {
 	base := "--node=n1 --site=home --home --data-dir=d "
 	for args, parts := range map[string][]string{
 		"--site=home --data-dir=d":                        {"name of the node", "HOLDFAST_NODE"},
@@ -153,7 +153,7 @@ func TestBadAgentFlagsAreRefused(t *testing.T) {
 	}
 }
 
-func TestSettingsComeFromFlagsThenEnvironmentThenFile(t *testing.T) {
+func TestSettings_PreferFlagsThenEnvironmentThenFile(t *testing.T) {
 	for name, content := range map[string]string{
 		"c.yaml": "node: file\nsite: file\nhome: true\ndata-dir: d\nbootstrap-expect: 3\njoin: [n2:8300, n3:8300]\nlog-level: warn\n",
 		"c.toml": "node = 'file'\nsite = 'file'\nhome = true\ndata-dir = 'd'\nbootstrap-expect = 3\njoin = ['n2:8300', 'n3:8300']\nlog-level = 'warn'\n",
@@ -179,7 +179,7 @@ func TestSettingsComeFromFlagsThenEnvironmentThenFile(t *testing.T) {
 	}
 }
 
-func TestBadSettingsNameTheirSource(t *testing.T) {
+func TestSettings_ErrorsNameTheirSource(t *testing.T) {
 	for name, c := range map[string]struct {
 		file, content string
 		env           map[string]string
@@ -214,14 +214,14 @@ func TestBadSettingsNameTheirSource(t *testing.T) {
 	}
 }
 
-func TestAFatalErrorOfTheAgentIsOneLine(t *testing.T) {
+func TestAgent_PrintsFatalErrorOnOneLine(t *testing.T) {
 	r := cliWith(t, func(context.Context, agentConfig) error {
 		return command.ErrWrongCluster.With("n9 belongs to\nanother one")
 	}, "", "agent", "--node=n1", "--site=s", "--data-dir=d")
 	r.refusal(t, "node belongs to another cluster: n9 belongs to another one", "--data-dir")
 }
 
-func TestAnAgentWithAParentEndsWithIt(t *testing.T) {
+func TestAgent_StopsWhenParentExits(t *testing.T) {
 	var cause error
 	r := cliWith(t, func(ctx context.Context, _ agentConfig) error {
 		<-ctx.Done()

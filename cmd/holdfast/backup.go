@@ -42,10 +42,12 @@ func backupCommand(cmd *cobra.Command, run func(*client.Client, *connectFlags, [
 	return cmd
 }
 
-// reportLimit is the time in which a writer has reported to a new leader, or has picked up new settings.
+// reportLimit is the longest time that a backup writer needs to report to a new leader or to pick
+// up new settings.
 const reportLimit = 3 * time.Second
 
-// awaitBackup polls the backup's status until done returns true or the time is over, and returns the last status.
+// awaitBackup polls the backup's status until done returns true or limit has passed, and returns
+// the last status.
 func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, done func(b *command.Backup, waited time.Duration) bool) (command.Backup, error) {
 	for began := time.Now(); ; {
 		b, err := c.Backup(ctx)
@@ -108,7 +110,7 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		if s.To == "" {
 			return refuse("give "+placeHelp, "--to is missing")
 		}
-		if given.Override && b.Coverage == nil { // which only released versions do not report
+		if given.Override && b.Coverage == nil { // only older releases omit Coverage
 			return refuse("upgrade the cluster first", "the node is too old for --override")
 		}
 		// The first attempt has no override, so that the operator sees what would be overridden.
@@ -124,7 +126,8 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		}
 		if b, err = awaitBackup(ctx, c, wait, func(b *command.Backup, waited time.Duration) bool {
 			if b.Journal != nil && b.Journal.Problem != "" {
-				return waited > reportLimit // until then it may be a problem of the earlier settings
+				// Until then, the problem may be due to the previous settings.
+				return waited > reportLimit
 			}
 			return b.Check != nil && b.Journal != nil && b.Journal.State == "level"
 		}); err != nil {
@@ -148,7 +151,8 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 	return cmd
 }
 
-// mergeBackupSettings returns the current settings, which may be nil, with those that are on the command line.
+// mergeBackupSettings returns the current settings, which may be nil, overlaid with the settings on
+// the command line.
 func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSettings) *command.BackupSettings {
 	s := *cmp.Or(current, &command.BackupSettings{})
 	s.To, s.BaseEvery, s.Keep, s.CheckAt = cmp.Or(given.To, s.To), cmp.Or(given.BaseEvery, s.BaseEvery), cmp.Or(given.Keep, s.Keep), cmp.Or(given.CheckAt, s.CheckAt)

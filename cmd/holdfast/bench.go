@@ -132,7 +132,7 @@ func unknownName(flag, got string, known []string) error {
 	return refuse(didYouMean(got, known, "", "give one of "+strings.Join(known, ", ")), "%s %q is not known", flag, got)
 }
 
-// parseMix reads kinds of requests with their weights; a kind alone has the weight 1.
+// parseMix parses --mix, a list of request types with weights. The default weight is 1.
 func parseMix(text string) (bench.Mix, error) {
 	mix := bench.Mix{}
 	for part := range strings.SplitSeq(text, ",") {
@@ -156,7 +156,7 @@ func parseMix(text string) (bench.Mix, error) {
 	return mix, nil
 }
 
-// momentLine says how a run is going.
+// progressLine formats the progress of a running benchmark.
 func momentLine(m bench.Moment) string {
 	line := fmt.Sprintf("%4.0fs  %9s/s  p50 %s ms  p99 %s ms", m.Elapsed.Seconds(), units.Count(uint64(m.PerSecond)),
 		latency(m.P50.Seconds()*1000), latency(m.P99.Seconds()*1000))
@@ -169,7 +169,7 @@ func momentLine(m bench.Moment) string {
 	return line
 }
 
-// latency prints milliseconds with three digits.
+// latency formats milliseconds with three significant digits.
 func latency(ms float64) string {
 	switch {
 	case ms < 9.995:
@@ -181,7 +181,7 @@ func latency(ms float64) string {
 	}
 }
 
-// printBench prints a result for people.
+// printBench prints a benchmark result as text.
 func printBench(w io.Writer, res *bench.Result) error {
 	loop := "closed loop"
 	if res.Rate > 0 {
@@ -231,7 +231,7 @@ func printBench(w io.Writer, res *bench.Result) error {
 	return err
 }
 
-// processorTime says what a request cost.
+// cpuTime formats the CPU time per request.
 func processorTime(whose string, c bench.CPU) string {
 	text := "not known"
 	if c.MicrosecondsPerOperation != nil {

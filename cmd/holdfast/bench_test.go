@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-func TestBenchRefusesWhatMakesNoSense(t *testing.T) {
+func TestBench_RejectsInvalidFlags(t *testing.T) {
 	for args, parts := range map[string][]string{
 		"--mix put=10,gt=90":          {`"gt" is not known`, "did you mean get?"},
 		"--mix put=10,frobnicate":     {`"frobnicate" is not known`, "give one of put, get, stale, consistent, txn"},
@@ -34,7 +34,7 @@ func TestBenchRefusesWhatMakesNoSense(t *testing.T) {
 	}
 }
 
-func TestMixes(t *testing.T) {
+func TestParseMix(t *testing.T) {
 	for text, want := range map[string]bench.Mix{
 		"put":              {bench.Put: 1},
 		"put=10,get=90":    {bench.Put: 10, bench.Get: 90},
@@ -47,7 +47,7 @@ func TestMixes(t *testing.T) {
 	}
 }
 
-func TestBenchResultsForPeople(t *testing.T) {
+func TestPrintBench(t *testing.T) {
 	each, own := 112.34, 9.06
 	var b strings.Builder
 	err := printBench(&b, &bench.Result{
@@ -82,7 +82,7 @@ processor time per request: servers 112.3 µs, this client 9.1 µs
 	}
 }
 
-func TestBenchTellsHowItGoes(t *testing.T) {
+func TestBench_ProgressLine(t *testing.T) {
 	for want, m := range map[string]bench.Moment{
 		"   1s     14,569/s  p50 4.08 ms  p99 10.3 ms  (warm-up)": {Elapsed: time.Second, WarmingUp: true, PerSecond: 14569.2, P50: 4080 * time.Microsecond, P99: 10300 * time.Microsecond},
 		"  12s          0/s  p50 0.00 ms  p99 0.00 ms  3 errors":  {Elapsed: 12 * time.Second, Errors: 3},

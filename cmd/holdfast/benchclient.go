@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
 )
 
-// benchByClient runs a load through the Go client of its target.
+// benchByClient runs a benchmark through the target's Go client.
 func (f *connectFlags) benchByClient(ctx context.Context, cfg bench.Config) (*bench.Result, error) {
 	switch cfg.Target {
 	case bench.Holdfast:
@@ -40,7 +40,7 @@ func (f *connectFlags) benchByClient(ctx context.Context, cfg bench.Config) (*be
 	return nil, refuse("leave --client out", "--client is for the Go clients of Holdfast and etcd")
 }
 
-// throughClient has bench use the Go client.
+// benchClient adapts Holdfast's Go client to bench.Library.
 type throughClient struct{ *client.Client }
 
 // Put implements bench.Library.

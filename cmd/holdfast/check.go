@@ -12,20 +12,20 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// checkReport is what check found, for programs.
+// checkReport is the JSON output of the check command.
 type checkReport struct {
 	OK bool
 	store.CheckStats
-	// Found are the first of the problems and notes.
+	// Found holds the first checkShown problems and notes.
 	Found []store.Problem
 }
 
 const (
-	// checkShown bounds how many findings of a check are kept and shown.
+	// checkShown is the maximum number of findings that are kept and shown.
 	checkShown = 1000
-	// checkQuiet is how long a check may take before it shows that it goes on.
+	// checkQuiet is how long a check runs before it shows its progress.
 	checkQuiet = 2 * time.Second
-	// uncheckable is the exit status of a check that could not be made.
+	// exitUncheckable is the exit status when a check could not be performed.
 	uncheckable = 2
 )
 
@@ -67,8 +67,8 @@ well, 1 something is damaged, 2 it could not be checked.`,
 	return cmd
 }
 
-// check checks a directory until ctx ends. A check that is left behind has nothing
-// to clean up.
+// check verifies a data directory. If ctx is cancelled first, it returns and abandons the check,
+// which needs no cleanup.
 func check(ctx context.Context, dir string, errs io.Writer) (checkReport, error) {
 	var (
 		r    = checkReport{Found: []store.Problem{}}

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// dataDir makes the data directory of a node that holds one key. stop closes it.
+// dataDir creates the data directory of a node that holds one key. stop closes it.
 func dataDir(t *testing.T) (path string, stop func()) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "n1")
@@ -45,7 +45,7 @@ func dataDir(t *testing.T) (path string, stop func()) {
 	}
 }
 
-func TestCheckTellsByItsStatusWhetherAllIsWell(t *testing.T) {
+func TestCheck_ExitStatus(t *testing.T) {
 	dir, stop := dataDir(t)
 	want := func(status int, out, errs string, args ...string) ran {
 		t.Helper()

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 )
 
-// compared is one side of a comparison.
+// compareSide is one side of a comparison.
 type compared struct {
 	flags     sideFlags
 	endpoint  command.Endpoint
@@ -117,7 +117,7 @@ func (c *compared) parse(cmd *cobra.Command, text, prefix string) (err error) {
 	if c.endpoint, err = parseEndpoint(text, prefix); err != nil {
 		return err
 	}
-	// The command connects to this cluster itself, so there the side's flags apply too.
+	// The command connects to this cluster itself, so the side's flags also apply to this cluster.
 	if c.hasPrefix = namesPrefix(text); !c.endpoint.Local() {
 		err = c.flags.rejectUnused(cmd, c.endpoint)
 	}
@@ -133,7 +133,7 @@ func (c *compared) open(cmd *cobra.Command, d *direct, other *compared) (err err
 	return err
 }
 
-// namesFile tells a file from the address of a store.
+// namesFile reports whether text is a file name rather than the address of a store.
 func namesFile(text string) bool {
 	hosts, _, _ := strings.Cut(text, "/")
 	_, absent := os.Stat(text)

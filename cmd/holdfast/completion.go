@@ -14,22 +14,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// completionTimeout is how long a shell may stand still for a cluster that does not answer.
+// completionTimeout is how long completion may block the shell when the cluster does not respond.
 var completionTimeout = 2 * time.Second
 
-// maxCompletions bounds the keys that are asked for.
+// maxCompletions is the maximum number of keys that completion requests.
 const maxCompletions = 1000
 
-// lister asks the cluster for the words that may begin with what was typed.
+// A lister fetches candidate completions for the typed prefix from the cluster.
 type lister func(ctx context.Context, c *client.Client, typed string) ([]string, error)
 
-// flagChoices are the words that flags of agent and dev take.
+// flagChoices lists the valid values of the enumerated flags of agent and dev.
 var flagChoices = map[string][]string{
 	"role": {"voter", "spare", "learner"}, "tls": {"auto", "files", "off"}, "acl-default": {"deny", "allow"}, "default-read": {"stale", "leader"},
 	"log-store": {"wal", "boltdb"}, "log-level": {"trace", "debug", "info", "warn", "error"}, "log-format": {"text", "json"},
 }
 
-// addCompletions gives cmd and all below it their completions. What an argument is follows from its name in the usage.
+// addCompletions registers the completions of cmd and its subcommands. The kind of an argument
+// follows from its name in the usage line.
 func addCompletions(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		addCompletions(sub)
@@ -59,11 +60,13 @@ func addCompletions(cmd *cobra.Command) {
 		default:
 			return
 		}
-		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails if the command has one of its own
+		// Registration fails if the flag already has a completion, which then stays.
+		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete)
 	})
 }
 
-// complete offers nothing when the cluster cannot be asked: an error would garble the line that is being typed.
+// complete is a cobra.CompletionFunc. It offers nothing if the request fails, because an error
+// message would garble the line that the user is typing.
 func (list lister) complete(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 	directive := cobra.ShellCompDirectiveNoFileComp
 	c, err := completionClient(cmd)
@@ -81,13 +84,15 @@ func (list lister) complete(cmd *cobra.Command, _ []string, typed string) ([]str
 	return words, directive
 }
 
-// specialToShells reports whether a shell may act on a character. Others choose the keys, and completion scripts expand
-// what they are offered.
+// specialToShells reports whether a shell may interpret r. Words with such characters are not
+// offered, because other users choose the key names and completion scripts expand the words that
+// they get.
 func specialToShells(r rune) bool {
 	return !unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit) && !strings.ContainsRune("/._-:@+=,%", r)
 }
 
-// completionClient connects as the command would: cobra has parsed its flags, but runs none of its hooks.
+// completionClient opens a client as the command would. During completion, cobra parses the flags
+// but runs none of the command's hooks.
 func completionClient(cmd *cobra.Command) (*client.Client, error) {
 	if cmd.Flags().Lookup("http-addr") == nil {
 		cmd = cmd.Root()
@@ -103,11 +108,13 @@ func completionClient(cmd *cobra.Command) (*client.Client, error) {
 	return conn.open()
 }
 
-// listKeys lists one folder, from the asked node's own copy.
+// listKeys lists one level of keys under the typed prefix, using a stale read.
 func listKeys(ctx context.Context, c *client.Client, typed string) ([]string, error) {
 	keys, _, err := c.Keys(ctx, typed, "/", client.Stale(), client.Limit(maxCompletions))
 	if len(keys) == maxCompletions {
-		keys = append(keys, typed) // or the shell would fill in what only these have in common
+		// The list is truncated. Keep the shell from filling in a prefix that only these keys
+		// share.
+		keys = append(keys, typed)
 	}
 	return keys, err
 }

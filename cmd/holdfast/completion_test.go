@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestCompletionAsksTheCluster(t *testing.T) {
+func TestCompletion_QueriesTheCluster(t *testing.T) {
 	defer func(usual time.Duration) { completionTimeout = usual }(completionTimeout)
 	completionTimeout = time.Minute
 	l := newLone(t)
@@ -38,7 +38,7 @@ func TestCompletionAsksTheCluster(t *testing.T) {
 	offers("agent --log-format ", "text json :4")
 }
 
-func TestManPagesHaveTheHelp(t *testing.T) {
+func TestMan_PagesContainTheHelp(t *testing.T) {
 	dir := t.TempDir()
 	cli(t, "", "man", dir).success(t, "")
 	for file, want := range map[string]string{"holdfast.1": "HOLDFAST_HTTP_ADDR", "holdfast-kv-get.1": "max-stale"} {

@@ -12,7 +12,8 @@ import (
 
 const yesHelp = "do not ask for confirmation at a terminal"
 
-// mustConfirm reports whether a destructive command has to ask first, if it is one that scripts may run without --yes.
+// MustConfirm reports whether a destructive command has to ask for confirmation. It is for commands
+// that scripts may run without --yes.
 func mustConfirm(cmd *cobra.Command, yes bool) bool { return !yes && interactive(cmd) }
 
 // interactive reports whether standard input is a terminal, so that a person can confirm.
@@ -21,7 +22,8 @@ func interactive(cmd *cobra.Command) bool {
 	return ok && term.IsTerminal(int(in.Fd()))
 }
 
-// agree returns nil once a person, or --yes, has agreed to something.
+// Confirm returns nil if yes is set, or if the user confirms the action at a terminal. to describes
+// the action, as in "delete the role x".
 func agree(cmd *cobra.Command, yes bool, to string) error {
 	if yes {
 		return nil

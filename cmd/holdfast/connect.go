@@ -16,9 +16,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// connectFlags say which cluster a command talks to and how it prints.
+// Conn holds the flags that select the cluster that a command connects to, and the command's output
+// format.
 type connectFlags struct {
-	dialTimeout time.Duration // zero is the client's default; no flag sets it
+	dialTimeout time.Duration // zero means the client's default; no flag sets it
 
 	addresses []string
 	token     string
@@ -39,12 +40,12 @@ func (f *connectFlags) add(cmd *cobra.Command) {
 	fs.BoolVar(&f.json, "json", false, "print JSON")
 }
 
-// addReason is for commands that change keys.
+// AddReason adds the --reason flag, for commands that change keys.
 func (f *connectFlags) addReason(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.reason, "reason", "", "why, such as a ticket; history keeps it with each change")
 }
 
-// open returns a client for the nodes given.
+// Open returns a client for the configured addresses.
 func (f *connectFlags) open() (*client.Client, error) {
 	conf, addresses, err := f.secure()
 	if err != nil {
@@ -64,7 +65,8 @@ func (f *connectFlags) open() (*client.Client, error) {
 	return c, nil
 }
 
-// secret is the token to ask with, by the flag and else by Consul's variables.
+// Secret returns the token to send. It comes from --token, or else from Consul's environment
+// variables.
 func (f *connectFlags) secret() (token string, err error) {
 	token = f.token
 	if token == "" {
@@ -78,10 +80,13 @@ func (f *connectFlags) secret() (token string, err error) {
 	return token, nil
 }
 
-// asTyped is a word without what $(cat FILE) leaves around it of a file saved on Windows.
+// TrimWord removes the byte-order mark and white space that $(cat FILE) keeps from a file that was
+// saved on Windows.
 func asTyped(word string) string { return strings.TrimSpace(strings.TrimPrefix(word, "\ufeff")) }
 
-// secure is how to speak TLS, by the flags and else by Consul's variables, and the addresses with their schemes.
+// Secure returns the TLS configuration and the addresses. The flags take precedence over Consul's
+// environment variables. If those variables enable TLS, addresses without a scheme get https. The
+// configuration is nil if no address uses TLS.
 func (f *connectFlags) secure() (*tls.Config, []string, error) {
 	t, ssl, err := client.Environment()
 	if err != nil {
@@ -115,7 +120,7 @@ func (f *connectFlags) secure() (*tls.Config, []string, error) {
 	return conf, addresses, nil
 }
 
-// table prints an answer as it was asked for: v for programs, or rows for people.
+// Table prints v as JSON if --json is set, and otherwise prints rows as a table.
 func (f *connectFlags) table(cmd *cobra.Command, v any, rows [][]string) error {
 	if f.json {
 		return writeJSON(cmd.OutOrStdout(), v)
@@ -123,7 +128,7 @@ func (f *connectFlags) table(cmd *cobra.Command, v any, rows [][]string) error {
 	return table(cmd.OutOrStdout(), rows)
 }
 
-// line is table for an answer that people need only a line of.
+// Line prints v as JSON if --json is set, and otherwise prints one formatted line.
 func (f *connectFlags) line(cmd *cobra.Command, v any, format string, args ...any) error {
 	return f.lineTo(cmd.OutOrStdout(), v, format, args...)
 }
@@ -136,7 +141,7 @@ func (f *connectFlags) lineTo(w io.Writer, v any, format string, args ...any) er
 	return err
 }
 
-// readFlags say how a read is to be answered.
+// readFlags select the consistency mode and the revision of a read.
 type readFlags struct {
 	stale, consistent bool
 	maxStale          time.Duration
@@ -154,7 +159,7 @@ func (f *readFlags) add(cmd *cobra.Command) {
 	fs.BoolVarP(&f.verbose, "verbose", "v", false, "say on standard error which node answered and how old the answer may be")
 }
 
-// addMode is for commands that have no one answer.
+// addMode adds only the consistency flags, for commands that stream instead of reading once.
 func (f *readFlags) addMode(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.BoolVar(&f.stale, "stale", false, "read the copy of the node that is asked, whatever its age")
@@ -162,7 +167,7 @@ func (f *readFlags) addMode(cmd *cobra.Command) {
 	fs.DurationVar(&f.maxStale, "max-stale", 0, "read a copy at most this old")
 }
 
-// addRev is for commands that can also read the past.
+// addRev adds --rev, for commands that can also read history.
 func (f *readFlags) addRev(cmd *cobra.Command) {
 	cmd.Flags().Uint64Var(&f.rev, "rev", 0, "read the state exactly as it was at this revision")
 }
@@ -179,10 +184,11 @@ func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
 	case f.rev == 0 && cmd.Flags().Changed("rev"):
 		return nil, refuse("give 1 or more, or leave --rev out for the newest state", "--rev 0 is not a revision")
 	}
-	// --wait is an upper bound: 0 does not wait, and a read with nothing to wait for meets any bound.
+	// --wait is an upper bound. So 0 means not to wait, and the flag is not an error on a read that
+	// has nothing to wait for.
 	switch waits := cmd.Flags().Changed("min-index") || cmd.Flags().Changed("rev"); {
 	case f.wait == 0 && waits && cmd.Flags().Changed("wait"):
-		f.wait = time.Millisecond // a node takes 0 for its default of 5 s
+		f.wait = time.Millisecond // the node treats 0 as its default of 5 s
 	case f.wait > 0 && !waits:
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
 		f.wait = 0
@@ -215,7 +221,7 @@ func (f *readFlags) report(w io.Writer, m client.Meta) {
 	}
 }
 
-// age says how old an answer may be.
+// age describes how stale a response may be.
 func age(m client.Meta) string {
 	switch {
 	case m.StalenessKnown:

@@ -70,7 +70,7 @@ stays down until dev start.`,
 	return cmd
 }
 
-// devOrder is a command that has the running cluster do something.
+// devAction returns a subcommand that sends a request to the running dev cluster.
 func devOrder(dir *string, do, what, short, long string) *cobra.Command {
 	return &cobra.Command{
 		Use:   do + " " + what,
@@ -167,7 +167,7 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	return nil
 }
 
-// dirHint reminds of --dir where it is needed.
+// dirHint tells the user where to run further dev commands, or which --dir they need.
 func dirHint(dir string) string {
 	if usual, err := filepath.Abs(defaultDevDir); err == nil && usual == dir {
 		return " in this directory"
@@ -175,13 +175,13 @@ func dirHint(dir string) string {
 	return ", with --dir " + dir
 }
 
-// agentEnv is our environment without settings: what dev was told is not meant
-// for all five nodes.
+// agentEnv returns this process's environment without the HOLDFAST_ variables, which are meant for
+// the dev command and not for its five nodes.
 func agentEnv() []string {
 	return slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, envPrefix+"_") })
 }
 
-// devOutput is what dev prints: what happens to the nodes comes from several goroutines.
+// devOutput serializes the output of the dev command, because events come from several goroutines.
 type devOutput struct {
 	mu sync.Mutex
 	w  io.Writer
@@ -193,7 +193,7 @@ func (o *devOutput) print(format string, args ...any) {
 	_, _ = fmt.Fprintf(o.w, format, args...)
 }
 
-// news prints a sentence with the time before it.
+// event prints a message with a timestamp.
 func (o *devOutput) news(sentence string) {
 	o.print("%s  %s\n", time.Now().Format(time.TimeOnly), sentence)
 }

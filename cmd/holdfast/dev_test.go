@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
-// output is what a process writes while it is read.
+// output is a buffer that a test can read while a process writes to it.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -37,7 +37,7 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-// devRun is a running `holdfast dev`, a process of its own.
+// devRun is a running `holdfast dev` process.
 type devRun struct {
 	t    *testing.T
 	dir  string
@@ -48,7 +48,7 @@ type devRun struct {
 	args []string
 }
 
-// fivePorts finds five ports in a row that are free now.
+// fivePorts returns the first of five consecutive ports that are currently free.
 func fivePorts(t *testing.T) int {
 	t.Helper()
 	for range 100 {
@@ -75,7 +75,7 @@ func fivePorts(t *testing.T) int {
 
 func shortDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "dev") // short enough for sockets
+	dir, err := os.MkdirTemp("", "dev") // short enough for socket paths
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func (d *devRun) nodes() map[string]devcluster.NodeState {
 
 func alive(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
-func TestDevRunsACluster(t *testing.T) {
+func TestDev_RunsACluster(t *testing.T) {
 	dir := filepath.Join(shortDir(t), "cluster")
 	httpPort, raftPort := fivePorts(t), fivePorts(t)
 	ports := []string{"--http-port", strconv.Itoa(httpPort), "--raft-port", strconv.Itoa(raftPort)}
@@ -151,16 +151,16 @@ func TestDevRunsACluster(t *testing.T) {
 		t.Errorf("states %s", s)
 	}
 
-	// A second one on the same directory is refused, whatever its ports.
+	// A second dev command on the same directory is rejected, whatever its ports.
 	cli(t, "", "dev", "--dir", dir).refusal(t, "another holdfast dev runs the cluster in "+dir, "--dir")
-	// Elsewhere it is refused for the ports, and leaves nothing behind.
+	// In another directory it is rejected because the ports are in use, and leaves no files behind.
 	other := filepath.Join(filepath.Dir(dir), "other")
 	cli(t, "", append([]string{"dev", "--dir", other}, ports...)...).refusal(t, fmt.Sprintf("port %d, where n1 would listen for clients, is in use", httpPort), "--http-port")
 	if _, err := os.Stat(other); !os.IsNotExist(err) {
 		t.Errorf("%s was made: %v", other, err)
 	}
 
-	// A cut is told to all nodes, and to those that start later.
+	// A cut applies to all nodes, including nodes that start later.
 	d.tell("cut", "east").success(t, "east is cut off from the other sites\n")
 	d.wrote("e1 (east) is cut off, and goes on serving its copy")
 	d.tell("cut", "east").success(t, "east was cut off already\n")
@@ -181,7 +181,7 @@ func TestDevRunsACluster(t *testing.T) {
 	d.wrote("e1 (east) is level again")
 	d.tell("heal", "east").success(t, "east was not cut off\n")
 
-	// A change of the leader is news; a node that ends by itself stays down.
+	// A leader change is reported. A node that exits by itself stays down.
 	if err := os.WriteFile(filepath.Join(dir, "leader"), []byte("n2"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -192,7 +192,7 @@ func TestDevRunsACluster(t *testing.T) {
 	d.tell("kill", "n3")
 	d.tell("start", "n3").refusal(t, "n3 ended: disk is gone; replace it")
 
-	// Ctrl-C stops all.
+	// Ctrl-C stops all nodes.
 	nodes = d.nodes()
 	if err := d.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
@@ -214,7 +214,7 @@ func TestDevRunsACluster(t *testing.T) {
 	}
 	d.tell("status").refusal(t, "no dev cluster runs in "+dir)
 
-	// The next run finds its ports by itself and keeps those of the nodes.
+	// The next run reuses the ports of this one, and rejects different node ports.
 	cli(t, "", "dev", "--dir", dir, "--raft-port", strconv.Itoa(raftPort+100)).refusal(t, fmt.Sprintf("--raft-port %d", raftPort))
 	if err := os.Remove(filepath.Join(dir, "n3.fails")); err != nil {
 		t.Fatal(err)
@@ -224,7 +224,7 @@ func TestDevRunsACluster(t *testing.T) {
 }
 
 // A test can run a cluster without the command.
-func TestAClusterIsRunByItsAPI(t *testing.T) {
+func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 	news := &output{}
 	cluster, err := devcluster.Open(devcluster.Config{
 		Dir: shortDir(t) + "/c", HTTPPort: fivePorts(t), RaftPort: fivePorts(t), LogStore: "wal", LogLevel: "info",
@@ -265,7 +265,7 @@ func TestAClusterIsRunByItsAPI(t *testing.T) {
 	}
 }
 
-func TestNoNodeOutlivesDev(t *testing.T) {
+func TestDev_NodesExitWhenItIsKilled(t *testing.T) {
 	d := startDev(t, shortDir(t), "--http-port", strconv.Itoa(fivePorts(t)), "--raft-port", strconv.Itoa(fivePorts(t)))
 	d.wrote("Ctrl-C stops")
 	nodes := d.nodes()
@@ -278,8 +278,8 @@ func TestNoNodeOutlivesDev(t *testing.T) {
 	}
 }
 
-// ended also counts a process that nobody has waited for yet: what was orphaned
-// waits for init.
+// exited reports whether a process has exited. It counts zombies too, because an orphan stays one
+// until init reaps it.
 func ended(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -289,7 +289,7 @@ func ended(pid int) bool {
 	return strings.HasPrefix(after, "Z") || strings.HasPrefix(after, "X")
 }
 
-func TestANodeThatFailsAtTheStartEndsDev(t *testing.T) {
+func TestDev_ExitsIfANodeFailsToStart(t *testing.T) {
 	dir := shortDir(t)
 	if err := os.WriteFile(filepath.Join(dir, "dev.json"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -304,7 +304,7 @@ func TestANodeThatFailsAtTheStartEndsDev(t *testing.T) {
 	}
 }
 
-func TestBadDevFlagsAreRefused(t *testing.T) {
+func TestDev_RejectsInvalidFlags(t *testing.T) {
 	full := shortDir(t)
 	if err := os.WriteFile(filepath.Join(full, "thesis.doc"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -326,7 +326,7 @@ func TestBadDevFlagsAreRefused(t *testing.T) {
 	}
 }
 
-func TestTheAgentsOfDevAreWellFormed(t *testing.T) {
+func TestDev_AgentArgumentsAreValid(t *testing.T) {
 	cfg := devcluster.Config{Dir: "/d", HTTPPort: 8500, RaftPort: 8300, LogStore: "wal", LogLevel: "info"}
 	voters := 0
 	for _, n := range cfg.Nodes() {

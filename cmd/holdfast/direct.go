@@ -18,10 +18,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
 )
 
-// directPatience is how long a command that moves keys itself waits for a store that has answered before.
+// directRetryTimeout is how long a directTask retries requests to a store that has responded
+// before.
 const directPatience = time.Minute
 
-// direct is a task that this process does itself: no node has its files, and a comparison needs no operator.
+// directTask is a send or comparison that runs in this process instead of as a job on a node. This
+// is needed for local files, which no node can read, and it lets users compare without operator
+// rights.
 type direct struct {
 	transfer.Task
 	flags   *jobFlags
@@ -37,7 +40,7 @@ type direct struct {
 func (f *jobFlags) direct(cmd *cobra.Command) *direct {
 	d := &direct{flags: f, began: time.Now(), Task: transfer.Task{Spec: f.spec, Tally: &transfer.Tally{}}}
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
-	d.Tally.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary has the error
+	d.Tally.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
 	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Tally.Wire, Reason: f.spec.Reason}
 	return d
 }
@@ -48,8 +51,9 @@ func (d *direct) close() {
 	}
 }
 
-// open returns the store at an endpoint, whose keys have the prefix under on the other side. With own, a cluster of
-// Holdfast gets the token and certificates of every command, unless it was given others.
+// open returns the store at an endpoint. under is the prefix that its keys have on the other side.
+// If the endpoint is this cluster, or is any Holdfast cluster and own is set, the command's token
+// and certificates are used unless the endpoint has its own.
 func (d *direct) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
 	network, scope := d.network, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}
 	if e.System == "" && (own || e.Local()) {
@@ -71,7 +75,8 @@ func (d *direct) open(e command.Endpoint, under string, own bool) (transfer.Stor
 	return store, err
 }
 
-// lend gives an endpoint what it lacks of addresses, token and TLS.
+// completeEndpoint fills in the addresses, token and TLS settings that e lacks from the connection
+// flags.
 func (f connectFlags) lend(e *command.Endpoint, n *transfer.Network) (err error) {
 	if !e.Local() {
 		f.addresses = e.Addresses
@@ -99,7 +104,7 @@ func (f connectFlags) lend(e *command.Endpoint, n *transfer.Network) (err error)
 
 // run performs the task, after asking for confirmation if it needs any.
 func (d *direct) run(ctx context.Context) error {
-	if _, _, err := d.Check(ctx); err != nil { // without patience: a wrong address is said at once
+	if _, _, err := d.Check(ctx); err != nil { // no retries yet, so a wrong address fails at once
 		return err
 	}
 	d.UseRetry(d.patiently)
@@ -131,7 +136,7 @@ func (d *direct) perform(ctx context.Context, t *transfer.Task, r *jobReport) (e
 	}})
 }
 
-// patiently implements transfer.Retry.
+// retryRemote implements transfer.Retry. It retries remote errors for up to directRetryTimeout.
 func (d *direct) patiently(ctx context.Context, do func() error) error {
 	for began := time.Now(); ; {
 		err := do()

@@ -17,8 +17,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// openFile returns the keys under a prefix in a file, which have the prefix under on the other side. It reads all of the
-// file first, so nothing of a damaged one is written anywhere.
+// openFile returns a store with the file's keys under prefix. under is the prefix that these keys
+// have on the other side. The whole file is read first, so no key of a corrupt file is written
+// anywhere.
 func (d *direct) openFile(cmd *cobra.Command, path, prefix, under string) (transfer.Store, error) {
 	f, err := spoolToFile(cmd, path)
 	if err != nil {
@@ -37,19 +38,21 @@ func (d *direct) openFile(cmd *cobra.Command, path, prefix, under string) (trans
 	return spool, nil
 }
 
-// isBlank reports whether a file has no more than a byte-order mark and white space, as a shell leaves it of no output.
+// isBlank reports whether r contains only a byte-order mark and white space, as when a shell
+// redirects a command that prints nothing.
 func isBlank(r io.Reader) bool {
 	text, _ := decodeText(r)
 	_, err := beginsArray(text)
 	return errors.Is(err, io.EOF)
 }
 
-// readKeys reads a file of any kind that has keys, and lists what else it has.
+// readKeys detects the format of f and calls add for each key in it. It returns notes about other
+// contents of the file, which are not transferred.
 func readKeys(f *os.File, names foreign.Names, add func(transfer.Item) error) (leftBehind []string, err error) {
 	whole := func() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
 	var magic [2]byte
 	switch _, _ = f.ReadAt(magic[:], 0); {
-	case isBlank(whole()): // to repair by it would delete all
+	case isBlank(whole()): // a repair from an empty file would delete all keys
 		return nil, errors.New("it is empty")
 	case foreign.IsEtcdSnapshot(f):
 		return foreign.ReadEtcdSnapshot(f, names.Adding(add))

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 )
 
-// A repair deletes what a file lacks.
-func TestABlankFileIsNoEmptyStore(t *testing.T) {
+// A repair deletes the keys that the file lacks, so a blank file must not count as an empty store.
+func TestReadKeys_RejectsBlankFile(t *testing.T) {
 	for text, refused := range map[string]bool{"": true, "\n": true, "\xef\xbb\xbf": true, "\xff\xfe\r\x00\n\x00": true, "[]\n": false} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "export"))
 		if err == nil {

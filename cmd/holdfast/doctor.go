@@ -20,11 +20,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// examination is all that doctor has found out.
+// examination holds everything that the doctor command has collected.
 type examination struct {
 	host     doctor.Host
 	cluster  doctor.Cluster
-	settings *pflag.FlagSet // of the node on this host; nil without
+	settings *pflag.FlagSet // the local agent's flags; nil without a valid --agent-config
 	findings []doctor.Finding
 }
 
@@ -150,7 +150,7 @@ func (e examination) well() bool {
 	return len(e.findings) == 0 || e.findings[0].Severity == doctor.Note
 }
 
-// String is the report for people.
+// String returns the report as text.
 func (e examination) String() string {
 	var b strings.Builder
 	for i, f := range e.findings {

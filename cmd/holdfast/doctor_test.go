@@ -19,7 +19,7 @@ func settingsFile(t *testing.T, format string, args ...any) string {
 	return file
 }
 
-func TestDoctorSaysWhyANodeWouldNotStart(t *testing.T) {
+func TestDoctor_ExplainsWhyANodeWouldNotStart(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func TestDoctorSaysWhyANodeWouldNotStart(t *testing.T) {
 	cli(t, "", "doctor", "--agent-config", file+".absent").refusal(t, ".absent")
 }
 
-func TestASupportBundleHasNoSecretsOrValues(t *testing.T) {
+func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	defer l.stop()

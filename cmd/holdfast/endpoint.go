@@ -16,10 +16,11 @@ const endpointHelp = `Another store is SCHEME://HOST:PORT[,HOST:PORT...][/PREFIX
 https for Holdfast, else consul, consul+https, etcd or etcd+https. Without a
 prefix keys keep their names; /. is the root. This cluster is here[/PREFIX].`
 
-// thisCluster stands for the nodes of --http-addr.
+// thisCluster is the store name that stands for the nodes in --http-addr.
 const thisCluster = "here"
 
-// parseEndpoint reads where another store is. Its prefix is same unless it names one, and is a folder if that is one.
+// parseEndpoint parses the address of a store. If the address has no prefix, the endpoint gets the
+// prefix same. Otherwise its prefix gets a trailing slash if same is empty or has one.
 func parseEndpoint(text, same string) (e command.Endpoint, err error) {
 	scheme, rest, ok := strings.Cut(strings.TrimSpace(text), "://")
 	if !ok {
@@ -82,13 +83,14 @@ func namesPrefix(text string) bool {
 
 func isFolder(prefix string) bool { return prefix == "" || strings.HasSuffix(prefix, "/") }
 
-// sideFlags say how to get into other stores. Each is given once for all of them, or once for each.
+// sideFlags hold the credentials and TLS settings for other stores. Each flag is given either once
+// for all stores or once per store.
 type sideFlags struct {
 	side                                               string
 	token, tokenFile, ca, certificate, key, serverName []string
 }
 
-// add adds the flags, whose names begin with side.
+// add adds the flags to cmd. Their names start with side, such as "to" or "from".
 func (f *sideFlags) add(cmd *cobra.Command, side string) {
 	f.side = side
 	fs := cmd.Flags()
@@ -100,7 +102,7 @@ func (f *sideFlags) add(cmd *cobra.Command, side string) {
 	fs.StringArrayVar(&f.key, side+"-client-key", nil, "`file` with its key")
 }
 
-// endpoints reads where other stores are, and how to get in.
+// endpoints parses the addresses of stores, as parseEndpoint does, and adds their credentials.
 func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint, error) {
 	if len(texts) == 0 {
 		return nil, refuse("name the other store, as in --"+f.side+" https://other:8501", "--%s is missing", f.side)
@@ -118,7 +120,7 @@ func (f *sideFlags) endpoints(same string, texts ...string) ([]command.Endpoint,
 	return all, nil
 }
 
-// fill gives the i-th of n endpoints what the flags say of it.
+// fill sets the credentials and TLS settings of e, which is endpoint i of n.
 func (f *sideFlags) fill(e *command.Endpoint, i, n int) error {
 	if len(f.token) > 0 && len(f.tokenFile) > 0 {
 		return refuse("give only one of them", "--%[1]s-token would override --%[1]s-token-file", f.side)
@@ -168,7 +170,7 @@ func textOfFile(path string) (string, error) {
 	return string(b), nil
 }
 
-// withoutPrefix names keys as jobs do.
+// withoutPrefix strips prefix from keys, because a job names keys relative to its source prefix.
 func withoutPrefix(prefix, flag string, keys []string) (names []string, err error) {
 	for _, key := range keys {
 		name, ok := strings.CutPrefix(key, prefix)

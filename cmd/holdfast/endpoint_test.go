@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestStoresAreNamedWithTheirPrefixes(t *testing.T) {
+func TestParseEndpoint_Prefixes(t *testing.T) {
 	for text, want := range map[string]string{
 		"a:1":                     "http://a:1/app/",
 		"https://a:1,[::1]:2/":    "https://a:1,[::1]:2/app/",
@@ -21,8 +21,8 @@ func TestStoresAreNamedWithTheirPrefixes(t *testing.T) {
 	}
 }
 
-// No server is asked in any of these.
-func TestJobsThatMakeNoSenseAreRefused(t *testing.T) {
+// None of these commands contacts a server.
+func TestTransferCommands_RejectInvalidJobs(t *testing.T) {
 	for args, want := range map[string]string{
 		"send a/":                                       "--to is missing",
 		"send a/ --to here/b --except x/":               `"x/" in --except is not under "a/"`,
@@ -43,7 +43,7 @@ func TestJobsThatMakeNoSenseAreRefused(t *testing.T) {
 	}
 }
 
-func TestQueriesAndPatternsAreNoPrefixes(t *testing.T) {
+func TestTransferCommands_RejectQueriesAndPatternsAsPrefixes(t *testing.T) {
 	if e, err := parseEndpoint("consul://a:8500/?dc=east", ""); err == nil {
 		t.Errorf("a query is taken as %q", e.Prefix)
 	}

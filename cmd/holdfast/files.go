@@ -22,12 +22,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
-// descriptorPath matches the names of what the shell has opened for the program. A file behind one is not ours to replace.
+// descriptorPath matches the paths of file descriptors that the shell has opened for this process.
+// The file behind such a path must be written to, not replaced.
 var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/\d+)$`)
 
-// writeOutput writes what was asked for to a file, as replaceFile does; to standard output if
-// path is -; or into what stands there, if that is a device or a pipe. told is where people
-// are to read how it went: not in between what was written.
+// WriteOutput calls write to produce a command's output at path. A regular file is replaced as by
+// ReplaceFile, "-" means standard output, and a device or pipe is written to in place. The returned
+// writer is for status messages: it is standard error if the data went to standard output.
 func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (told io.Writer, err error) {
 	stdout := cmd.OutOrStdout()
 	if path == "-" {
@@ -60,15 +61,15 @@ func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	return stdout, err
 }
 
-// replaceFile writes a file beside path and gives it that name when it is complete and synced.
-// If anything fails, path is as it was. A symbolic link stays, and leads to the new file, and who may
-// read the old one may read the new one.
+// ReplaceFile writes a temporary file next to path, syncs it, and renames it to path. If any step
+// fails, path is unchanged. If path is a symbolic link, its target is replaced. The new file keeps
+// the permissions of the old one.
 func replaceFile(path string, write func(io.Writer) error) (err error) {
 	target, err := followLinks(path)
 	if err != nil {
 		return fileProblem(path, err)
 	}
-	mode := fs.FileMode(0o666) // less what the umask takes
+	mode := fs.FileMode(0o666) // reduced by the umask
 	there, err := os.Stat(target)
 	if err == nil {
 		if there.IsDir() {
@@ -103,7 +104,7 @@ func replaceFile(path string, write func(io.Writer) error) (err error) {
 	return nil
 }
 
-// createBeside creates a file in the directory of another one.
+// createBeside creates a new temporary file in the directory of path.
 func createBeside(path string, mode fs.FileMode) (*os.File, error) {
 	for i := range 10_000 {
 		name := filepath.Join(filepath.Dir(path), fmt.Sprintf(".%s.%d-%d", filepath.Base(path), os.Getpid(), i))
@@ -115,15 +116,15 @@ func createBeside(path string, mode fs.FileMode) (*os.File, error) {
 	return nil, fs.ErrExist
 }
 
-// followLinks is what a path leads to, though there may be nothing there yet.
+// followLinks resolves symbolic links in the last element of path. The target need not exist.
 func followLinks(path string) (string, error) {
 	for range 40 {
 		to, err := os.Readlink(path)
-		if err != nil { // no link
+		if err != nil { // not a link
 			return path, nil
 		}
 		if !filepath.IsAbs(to) {
-			dir, err := filepath.EvalSymlinks(filepath.Dir(path)) // .. counts from where the link really is
+			dir, err := filepath.EvalSymlinks(filepath.Dir(path)) // ".." is relative to the link's real directory
 			if err != nil {
 				return "", err
 			}
@@ -134,8 +135,8 @@ func followLinks(path string) (string, error) {
 	return "", errors.New("too many symbolic links")
 }
 
-// decodeText reads text as UTF-8, however it was saved: with a byte-order mark, or in UTF-16, as
-// PowerShell does. skipped is how many bytes of it the reader leaves out before the first one.
+// DecodeText returns a reader that converts r to UTF-8. It handles a byte-order mark, and UTF-16,
+// which PowerShell writes. skipped is the length of a UTF-8 byte-order mark that was dropped.
 func decodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
 	in := bufio.NewReaderSize(r, 64<<10)
 	head, _ := in.Peek(3)
@@ -151,8 +152,8 @@ func decodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
 	return in, 0
 }
 
-// wholeText is decodeText for a file that was read. It refuses other encodings: JSON would replace their letters
-// silently, and name other keys than were meant.
+// WholeText is DecodeText for the contents of a file. It rejects all other encodings, because the
+// JSON decoder would silently replace the invalid characters and so change the names of keys.
 func wholeText(file []byte) ([]byte, error) {
 	in, _ := decodeText(bytes.NewReader(file))
 	text, err := io.ReadAll(in)
@@ -165,10 +166,11 @@ func wholeText(file []byte) ([]byte, error) {
 	return text, err
 }
 
-// saveAsUTF8 is the remedy when wholeText fails.
+// SaveAsUTF8 is the remedy for an error from WholeText.
 const saveAsUTF8 = "save the file as UTF-8"
 
-// decodeOnly decodes a JSON value, and refuses more behind it, which would be left out silently.
+// DecodeOnly decodes one JSON value. It rejects trailing data, which would otherwise be ignored
+// silently.
 func decodeOnly(d *json.Decoder, into any) error {
 	if err := d.Decode(into); errors.Is(err, io.EOF) {
 		return errors.New("the input is empty")
@@ -186,17 +188,18 @@ func utf16Text(r io.Reader, order unicode.Endianness) *bufio.Reader {
 	return bufio.NewReaderSize(transform.NewReader(r, unicode.UTF16(order, unicode.UseBOM).NewDecoder()), 64<<10)
 }
 
-// source is what a command reads: a file, or standard input.
+// Source is the input of a command, either a file or standard input.
 type source struct {
 	io.Reader
-	file *os.File // nil when it can be read only once
-	size int64    // of the file
+	file *os.File // nil if the input can be read only once
+	size int64    // the size of a regular file, otherwise 0
 	end  func() error
 }
 
 func (s *source) Close() error { return s.end() }
 
-// openSource opens a file, or standard input if path is -. To wait for it ends with the command.
+// OpenSource opens a file, or standard input if path is "-". Opening and reading are interrupted
+// when the command's context is cancelled.
 func openSource(cmd *cobra.Command, path string) (*source, error) {
 	ctx, in := cmd.Context(), cmd.InOrStdin()
 	s := &source{end: func() error { return nil }}
@@ -230,14 +233,15 @@ func openSource(cmd *cobra.Command, path string) (*source, error) {
 	return s, nil
 }
 
-// openFile is os.Open until ctx ends: a named pipe is open only once somebody writes to it.
+// openFile is like os.Open, but returns when ctx is cancelled. Opening a named pipe blocks until it
+// has a writer.
 func openFile(ctx context.Context, path string) (*os.File, error) {
 	type opened struct {
 		f   *os.File
 		err error
 	}
 	done := make(chan opened, 1)
-	go func() { // ends with the program, if nobody ever writes
+	go func() { // runs until the process exits if no writer appears
 		f, err := os.Open(path)
 		done <- opened{f, err}
 	}()
@@ -252,19 +256,19 @@ func openFile(ctx context.Context, path string) (*os.File, error) {
 	}
 }
 
-// endingWith reads r, which may block for ever, until ctx ends.
+// CancelableReader wraps r, which may block forever, so that reads fail once ctx is cancelled.
 func endingWith(ctx context.Context, r io.Reader) io.Reader {
 	out, in := io.Pipe()
 	context.AfterFunc(ctx, func() { _ = in.CloseWithError(context.Cause(ctx)) })
-	go func() { // ends with r, or with the program
+	go func() { // runs until r ends or the process exits
 		_, err := io.Copy(in, r)
 		_ = in.CloseWithError(err)
 	}()
 	return out
 }
 
-// spoolToFile opens a file, or standard input if path is -, so that it can be read more than once:
-// what comes through a pipe is first copied to a temporary file, which is gone when the program ends.
+// SpoolToFile opens a file, or standard input if path is "-", so that it can be read more than
+// once. Input from a pipe is first copied to a temporary file, which is already unlinked.
 func spoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 	in, err := openSource(cmd, path)
 	if err != nil {

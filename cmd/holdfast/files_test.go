@@ -24,7 +24,7 @@ func writes(text string) func(io.Writer) error {
 	return func(w io.Writer) error { _, err := io.WriteString(w, text); return err }
 }
 
-func TestAnOutputFileKeepsWhatItsPathIs(t *testing.T) {
+func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0o027))
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -70,7 +70,7 @@ func TestAnOutputFileKeepsWhatItsPathIs(t *testing.T) {
 	}
 }
 
-func TestAPipeIsWrittenInto(t *testing.T) {
+func TestSnapshotSave_WritesIntoPipe(t *testing.T) {
 	file, content := archiveFile(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content) }))
 	defer s.Close()
@@ -92,7 +92,7 @@ func TestAPipeIsWrittenInto(t *testing.T) {
 	}
 }
 
-func TestAnArchiveMayComeThroughAPipe(t *testing.T) {
+func TestSnapshot_ReadsFromPipe(t *testing.T) {
 	_, content := archiveFile(t)
 	var restored []byte
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -111,7 +111,7 @@ func TestAnArchiveMayComeThroughAPipe(t *testing.T) {
 	}
 }
 
-// savedAs are the ways in which people save a text.
+// savedAs lists the encodings and line endings in which users save text files.
 var savedAs = map[string]func(text string) []byte{
 	"utf-8 with a mark": func(text string) []byte { return []byte("\ufeff" + text) },
 	"utf-16":            func(text string) []byte { return asUTF16(binary.LittleEndian, "\ufeff"+text) },
@@ -128,7 +128,7 @@ func asUTF16(order binary.AppendByteOrder, text string) (b []byte) {
 	return b
 }
 
-func TestTextIsReadHoweverItWasSaved(t *testing.T) {
+func TestTextInput_AcceptsAllEncodings(t *testing.T) {
 	value := base64.StdEncoding.EncodeToString([]byte("ü"))
 	var sent []byte
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -166,8 +166,8 @@ func TestTextIsReadHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-// Names that look like numbers are names.
-func TestNamesInAFileAreWhatIsWritten(t *testing.T) {
+// A name that looks like a number keeps its exact spelling.
+func TestConfigFile_KeepsNumericNamesAsWritten(t *testing.T) {
 	for file, want := range map[string]string{
 		"c.yaml:node: 1e3\nsite: 01":          "1e3 01",
 		"c.yaml:node: 0x1F\nsite: 1.10":       "0x1F 1.10",
@@ -188,14 +188,14 @@ func TestNamesInAFileAreWhatIsWritten(t *testing.T) {
 	}
 }
 
-func TestALongFlagWithOneDashIsRefused(t *testing.T) {
+func TestFlags_RejectLongNameWithOneDash(t *testing.T) {
 	for _, args := range [][]string{{"kv", "export", "-output", "backup.json"}, {"kv", "export", "-output=backup.json"}, {"-http-addr", "x", "sites"}} {
 		cli(t, "", args...).refusal(t, "write --")
 	}
 }
 
-// Input may never come: a terminal at which nobody types, a pipe that nobody writes to.
-func TestACommandThatWaitsForItsInputCanBeInterrupted(t *testing.T) {
+// Input may never arrive, as from an idle terminal or from a pipe without a writer.
+func TestInput_WaitCanBeInterrupted(t *testing.T) {
 	newFakeNode(t)
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
@@ -223,7 +223,7 @@ func TestACommandThatWaitsForItsInputCanBeInterrupted(t *testing.T) {
 	}
 }
 
-func TestTextIsNotTakenForSomethingElse(t *testing.T) {
+func TestTextInput_RejectsInvalidUTF8AndTrailingData(t *testing.T) {
 	newFakeNode(t)
 	cli(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").refusal(t, "line 2 is not UTF-8")
 	cli(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").refusal(t, "line 1 is not UTF-8")
@@ -236,7 +236,7 @@ func TestTextIsNotTakenForSomethingElse(t *testing.T) {
 }
 
 // As in: { echo before; holdfast kv export -o /dev/stdout; echo after; } > file
-func TestAFileThatTheShellHasOpenedIsWrittenInto(t *testing.T) {
+func TestWriteOutput_AppendsToInheritedDescriptor(t *testing.T) {
 	for _, isStdout := range []bool{true, false} {
 		f, err := os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 		if err != nil {
@@ -256,7 +256,7 @@ func TestAFileThatTheShellHasOpenedIsWrittenInto(t *testing.T) {
 	}
 }
 
-func TestALinkInALinkedDirectoryLeadsWhereTheSystemSays(t *testing.T) {
+func TestReplaceFile_ResolvesRelativeLinkInLinkedDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, err := range []error{
 		os.MkdirAll("disk/backups", 0o700), os.Symlink("disk/backups", "backups"), os.Symlink("../monday", "backups/latest"),

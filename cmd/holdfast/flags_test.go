@@ -19,8 +19,8 @@ import (
 type commandFlags struct {
 	// notEmpty lists the text flags that reject an empty value. All others accept one.
 	notEmpty string
-	// args make the command succeed against stubNode. If they are set, each flag must change the requests or the output,
-	// or be rejected, except those in unobservable.
+	// args make the command succeed against stubNode. If they are set, each flag that is not listed
+	// in unobservable must change the requests or the output, or be rejected.
 	args         []string
 	unobservable string
 }
@@ -94,7 +94,8 @@ func TestFlags_EmptyValuesAreRejectedOnlyWhereDeclared(t *testing.T) {
 	})
 }
 
-// stubNode gives each request a fixed response, and records it. Like an old node, it does not wait for journals.
+// stubNode records each request and sends a fixed response. Like an old node, it does not wait for
+// journals.
 type stubNode struct {
 	mu       sync.Mutex
 	requests []string
@@ -126,7 +127,7 @@ func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body := "true"
 	switch area, read := strings.Split(r.URL.Path, "/")[2], r.Method == "GET"; {
 	case area == "changes":
-		w.WriteHeader(http.StatusBadRequest) // which ends a watch
+		w.WriteHeader(http.StatusBadRequest) // makes the watch return
 	case area == "undo":
 		body = `{"Plan":{"To":{"Revision":1},"Source":"history","Index":9}} {"Summary":{"Reverted":1},"Errors":[]}`
 	case area == "txn":
@@ -152,7 +153,7 @@ func (n *stubNode) take() []string {
 	return requests
 }
 
-// stubInput is what a command reads from standard input.
+// stubInput returns the standard input for a command.
 func stubInput(command string) string {
 	if command == "txn" {
 		return `[{"KV":{"Verb":"set","Key":"a"}}]`

@@ -44,8 +44,8 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 	}
 }
 
-// confirm reports whether the job may run. For --dry-run, and before a destructive job at a terminal, it has preview list
-// the changes first.
+// confirm reports whether the job may run. For --dry-run, and before a destructive job at a
+// terminal, it first calls preview to list the changes.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
 	action := destructiveAction(spec)
 	if !f.dryRun && (action == "" || !mustConfirm(cmd, f.yes)) {
@@ -77,8 +77,8 @@ func (f *jobFlags) showPreview(cmd *cobra.Command, spec *command.JobSpec, previe
 	return nil
 }
 
-// predatesPreviews reports whether err is how a node without previews rejects one. Such a node takes the preview for a
-// comparison, which has no mode and only one target.
+// predatesPreviews reports whether err comes from a node that does not support previews. Such a
+// node treats the preview as a plain comparison, which has no mode and only one target.
 func predatesPreviews(err error, preview *command.JobSpec) bool {
 	if !errors.Is(err, command.ErrInvalidJob) {
 		return false
@@ -88,7 +88,8 @@ func predatesPreviews(err error, preview *command.JobSpec) bool {
 		strings.Contains(err.Error(), "a job has one target") && targets > 1 && targets <= jobs.MaxTargets
 }
 
-// runComparison has the cluster run the report's comparison, prints it, and removes the job again.
+// runComparison runs the report's comparison as a job on the cluster, prints the results, and
+// removes the job.
 func runComparison(c *client.Client, r *jobReport) error {
 	ctx := r.cmd.Context()
 	job, err := c.StartJob(ctx, *r.spec)

@@ -22,8 +22,8 @@ func dropEmptyJobFlags(cmd *cobra.Command, _ []string) (err error) {
 	return err
 }
 
-// rejectGiven returns an error for the first of the named flags that has another value than its default. why completes
-// the sentence "--flag has no effect ...".
+// rejectGiven returns an error for the first of the named flags that differs from its default. why
+// completes the sentence "--flag has no effect ...".
 func rejectGiven(cmd *cobra.Command, why string, names ...string) error {
 	for _, name := range names {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() != f.DefValue {

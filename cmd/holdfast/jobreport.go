@@ -16,21 +16,22 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// jobReport prints what a job does: a line for each key, and a summary. With --json each line is an object.
+// jobReport prints the progress of a job as one line per key, followed by a summary. With --json,
+// each line is an object.
 type jobReport struct {
 	cmd  *cobra.Command
 	out  *bufio.Writer
 	json bool
-	// quiet leaves out plain successes, and silent all keys.
+	// quiet omits the keys that succeeded without remark. silent omits all keys.
 	quiet, silent bool
 	spec          *command.JobSpec
 	sides         [2]string
-	heading       string // of the summary
+	heading       string // label of the summary line
 	// temporary is set if the command removes the job before it exits.
 	temporary bool
 	// only, if set, selects the keys that are listed.
 	only func(command.KeyResult) bool
-	// listed counts the keys that were listed, and counts are those of the summary.
+	// listed is the number of keys printed so far. counts holds the totals from the summary.
 	listed int
 	counts command.JobCounts
 }
@@ -39,7 +40,7 @@ func newJobReport(cmd *cobra.Command, conn *connectFlags, spec *command.JobSpec,
 	return &jobReport{cmd: cmd, out: bufio.NewWriter(cmd.OutOrStdout()), json: conn.json, quiet: quiet, spec: spec, sides: [2]string{"source", "target"}}
 }
 
-// remark tells the person at the terminal what is no result.
+// notice prints a message that is not a result to standard error. It prints nothing with --json.
 func (r *jobReport) remark(format string, args ...any) {
 	if _ = r.out.Flush(); !r.json {
 		_, _ = fmt.Fprintln(r.cmd.ErrOrStderr(), printable(fmt.Sprintf(format, args...)))
@@ -115,10 +116,11 @@ func lagText(l *command.MirrorLag) string {
 
 func secondsText(s float64) string { return units.Span(time.Duration(s * float64(time.Second))) }
 
-// summary prints how a job stands. The error is errNo when keys are not as they should be.
+// summary prints the state and totals of a job. It returns cliutil.ErrNo if any keys are left
+// unsettled, such as differences and conflicts.
 func (r *jobReport) summary(job command.Job) error {
 	if r.counts = job.Counts; r.json {
-		_ = json.NewEncoder(r.out).Encode(job) // Flush has the error
+		_ = json.NewEncoder(r.out).Encode(job) // Flush reports the error
 	} else {
 		for _, note := range job.Notes {
 			_, _ = fmt.Fprintln(r.out, printable(note))
@@ -139,7 +141,7 @@ func (r *jobReport) summary(job command.Job) error {
 	return nil
 }
 
-// follow prints what a job does until it is over, or until says that it is enough.
+// follow prints a job's results until the job finishes or until returns true. until may be nil.
 func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) bool) error {
 	var problem, run string
 	f := client.Follow{

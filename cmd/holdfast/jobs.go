@@ -64,7 +64,7 @@ func jobRows(jobs ...command.Job) [][]string {
 	return rows
 }
 
-// namedJob is the job that a command is about.
+// namedJob is the job that a subcommand of jobs operates on.
 type namedJob struct {
 	command.Job
 	cmd  *cobra.Command

@@ -22,7 +22,7 @@ import (
 
 const placeHelp = "a directory, or s3://bucket/prefix[?endpoint=URL&region=NAME&profile=NAME]"
 
-// spanFlag is a time span that may be given in days.
+// spanFlag is a duration flag that also accepts days, such as 30d.
 type spanFlag time.Duration
 
 func (*spanFlag) Type() string { return "span" }
@@ -43,7 +43,7 @@ func (f *spanFlag) Set(text string) error {
 	return nil
 }
 
-// positiveFlag is a number from 1 on, so that 0 can mean that the flag is absent.
+// positiveFlag is an integer flag that rejects 0, so that 0 can mean that the flag is absent.
 type positiveFlag uint64
 
 func (*positiveFlag) Type() string { return "uint" }
@@ -59,7 +59,7 @@ func (f *positiveFlag) Set(text string) error {
 	return nil
 }
 
-// journalFlags say where a journal is, and have its keys.
+// journalFlags hold the location of a journal and its encryption keys.
 type journalFlags struct {
 	place, identityFile string
 	recipients          []string
@@ -86,7 +86,8 @@ func (f *journalFlags) locate() (journal.Store, error) {
 	return s, nil
 }
 
-// forWriting makes the directory, if it is one.
+// forWriting returns the journal's store and the recipients to encrypt for. If the location is a
+// directory, it is created.
 func (f *journalFlags) forWriting() (journal.Store, journal.Recipients, error) {
 	recipients, err := journal.ParseRecipients(f.recipients)
 	if err != nil {
@@ -195,7 +196,9 @@ that it would set aside, asks for confirmation, and exits.`,
 	return cmd
 }
 
-// mayFollow refuses at the start what no waiting would mend. A cluster that is away is waited for.
+// checkCanFollow fails at startup for problems that retrying would not fix, such as a corrupt
+// journal or a token without the needed rights. An unreachable cluster is not an error, because the
+// writer waits for it.
 func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *journal.Config) error {
 	r, err := files.open(ctx)
 	if err != nil {
@@ -211,13 +214,14 @@ func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *
 		}
 		return err
 	}
-	all, _ := c.Journals(ctx) // its token need not see the others
+	all, _ := c.Journals(ctx) // the token may not be allowed to list journals
 	for _, j := range all {
 		if j.Name == cfg.Name && j.SilentSeconds < 3 && j.Location != "" && j.Location != cfg.Store.String() {
 			return refuse("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
 		}
 	}
-	if len(r.Spans) == 0 { // it is new, so a moment of no cluster tries the token
+	// The journal is new, so test the token with a position that belongs to no cluster.
+	if len(r.Spans) == 0 {
 		if _, err := c.JournalChanges(ctx, command.Moment{Cluster: "none", Revision: 1, Lineage: "none"}); errors.Is(err, command.ErrForbidden) {
 			return err
 		}
@@ -229,7 +233,8 @@ func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *
 	return nil
 }
 
-// mayClaim rejects a location that has another owner or a stronger policy, unless the operator overrides that.
+// checkCanClaim rejects a location that has another owner or a stronger policy, unless the operator
+// overrides that.
 func mayClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) error {
 	if override {
 		cfg.Override = rand.Text()

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// recovery is one run of journal recover.
+// recovery holds the flags of one run of journal recover.
 type recovery struct {
 	conn               connectFlags
 	files              journalFlags
@@ -67,19 +67,21 @@ it was interrupted.`,
 	return cmd
 }
 
-// lostKey is a key that was changed after the cluster's history had left the timeline.
+// lostKey is a key that was changed in a timeline after the cluster's history diverged from that
+// timeline.
 type lostKey struct {
 	Key string
-	// Action is "put" or "delete", or "none" if the key already is as it should be.
+	// Action is "put" or "delete", or "none" if the key already has the recovered state.
 	Action   string
 	Conflict string `json:",omitempty"`
-	// Revision is that of the key's last change in the timeline.
+	// Revision is the revision of the key's last change in the timeline.
 	Revision uint64
 
 	last command.Record
-	// fork is the revision at which the timelines parted.
+	// fork is the revision at which the timelines diverged.
 	fork uint64
-	// shared is the key's revision at that point, and current its revision now; 0 if it is absent.
+	// shared is the key's revision at the fork, and current is its revision now. Each is 0 if the
+	// key did not exist at that time.
 	shared, current uint64
 	// settled is true once shared is known.
 	settled bool
@@ -102,7 +104,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		return err
 	}
 	lost, incomplete := map[string]*lostKey{}, error(nil)
-	for _, fork := range forks { // the oldest first, so that a key gets its latest state
+	for _, fork := range forks { // oldest first, so that each key ends up with its latest state
 		settings, err := f.readLost(ctx, r, fork, lost)
 		if err != nil {
 			return err
@@ -155,7 +157,8 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	return refuse("--force overwrites the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
 }
 
-// readLost adds the keys that were changed after a point to lost. It returns the tokens and settings that were.
+// readLost adds the keys that were changed after fork to lost. It returns the names of the tokens
+// and settings that were also changed.
 func (f *recovery) readLost(ctx context.Context, r *journal.Reader, fork fork, lost map[string]*lostKey) (settings []string, err error) {
 	others := map[string]bool{}
 	err = r.Tolerate(func() error {
@@ -218,7 +221,8 @@ func (k *lostKey) compare(ctx context.Context, c *client.Client, force bool) err
 	return nil
 }
 
-// checkNeverDeleted marks a conflict unless history shows that an absent key has not existed since the timelines parted.
+// checkNeverDeleted marks an absent key as a conflict, unless history shows that the key has not
+// existed since the timelines diverged.
 func (k *lostKey) checkNeverDeleted(ctx context.Context, c *client.Client) error {
 	changes, meta, err := c.History(ctx, k.Key, client.Span{Limit: 1}, client.Consistent())
 	switch {

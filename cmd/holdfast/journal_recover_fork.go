@@ -14,24 +14,25 @@ import (
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 )
 
-// fork is where the cluster has left one of a journal's spans.
+// fork is the point at which the cluster's history diverged from one of a journal's spans.
 type fork struct {
 	span int
-	// kept is the last revision that the cluster shares with the span's past; 0 if it is not known. It lies before the
-	// span if the cluster has none of it.
+	// kept is the last revision that the cluster has in common with the span's history, or 0 if
+	// that is unknown. It precedes the span if the cluster has none of the span's changes.
 	kept uint64
-	// Point is the point of the span after which its changes are lost.
+	// Point is the position in the span after which its changes were lost.
 	journal.Point
 }
 
-// findForks returns the points at which the cluster has left the journal's timelines, the oldest first.
+// findForks returns the points at which the cluster diverged from the journal's timelines, oldest
+// first.
 func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Reader) (forks []fork, err error) {
 	ctx, coverage := cmd.Context(), r.Coverage()
 	newest, err := intactEnd(r)
 	if err != nil {
 		return nil, err
 	}
-	// This fails with another error if the journal is another cluster's.
+	// This fails with an error other than ErrCompacted if the journal belongs to another cluster.
 	if _, err := c.JournalChanges(ctx, newest.Moment); err != nil && !errors.Is(err, command.ErrCompacted) {
 		return nil, err
 	}
@@ -64,7 +65,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	return forks, nil
 }
 
-// locate fills in the fork's point.
+// locate sets k.Point.
 func (k *fork) locate(ctx context.Context, r *journal.Reader, coverage command.Coverage) (err error) {
 	span := &coverage[k.span]
 	r.Timeline = span.Timeline
@@ -91,15 +92,16 @@ func intactEnd(r *journal.Reader) (journal.Point, error) {
 	return end, err
 }
 
-// promotionForks follows the cluster's descent backwards through the journal's spans, and returns where promotions have
-// left them, the oldest first.
+// promotionForks traces the cluster's ancestry backwards through the journal's spans. It returns
+// the points at which site promotions diverged from those spans, oldest first.
 func promotionForks(ctx context.Context, c *client.Client, coverage command.Coverage) (forks []fork, err error) {
-	// The base that a new timeline would get says where the current home began, even if no writer has followed it yet.
+	// The header of the earliest available base shows where the current home site's history began,
+	// even if no journal writer has followed that site yet.
 	own, err := baseHeader(ctx, c, command.BaseRequest{Earliest: true})
 	if err != nil {
 		return nil, err
 	}
-	next := command.Interval{Follows: own.Follows, First: own.Moment} // the oldest part of the descent that is known so far
+	next := command.Interval{Follows: own.Follows, First: own.Moment} // the oldest ancestor found so far
 	for i := len(coverage) - 1; i >= 0; i-- {
 		switch span := coverage[i]; {
 		case span.First.Lineage == next.First.Lineage:
@@ -108,7 +110,8 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 			if forks = append(forks, fork{span: i, kept: next.Follows}); span.First.Revision <= next.Follows {
 				next = span
 			}
-		case span.First.Epoch < next.First.Epoch: // the promotion is no longer in history, and no base was taken at it
+		// The promotion is no longer in history, and no base was taken at it.
+		case span.First.Epoch < next.First.Epoch:
 			forks, next = append(forks, fork{span: i}), span
 		case span.First.Revision <= next.First.Revision:
 			next = span
@@ -118,10 +121,11 @@ func promotionForks(ctx context.Context, c *client.Client, coverage command.Cove
 	return forks, nil
 }
 
-// beginsEpoch reports whether an interval begins where revisions leap, as they do at a promotion.
+// beginsEpoch reports whether an interval starts with the jump in revisions that a site promotion
+// causes.
 func beginsEpoch(i *command.Interval) bool { return i.First.Revision-i.Follows >= 1<<31 }
 
-// baseHeader returns what the cluster says about a base, without downloading it.
+// baseHeader returns the header of a base snapshot without downloading its contents.
 func baseHeader(ctx context.Context, c *client.Client, want command.BaseRequest) (base command.Base, err error) {
 	err = c.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return refusingWriter{} })
 	if base.Revision > 0 {
@@ -130,13 +134,13 @@ func baseHeader(ctx context.Context, c *client.Client, want command.BaseRequest)
 	return base, err
 }
 
-// refusingWriter ends a download of which only the header is needed.
+// failingWriter aborts a download of which only the header is needed.
 type refusingWriter struct{}
 
 func (refusingWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-// lastKept searches the cluster's history for the last revision of a span that it has too. It returns 0 if history begins
-// later.
+// lastKept returns the last revision of span s that is also in the cluster's history, using a
+// binary search. It returns 0 if history begins after that revision.
 func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journal.Span) (kept uint64, err error) {
 	low, high := s.First().Revision, s.Last.Revision
 	if b, err := c.Backup(ctx); err == nil && len(b.Coverage) > 0 {
@@ -156,7 +160,8 @@ func lastKept(ctx context.Context, c *client.Client, r *journal.Reader, s *journ
 			return 0, err
 		}
 	}
-	// The cluster does not continue from the last revision before a promotion, though it has it.
+	// The cluster has the last revision before a promotion, but does not serve changes from it, so
+	// the search misses it. Compare its lineage instead.
 	if p, err := r.AtRevision(ctx, low); err == nil && low <= s.Last.Revision {
 		if own, _ := baseHeader(ctx, c, command.BaseRequest{Revision: low}); own.Lineage == p.Lineage {
 			return low, nil

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestBackupCommandsRefuseWhatTheyWouldMisread(t *testing.T) {
+func TestBackupCommands_RejectAmbiguousInput(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, `{"Error":"forbidden","Hint":"ask for a token","Message":"`+r.URL.Path+`"}`, http.StatusForbidden)
 	}))
@@ -19,6 +19,6 @@ func TestBackupCommandsRefuseWhatTheyWouldMisread(t *testing.T) {
 	cli(t, "", "journal", "write", dir, "--recipient=").refusal(t, "--recipient is empty")
 	cli(t, "", "journal", "verify", "s3://bucket/a?region=&endpoint="+node.URL).refusal(t, "region is empty")
 	cli(t, `{"Op":"put","KV":{"Key":"caf`+"\xe9"+`"}}`, "journal", "write", dir).refusal(t, "change 1", "UTF-8")
-	// A journal's token has to read changes, not to list journals.
+	// A journal's token needs the right to read changes, but not the right to list journals.
 	cli(t, "", "journal", "--name=v", "--to", dir).refusal(t, "/v1/journal/changes")
 }

@@ -66,7 +66,7 @@ the next base takes the place of all keys.`,
 	return cmd
 }
 
-// opReset stands between two timelines.
+// opReset is the operation of the line that separates two timelines.
 const opReset client.Op = "reset"
 
 func printJournal(ctx context.Context, r *journal.Reader, prefix string, from, to time.Time, show func(client.Change) error) error {
@@ -167,7 +167,7 @@ it can be printed and restored, but not continued.`,
 	return cmd
 }
 
-// readChanges reads what printChange writes.
+// readChanges parses the JSON lines that printChange writes.
 func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 	return func(yield func(command.Change, error) bool) {
 		text, _ := decodeText(in)
@@ -202,7 +202,8 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 	}
 }
 
-// nextChange refuses other encodings than UTF-8: JSON would replace their letters, and name another key.
+// nextChange decodes one change. It rejects invalid UTF-8, because the JSON decoder would replace
+// the invalid characters and so change the name of the key.
 func nextChange(lines *json.Decoder) (line kvChange, err error) {
 	var text json.RawMessage
 	if err := lines.Decode(&text); err != nil {
@@ -217,7 +218,7 @@ func nextChange(lines *json.Decoder) (line kvChange, err error) {
 	return line, err
 }
 
-// reachableKey reports whether requests could name a key.
+// reachableKey reports whether key can be addressed through the HTTP API.
 func reachableKey(key string) bool {
 	return key != "" && len(key) <= command.MaxKey && printable(key) == key && !strings.Contains("/"+key+"/", "/./") && !strings.Contains("/"+key+"/", "/../")
 }

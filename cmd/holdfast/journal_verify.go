@@ -64,7 +64,7 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 	return nil, v, err
 }
 
-// verdictReport is a verdict for programs.
+// verifyReport is the JSON output of journal verify.
 type verdictReport struct {
 	Restorable   command.Coverage
 	Files, Bytes uint64

@@ -44,7 +44,7 @@ func (f *journaledFlags) options(cmd *cobra.Command) ([]client.WriteOption, erro
 	return []client.WriteOption{client.Journaled(need, f.wait, strings.Split(list, ",")...)}, nil
 }
 
-// checkWrite is check for a single write.
+// checkWrite calls check with the metadata of a single write.
 func (f *journaledFlags) checkWrite(meta client.Meta) error {
 	a := command.Awaited{Await: command.AwaitDone, Journaled: meta.Journaled}
 	if meta.AwaitTimeout {

@@ -23,7 +23,7 @@ func newKV() *cobra.Command {
 	return cmd
 }
 
-// kvEntry is a record as the HTTP API shows it, the value in base64.
+// kvEntry is a record in the JSON form of the HTTP API, with its value in base64.
 type kvEntry struct {
 	Key         string
 	Value       []byte
@@ -230,11 +230,11 @@ func printRecords(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix
 	return buffered(dataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }
 
-// writeReport is what a write came to, for programs.
+// writeReport is the JSON output of a write.
 type writeReport struct {
 	OK    bool
 	Index uint64
-	// Absent says that a delete found nothing.
+	// Absent reports that a delete found nothing to delete.
 	Absent bool `json:",omitempty"`
 }
 
@@ -373,7 +373,8 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 	return cmd
 }
 
-// reportAbsent says that there was nothing to delete, and names the folder of that name.
+// reportAbsent reports that there was no key to delete. If keys exist under key + "/", it suggests
+// --recurse.
 func reportAbsent(cmd *cobra.Command, conn connectFlags, c *client.Client, key string, meta client.Meta) error {
 	report := writeReport{OK: true, Index: meta.Index, Absent: true}
 	folder := strings.TrimSuffix(key, "/") + "/"
@@ -383,8 +384,8 @@ func reportAbsent(cmd *cobra.Command, conn connectFlags, c *client.Client, key s
 	return conn.line(cmd, report, "there was no key %s", key)
 }
 
-// reportWrite prints what a write came to. A failed condition is a failure of
-// the command, so that scripts notice.
+// reportWrite prints the result of a write. A failed condition makes the command fail, so that
+// scripts notice it.
 func reportWrite(cmd *cobra.Command, conn connectFlags, what, key string, ok bool, meta client.Meta) error {
 	w := cmd.OutOrStdout()
 	if conn.json {
@@ -402,7 +403,8 @@ func reportWrite(cmd *cobra.Command, conn connectFlags, what, key string, ok boo
 	return err
 }
 
-// valueOf is the value an argument stands for.
+// valueOf returns the value that an argument stands for: the argument itself, the contents of a
+// file for @FILE, or standard input for "-".
 func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	if !isFile && arg != "-" {

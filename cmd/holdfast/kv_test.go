@@ -21,15 +21,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// fakeNode is a node of one key-value table. Its address is what
-// HOLDFAST_HTTP_ADDR says while the test runs.
+// fakeNode is an HTTP server with an in-memory key-value table. HOLDFAST_HTTP_ADDR points at it
+// while the test runs.
 type fakeNode struct {
 	mu       sync.Mutex
 	index    uint64
 	entries  map[string]kvEntry
 	queries  []string
 	requests int
-	bulk     func(request int, record int) string // what fails, "" nothing
+	bulk     func(request int, record int) string // returns the failure to inject, or ""
 }
 
 func newFakeNode(t *testing.T) *fakeNode {
@@ -159,7 +159,7 @@ func (n *fakeNode) importPairs(w http.ResponseWriter, r *http.Request, prefix st
 	_, _ = fmt.Fprintf(w, `{"Done":%d,"Index":%d,"Errors":[]}`+"\n", done, n.index)
 }
 
-func TestKeysArePutReadAndDeleted(t *testing.T) {
+func TestKV_PutGetDelete(t *testing.T) {
 	newFakeNode(t)
 	file := filepath.Join(t.TempDir(), "v")
 	if err := os.WriteFile(file, []byte("from a file\n"), 0o600); err != nil {
@@ -205,7 +205,7 @@ func TestKeysArePutReadAndDeleted(t *testing.T) {
 	cli(t, "", "kv", "list").success(t, "")
 }
 
-func TestReadFlagsReachTheNode(t *testing.T) {
+func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 	n := newFakeNode(t)
 	n.set("k", "v", 0)
 	for args, want := range map[string]string{
@@ -223,7 +223,7 @@ func TestReadFlagsReachTheNode(t *testing.T) {
 			t.Errorf("%s: %+v asked %q, want %q", args, r, n.queries, want)
 		}
 	}
-	// Flags that say where to ask can stand before the command, too.
+	// Connection flags can also come before the subcommand.
 	address := os.Getenv("HOLDFAST_HTTP_ADDR")
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1")
 	cli(t, "", "--http-addr", address, "kv", "get", "k").success(t, "v\n")
@@ -238,7 +238,7 @@ func TestReadFlagsReachTheNode(t *testing.T) {
 
 const twoRecords = `[{"key":"a","flags":1,"value":"eA=="},{"Key":"b","value":null,"CreateIndex":3}]`
 
-func TestImportReadsWhatExportWritesInBothForms(t *testing.T) {
+func TestKVImport_ReadsBothExportFormats(t *testing.T) {
 	dir := t.TempDir()
 	for name, input := range map[string]string{
 		"array":             twoRecords,
@@ -271,7 +271,7 @@ func TestImportReadsWhatExportWritesInBothForms(t *testing.T) {
 	}
 }
 
-func TestExportToStandardOutput(t *testing.T) {
+func TestKVExport_WritesToStandardOutput(t *testing.T) {
 	n := newFakeNode(t)
 	cli(t, "", "kv", "export").success(t, "[]\n")
 	cli(t, "", "kv", "export", "--format", "ndjson").success(t, "")
@@ -282,7 +282,7 @@ func TestExportToStandardOutput(t *testing.T) {
 	cli(t, "", "kv", "export", "--format", "xml").refusal(t, "--format")
 }
 
-func TestAFailedExportLeavesTheFileAsItWas(t *testing.T) {
+func TestKVExport_KeepsOldFileOnFailure(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, twoRecords[:50])
 	}))
@@ -302,7 +302,7 @@ func TestAFailedExportLeavesTheFileAsItWas(t *testing.T) {
 	cli(t, "", "kv", "export", "-o", filepath.Join(dir, "none", "f")).refusal(t, "no such file or directory")
 }
 
-func TestImportGoesOnAfterAFailureInTheMiddle(t *testing.T) {
+func TestKVImport_ResumesAfterFailure(t *testing.T) {
 	for _, failure := range []string{"hang up", `{"error":"no_leader","message":"No cluster leader"}`} {
 		t.Run(failure, func(t *testing.T) {
 			n := newFakeNode(t)
@@ -328,7 +328,7 @@ func TestImportGoesOnAfterAFailureInTheMiddle(t *testing.T) {
 	}
 }
 
-func TestImportSaysWhereItStopped(t *testing.T) {
+func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 	n := newFakeNode(t)
 	n.bulk = func(_, record int) string {
 		if record == 2 {
@@ -365,7 +365,7 @@ func TestImportSaysWhereItStopped(t *testing.T) {
 	}
 }
 
-func TestImportGivesUpAfterTheTimeout(t *testing.T) {
+func TestKVImport_GivesUpAfterTimeout(t *testing.T) {
 	n := newFakeNode(t)
 	n.bulk = func(int, int) string { return `{"error":"no_leader","message":"No cluster leader","hint":"wait"}` }
 	cli(t, twoRecords, "kv", "import", "--timeout", "200ms").refusal(t, "No cluster leader", "nothing is imported; wait, and import the file again")
@@ -374,7 +374,7 @@ func TestImportGivesUpAfterTheTimeout(t *testing.T) {
 	}
 }
 
-func TestProgressShowsHowFarItIs(t *testing.T) {
+func TestProgress_Line(t *testing.T) {
 	for want, v := range map[string]struct {
 		t       progressState
 		elapsed time.Duration
@@ -395,7 +395,7 @@ func TestProgressShowsHowFarItIs(t *testing.T) {
 	}
 }
 
-func TestReplicasAreATableAndALearnerTakesOrders(t *testing.T) {
+func TestReplica_ListPauseAndResume(t *testing.T) {
 	var orders []string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method + " " + r.URL.Path {
@@ -430,7 +430,7 @@ func TestReplicasAreATableAndALearnerTakesOrders(t *testing.T) {
 	cli(t, "", "replica", "pause", "--http-addr", "a:1,b:2").refusal(t, "2 nodes", "--http-addr")
 }
 
-func TestSitesAndStatusAreTablesForPeopleAndJSONForPrograms(t *testing.T) {
+func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	var notReady bool
 	replica := `{"Running":true,"Mode":"learner","Status":"cut-off","FailedRequests":3,"SecondsSinceLastSuccess":8,"Applied":7,"AppliedIndex":70,"Lineage":"abc","Staleness":8200,"LastCatchUp":{"Kind":"log","Records":2,"Bytes":0,"Seconds":0.1},"Diverged":0,"Damaged":[]}`
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -495,8 +495,8 @@ func TestSitesAndStatusAreTablesForPeopleAndJSONForPrograms(t *testing.T) {
 	}
 }
 
-// A variable that was left behind must not turn one delete into many.
-func TestWhatOneRequestDoesIsNotTakenFromTheEnvironment(t *testing.T) {
+// A leftover environment variable must not turn a single delete into a recursive one.
+func TestSettings_IgnoreRequestFlagsInEnvironment(t *testing.T) {
 	var asked string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked = r.URL.RequestURI()
@@ -515,9 +515,9 @@ func TestWhatOneRequestDoesIsNotTakenFromTheEnvironment(t *testing.T) {
 	}
 }
 
-// Scripts tell by the status, and with --json by a code, whether the answer is no or nobody
-// has answered.
-func TestScriptsCanTellFailuresApart(t *testing.T) {
+// The exit status, and the error code with --json, let scripts tell a rejected request from one
+// that got no response.
+func TestExitStatus_DistinguishesFailures(t *testing.T) {
 	newFakeNode(t)
 	none := "127.0.0.1:1"
 	for _, c := range []struct {
@@ -546,7 +546,7 @@ func TestScriptsCanTellFailuresApart(t *testing.T) {
 	}
 }
 
-func TestEachDeleteSaysWhenThereWasNothing(t *testing.T) {
+func TestKVDelete_ReportsMissingKeys(t *testing.T) {
 	newFakeNode(t)
 	cli(t, "", "kv", "delete", "typo/", "--recurse").success(t, "there were no keys under \"typo/\"\n")
 	for _, flag := range []string{"--recurse", "--recurse=false"} {

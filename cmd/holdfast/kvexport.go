@@ -54,7 +54,7 @@ contains only those that the token may read.`,
 			}
 			p := newProgress(cmd.ErrOrStderr())
 			if !toFile && isTerminal(cmd.OutOrStdout()) {
-				p.w = nil // the records are progress enough
+				p.w = nil // the records on the terminal show the progress
 			}
 			var (
 				seen progressState
@@ -97,8 +97,8 @@ contains only those that the token may read.`,
 	return cmd
 }
 
-// writePairs writes what records passes on, as one array or line by line. The
-// array is closed only if records succeeds.
+// writePairs writes the pairs that records produces, as a JSON array or, if lines is set, as one
+// object per line. The array is closed only if records succeeds.
 func writePairs(w io.Writer, lines bool, records func(each func(client.Pair) error) error) error {
 	before, between, after := "[\n\t", ",\n\t", "\n]\n"
 	if lines {
@@ -133,7 +133,7 @@ func writePairs(w io.Writer, lines bool, records func(each func(client.Pair) err
 	return err
 }
 
-// buffered runs write on a buffered w.
+// Buffered calls write with a buffered w, and then flushes the buffer.
 func buffered(w io.Writer, write func(io.Writer) error) error {
 	b := bufio.NewWriterSize(w, 64<<10)
 	err := write(b)

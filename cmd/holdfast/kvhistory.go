@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// kvChange is one change of a key as the HTTP API shows it.
+// kvChange is one change of a key in the JSON form of the HTTP API.
 type kvChange struct {
 	Index uint64
 	Op    client.Op
@@ -108,7 +108,7 @@ func historyRow(ch client.Change) []string {
 	return row
 }
 
-// authorLine says in a few words who asked for a change, and why.
+// authorLine briefly describes who made a change, and why.
 func authorLine(a *command.Author) string {
 	if a == nil {
 		return "-"
@@ -129,7 +129,7 @@ func authorLine(a *command.Author) string {
 	return who
 }
 
-// excerpt is the beginning of a value, for a table.
+// excerpt returns the beginning of a value, for display in a table.
 func excerpt(value []byte) string {
 	if !utf8.Valid(value) {
 		return "(binary)"

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// answering serves every request with one reply, and tells what was asked for.
+// serveFixed starts a server that sends the same response to every request. It stores the URI of
+// the latest request in *asked.
 func answering(t *testing.T, status int, headers map[string]string, body string) (asked *string) {
 	t.Helper()
 	asked = new(string)
@@ -28,7 +29,7 @@ func answering(t *testing.T, status int, headers map[string]string, body string)
 	return asked
 }
 
-func TestThePastIsReadWithRev(t *testing.T) {
+func TestKV_RevReadsHistory(t *testing.T) {
 	headers := map[string]string{"X-Consul-Index": "4"}
 	asked := answering(t, 200, headers, `[{"Key":"a","Value":"aGk="}]`)
 	for want, args := range map[string][]string{
@@ -49,7 +50,7 @@ func TestThePastIsReadWithRev(t *testing.T) {
 	cli(t, "", "kv", "list", "--rev", "7").refusal(t, "the oldest kept is 9; read at a newer revision")
 }
 
-func TestHistoryIsATableForPeopleAndJSONForPrograms(t *testing.T) {
+func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	long := strings.Repeat("é", 50)
 	encode := func(v string) string { b, _ := json.Marshal([]byte(v)); return string(b) }

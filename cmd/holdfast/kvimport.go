@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// importReport is what an import came to, for programs.
+// importReport is the JSON output of kv import and kv export.
 type importReport struct {
 	Records uint64
 	Bytes   uint64
@@ -112,13 +112,14 @@ change nothing.`,
 	return cmd
 }
 
-// stoppedImport says where an import stopped, what is safe, and how to go on.
+// stoppedImport returns an error that says where an import stopped, which records are imported, and
+// how to continue.
 func stoppedImport(err error, done client.ImportResult) error {
 	there := "nothing is imported"
 	if done.Records > 0 {
 		there = fmt.Sprintf("what is before it, %s, is imported", units.Plural(done.Records, "record"))
 	}
-	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent, and not answered
+	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent but not acknowledged
 		there = fmt.Sprintf("%s are imported for certain, and up to %s more may be", units.Count(done.Records), units.Count(at.Unsure))
 	}
 	return refuse(there+"; "+remedyOf(err), "the import stopped at %w", err)
@@ -135,7 +136,7 @@ func remedyOf(err error) string {
 	return "import the file again"
 }
 
-// countingReader counts what is read through it.
+// countingReader counts the bytes that are read through it.
 type countingReader struct {
 	r io.Reader
 	n atomic.Int64
@@ -147,7 +148,7 @@ func (c *countingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// formatError: the input is not what an import can read.
+// formatError reports malformed input to an import.
 type formatError struct {
 	offset int64
 	reason string
@@ -157,8 +158,8 @@ func (e *formatError) Error() string {
 	return fmt.Sprintf("byte %d of the input: %s", e.offset, e.reason)
 }
 
-// parsePairs reads a JSON array of records, or records one after the other,
-// without holding more than one of them. It ends at the first error.
+// parsePairs parses a JSON array of records, or a stream of records. It holds only one record in
+// memory at a time, and stops at the first error.
 func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 	return func(yield func(client.Pair, error) bool) {
 		in, skipped := decodeText(r)
@@ -232,7 +233,7 @@ func parsePair(raw []byte) (client.Pair, string) {
 		Value importValue
 
 		Namespace, Partition string
-		// What else records have where the API shows them.
+		// These are the other fields of a record in the HTTP API. They are accepted and ignored.
 		LockIndex, CreateIndex, ModifyIndex, Session json.RawMessage
 	}
 	err := json.Unmarshal(raw, &v)
@@ -246,12 +247,13 @@ func parsePair(raw []byte) (client.Pair, string) {
 		return p, "a " + kind.Value + " stands where a record should be"
 	case errors.As(err, &kind):
 		return p, "the " + strings.ToLower(kind.Field) + " of the record is not what it should be: " + kind.Value
-	case err != nil: // base64 names no field
+	case err != nil: // a base64 error does not name its field
 		return p, "the value is not base64: " + err.Error()
 	case v.Key == nil:
 		return p, "the record has no key"
 	case !v.Value.given:
-		// A record may say nothing of an empty value. One that calls its value something else would empty the key.
+		// A record may omit an empty value. But a record with an unknown field may have misspelled
+		// "value", and importing it would empty the key.
 		strict := json.NewDecoder(bytes.NewReader(raw))
 		strict.DisallowUnknownFields()
 		if err := strict.Decode(&v); err != nil {
@@ -266,7 +268,7 @@ func parsePair(raw []byte) (client.Pair, string) {
 	return p, ""
 }
 
-// importValue is a value in base64, or null for an empty one. given tells it from none.
+// importValue is a base64 value, or null for an empty value. given is false if the field is absent.
 type importValue struct {
 	bytes []byte
 	given bool
@@ -277,7 +279,7 @@ func (v *importValue) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &v.bytes)
 }
 
-// beginsArray looks at the first byte that is not white space.
+// beginsArray reports whether the first byte after any white space is '['. It consumes no input.
 func beginsArray(in *bufio.Reader) (bool, error) {
 	for n := 1; ; n++ {
 		b, err := in.Peek(n)

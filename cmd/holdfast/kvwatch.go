@@ -50,7 +50,9 @@ follows as with --init.`,
 			if err != nil {
 				return err
 			}
-			if token, _ := conn.secret(); token != "" { // the anonymous token is never told; any error comes again with the watch
+			// The node never tells the anonymous token that results are filtered. Errors are
+			// ignored here, because the watch reports them too.
+			if token, _ := conn.secret(); token != "" {
 				if _, meta, _ := c.Count(cmd.Context(), strings.Join(args, ""), client.Stale()); meta.Filtered {
 					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes of some keys are left out because the token may not read them")
 				}
@@ -66,7 +68,7 @@ follows as with --init.`,
 				var lost *client.Error
 				switch {
 				case cmd.Context().Err() != nil:
-					return nil // interrupted, as it was to be
+					return nil // an interrupt is the normal way to stop
 				case !errors.As(err, &lost) || !lost.Rebuilt:
 					return err
 				}
@@ -83,7 +85,7 @@ follows as with --init.`,
 	return cmd
 }
 
-// printEvent prints an event for people.
+// printEvent prints an event as text.
 func printEvent(w io.Writer, e client.Event) error {
 	at := "-"
 	if !e.Time.IsZero() {
@@ -101,7 +103,7 @@ func printEvent(w io.Writer, e client.Event) error {
 	return err
 }
 
-// printEventJSON prints an event for programs.
+// printEventJSON prints an event as one line of JSON.
 func printEventJSON(w io.Writer, e client.Event) error {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)

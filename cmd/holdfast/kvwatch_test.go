@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestWatchPrintsALinePerChange(t *testing.T) {
+func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	stream := ":\nid: 4\n\n" +
 		"id: 5@a%2Fb\nevent: put\ndata: {\"Index\":4,\"Op\":\"put\",\"KV\":{\"Key\":\"a/b\",\"Value\":\"b25l\"}}\n\n" +
@@ -24,7 +24,7 @@ func TestWatchPrintsALinePerChange(t *testing.T) {
 	if want := "4  -  put     a/b = one\n5  -  sync\n6  2026-01-02 03:04:05  lock    a/b = two?\n7  -  delete  a/b\n"; r.out != want || *asked != "/v1/changes/a/?init=" {
 		t.Errorf("asked for %s:\n%s", *asked, r.out)
 	}
-	// What is no longer kept is a failure, with the way out.
+	// A compacted revision is an error, and the message includes the remedy.
 	if r.status != 1 || !strings.Contains(r.err, "revision has been compacted: what follows revision 7.2, the oldest kept is 9; ") {
 		t.Errorf("%d %s", r.status, r.err)
 	}
@@ -50,7 +50,7 @@ func TestWatchPrintsALinePerChange(t *testing.T) {
 	cli(t, "", "kv", "watch", "--init", "--from", "3").refusal(t, "--init begins with what there is now")
 }
 
-func TestWatchGoesOnWithThePresentOfAClusterThatWasBuiltAnew(t *testing.T) {
+func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {
 	streams := []string{
 		"id: 9.0\nevent: put\ndata: {\"Index\":9,\"Op\":\"put\",\"KV\":{\"Key\":\"a\",\"Value\":\"b25l\"}}\n\nid:\nevent: compacted\ndata: {\"Oldest\":1,\"Index\":3}\n\n",
 		"id: 3@a\nevent: put\ndata: {\"Index\":2,\"Op\":\"put\",\"KV\":{\"Key\":\"a\",\"Value\":\"b25l\"}}\n\nid: 3\nevent: sync\ndata: {\"Index\":3}\n\nid:\nevent: compacted\ndata: {\"Oldest\":7}\n\n",

@@ -17,11 +17,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
-// lockKillAfter is how long the command may take to end once the lock is lost.
+// lockKillAfter is how long the child command has to exit after the lock is lost, before it is
+// killed.
 const lockKillAfter = 5 * time.Second
 
-// lockLost is the exit status when the lock was lost while the command ran, and
-// lockHeld when somebody else has it and --try was given.
+// lockLost is the exit status when the lock was lost while the child command ran. lockHeld is the
+// exit status when --try was given and another session holds the lock.
 const (
 	lockLost = 3
 	lockHeld = 4
@@ -57,7 +58,7 @@ when the lock was lost; 4 with --try when somebody else has it; 1 on other failu
 			if opts.TTL < 0 || delay < 0 {
 				return refuse("give a duration such as 15s", "--ttl and --lock-delay must not be negative")
 			}
-			if opts.TTL == 0 { // which the client would replace by its default
+			if opts.TTL == 0 { // the client would replace 0 with its default
 				return refuse("give a duration such as 15s", "--ttl 0 is not supported, because the lock would outlive this process")
 			}
 			if cmd.Flags().Changed("lock-delay") {
@@ -75,7 +76,7 @@ when the lock was lost; 4 with --try when somebody else has it; 1 on other failu
 				return withStatus(lockHeld, refuse("try again later, or leave --try away to wait", "the lock of %s is held by somebody else", args[0]))
 			}
 			if err != nil {
-				return withStatus(1, err) // other ones are of the command
+				return withStatus(1, err) // other statuses are reserved for the child command
 			}
 			return runLocked(cmd, l, args[1:])
 		},
@@ -88,9 +89,9 @@ when the lock was lost; 4 with --try when somebody else has it; 1 on other failu
 	return cmd
 }
 
-// endWithWork has signals that would end this program at once, and leave the command running without
-// the lock, end the command's context instead. Another one kills what still runs, and the next
-// signal after that acts as usual. The caller calls stop.
+// trapSignals catches the signals that would otherwise terminate this process and leave the child
+// command running without the lock. The first signal cancels cmd's context, the second kills all
+// descendants, and a third has its default effect. The caller must call stop.
 func endWithWork(cmd *cobra.Command) (stop func()) {
 	ctx, end := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
@@ -109,7 +110,9 @@ func endWithWork(cmd *cobra.Command) (stop func()) {
 	}
 }
 
-// twice calls first at a signal, and returns true at another one, or false when done is closed.
+// awaitSecondSignal calls first when the first signal arrives, and returns true when a second one
+// does. It returns false when done is closed. Signals within duplicateSignalWindow of the first do
+// not count.
 func twice(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
 	var at time.Time
 	for {
@@ -128,20 +131,21 @@ func twice(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
 	}
 }
 
-// runLocked runs a command under a lock, and gives the lock back.
+// runLocked runs a child command while holding l, and then releases l.
 func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
 	child := exec.CommandContext(l.Context(), line[0], line[1:]...)
 	// The child is the user's own program, and may use the terminal.
 	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), termsafe.Unwrap(cmd.OutOrStdout()), termsafe.Unwrap(cmd.ErrOrStderr())
 	child.Env = append(os.Environ(),
 		"HOLDFAST_LOCK_KEY="+l.Key, "HOLDFAST_LOCK_SESSION="+l.Session, fmt.Sprint("HOLDFAST_LOCK_FENCE=", l.Fence))
-	// Who ends a script means what it has started, too: it would go on beside the next holder.
+	// Signal all descendants, not just the child. Otherwise the processes that a script started
+	// would keep running alongside the next lock holder.
 	child.Cancel = func() error { signalDescendants(syscall.SIGTERM); return nil }
 	child.WaitDelay = lockKillAfter
 	adopt()
 	err := child.Start()
 	if err == nil {
-		// Who interrupts this process means the command.
+		// Forward an interrupt of this process to the child command.
 		stop := context.AfterFunc(cmd.Context(), func() { signalDescendants(syscall.SIGTERM) })
 		err = child.Wait()
 		if !stop() || l.Context().Err() != nil {

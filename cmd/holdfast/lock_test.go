@@ -13,7 +13,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// quitsWithWork makes this test binary run something as holdfast lock does, and quit.
+// quitsWithWork names the variable that makes this test binary start a child as holdfast lock does,
+// and then send itself SIGQUIT.
 const quitsWithWork = "TEST_QUITS_WITH_WORK"
 
 func init() { acts[quitsWithWork] = quitWithWork }
@@ -34,7 +35,7 @@ func quitWithWork(string) error {
 	case <-time.After(20 * time.Second):
 		return errors.New("the first signal has not ended the context")
 	}
-	<-time.After(2 * sameSignal) // or it would be the same
+	<-time.After(2 * sameSignal) // or it would count as a duplicate
 	_ = syscall.Kill(os.Getpid(), syscall.SIGQUIT)
 	select {
 	case <-ended:
@@ -44,8 +45,8 @@ func quitWithWork(string) error {
 	}
 }
 
-// Ctrl-\ and signals like it must not leave the work running beside the next holder's.
-func TestQuittingEndsTheWorkUnderALock(t *testing.T) {
+// Ctrl-\ and similar signals must not leave the child running alongside the next lock holder.
+func TestLock_SIGQUITStopsTheChild(t *testing.T) {
 	self := exec.Command(os.Args[0])
 	self.Env = append(os.Environ(), quitsWithWork+"=1")
 	if out, err := self.CombinedOutput(); err != nil {
@@ -53,7 +54,7 @@ func TestQuittingEndsTheWorkUnderALock(t *testing.T) {
 	}
 }
 
-func TestOneSignalThatComesTwiceIsOne(t *testing.T) {
+func TestAwaitSecondSignal_IgnoresDuplicates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals, asked := make(chan os.Signal), 0
 		began := time.Now()

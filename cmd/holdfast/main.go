@@ -27,32 +27,34 @@ func main() {
 		time.Local = zone
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), endings()...)
-	// The first signal asks for a clean end, the second one enforces it.
+	// The first signal requests a clean shutdown. After that the handler is removed, so a second
+	// signal terminates the process.
 	context.AfterFunc(ctx, func() { time.AfterFunc(sameSignal, stop) })
 	os.Exit(execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, withTimerSlack(runAgent)))
 }
 
-// sameSignal is how soon after a signal another one is the same: timeout(1) sends it to the process, and
-// to its group.
+// duplicateSignalWindow is the time within which a second signal counts as a duplicate of the
+// first. timeout(1) sends its signal both to the process and to the process group.
 const sameSignal = 100 * time.Millisecond
 
-// endings are the signals that ask a program to end, and more.
+// stopSignals returns the signals that ask a process to stop, plus those in more.
 func endings(more ...os.Signal) []os.Signal {
 	signals := append(more, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // as nohup does
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signals = append(signals, syscall.SIGHUP)
 	}
 	return signals
 }
 
-// runner is what turns a checked configuration into a running node, until ctx
-// ends. It returns nil after a clean stop.
+// A Runner runs a node with a validated configuration until ctx is cancelled. It returns nil after
+// a clean shutdown.
 type runner func(ctx context.Context, cfg agentConfig) error
 
-// execute runs one command line and returns its exit status. A failure is one
-// line on stderr that names the cause and the remedy, or with --json an object.
+// execute runs one command line and returns its exit status. It prints a failure to errs as one
+// line with the cause and the remedy, or as a JSON object with --json.
 func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run runner) int {
-	// All output is escaped, because any message may quote a user's text. See dataOutput for the exception.
+	// All output is escaped, because any message may quote a user's text. See cliutil.DataOutput
+	// for the exception.
 	safeOut, safeErrs := termsafe.NewWriter(out), termsafe.NewWriter(errs)
 	defer func() { _, _ = safeOut.Flush(), safeErrs.Flush() }()
 	out, errs = safeOut, safeErrs
@@ -79,15 +81,16 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	return exitStatus(err)
 }
 
-// errNo ends a command whose answer was "no", and is printed.
+// ErrNo makes a command exit with status 1 without an error message. A command returns it after it
+// has printed a negative result.
 var errNo = errors.New("no")
 
-// wantsJSON reports whether failures are to be objects: also when the command line is so wrong that its
-// flags were not taken in.
+// wantsJSON reports whether errors should be printed as JSON. It also works if the command line is
+// so malformed that its flags were not parsed.
 func wantsJSON(cmd *cobra.Command, args []string) bool {
 	own := cmd.Flags().Lookup("json")
 	if own == nil && !cmd.HasSubCommands() {
-		return false // it has no such flag
+		return false // the command has no --json flag
 	}
 	for _, f := range []*pflag.Flag{own, cmd.Root().Flags().Lookup("json")} {
 		if f != nil && f.Changed {

@@ -23,12 +23,12 @@ import (
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
-// fakeAgents makes this test binary act as the program, with agents that only
-// look like nodes.
+// fakeAgents names the variable that makes this test binary act as holdfast, with fakeAgent in
+// place of real nodes.
 const fakeAgents = "TEST_FAKE_AGENTS"
 
-// acts are what else this test binary does instead of running tests, by the variable that
-// asks for it, with its value.
+// subprocesses maps environment variables to functions. If one of the variables is set, this test
+// binary calls the function with its value instead of running tests.
 var acts = map[string]func(value string) error{}
 
 func TestMain(m *testing.M) {
@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 			os.Exit(0)
 		}
 	}
-	// Settings of whoever runs the tests are not part of them.
+	// Keep the developer's own settings out of the tests.
 	for _, e := range os.Environ() {
 		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, envPrefix+"_") {
 			_ = os.Unsetenv(name)
@@ -55,9 +55,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// fakeAgent serves what the supervisor looks at. The file "leader" beside the
-// data directories names the leader, n1 without it; the file "<node>.fails"
-// makes a node fail at its start.
+// fakeAgent serves the endpoints that the dev command polls. A file named "leader" next to the data
+// directories names the leader, which defaults to n1. A file named "<node>.fails" makes that node
+// fail at startup.
 func fakeAgent(ctx context.Context, cfg agentConfig) error {
 	beside := filepath.Dir(cfg.DataDir)
 	if b, err := os.ReadFile(filepath.Join(beside, cfg.Node+".fails")); err == nil {
@@ -101,7 +101,7 @@ func fakeAgent(ctx context.Context, cfg agentConfig) error {
 	return srv.Close()
 }
 
-// ran is what one command line did.
+// cliResult is the exit status and output of one command line.
 type ran struct {
 	status   int
 	out, err string
@@ -120,7 +120,7 @@ func cliWith(t *testing.T, run runner, stdin string, args ...string) ran {
 	return ran{status: status, out: out.String(), err: errs.String()}
 }
 
-// refusal checks that a run failed with exactly one line that has all parts.
+// wantError checks that the command failed with exactly one line, which contains all of parts.
 func (r ran) refusal(t *testing.T, parts ...string) {
 	t.Helper()
 	if r.status != 1 && r.status != unanswered || r.out != "" {
@@ -137,7 +137,7 @@ func (r ran) refusal(t *testing.T, parts ...string) {
 	}
 }
 
-// success checks that a run succeeded with exactly this output.
+// wantOutput checks that the command succeeded with exactly this output.
 func (r ran) success(t *testing.T, want string) {
 	t.Helper()
 	if r.status != 0 || r.out != want || r.err != "" {
@@ -145,7 +145,7 @@ func (r ran) success(t *testing.T, want string) {
 	}
 }
 
-// eventually waits for something that must come true soon.
+// eventually polls ok until it returns true, and fails the test after 20 seconds.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.After(20 * time.Second)
@@ -158,7 +158,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-func TestUnknownWordsAreRefusedWithTheNearestOne(t *testing.T) {
+func TestRoot_RejectsUnknownWordsWithSuggestion(t *testing.T) {
 	for args, parts := range map[string][]string{
 		"agnet":                         {`no command "agnet"`, "did you mean agent?"},
 		"frobnicate":                    {`no command "frobnicate"`, "holdfast --help"},
@@ -193,8 +193,8 @@ func TestUnknownWordsAreRefusedWithTheNearestOne(t *testing.T) {
 	}
 }
 
-// A program that asked for JSON gets it, however wrong its command line is.
-func TestAWrongCommandLineIsAnObjectToo(t *testing.T) {
+// With --json, errors are JSON even if the command line cannot be parsed.
+func TestRoot_PrintsUsageErrorsAsJSON(t *testing.T) {
 	for _, args := range []string{
 		"--json kv get", "--json kv get --rceurse x", "--json kv put onlykey", "--json kv gte x", "--json get x", "--json kv get x --max-stale 5",
 		"kv get --json", "kv get --rceurse --json", "kv get --json --rceurse", "kv get x -jsno --json", "gte --json",
@@ -214,7 +214,7 @@ func TestAWrongCommandLineIsAnObjectToo(t *testing.T) {
 	}
 }
 
-func TestHelpIsNoFailure(t *testing.T) {
+func TestHelp_ExitsWithZero(t *testing.T) {
 	for _, args := range [][]string{{}, {"kv"}, {"--help"}, {"agent", "--help"}, {"dev", "--help"}, {"kv", "import", "-h"}} {
 		if r := cli(t, "", args...); r.status != 0 || r.err != "" || !strings.Contains(r.out, "Usage:") {
 			t.Errorf("%q: status %d, errors %q, output %q", args, r.status, r.err, r.out)
@@ -232,7 +232,7 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-func TestErrorsBecomeOneLine(t *testing.T) {
+func TestExplain_ReturnsOneLine(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want string

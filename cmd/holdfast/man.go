@@ -33,8 +33,8 @@ func newMan() *cobra.Command {
 
 var markdownEscapes = strings.NewReplacer(`\`, `\\`, "*", `\*`, "_", `\_`, "<", `\<`, "`", "\\`", "[", `\[`)
 
-// helpAsMarkdown rewrites the help of cmd and all below it, which is plain text and which cobra takes for Markdown.
-// Paragraphs with indented lines keep their layout.
+// helpAsMarkdown converts the plain-text help of cmd and its subcommands to Markdown, which cobra's
+// man page generator expects. Paragraphs with indented lines keep their layout.
 func helpAsMarkdown(cmd *cobra.Command) {
 	cmd.DisableAutoGenTag = true
 	paragraphs := strings.Split(cmd.Long, "\n\n")

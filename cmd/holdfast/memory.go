@@ -11,17 +11,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The collector lets garbage grow to the size of what is in use. In a node with little in
-// use that is too little: it collects many times a second, and what it gives back to the
-// system is asked for again at once, which together takes a tenth of the processor time of
-// writes. So up to leastGarbage of it is always let be. After a burst of writes it is too much,
-// a lot of memory for nothing: up to memoryGoal it may be; beyond, the collector has to be
-// thrifty. What is really in use is never squeezed: the limit leaves the heap memorySlack
-// times what is live, or the collector would run all the time.
+// These constants tune the garbage collector. By default, Go lets garbage grow to the size of the
+// live heap.
 //
-// A value is copied some times on its way into the state. Where large ones are allowed the goal
-// has room for as many copies: else the collector runs for each of them, and gives back memory that the
-// next one takes again, which costs more than all the rest of the write.
+// With a small live heap that is too little. The collector runs many times a second, and the memory
+// that it returns to the system is needed again at once. Together that takes a tenth of the CPU
+// time of writes. So at least minGarbage bytes of garbage are always allowed.
+//
+// After a burst of writes the default wastes memory. So the soft memory limit is memoryGoal. The
+// limit is raised to memorySlack times the live heap when that is higher, or the collector would
+// run all the time.
+//
+// A value is copied several times on its way into the state. If large values are allowed, the goal
+// has room for valueCopies copies. Otherwise the collector would run for each copy and release
+// memory that the next one needs again, which costs more than all the rest of the write.
 const (
 	leastGarbage = 48 << 20
 	memoryGoal   = 176 << 20
@@ -29,13 +32,14 @@ const (
 	valueCopies  = 8
 )
 
-// valueRoom is by how much the goal is higher where values may be as large as maxValue.
+// valueRoom returns the number of bytes that are added to memoryGoal if values can be as large as
+// maxValue.
 func valueRoom(maxValue int) int64 {
 	return valueCopies * max(int64(maxValue)-command.DefaultMaxValue, 0)
 }
 
-// limitMemory keeps the garbage of this process within these bounds until ctx ends. With
-// GOMEMLIMIT or GOGC in the environment, that counts.
+// limitMemory tunes the garbage collector once a second until ctx is cancelled. GOMEMLIMIT and GOGC
+// in the environment take precedence.
 func limitMemory(ctx context.Context, maxValue int) {
 	goal := memoryGoal + valueRoom(maxValue)
 	limit, percent := debug.SetMemoryLimit, debug.SetGCPercent
@@ -77,17 +81,19 @@ func limitMemory(ctx context.Context, maxValue int) {
 	}()
 }
 
-// valueTraffic finds out when the room for large values is needed no longer.
+// valueTraffic detects the end of a burst of large values, after which their memory can be
+// released.
 type valueTraffic struct {
 	room      uint64
-	allocated uint64 // up to the last look
-	quiet     int    // looks without large values since there were some; 0: there were none
+	allocated uint64 // total bytes allocated at the last sample
+	quiet     int    // 1 + quiet samples since the last busy one; 0 outside a burst
 }
 
-// quietLooks is how many looks, one in a second, end the traffic.
+// quietSamples is the number of quiet samples, one per second, after which a burst is over.
 const quietLooks = 3
 
-// ended is told at each look how much was ever allocated, and reports the end of a time with large values.
+// ended takes a sample of the total bytes allocated so far, and reports whether a burst has just
+// ended.
 func (v *valueTraffic) ended(allocated uint64) bool {
 	since := allocated - v.allocated
 	v.allocated = allocated
@@ -105,15 +111,15 @@ func (v *valueTraffic) ended(allocated uint64) bool {
 	return false
 }
 
-// memoryLimit is the limit for what was live after the last collection, and for the
-// stacks of goroutines: many idle connections have nearly as much of those as heap.
+// memoryLimit returns the soft memory limit for the given live heap and goroutine stacks. Stacks
+// count because many idle connections use nearly as much stack as heap.
 func memoryLimit(goal int64, live, stacks uint64) int64 {
 	return max(goal, int64(memorySlack*float64(live)+float64(stacks)))
 }
 
-// garbagePercent is how much garbage may be beside what was live after the last
-// collection, in hundredths of that: leastGarbage or more, and no less than all of it. It goes in steps, since
-// every change of it halts the process for a moment.
+// garbagePercent returns the GOGC value for the given live heap. It is at least 100, and allows
+// minGarbage bytes of garbage as far as its cap of 1600 permits. It moves in powers of two, because
+// every change briefly stops the world.
 func garbagePercent(live uint64) int {
 	percent := 100
 	for percent < 1600 && uint64(percent)*live < 100*leastGarbage {

@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestTheMemoryLimitIsNeverBelowWhatIsInUse(t *testing.T) {
+func TestMemoryLimit_StaysAboveLiveMemory(t *testing.T) {
 	for _, live := range []uint64{0, 10 << 20, memoryGoal / 2, memoryGoal, 4 << 30} {
 		for _, stacks := range []uint64{0, memoryGoal / 2, memoryGoal} {
 			if got := memoryLimit(memoryGoal, live, stacks); got < memoryGoal || got < int64(live)*5/4+int64(stacks) {
@@ -19,7 +19,7 @@ func TestTheMemoryLimitIsNeverBelowWhatIsInUse(t *testing.T) {
 	}
 }
 
-func TestLargeValuesHaveRoomOnTheirWay(t *testing.T) {
+func TestValueRoom_GrowsWithMaxValue(t *testing.T) {
 	if got := valueRoom(command.DefaultMaxValue); got != 0 {
 		t.Errorf("%d bytes more though values are small", got)
 	}
@@ -28,7 +28,7 @@ func TestLargeValuesHaveRoomOnTheirWay(t *testing.T) {
 	}
 }
 
-func TestTheRoomOfLargeValuesIsGivenBackOnce(t *testing.T) {
+func TestValueTraffic_ReportsEndOfBurstOnce(t *testing.T) {
 	v, total, ends := valueTraffic{room: 256 << 20}, uint64(0), ""
 	for _, mib := range []int{0, 1, 1, 100, 100, 1, 1, 100, 1, 1, 1, 1, 1, 1, 1, 1} {
 		total += uint64(mib) << 20
@@ -43,7 +43,7 @@ func TestTheRoomOfLargeValuesIsGivenBackOnce(t *testing.T) {
 	}
 }
 
-func TestANodeWithLittleInUseKeepsItsGarbageForAWhile(t *testing.T) {
+func TestGarbagePercent_AllowsMinimumGarbage(t *testing.T) {
 	for live := uint64(1 << 20); live < 1<<30; live += live / 3 {
 		garbage := live * uint64(garbagePercent(live)) / 100
 		if garbage < live || live >= 4<<20 && garbage < leastGarbage || garbage > max(live, 2*leastGarbage) {

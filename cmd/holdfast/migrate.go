@@ -16,7 +16,7 @@ the exit status is 1 if that comparison finds a key that --mode should have sett
 
 ` + endpointHelp
 
-// migrateFlags are those of import and export.
+// migrateFlags are the flags of import and export.
 type migrateFlags struct {
 	jobFlags
 	side sideFlags
@@ -122,7 +122,8 @@ func newExport() *cobra.Command {
 	return cmd
 }
 
-// migrate runs the job between two comparisons. The second of a mirror comes with its switch.
+// migrate compares both sides and runs the job. With --once it compares them again afterwards. For
+// a mirror, jobs switch does the second comparison.
 func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	if !f.once {
 		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {
@@ -144,8 +145,9 @@ func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	return err
 }
 
-// verifyCopy compares both sides after a send. It lists the keys that break the mode's promise, and returns errNo if there
-// are any. A repair promises equal sides, keep and overwrite that the target has the source's keys, and a move neither.
+// verifyCopy compares both sides after a send. It lists the keys that violate the mode's guarantee,
+// and returns cliutil.ErrNo if there are any. Repair guarantees equal sides. Keep and overwrite
+// guarantee that the target has the source's keys. Move guarantees neither.
 func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	repair := f.spec.Mode == command.ModeRepair
 	var promised func(command.KeyResult) bool
@@ -160,8 +162,8 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	return err
 }
 
-// compareSides has the cluster count the differences, by a job that is removed afterwards. It lists the keys that list
-// selects, or none if list is nil.
+// compareSides counts the differences with a temporary job on the cluster. It prints the keys that
+// list selects, or none if list is nil.
 func (f *migrateFlags) compareSides(cmd *cobra.Command, when string, list func(command.KeyResult) bool) (*jobReport, error) {
 	c, err := f.conn.open()
 	if err != nil {

@@ -76,7 +76,7 @@ the first copy is complete; holdfast jobs shows the lag.
 	return cmd
 }
 
-// parseOwner reads --owner, of which a job uses only the addresses.
+// parseOwner parses --owner. It rejects a prefix, because a job uses only the owner's addresses.
 func parseOwner(text string) (command.Endpoint, error) {
 	e, err := parseEndpoint(text, "")
 	if err == nil && (e.Local() || namesPrefix(text)) {

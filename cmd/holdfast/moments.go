@@ -12,7 +12,7 @@ import (
 
 const timeHelp = "such as 14:05, '2026-03-01 14:05', 'yesterday 9:30 UTC' or '10m ago'"
 
-// parseTimeFlag reads a time; zero when none is given.
+// parseTimeFlag parses the value of a time flag. It returns the zero time if text is empty.
 func parseTimeFlag(flag, text string) (t time.Time, err error) {
 	if text == "" {
 		return t, nil
@@ -23,10 +23,10 @@ func parseTimeFlag(flag, text string) (t time.Time, err error) {
 	return t, nil
 }
 
-// zoned shows a time so that its zone is plain.
+// formatZoned formats t in local time, with the name of the zone.
 func zoned(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
 
-// momentFlags name a moment of the past.
+// pointInTimeFlags select a point in time, either by time or by revision.
 type momentFlags struct {
 	flag, text string
 	time       time.Time
@@ -39,7 +39,8 @@ func (f *momentFlags) add(cmd *cobra.Command, flag string) {
 	cmd.Flags().Uint64Var(&f.revision, "rev", 0, "the revision to go back to")
 }
 
-// parse says how it has understood the time. A flag that is there but empty is refused: it would mean the newest moment.
+// parse validates the flags and prints how it interpreted the time. It rejects a flag with an empty
+// value, which would otherwise select the newest state.
 func (f *momentFlags) parse(cmd *cobra.Command) (err error) {
 	byTime, byRevision := cmd.Flags().Changed(f.flag), cmd.Flags().Changed("rev")
 	switch f.time, err = parseTimeFlag("--"+f.flag, f.text); {
@@ -58,7 +59,7 @@ func (f *momentFlags) parse(cmd *cobra.Command) (err error) {
 
 func (f *momentFlags) given() bool { return f.text != "" || f.revision > 0 }
 
-// tellMoment says which moment was found.
+// printPointInTime prints the revision and time that were selected, and their source.
 func tellMoment(cmd *cobra.Command, found command.Found, source string) {
 	fmt.Fprintf(cmd.ErrOrStderr(), "back to revision %d of %s, from %s\n", found.Revision, zoned(found.Time), source)
 	if len(found.Also) > 0 {

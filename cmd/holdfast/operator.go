@@ -81,7 +81,7 @@ is a new member. For a lost or stolen host, use "holdfast operator lockout add".
 				return err
 			}
 			for _, p := range peers {
-				if p.Node == id { // a name will do
+				if p.Node == id { // --id may also be a node name
 					id = p.ID
 				}
 			}
@@ -146,7 +146,7 @@ func newAutopilot() *cobra.Command {
 	return cmd
 }
 
-// errUnhealthy makes the command end with status 1 after its answer.
+// errUnhealthy makes the command exit with status 1 after it has printed the table.
 var errUnhealthy = refuse("see which", "not all members are healthy")
 
 func newAutopilotHealth() *cobra.Command {
@@ -266,7 +266,7 @@ func newAutopilotSet() *cobra.Command {
 		Args:  exactArgs(0, 0),
 	}
 	fs := cmd.Flags()
-	// given takes over each part of the setting that is given.
+	// given maps each flag to a function that copies the flag's value into the configuration.
 	given := map[string]func(a *client.Autopilot){
 		"cleanup-dead-servers":      func(a *client.Autopilot) { a.CleanupDeadServers = wish.CleanupDeadServers },
 		"dead-server-time":          func(a *client.Autopilot) { a.DeadServerTime = wish.DeadServerTime },

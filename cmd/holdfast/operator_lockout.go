@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
-// withClient completes cmd with the connection flags, and runs it with an open client.
+// withClient adds the connection flags to cmd, and makes it call run with an open client. It
+// returns cmd.
 func withClient(cmd *cobra.Command, run func(conn *connectFlags, c *client.Client, args []string) error) *cobra.Command {
 	var conn connectFlags
 	conn.add(cmd)

@@ -76,7 +76,7 @@ func printSecret(cmd *cobra.Command, secret string) error {
 	return err
 }
 
-// secretFlags say where the cluster's secret is.
+// secretFlags locate the cluster secret.
 type secretFlags struct{ file string }
 
 func (f *secretFlags) add(cmd *cobra.Command) {

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
-// writeJSON prints v for programs, on several lines for those who read along.
+// WriteJSON prints v as indented JSON.
 func writeJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
@@ -22,7 +22,7 @@ func writeJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// table prints rows in columns for people. The first row is the heading.
+// Table prints rows in aligned columns. An empty cell is shown as "-".
 func table(w io.Writer, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
@@ -39,7 +39,8 @@ func table(w io.Writer, rows [][]string) error {
 	return t.Flush()
 }
 
-// printable keeps a cell on its line and control characters off the terminal.
+// Printable replaces control characters with '?', so that s stays on one line and cannot control
+// the terminal.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if termsafe.IsControl(r) {
@@ -49,8 +50,8 @@ func printable(s string) string {
 	}, s)
 }
 
-// dataOutput returns standard output for keys, values and files, which must reach a pipe or a file byte for byte. On a
-// terminal they are escaped like all other output.
+// DataOutput returns standard output for keys, values and files, which must reach a pipe or a file
+// byte for byte. On a terminal they are escaped like all other output.
 func dataOutput(cmd *cobra.Command) io.Writer {
 	w := cmd.OutOrStdout()
 	if isTerminal(w) {
@@ -64,7 +65,7 @@ func drawStatusLine(w io.Writer, text string) {
 	_, _ = fmt.Fprintf(termsafe.Unwrap(w), "\r%s\x1b[K", printable(text))
 }
 
-// isTerminal reports whether a person sees what is written to w.
+// IsTerminal reports whether w writes to a terminal.
 func isTerminal(w io.Writer) bool {
 	f, ok := termsafe.Unwrap(w).(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

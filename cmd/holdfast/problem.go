@@ -23,11 +23,10 @@ var (
 	fileProblem = problem.File
 )
 
-// explain puts an error in one line: its cause and, when something knows it,
-// the remedy.
+// Explain formats err as one line, with its cause and, if one is known, its remedy.
 func explain(err error) string {
 	line := err.Error()
-	if ours := new(problem.Problem); !errors.As(err, &ours) { // else the remedy is in its text
+	if ours := new(problem.Problem); !errors.As(err, &ours) { // a Problem's text already includes its remedy
 		if codeOf(err) == codeInterrupted {
 			line = "interrupted"
 		}
@@ -38,7 +37,7 @@ func explain(err error) string {
 	return strings.Join(strings.Fields(line), " ")
 }
 
-// remedyFor is what to do about a failure at the cluster; empty when nothing knows it.
+// Remedy returns advice for an error from the cluster, or "" if there is none.
 func remedyFor(err error) string {
 	var (
 		named   *client.Error
@@ -56,8 +55,8 @@ func remedyFor(err error) string {
 	return ""
 }
 
-// reachRemedy is what to do when no server answers: more than to start one, if an address says
-// why it cannot be one.
+// unreachableRemedy returns advice for the case that no server responded. It is specific if one of
+// the attempts shows a cause, such as a TLS mismatch or a missing port.
 func reachRemedy(err *client.UnreachableError) string {
 	for _, t := range err.Tries {
 		var (
@@ -88,7 +87,7 @@ func reachRemedy(err *client.UnreachableError) string {
 	return "start a node, or name one that runs with --http-addr or HOLDFAST_HTTP_ADDR"
 }
 
-// statusError is an error that ends the program with an exit status other than 1.
+// statusError is an error with an explicit exit status.
 type statusError struct {
 	error
 	status int
@@ -96,7 +95,7 @@ type statusError struct {
 
 func (e *statusError) Unwrap() error { return e.error }
 
-// withStatus gives err, if it is one, an exit status.
+// WithStatus attaches an exit status to err. It returns nil if err is nil.
 func withStatus(status int, err error) error {
 	if err == nil {
 		return nil
@@ -104,13 +103,13 @@ func withStatus(status int, err error) error {
 	return &statusError{err, status}
 }
 
-// unanswered is the exit status when nobody could answer, or what became of a write is not known. 1 is
-// any other failure, also the answer "no".
+// ExitUnavailable is the exit status when no node could serve the request, or when the outcome of a
+// write is unknown. All other failures, including negative results, have status 1.
 const unanswered = 2
 
-// refusals are the codes by which a cluster has answered: it says no, or the request is wrong, and
-// would be so at any node. By all other codes a node says that it cannot answer now, or does not know
-// what became of a write. docs/CLI.md lists both.
+// rejectionCodes are the error codes of definite rejections, which any node would repeat. They have
+// exit status 1. All other codes mean that a node cannot serve the request now, or that the outcome
+// of a write is unknown. docs/CLI.md lists both groups.
 var refusals = map[string]bool{
 	codeCondition: true, codeFailed: true, "invalid_key": true, "acl_disabled": true, "changed": true, "forbidden": true,
 
@@ -124,14 +123,14 @@ var refusals = map[string]bool{
 	command.ErrNotLearner.Code: true, command.ErrPlanChanged.Code: true, command.ErrSessionNotFound.Code: true,
 	command.ErrInvalidJob.Code: true, command.ErrJobNotFound.Code: true, command.ErrMirrored.Code: true,
 
-	// To a node that wants to enter a cluster.
+	// These are returned to a node that tries to join a cluster.
 	command.ErrCommandLevel.Code: true, command.ErrNameInUse.Code: true, command.ErrNotHome.Code: true,
 	command.ErrRemoved.Code: true, command.ErrStaleEpoch.Code: true, command.ErrTLSRequired.Code: true,
 	command.ErrWentBack.Code: true, command.ErrWrongCertificate.Code: true, command.ErrWrongCluster.Code: true,
 	command.ErrWrongIdentity.Code: true,
 }
 
-// exitStatus is the status that err ends the program with.
+// ExitStatus returns the exit status for err.
 func exitStatus(err error) int {
 	if e := new(statusError); errors.As(err, &e) {
 		return e.status
@@ -142,7 +141,7 @@ func exitStatus(err error) int {
 	return unanswered
 }
 
-// errorReport is a failure for programs. Code is stable.
+// ErrorReport is the JSON form of a failure. Code is stable across releases.
 type errorReport struct {
 	Error struct{ Code, Message string }
 }
@@ -152,7 +151,7 @@ func reportOf(err error) (r errorReport) {
 	return r
 }
 
-// Codes of failures that no node names.
+// Error codes for failures that have no code in the HTTP API.
 const (
 	codeUnreachable = "unreachable"
 	codeInterrupted = "interrupted"
@@ -160,7 +159,7 @@ const (
 	codeFailed      = "failed"
 )
 
-// codeOf names a failure: as the API does where a node has refused something.
+// ErrorCode returns the code of err. For an error from a node, that is the code of the HTTP API.
 func codeOf(err error) string {
 	var (
 		named   *client.Error
@@ -182,8 +181,8 @@ func codeOf(err error) string {
 	return codeFailed
 }
 
-// didYouMean is the remedy for a name that is not known: the nearest one that
-// is, if any is near, else the fallback.
+// DidYouMean returns the remedy for the unknown name got. It suggests the closest known name,
+// prefixed with before, or returns fallback if none is close.
 func didYouMean(got string, known []string, before, fallback string) string {
 	best, distance := "", max(2, len(got)/3)+1
 	for _, k := range known {
@@ -201,8 +200,8 @@ func didYouMean(got string, known []string, before, fallback string) string {
 	return fmt.Sprintf("did you mean %s%s?", before, best)
 }
 
-// editDistance counts the insertions, deletions and replacements of bytes that
-// turn a into b; - and _ are the same.
+// editDistance returns the Levenshtein distance in bytes between a and b. It treats '-' and '_' as
+// equal.
 func editDistance(a, b string) int {
 	a, b = strings.ReplaceAll(a, "_", "-"), strings.ReplaceAll(b, "_", "-")
 	row := make([]int, len(b)+1)

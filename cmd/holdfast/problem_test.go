@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// codesIn finds the codes that a document has in backquotes between two texts.
+// codesIn returns the backquoted error codes in file between the texts from and to.
 func codesIn(t *testing.T, file, from, to string) (codes []string) {
 	t.Helper()
 	b, err := os.ReadFile(file)
@@ -36,8 +36,8 @@ func codesIn(t *testing.T, file, from, to string) (codes []string) {
 	return codes
 }
 
-// Each code has an exit status, and the manual says which.
-func TestEveryCodeHasItsExitStatus(t *testing.T) {
+// Every error code has the exit status that docs/CLI.md lists for it.
+func TestExitStatus_MatchesTheManual(t *testing.T) {
 	const cli = "../../docs/CLI.md"
 	status := map[string]int{}
 	for n, codes := range map[int][]string{
@@ -80,7 +80,7 @@ func TestEveryCodeHasItsExitStatus(t *testing.T) {
 	}
 }
 
-func TestWhoDidNotGetAnAnswerIsNotToldNo(t *testing.T) {
+func TestExitStatus_IsTwoWithoutDefiniteResponse(t *testing.T) {
 	for name, err := range map[string]error{
 		"interrupted":     fmt.Errorf("record 1: %w", context.Canceled),
 		"a newer code":    &client.Error{Code: "something_new"},
@@ -97,16 +97,16 @@ func TestWhoDidNotGetAnAnswerIsNotToldNo(t *testing.T) {
 	}
 }
 
-// An answer of which only a part has come says nothing of the rest.
-func TestAnExportThatIsCutOffIsNoAnswer(t *testing.T) {
+// A truncated response is not a definite result, so it has exit status 2.
+func TestKVExport_ExitsWithTwoWhenTruncated(t *testing.T) {
 	answering(t, http.StatusOK, nil, `[{"key":"a","flags":0,"value":""},`)
 	if r := cli(t, "", "kv", "export"); r.status != unanswered || !strings.Contains(r.err, "the export was cut off") {
 		t.Errorf("%+v", r)
 	}
 }
 
-// Who asks the wrong way, or the wrong server, is told what to write.
-func TestTheRemedyForAnAddressFitsWhatIsThere(t *testing.T) {
+// The error for a wrong scheme or a wrong server says how to correct the address.
+func TestRemedy_MatchesTheServerAtTheAddress(t *testing.T) {
 	secure := httptest.NewTLSServer(http.NotFoundHandler())
 	defer secure.Close()
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)

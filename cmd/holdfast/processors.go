@@ -5,12 +5,12 @@ import (
 	"runtime"
 )
 
-// leastProcessors is how many goroutines may run at once at least, however few processors the host has.
-// The system decides whose thread runs, and on a busy host it may leave two for a tenth of a second that copy
-// a large value. Were they all that may run, nobody would answer a heartbeat until one is back.
+// minProcs is the minimum GOMAXPROCS, however few CPUs the host has. On a busy host, the kernel may
+// deschedule two threads that are copying a large value for a tenth of a second. If they held all
+// Ps, the node could not respond to heartbeats in that time.
 const leastProcessors = 4
 
-// shareProcessors lets no fewer goroutines run at once. With GOMAXPROCS in the environment, that counts.
+// raiseMaxProcs raises GOMAXPROCS to minProcs, unless the environment sets it.
 func shareProcessors() {
 	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < leastProcessors {
 		runtime.GOMAXPROCS(leastProcessors)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFewProcessorsAreShared(t *testing.T) {
+func TestRaiseMaxProcs(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	t.Setenv("GOMAXPROCS", "1")
 	if shareProcessors(); runtime.GOMAXPROCS(0) != 1 {

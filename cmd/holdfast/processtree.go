@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// running is a process that has not ended, and the one it belongs to.
+// process is the ID of a running process and of its parent.
 type running struct{ pid, parent int }
 
-// descendants are all processes that this one has started, and those which they have started.
+// descendants returns the IDs of this process's children, their children, and so on.
 func descendants() (pids []int) {
 	all := processes()
 	for from := []int{os.Getpid()}; len(from) > 0; from = from[1:] {
@@ -28,8 +28,8 @@ func signalDescendants(sig syscall.Signal) {
 	}
 }
 
-// endDescendants returns when no process is left that this one has started. They get SIGTERM, and
-// what is left after patience SIGKILL.
+// stopDescendants sends SIGTERM to all descendants, and SIGKILL to any that remain after timeout.
+// It returns when none is left.
 func endDescendants(patience time.Duration) {
 	signalDescendants(syscall.SIGTERM)
 	for late := time.Now().Add(patience); len(descendants()) > 0; time.Sleep(10 * time.Millisecond) {

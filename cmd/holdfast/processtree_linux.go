@@ -8,11 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// adopt has orphans among the processes that this one starts belong to it.
+// becomeSubreaper makes this process the parent of its orphaned descendants, so that it can still
+// find them.
 func adopt() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// reap takes note of the orphans that have ended, which would else be seen until this process
-// ends, too. No other child is waited for meanwhile.
+// reap collects the orphans that have exited, which would otherwise stay zombies until this process
+// exits. The caller must not be waiting for any other child.
 func reap() {
 	for {
 		if pid, err := unix.Wait4(-1, nil, unix.WNOHANG, nil); pid <= 0 || err != nil {
@@ -21,7 +22,7 @@ func reap() {
 	}
 }
 
-// processes lists those of the system that have not ended.
+// processes lists all processes of the system except zombies.
 func processes() (all []running) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -34,9 +35,9 @@ func processes() (all []running) {
 		}
 		stat, err := os.ReadFile("/proc/" + e.Name() + "/stat")
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
-		// pid (name, which may hold anything) state parent ...
+		// The format is "pid (name) state parent ...". The name may contain any character.
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 		if len(fields) < 2 || fields[0][0] == 'Z' {
 			continue

@@ -8,12 +8,12 @@ import (
 	"os/exec"
 )
 
-// adopt does nothing: orphans belong to the system's first process here.
+// becomeSubreaper does nothing on this platform, where init adopts orphans.
 func adopt() {}
 
 func reap() {}
 
-// processes lists those of the system that have not ended.
+// processes lists all processes of the system except zombies.
 func processes() (all []running) {
 	out, err := exec.Command("ps", "-A", "-o", "pid=,ppid=,stat=").Output()
 	if err != nil {

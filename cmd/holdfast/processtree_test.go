@@ -12,14 +12,15 @@ import (
 	"time"
 )
 
-// endsStarted makes this test binary start processes and end them, and write down who they were.
+// endsStarted names the variable that makes this test binary start processes, write their IDs to a
+// file, and stop them.
 const endsStarted = "TEST_ENDS_STARTED"
 
 func init() { acts[endsStarted] = startAndEnd }
 
 func startAndEnd(pids string) error {
 	adopt()
-	// One that ends when it is told, one whose parent has ended, and one that does not listen.
+	// Start a normal process, an orphan, and a process that ignores SIGTERM.
 	cmd := exec.Command("sh", "-c", `sleep 60 & echo $! >>"$0"; (sleep 60 & echo $! >>"$0"); (trap "" TERM; sleep 60 & echo $! >>"$0"; wait) & wait`, pids)
 	if err := cmd.Start(); err != nil {
 		return err
@@ -38,8 +39,8 @@ func startAndEnd(pids string) error {
 	return nil
 }
 
-// Whatever a command under a lock has started ends before the lock is given back.
-func TestWhatACommandHasStartedEndsWithIt(t *testing.T) {
+// Every process that the locked command has started must exit before the lock is released.
+func TestStopDescendants_StopsOrphansAndStubbornProcesses(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pids")
 	self := exec.Command(os.Args[0])
 	self.Env = append(os.Environ(), endsStarted+"="+file)

@@ -10,15 +10,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// progress shows on one line of a terminal how a long transfer goes. Where
-// nobody looks it shows nothing.
+// Progress shows the progress of a long transfer on one line of a terminal. It shows nothing if its
+// writer is not a terminal.
 type progress struct {
-	w     io.Writer // nil: nobody looks
+	w     io.Writer // nil if progress is not shown
 	now   func() time.Time
 	begin time.Time
 	every time.Duration
 
-	mu      sync.Mutex // guards all below, and writes
+	mu      sync.Mutex // guards the fields below, and writes to w
 	shown   time.Time
 	visible bool
 }
@@ -32,16 +32,17 @@ func newProgress(w io.Writer) *progress {
 	return p
 }
 
-// progressState is how far it is.
+// ProgressState describes how far a transfer has come.
 type progressState struct {
 	records, bytes uint64
-	// done of total is what share of the whole that is; total 0: not known.
+	// Done divided by Total is the completed fraction. Total is 0 if it is unknown.
 	done, total int64
-	// waiting says why it stands still, when it does.
+	// Waiting is the reason why the transfer is stalled, or empty.
 	waiting string
 }
 
-// show draws the line, unless it was drawn a moment ago.
+// Show draws the progress line. It skips the update if the line was drawn very recently, unless the
+// transfer is stalled.
 func (p *progress) show(t progressState) {
 	if p.w == nil {
 		return
@@ -56,7 +57,7 @@ func (p *progress) show(t progressState) {
 	drawStatusLine(p.w, t.line(now.Sub(p.begin)))
 }
 
-// clear takes the line away, so that other output can follow.
+// Clear erases the progress line, so that other output can follow.
 func (p *progress) clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -85,7 +85,7 @@ func promoted(p *command.PromotionPlan, done bool) string {
 	return fmt.Sprintf("%s is becoming the seed of the new home; holdfast sites shows when site %s is home", p.Seed, p.Site)
 }
 
-// printPlan shows a plan to whoever is to confirm it.
+// printPlan prints a promotion plan for the operator to confirm.
 func printPlan(w io.Writer, p *command.PromotionPlan) error {
 	rows := [][]string{{"SITE", "NODE", "ANSWERS", "LAST ENTRY", "REVISION", "KNOWN FRESH AT", "CUT OFF FOR", "NOTE"}}
 	for _, s := range p.Members {
@@ -134,7 +134,8 @@ func moment(t time.Time) string {
 	return t.Local().Format(time.DateTime)
 }
 
-// askConfirmation asks a person for the text; empty without one.
+// askConfirmation prompts for the plan's confirmation text. It returns "" if standard input is not
+// a terminal.
 func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, error) {
 	in, ok := cmd.InOrStdin().(*os.File)
 	if !ok || !term.IsTerminal(int(in.Fd())) {
@@ -150,7 +151,7 @@ func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, erro
 	return line, err
 }
 
-// awaitHome waits until the site is home and has a leader.
+// awaitHome waits until site is the home site and has a leader.
 func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

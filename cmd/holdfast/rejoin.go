@@ -19,19 +19,19 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// rejoinLimit bounds what rejoin asks of the new home.
+// rejoinLimit is the timeout for all of rejoin's requests to the new home site.
 const rejoinLimit = 30 * time.Second
 
-// rejoinReport is what rejoin did, for programs.
+// rejoinReport is the JSON output of rejoin.
 type rejoinReport struct {
 	Node     string
-	Home     string // the site that is home now
-	Epoch    uint64 // in which it is
-	Revision uint64 // at which the directory ended
-	// Common is the last revision at which the directory and the new home are equal.
+	Home     string // the current home site
+	Epoch    uint64 // the epoch in which it became home
+	Revision uint64 // the last revision in the data directory
+	// Common is the last revision that the data directory and the new home site have in common.
 	Common uint64
 	store.Aside
-	// File holds what was set aside; empty when there was nothing.
+	// File is the path of the file with the unreplicated changes, or empty if there were none.
 	File string
 }
 
@@ -111,7 +111,8 @@ func (r *rejoinReport) text(dir, join string) string {
 	return b.String()
 }
 
-// rejoin sets aside what the new home never saw, and empties the directory.
+// rejoin saves the changes that the new home site never received to a file, and then empties the
+// data directory.
 func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r rejoinReport, err error) {
 	id, ok, err := store.Inspect(path)
 	switch {
@@ -158,7 +159,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		if r.Common == r.Revision {
 			return nil
 		}
-		// As long as it takes from here on.
+		// Saving the changes is local work, so the timeout does not apply.
 		if r.Aside, err = state.SetAside(context.WithoutCancel(ctx), r.Common, out); err == nil && r.Changes > 0 {
 			r.File = out
 		}
@@ -170,16 +171,16 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	return r, dir.Empty()
 }
 
-// listenAsStranger opens a transport for a node that belongs to no cluster, to ask members with. It has the node's
-// certificate, where there is one.
+// openNonMemberTransport opens a transport with which to query members, without claiming membership
+// of any cluster. It uses the node's certificate if there is one.
 func listenAsStranger(ctx context.Context, path, join string, id store.Identity, secure agent.TLS) (*transport.Transport, error) {
 	return agent.OpenStranger(ctx, agent.Config{
 		Node: id.Name, Site: id.Site, DataDir: path, Role: command.RoleLearner, Raft: "127.0.0.1:0", Join: []string{join}, TLS: secure,
 	}, store.Identity{ID: id.ID, Name: id.Name, Site: id.Site})
 }
 
-// asideFile is where to write what is set aside. It must survive the directory's being
-// emptied.
+// unreplicatedFile returns the path of the file for the unreplicated changes. The file must survive
+// when the data directory is emptied.
 func asideFile(dir, out string, fork command.Fork) (string, error) {
 	if out == "" {
 		return filepath.Join(dir, fmt.Sprintf("%sbefore-epoch-%d-%s.jsonl", store.AsidePrefix, fork.Epoch, time.Now().UTC().Format("20060102T150405Z"))), nil

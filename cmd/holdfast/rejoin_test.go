@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-func TestRejoinTouchesNothingUnlessAnotherSiteBecameHome(t *testing.T) {
+func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	defer func() { _ = l.stop() }()
@@ -57,9 +57,9 @@ func TestRejoinTouchesNothingUnlessAnotherSiteBecameHome(t *testing.T) {
 	}
 }
 
-// Two sites were promoted, each without the other. What one of the homes has of its own
-// can be set aside, though both live in the same epoch.
-func TestRejoinBringsBackOneOfTwoHomesOfTheSameEpoch(t *testing.T) {
+// Two sites were promoted independently of each other. The changes that only one of them has can be
+// saved, although both are in the same epoch.
+func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")

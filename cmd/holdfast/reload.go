@@ -16,20 +16,23 @@ import (
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
-// argumentsKey is that of the command line in the context of a command.
+// ArgsKey is the context key for the command-line arguments, a []string. WatchConfig parses them
+// again on each reload.
 type argumentsKey struct{}
 
-// configPeriod is how often the file with settings is looked at.
+// configPeriod is how often the configuration file is checked for changes.
 const configPeriod = time.Second
 
-// followSettings takes up who may talk to the node, and the level of its log, when the file with settings changes and
-// at SIGUSR1 (SIGHUP stops a node). All other settings wait for the next start. It ends with ctx.
+// WatchConfig reloads the configuration when its file changes, and on SIGUSR1 (SIGHUP stops the
+// node). It applies the access rules and the log level. All other settings need a restart. It
+// returns when ctx is cancelled.
 func followSettings(ctx context.Context, cfg agentConfig, live *atomic.Pointer[agent.Access], loggers *agent.Loggers) {
 	log, reload := loggers.Node, make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGUSR1)
 	defer signal.Stop(reload)
 	args, _ := ctx.Value(argumentsKey{}).([]string)
-	var seen fileStamp // the first look reads it again: it may have changed since it was read
+	// The zero value forces a first reload, because the file may have changed since startup.
+	var seen fileStamp
 	for {
 		select {
 		case <-time.After(configPeriod):
@@ -65,7 +68,8 @@ func followSettings(ctx context.Context, cfg agentConfig, live *atomic.Pointer[a
 	}
 }
 
-// readAgentConfig is what a node would run with if it were started now with these arguments.
+// ReadConfig returns the configuration that a node would get if it were started now with args,
+// which begin with "agent".
 func readAgentConfig(ctx context.Context, args []string) (cfg agentConfig, flags *pflag.FlagSet, err error) {
 	root := newRoot(func(_ context.Context, c agentConfig) error { cfg = c; return nil })
 	root.SetArgs(args)
@@ -76,7 +80,7 @@ func readAgentConfig(ctx context.Context, args []string) (cfg agentConfig, flags
 	return cfg, cmd.Flags(), err
 }
 
-// fileStamp tells whether a file is as it was.
+// fileStamp is a file's modification time and size, which are used to detect changes.
 type fileStamp struct {
 	at   time.Time
 	size int64

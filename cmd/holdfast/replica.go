@@ -34,7 +34,8 @@ the log, or as a copy.`, (*client.Client).ResumeReplica),
 	return cmd
 }
 
-// newReplicaOrder is a command that gives the asked node an order.
+// newReplicaAction returns a command that sends a request to a single learner and prints the
+// resulting status.
 func newReplicaOrder(use, short, long string, order func(*client.Client, context.Context) (command.ReplicaStatus, client.Meta, error)) *cobra.Command {
 	var conn connectFlags
 	cmd := &cobra.Command{
@@ -138,7 +139,7 @@ func lagOf(l command.Lag) string {
 	return lacks(l)
 }
 
-// orUnknown is a number of seconds, unknown below 0.
+// secondsOrUnknown formats a number of seconds. A negative number means that it is unknown.
 func orUnknown(s float64) string {
 	if s < 0 {
 		return "unknown"
@@ -146,7 +147,8 @@ func orUnknown(s float64) string {
 	return units.Span(seconds(s))
 }
 
-// clock is the time of day of a timestamp.
+// formatTimestamp formats an RFC 3339 timestamp in local time. It returns "never" if the timestamp
+// is empty or invalid.
 func clock(timestamp string) string {
 	at, err := time.Parse(time.RFC3339Nano, timestamp)
 	if err != nil {

@@ -92,7 +92,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a archived)
 	}
 	return f.conn.line(cmd, struct {
 		archived
-		Index uint64 // at which it was restored
+		Index uint64 // the cluster's index after the restore
 	}{a, meta.Index}, "restored %s of index %d, now index %d", units.Plural(a.Keys, "key"), a.Revision, meta.Index)
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// settingChange is what a full restore does to a token, policy, role or other setting.
+// settingChange describes how a full restore changes a token, policy, role or other setting.
 type settingChange struct {
 	Action, Kind, Name string
 }
@@ -59,7 +59,8 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 	return agree(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including whatever is written after this list", meta.Address))
 }
 
-// historyWarning says what becomes of history in a full restore, and whether the restore can be undone.
+// historyWarning describes what a full restore does to history, and whether the restore can be
+// undone.
 func historyWarning(ctx context.Context, c *client.Client) string {
 	text := "all history is discarded"
 	if b, _ := c.Backup(ctx); len(b.Coverage) > 0 {
@@ -98,7 +99,7 @@ func compareSettings(current, restored io.Reader) ([]settingChange, error) {
 		return nil, err
 	}
 	isACL := func(name string) bool { return strings.HasPrefix(name, command.SettingsOfTokens) }
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(then)), isACL) { // a file without tokens leaves the current ones
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(then)), isACL) { // a file without tokens keeps the current ones
 		maps.DeleteFunc(now, func(name, _ string) bool { return isACL(name) })
 	}
 	added, err := store.AddedSiteSettings(now, then)

@@ -17,14 +17,14 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// archived is a temporary snapshot file of the point in time that is to be restored.
+// snapshotFile is a temporary snapshot file of the point in time that is to be restored.
 type archived struct {
 	store.ArchiveInfo
 	file *io.SectionReader
 }
 
-// withArchive calls use with a snapshot file of the point in time that the flags name. Unless prefix is nil, the file has
-// only the keys under it.
+// withSnapshotFile calls use with a snapshot file of the point in time that the flags select. If
+// prefix is not nil, the file has only the keys under it.
 func (f *undoFlags) withArchive(cmd *cobra.Command, prefix *string, use func(archived) error) error {
 	file, err := store.Scratch{}.Create()
 	if err != nil {
@@ -44,8 +44,8 @@ func (f *undoFlags) withArchive(cmd *cobra.Command, prefix *string, use func(arc
 	return use(archived{info, file.Reader()})
 }
 
-// keeps reports whether the snapshot file gets a record. A file for a cluster lacks the records that the node would leave
-// out, so that the node need not rewrite it.
+// keeps reports whether the record with this key goes into the snapshot file. A file that is sent
+// to a cluster omits the records that the node would drop, so that the node need not rewrite it.
 func (f *undoFlags) keeps(key string) bool { return f.output != "" || store.Restorable(key) }
 
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
@@ -78,10 +78,10 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 	return info, err
 }
 
-// catchUpLimit is how long a restore waits for a running journal to reach the time that it asks for.
+// catchUpLimit is how long a restore waits for a running journal to reach the requested time.
 const catchUpLimit = 5 * time.Second
 
-// openAtPoint opens the journal, and finds the point that the flags name.
+// openAtPoint opens the journal and finds the point in time that the flags select.
 func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journal.Point, err error) {
 	for began := time.Now(); ; {
 		if r, err = f.files.open(ctx); err != nil {
@@ -111,8 +111,10 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 	}
 }
 
-// confirmEnd asks the cluster about a time after the journal's last change. A journal cannot tell an idle cluster from its
-// own death, but the cluster's history can. behind is true if the cluster had changes by then that the journal lacks.
+// confirmEnd handles a time t after the journal's last change. The journal alone cannot show
+// whether the cluster was idle or the journal's writer had stopped, so confirmEnd checks the
+// cluster's history. It extends the journal's coverage to t if the cluster was idle, and returns
+// true if the cluster had changes by t that the journal lacks.
 func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Time) (behind bool) {
 	end, err := r.Newest()
 	if err != nil || !t.After(end.Time) || end.Span != &r.Spans[len(r.Spans)-1] {
@@ -125,7 +127,8 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, catchUpLimit)
 	defer cancel()
-	if _, err := c.JournalChanges(ctx, end.Moment); err != nil { // it fails unless the cluster's history has that very state
+	// This fails unless the cluster's history contains exactly that state.
+	if _, err := c.JournalChanges(ctx, end.Moment); err != nil {
 		return false
 	}
 	found, err := c.RevisionAt(ctx, t, client.Consistent())

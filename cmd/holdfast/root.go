@@ -29,7 +29,7 @@ HOLDFAST_DATA_DIR, and so on.`,
 		PersistentPreRunE:  prepareFlags,
 	}
 	new(connectFlags).add(root)
-	root.Version = version // for --version
+	root.Version = version // enables --version
 	root.SetFlagErrorFunc(explainFlag)
 	root.AddCommand(newACL(), newAgent(run), newBench(), newCheck(), newDev(), newKV(), newLock(), newOperator(), newRejoin(), newReplica(), newReplicas(), newSession(), newSites(), newSnapshot(), newStatus(), newTxn(), newVersion())
 	root.AddCommand(newBackup(), newJournal(), newJournals(), newRestore(), newUndo())
@@ -39,10 +39,13 @@ HOLDFAST_DATA_DIR, and so on.`,
 	return root
 }
 
-// prepareFlags gives a command's flags the values that do not stand behind it on the command line.
+// prepareFlags runs before every command. It fills in flags from the root command's flags, the
+// environment and the configuration file, and rejects dangerous empty values.
 func prepareFlags(cmd *cobra.Command, _ []string) error {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
-		addCompletions(cmd.Root()) // only now: cobra keeps those of flags for the life of the process
+		// Register completions only when needed, because cobra keeps flag completions in a global
+		// map for the life of the process.
+		addCompletions(cmd.Root())
 		return nil
 	}
 	if err := inherit(cmd); err != nil {
@@ -69,8 +72,8 @@ func warnAboutZone(cmd *cobra.Command) {
 	}
 }
 
-// inherit gives a command the connection flags that stood before it, as in
-// holdfast --http-addr A kv get K. Its own win.
+// inherit copies the connection flags that precede the subcommand, as in "holdfast --http-addr A kv
+// get K", to the subcommand. The subcommand's own flags take precedence.
 func inherit(cmd *cobra.Command) error {
 	root := cmd.Root()
 	if cmd == root {
@@ -95,8 +98,8 @@ func inherit(cmd *cobra.Command) error {
 	return first
 }
 
-// group makes a command that only holds others show its help when it is given
-// nothing, and name the nearest subcommand when it is given a wrong one.
+// group adds subcommands to cmd, and returns cmd. Given an unknown subcommand, cmd suggests the
+// closest one. Given no arguments, it prints its help, unless it has its own RunE.
 func group(cmd *cobra.Command) {
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -107,7 +110,7 @@ func group(cmd *cobra.Command) {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 }
 
-// otherWords are what people who know other tools call our commands.
+// synonyms maps command names from other tools to the equivalent names in Holdfast.
 var otherWords = map[string][]string{
 	"set": {"put"}, "write": {"put"}, "add": {"put"}, "create": {"put"},
 	"read": {"get"}, "cat": {"get"}, "show": {"get"},
@@ -116,7 +119,8 @@ var otherWords = map[string][]string{
 	"backup": {"save"}, "dump": {"export"}, "server": {"agent"}, "start": {"agent"},
 }
 
-// commandNamed finds the nearest command below cmd that has a name; nil when there is none.
+// commandNamed searches the commands below cmd breadth-first for name. It returns nil if there is
+// no such command.
 func commandNamed(cmd *cobra.Command, name string) *cobra.Command {
 	for level := cmd.Commands(); len(level) > 0; {
 		var below []*cobra.Command
@@ -140,7 +144,8 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 	}
 	var known []string
 	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() && !other { // the nearest in letters would do something else
+		// For a known synonym, the closest spelling would be a command that does something else.
+		if c.IsAvailableCommand() && !other {
 			known = append(known, c.Name())
 		}
 	}
@@ -148,7 +153,7 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 		"%s has no command %q", cmd.CommandPath(), got)
 }
 
-// exactArgs refuses any other number of arguments than those the usage names.
+// Args returns a validator that accepts from least to most positional arguments.
 func exactArgs(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -175,7 +180,7 @@ func arguments(least, most int) string {
 	return s
 }
 
-// explainFlag puts pflag's errors in our form.
+// ExplainFlag converts an error from pflag to an error with a cause and a remedy.
 func explainFlag(cmd *cobra.Command, err error) error {
 	help := cmd.CommandPath() + " --help lists them"
 	if strings.Contains(cmd.Use, " ") {
@@ -202,11 +207,12 @@ func explainFlag(cmd *cobra.Command, err error) error {
 	}
 }
 
-// longWithOneDash refuses -output for --output: it would be taken for -o with the value "utput".
+// longWithOneDash rejects a long flag with a single dash. For example, pflag would parse -output as
+// -o with the value "utput".
 func longWithOneDash(root *cobra.Command, args []string) error {
 	cmd, _, err := root.Find(args)
 	if err != nil {
-		return nil // to be explained when the command line is parsed
+		return nil // cobra reports the error when it parses the command line
 	}
 	for _, arg := range args {
 		if arg == "--" {
@@ -231,8 +237,8 @@ func flagNames(cmd *cobra.Command) []string {
 	return names
 }
 
-// badValue says what a flag's value should have been. source is how the user
-// gave it: a flag, a variable, a key of the file.
+// badValue returns an error that describes the values that f accepts. source names the flag,
+// environment variable or configuration key that had the invalid value.
 func badValue(source, value string, f *pflag.Flag, err error) error {
 	what := map[string]string{
 		"int":      "a whole number",

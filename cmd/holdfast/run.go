@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// runAgent runs a node on this machine until ctx ends or it can go on no longer.
+// Run runs a node on this host until ctx is cancelled or the node fails. It is the Runner of the
+// holdfast binary.
 func runAgent(ctx context.Context, cfg agentConfig) error {
 	limitMemory(ctx, cfg.MaxValue)
 	shareProcessors()

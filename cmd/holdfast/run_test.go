@@ -17,14 +17,15 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// lone is a cluster of one in this process.
+// singleNode is a one-node cluster that runs in this process.
 type lone struct {
 	t    *testing.T
 	cfg  agentConfig
 	stop func() error
 }
 
-// freeAddresses are different ones of this host: each is held until the last one is found.
+// freeAddresses returns count free loopback addresses. They are distinct, because each is held
+// until all are found.
 func freeAddresses(t *testing.T, count int) (free []string) {
 	t.Helper()
 	for range count {
@@ -59,7 +60,7 @@ func (l *lone) start() {
 	}
 }
 
-// request repeats one until it is answered with 200, and returns the answer.
+// request repeats an HTTP request until it gets status 200, and returns the response body.
 func (l *lone) request(method, path, body string) string {
 	l.t.Helper()
 	var last string
@@ -84,7 +85,7 @@ func (l *lone) request(method, path, body string) string {
 	return ""
 }
 
-// waitMember waits until the node has found itself to be a member.
+// waitMember waits until the node has recorded its membership in its data directory.
 func (l *lone) waitMember() {
 	l.t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
@@ -97,7 +98,7 @@ func (l *lone) waitMember() {
 	}
 }
 
-// damageState spoils what the state file says of itself.
+// corruptState corrupts the metadata in the state file.
 func damageState(t *testing.T, dir string) {
 	t.Helper()
 	path := filepath.Join(dir, "state.db")
@@ -123,7 +124,7 @@ func setAside(t *testing.T, dir string) []string {
 	return kept
 }
 
-func TestADamagedStateIsMadeAgainFromTheLog(t *testing.T) {
+func TestAgent_RebuildsCorruptStateFromLog(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
@@ -145,8 +146,8 @@ func TestADamagedStateIsMadeAgainFromTheLog(t *testing.T) {
 	}
 }
 
-// Nobody else has the contents: then nothing is touched.
-func TestADamagedStateThatCannotBeHadAgainIsLeftAlone(t *testing.T) {
+// If no other node has the data, the corrupt state file is left untouched.
+func TestAgent_KeepsUnrecoverableCorruptState(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
@@ -188,8 +189,8 @@ func TestADamagedStateThatCannotBeHadAgainIsLeftAlone(t *testing.T) {
 	}
 }
 
-// Whoever belongs to the cluster has readers that need no cluster.
-func TestAMemberThatStartsCutOffServesItsReadersAtOnce(t *testing.T) {
+// Stale reads need no other node, so a member serves them before it has reached the cluster.
+func TestAgent_ServesStaleReadsWhenStartedCutOff(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
@@ -197,7 +198,7 @@ func TestAMemberThatStartsCutOffServesItsReadersAtOnce(t *testing.T) {
 	if err := l.stop(); err != nil {
 		t.Fatal(err)
 	}
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and never says a word
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +207,7 @@ func TestAMemberThatStartsCutOffServesItsReadersAtOnce(t *testing.T) {
 	go func() {
 		defer close(givenUp)
 		if c, err := silent.Accept(); err == nil {
-			_, _ = io.Copy(io.Discard, c) // until the member gives it up
+			_, _ = io.Copy(io.Discard, c) // until the member closes the connection
 			_ = c.Close()
 		}
 	}()
@@ -223,7 +224,7 @@ func TestAMemberThatStartsCutOffServesItsReadersAtOnce(t *testing.T) {
 	}
 }
 
-func TestWhoMayNotStartIsToldBeforeAnythingIsWritten(t *testing.T) {
+func TestAgent_RejectedJoinWritesNothing(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
@@ -238,8 +239,8 @@ func TestWhoMayNotStartIsToldBeforeAnythingIsWritten(t *testing.T) {
 	}
 }
 
-// A member that was let in before is still told of what has changed about it.
-func TestAMemberStartedForAnotherDatacenterEnds(t *testing.T) {
+// The cluster also checks the configuration of a member that has joined before.
+func TestAgent_ExitsIfDatacenterChanged(t *testing.T) {
 	l := newLone(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// jobFlags are those of every command that starts a job.
+// jobFlags are the flags of every command that starts a job.
 type jobFlags struct {
 	conn          connectFlags
 	spec          command.JobSpec
@@ -27,7 +27,7 @@ func (f *jobFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&f.detach, "detach", "d", false, "print the job's name, and do not wait")
 }
 
-// addDirect is for commands that do the work themselves.
+// addDirect adds the flags that also apply to commands that do the work themselves, without a job.
 func (f *jobFlags) addDirect(cmd *cobra.Command) {
 	f.conn.add(cmd)
 	f.conn.addReason(cmd)
@@ -47,14 +47,14 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.spec.Replace, "replace", false, "let the mirror overwrite and delete keys that the target has under its prefix")
 }
 
-// complete puts into the job what the flags say, once its source is known.
+// complete copies the flags into f.spec. The source of the job must already be set.
 func (f *jobFlags) complete() (err error) {
 	if f.dryRun && f.detach {
 		return refuse("leave one of them out", "--dry-run starts no job, so --detach has no effect")
 	}
 	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.reason
 	for _, prefix := range f.except {
-		if strings.HasSuffix(prefix, "*") { // it would leave nothing out
+		if strings.HasSuffix(prefix, "*") { // it would exclude nothing
 			return refuse("leave the star out", "--except takes a prefix, and %q is a pattern", prefix)
 		}
 	}
@@ -62,7 +62,8 @@ func (f *jobFlags) complete() (err error) {
 	return err
 }
 
-// start has the cluster run the job, and follows it: a mirror until its first copy is complete.
+// start starts the job on the cluster and prints its progress until it finishes. For a mirror, it
+// returns when the initial copy is complete.
 func (f *jobFlags) start(cmd *cobra.Command) error {
 	c, err := f.conn.open()
 	if err != nil {

@@ -66,7 +66,7 @@ func sessionRows(sessions []client.Session) [][]string {
 	return rows
 }
 
-// destroyReport is what the end of a session came to, for programs.
+// destroyReport is the JSON output of session destroy.
 type destroyReport struct {
 	writeReport
 	Existed bool
@@ -95,7 +95,8 @@ cannot be locked for its lock-delay. It is no error if there is no such session.
 			if err != nil {
 				return err
 			}
-			// The answer to the request is the same for a session that there is not.
+			// Look the session up first, because destroying a missing session gets the same
+			// response.
 			_, _, absent := c.Session(cmd.Context(), args[0], client.Consistent())
 			meta, err := c.DestroySessionWith(cmd.Context(), args[0], opts...)
 			if err == nil {

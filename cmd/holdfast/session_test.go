@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// The API answers true for a session that there is not, and whoever mistypes an ID is to know.
-func TestEndingASessionSaysWhetherThereWasOne(t *testing.T) {
+// The API returns true for a missing session, but a user who mistypes an ID should be told.
+func TestSessionDestroy_ReportsWhetherSessionExisted(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Consul-Index", "7")
 		_, _ = io.WriteString(w, map[string]string{

@@ -19,16 +19,15 @@ import (
 
 const envPrefix = "HOLDFAST"
 
-// envName is the variable that stands for a flag.
+// EnvName returns the name of the environment variable for a flag.
 func envName(flag string) string {
 	return envPrefix + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// isSetting reports whether a flag can also come from the environment or the
-// file.
+// IsSetting reports whether a flag can also be set in the environment or in the configuration file.
 //
-// What a single request does (recurse, cas, ...) cannot: a variable that was
-// left behind must not turn one delete into many.
+// Flags that change the meaning of a single request, such as --recurse and --cas, cannot. A
+// leftover variable must not turn a single delete into a recursive one.
 func isSetting(cmd *cobra.Command, f *pflag.Flag) bool {
 	if f.Name == "help" || f.Name == "config" || f.Name == "validate" {
 		return false
@@ -36,9 +35,9 @@ func isSetting(cmd *cobra.Command, f *pflag.Flag) bool {
 	return cmd.Name() == "agent" || cmd.Name() == "dev" || cmd.Root().Flags().Lookup(f.Name) != nil
 }
 
-// applySettings gives each flag that is not on the command line its value from
-// the environment, else from the file that --config names, where the command
-// has that flag.
+// ApplySettings sets each flag of cmd that is not on the command line from the environment, or else
+// from the configuration file, if cmd has a --config flag. Empty variables and null values count as
+// unset.
 func applySettings(cmd *cobra.Command) error {
 	env := viper.New()
 	env.SetEnvPrefix(envPrefix)
@@ -145,7 +144,7 @@ func asWritten(kind string, file []byte) ([]byte, error) {
 	return text, nil
 }
 
-// quote makes strings of all scalars below a node.
+// markAsStrings marks all scalars in and below n as strings, except nulls.
 func quote(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.Tag != "!!null" {
 		n.Tag, n.Style = "!!str", yaml.DoubleQuotedStyle
@@ -155,7 +154,8 @@ func quote(n *yaml.Node) {
 	}
 }
 
-// setFlag sets f to a value of the environment or the file.
+// setFlag sets f to a value from the environment or the configuration file. source names the
+// variable or key in errors.
 func setFlag(cmd *cobra.Command, f *pflag.Flag, source string, value any) error {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		var items []string
@@ -181,7 +181,7 @@ func setFlag(cmd *cobra.Command, f *pflag.Flag, source string, value any) error 
 	}
 	text := fmt.Sprint(value)
 	if f.Value.Type() == "duration" {
-		text = strings.ReplaceAll(text, " ", "") // 5 s
+		text = strings.ReplaceAll(text, " ", "") // accept "5 s"
 	}
 	if err := cmd.Flags().Set(f.Name, text); err != nil {
 		var invalid *pflag.InvalidValueError

@@ -54,7 +54,8 @@ func siteRows(sites []command.Site) [][]string {
 	return rows
 }
 
-// state is a server's state, marked if it cannot write or read the current state.
+// serverState returns a server's state, with a mark if the server cannot write or read the current
+// state.
 func state(s command.Server) string {
 	if s.Degraded != "" {
 		return s.State + " (degraded)"
@@ -62,7 +63,7 @@ func state(s command.Server) string {
 	return s.State
 }
 
-// diskState is how a server's disk does, as far as it told.
+// diskState returns the disk health that a server has reported.
 func diskState(s command.Server) string {
 	if s.Disk == "" {
 		return "unknown"
@@ -70,10 +71,10 @@ func diskState(s command.Server) string {
 	return string(s.Disk)
 }
 
-// short is the beginning of a lineage: enough to see that two differ.
+// shortLineage returns a prefix of a lineage that is long enough to tell two lineages apart.
 func short(lineage string) string { return lineage[:min(12, len(lineage))] }
 
-// revision is what a server has applied, as far as anybody told.
+// appliedRevision formats the revision that a server has applied, if it is known.
 func revision(s command.Server) string {
 	if s.LastContact == "never" {
 		return "unknown"
@@ -81,7 +82,7 @@ func revision(s command.Server) string {
 	return fmt.Sprint(s.Applied)
 }
 
-// lag says how far a copy is behind.
+// serverLag describes how far a server's replica is behind.
 func lag(s command.Server) string {
 	l := s.Lag
 	known := l.Seconds >= 0 && s.LastContact != "never"
@@ -96,8 +97,8 @@ func lag(s command.Server) string {
 	return lacks(l, units.Span(seconds(l.Seconds)))
 }
 
-// lacks says what a copy that is behind lacks, what else there is to say of it, and when it
-// is expected to be level.
+// describeLag describes a lag in entries and bytes, followed by more, any stall, and the estimated
+// time to catch up.
 func lacks(l command.Lag, more ...string) string {
 	parts := append([]string{units.Plural(l.Entries, "entry"), units.Bytes(l.Bytes)}, more...)
 	if l.Stalled > 0 {

@@ -10,18 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// withTimerSlack has run called in a process whose timers may all be late by cfg.TimerSlack.
+// WithTimerSlack returns a Runner that calls run in a process whose timers may fire up to
+// cfg.TimerSlack late.
 //
-// A thread of Go's runtime looks after the others while any of them works or waits for
-// the disk, in naps of 20 us, which Linux makes 70 us by its usual timer slack
-// (PR_SET_TIMERSLACK in prctl(2)). So it wakes 14,000 times a second in a node that does
-// nothing but sync its log, and for small writes these naps are half of all switches
-// between threads and more than a third of the processor time. No timer of ours needs to be
-// that exact.
+// The Go runtime's sysmon thread sleeps in steps of 20 µs while any other thread works or waits for
+// the disk. Linux's default timer slack (PR_SET_TIMERSLACK in prctl(2)) extends each step to 70 µs.
+// So sysmon wakes 14,000 times a second in a node that only syncs its log. For small writes, these
+// wakeups are half of all context switches and more than a third of the CPU time. No timer in
+// Holdfast needs that precision.
 //
-// A thread inherits its slack from the thread that makes it, and the runtime makes that
-// one before any of our code runs. So the process sets its slack and executes itself,
-// once. Where that is not possible it goes on as it is.
+// A thread inherits its slack from the thread that creates it, and the runtime creates sysmon
+// before any of our code runs. So the process sets its slack and then executes itself again, once.
+// If that fails, it continues with the slack that it has.
 func withTimerSlack(run runner) runner {
 	return func(ctx context.Context, cfg agentConfig) error {
 		if ctx.Err() == nil {
@@ -32,27 +32,28 @@ func withTimerSlack(run runner) runner {
 	}
 }
 
-// The main goroutine stays on the main thread until execWithSlack has run there: only from that
-// thread does executing keep the signal that a parent's end is to send (PR_SET_PDEATHSIG).
+// init keeps the main goroutine on the main thread until execWithSlack has run. The parent-death
+// signal (PR_SET_PDEATHSIG) survives an exec only if the main thread performs it.
 func init() { runtime.LockOSThread() }
 
-// execWithSlack returns if this process has that much slack, or cannot have it. It is called on
-// the main thread.
+// execWithSlack sets the timer slack, in nanoseconds, and executes the process again. It returns
+// only if the process already has that much slack or cannot get it. It must be called on the main
+// thread.
 func execWithSlack(slack uint64) {
 	if timerSlack() >= slack {
 		return
 	}
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0)
 	if timerSlack() < slack {
-		return // or it would execute itself for ever
+		return // otherwise the process would execute itself forever
 	}
 	if self, err := os.Executable(); err == nil {
 		_ = syscall.Exec(self, os.Args, os.Environ())
 	}
 }
 
-// timerSlack is how many nanoseconds timers of this thread may be late; the most there
-// is where that cannot be told.
+// timerSlack returns this thread's timer slack in nanoseconds, or math.MaxUint64 if it cannot be
+// read.
 func timerSlack() uint64 {
 	n, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// showsSlack makes this test binary a node that says how much slack its threads have,
-// and its process id.
+// showsSlack names the variable that makes this test binary act as a node that prints the timer
+// slack of its threads, followed by its process ID.
 const showsSlack = "TEST_SHOWS_SLACK"
 
 func init() { acts[showsSlack] = showSlack }
@@ -25,14 +25,14 @@ func showSlack(slack string) error {
 	if err != nil {
 		return err
 	}
-	for range 100 { // what may bring a goroutine to another thread
+	for range 100 { // give the goroutine a chance to move to another thread
 		woken := make(chan struct{})
 		go func() { runtime.Gosched(); close(woken) }()
 		<-woken
 	}
 	return withTimerSlack(func(context.Context, agentConfig) error {
-		// The thread that matters is out of reach, but of the same origin as those
-		// that began before this code.
+		// The sysmon thread cannot be identified, but it inherits its slack like the other threads
+		// that started before this code.
 		threads, err := os.ReadDir("/proc/self/task")
 		if err != nil {
 			return err
@@ -48,7 +48,7 @@ func showSlack(slack string) error {
 	})(context.Background(), agentConfig{TimerSlack: d})
 }
 
-func TestAllThreadsOfANodeHaveItsTimerSlack(t *testing.T) {
+func TestWithTimerSlack_AppliesToAllThreads(t *testing.T) {
 	usual := fmt.Sprint(timerSlack())
 	for slack, want := range map[string]string{"0": usual, "3ms": "3000000"} {
 		cmd := exec.Command(os.Args[0])
@@ -77,9 +77,10 @@ func TestAllThreadsOfANodeHaveItsTimerSlack(t *testing.T) {
 	}
 }
 
-// Supervisors, dev and the tests among them, have the kernel end their nodes with them.
-func TestANodeThatHasSetItsTimerSlackStillEndsWithItsParent(t *testing.T) {
-	in, keep, err := os.Pipe() // held open by this process: its end is not what ends the node
+// Supervisors, including the dev command and the tests, rely on the kernel to kill their nodes when
+// they exit.
+func TestWithTimerSlack_KeepsParentDeathSignal(t *testing.T) {
+	in, keep, err := os.Pipe() // held open, so that EOF does not stop the node
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,9 @@ func TestANodeThatHasSetItsTimerSlackStillEndsWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	end, started := make(chan struct{}), make(chan error)
-	go func() { // on a thread that ends with it: that is the parent which the kernel means
+	// The kernel treats the creating thread as the parent. This locked thread exits with its
+	// goroutine.
+	go func() {
 		runtime.LockOSThread()
 		started <- cmd.Start()
 		<-end
@@ -106,7 +109,7 @@ func TestANodeThatHasSetItsTimerSlackStillEndsWithItsParent(t *testing.T) {
 		t.Fatalf("the node says %q, %v", said, err)
 	}
 	close(end)
-	time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // or the test would wait for ever
+	time.AfterFunc(20*time.Second, func() { _ = cmd.Process.Kill() }) // otherwise the test would hang
 	began := time.Now()
 	_, _ = io.Copy(io.Discard, r)
 	if _ = cmd.Wait(); time.Since(began) > 19*time.Second {

@@ -2,5 +2,5 @@
 
 package main
 
-// withTimerSlack does nothing here: --timer-slack is Linux's.
+// WithTimerSlack returns run unchanged, because only Linux has timer slack.
 func withTimerSlack(run runner) runner { return run }

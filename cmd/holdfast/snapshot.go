@@ -30,12 +30,12 @@ revision, in one file. History, members and lock-delays are not in it.`,
 	return cmd
 }
 
-// archiveReport says what an archive holds, for programs.
+// snapshotReport describes a snapshot file in JSON output.
 type archiveReport struct {
 	File string
 	store.ArchiveInfo
 	Meta raft.SnapshotMeta
-	Size uint64 // of the file in bytes
+	Size uint64 // file size in bytes
 }
 
 func newSnapshotSave() *cobra.Command {
@@ -86,7 +86,7 @@ Exit status: 0 it is, 1 or 2 it is not.`,
 	return cmd
 }
 
-// shownReader shows how much was read through it.
+// progressReader shows the number of bytes that have been read through it.
 type shownReader struct {
 	*countingReader
 	p *progress
@@ -139,7 +139,7 @@ outcome is unknown.`,
 			took := time.Since(began)
 			return conn.line(cmd, struct {
 				archiveReport
-				Index   uint64 // at which it was restored
+				Index   uint64 // the cluster's index after the restore
 				Seconds float64
 			}{r, meta.Index, took.Seconds()}, "restored %s of index %d, now index %d, in %s",
 				units.Plural(r.Keys, "key"), r.Revision, meta.Index, units.Span(took))
@@ -192,7 +192,8 @@ status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
 	return cmd
 }
 
-// openArchive opens an archive, in a file or, for -, on standard input, and verifies all of it.
+// openSnapshotFile opens a snapshot file, or standard input for "-", and verifies all of its
+// contents.
 func openArchive(cmd *cobra.Command, path string) (r archiveReport, f *os.File, err error) {
 	if f, err = spoolToFile(cmd, path); err != nil {
 		return r, nil, err

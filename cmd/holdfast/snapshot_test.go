@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// archiveFile is a file with an archive of one key.
+// newSnapshotFile writes a snapshot file that holds one key.
 func archiveFile(t *testing.T) (path string, content []byte) {
 	t.Helper()
 	s, err := store.OpenState(store.StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
@@ -45,7 +45,7 @@ func archiveFile(t *testing.T) (path string, content []byte) {
 	return path, archive.Bytes()
 }
 
-func TestASnapshotIsSavedInspectedAndRestored(t *testing.T) {
+func TestSnapshot_SaveInspectRestore(t *testing.T) {
 	_, content := archiveFile(t)
 	var asked, restored string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -80,7 +80,7 @@ func TestASnapshotIsSavedInspectedAndRestored(t *testing.T) {
 	}
 }
 
-func TestASnapshotThatIsNotWholeIsNeitherSavedNorSent(t *testing.T) {
+func TestSnapshot_TruncatedFileIsNeitherSavedNorSent(t *testing.T) {
 	file, content := archiveFile(t)
 	asked := 0
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestStatusNamesAMemberThatStandsStill(t *testing.T) {
+func TestStatus_NamesStalledMember(t *testing.T) {
 	var sites []command.Site
 	if err := json.Unmarshal([]byte(`[{"Servers": [{"Name": "n2"}, {"Name": "n3", "Lag": {"Stalled": 4}}]}]`), &sites); err != nil {
 		t.Fatal(err)

@@ -17,23 +17,23 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// nodeReport is what status shows of one node.
+// nodeReport is the output of the status command for one node.
 type nodeReport struct {
 	Address string
 	Node    string
 	ID      string
 	Site    string
-	// Leader is the node-port address of the leader it knows.
+	// Leader is the Raft address of the leader that the node knows, and LeaderName is its name.
 	Leader, LeaderName string
 	Datacenter         string
 	Ready              bool
 	NotReadyBecause    string `json:",omitempty"`
 	Version            string
-	// Level is the command level that the cluster is on; HeldBackBy are the nodes whose programs know no higher one,
-	// while others do.
+	// Level is the cluster's command level. HeldBackBy lists the nodes that support no higher
+	// level, if other nodes do.
 	Level      uint32
 	HeldBackBy []string `json:",omitempty"`
-	// Stalled are the members that answer the leader and yet come no further.
+	// Stalled lists the members that respond to the leader but whose replication makes no progress.
 	Stalled []string `json:",omitempty"`
 	Replica command.ReplicaStatus
 }
@@ -59,7 +59,7 @@ state, or a learner with a complete replica.`,
 			if ready {
 				err := c.Ready(cmd.Context())
 				if codeOf(err) == command.ErrNotReady.Code {
-					err = withStatus(1, err) // it has answered: no
+					err = withStatus(1, err) // "not ready" is a definite result
 				}
 				return err
 			}
@@ -78,17 +78,18 @@ state, or a learner with a complete replica.`,
 	return cmd
 }
 
-// askNode collects the report of the first node that answers.
+// fetchNodeReport collects the report of the first node that responds.
 func askNode(ctx context.Context, c *client.Client, conn connectFlags) (nodeReport, error) {
 	replica, meta, err := c.ReplicaStatus(ctx)
 	if errors.Is(err, command.ErrNotReady) {
-		// Without a copy a node cannot judge tokens, but it tells anybody why it has none.
+		// A node without a replica cannot authorize tokens, but its readiness endpoint needs none
+		// and gives the reason.
 		err = cmp.Or(c.Ready(ctx), err)
 	}
 	if err != nil {
 		return nodeReport{}, err
 	}
-	// All further answers are to come from the same node.
+	// Send all further requests to the same node.
 	conn.addresses = []string{meta.Address}
 	if c, err = conn.open(); err != nil {
 		return nodeReport{}, err
@@ -122,7 +123,8 @@ func askNode(ctx context.Context, c *client.Client, conn connectFlags) (nodeRepo
 	return r, nil
 }
 
-// versionLine names the program, and what keeps the cluster from using all that it can.
+// versionLine returns the node's version, and names the nodes that keep the cluster at a lower
+// command level.
 func (r nodeReport) versionLine() string {
 	if len(r.HeldBackBy) == 0 {
 		return r.Version
@@ -130,7 +132,8 @@ func (r nodeReport) versionLine() string {
 	return fmt.Sprintf("%s (the cluster is on level %d until %s are upgraded)", r.Version, r.Level, strings.Join(r.HeldBackBy, ", "))
 }
 
-// levelOf is the command level that all members know, and who knows no higher one while others do.
+// levelOf returns the highest command level that all members support. If some members support a
+// higher one, it also returns the names of those that do not.
 func levelOf(sites []command.Site) (lowest uint32, by []string) {
 	highest := uint32(0)
 	for _, site := range sites {
@@ -150,7 +153,7 @@ func levelOf(sites []command.Site) (lowest uint32, by []string) {
 	return lowest, by
 }
 
-// stalledIn names the members whose replication the leader has found to stand still.
+// stalledIn returns the names of the members whose replication the leader reports as stalled.
 func stalledIn(sites []command.Site) (names []string) {
 	for _, site := range sites {
 		for _, s := range site.Servers {
@@ -182,7 +185,7 @@ func (r nodeReport) print(w io.Writer) error {
 		ready = "no: " + r.NotReadyBecause
 	}
 	if !r.Ready && r.NotReadyBecause == r.Replica.Degraded {
-		r.Replica.Degraded = "" // once is enough
+		r.Replica.Degraded = "" // do not print the reason twice
 	}
 	return table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
@@ -196,8 +199,8 @@ func (r nodeReport) print(w io.Writer) error {
 	))
 }
 
-// partRows, copyRows and troubleRows say how a copy is: its part in the cluster, how
-// far it is, and what is wrong with it.
+// roleRows, replicaRows and problemRows return the table rows for a replica's role, its progress
+// and its problems.
 func partRows(s command.ReplicaStatus) [][]string {
 	return [][]string{{"Part", s.Mode}, {"Status", s.Status}}
 }
@@ -238,7 +241,7 @@ func copyRows(s command.ReplicaStatus) [][]string {
 	return rows
 }
 
-// tlsRows say how the certificate of a node does.
+// tlsRows returns the table rows about a node's certificate.
 func tlsRows(s *command.TLSState) (rows [][]string) {
 	if s == nil {
 		return nil

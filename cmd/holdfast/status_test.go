@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestWhoHoldsAClusterBackIsNamed(t *testing.T) {
+func TestLevelOf_NamesNodesAtLowestLevel(t *testing.T) {
 	sites := func(levels map[string]uint32) []command.Site {
 		home, east := command.Site{Name: "home"}, command.Site{Name: "east"}
 		for _, name := range []string{"n1", "n2", "n3"} {

@@ -42,7 +42,7 @@ since they name keys.`,
 func (e examination) writeBundle(w io.Writer) error {
 	type file struct {
 		name    string
-		content any // text, or what becomes JSON
+		content any // a string is written as is, anything else as JSON
 	}
 	files := []file{
 		{"doctor.txt", e.String()}, {"cluster.json", e.cluster}, {"host.json", e.host},
@@ -74,7 +74,8 @@ func (e examination) writeBundle(w io.Writer) error {
 	return archive.Close()
 }
 
-// The settings that a bundle shows, by type and by name. Text is hidden unless it is listed, so a new flag cannot leak.
+// publicTypes and publicTexts list the settings whose values a support bundle shows, by type and by
+// name. A text setting is hidden unless it is listed, so a new flag cannot leak a secret.
 var (
 	publicTypes = []string{"bool", "int", "uint64", "float64", "duration", "size"}
 	publicTexts = []string{

@@ -13,23 +13,26 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// statusPeriod is how often systemd hears of the node, unless its watchdog wants more.
+// statusPeriod is the interval between status updates to systemd, unless its watchdog needs a
+// shorter one.
 const statusPeriod = 5 * time.Second
 
-// notifier tells systemd how the node is: sd_notify(3).
+// notifier reports the node's status to systemd; see sd_notify(3).
 //
-// A node has started when it answers, with or without a leader: the first voter must not wait for the second one to be
-// installed. And the watchdog is fed while the node can say how it is, well or not: a restart brings back neither a
-// majority nor a disk, and would end the stale reads.
+// A node counts as started once it serves requests, with or without a leader, because the first
+// voter must not wait for the second one to be installed. The watchdog is fed as long as the node
+// can report its status, healthy or not. A restart would bring back neither a quorum nor a disk,
+// and would interrupt stale reads.
 type notifier struct {
-	ctx    context.Context                           // ends when the process is to stop
-	status atomic.Pointer[func() command.NodeStatus] // nil while the node starts, in this process again too
+	ctx    context.Context                           // cancelled when the process should stop
+	status atomic.Pointer[func() command.NodeStatus] // nil while the node starts or restarts
 }
 
-// notify drops errors: systemd deals with a service that it does not hear from.
+// notify sends lines to systemd. It ignores errors, because systemd handles a silent service
+// itself.
 func notify(lines ...string) { _, _ = daemon.SdNotify(false, strings.Join(lines, "\n")) }
 
-// serving is agent.Host.Serving.
+// serving implements agent.Host.Serving.
 func (n *notifier) serving(status func() command.NodeStatus) (ended func()) {
 	n.status.Store(&status)
 	notify(daemon.SdNotifyReady, n.statusLine())
@@ -53,7 +56,7 @@ func (n *notifier) statusLine() string {
 	return fmt.Sprintf("STATUS=%s at revision %d; leader: %s", strings.ToLower(s.State), s.Revision, cmp.Or(s.Leader, "none"))
 }
 
-// run feeds the watchdog until the process is to stop.
+// run feeds the watchdog until n.ctx is cancelled.
 func (n *notifier) run() {
 	period := statusPeriod
 	if limit, _ := daemon.SdWatchdogEnabled(false); limit > 0 {

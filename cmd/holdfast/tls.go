@@ -8,10 +8,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/agent"
 )
 
-// secretVariable holds the secret where no file does. There is no flag: others on the host see those.
+// SecretVariable names the environment variable that holds the cluster secret if no file does.
+// There is no flag for the secret, because other users on the host can see command lines.
 const secretVariable = "HOLDFAST_TLS_SECRET"
 
-// addTLSFlags are those that say where a node's certificate comes from.
+// AddTLSFlags adds the flags that select the source of a node's certificate.
 func addTLSFlags(fs *pflag.FlagSet, mode *string, t *agent.TLS) {
 	fs.StringVar(mode, "tls", string(agent.TLSOff), "encrypt connections: auto (the cluster makes its certificates), files (yours), or off")
 	fs.StringVar(&t.SecretFile, "tls-secret-file", "", "file with the cluster's secret, for --tls auto on hosts that may vote")
@@ -21,7 +22,7 @@ func addTLSFlags(fs *pflag.FlagSet, mode *string, t *agent.TLS) {
 	fs.StringVar(&t.CAFile, "tls-ca", "", "file with the authorities that other nodes have certificates of")
 }
 
-// checkCertificate checks that these flags fit each other, and completes t.
+// CheckTLSFlags validates the flags of AddTLSFlags, and completes t.
 func checkCertificate(mode string, t *agent.TLS) error {
 	t.Mode, t.Secret = agent.TLSMode(mode), os.Getenv(secretVariable)
 	files := t.CertFile != "" || t.KeyFile != "" || t.CAFile != ""
@@ -41,7 +42,7 @@ func checkCertificate(mode string, t *agent.TLS) error {
 	return nil
 }
 
-// checkTLS checks what says how a node's connections are encrypted.
+// checkTLS validates all of the agent's TLS settings.
 func (c *agentConfig) checkTLS(mode string) error {
 	t := &c.TLS
 	if err := checkCertificate(mode, t); err != nil {

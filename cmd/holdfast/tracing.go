@@ -9,10 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/internal/cli/otlp"
 )
 
-// otlpHeadersVariable holds the collector's credentials. There is no flag: others on the host see those.
+// otlpHeadersVariable names the environment variable with the collector's credentials. There is no
+// flag for them, because other users on the host can see command lines.
 const otlpHeadersVariable = "OTEL_EXPORTER_OTLP_HEADERS"
 
-// lastSpansLimit is how long a node that has stopped waits for the collector.
+// flushTimeout is how long a stopped node waits for the collector to accept the remaining spans.
 const lastSpansLimit = 2 * time.Second
 
 func (c *agentConfig) checkTracing() error {
@@ -26,7 +27,7 @@ func (c *agentConfig) checkTracing() error {
 	return nil
 }
 
-// startTracing gives the host a tracer. stop sends the spans that are left.
+// startTracing sets host.Tracer. The returned function flushes the remaining spans.
 func startTracing(cfg agentConfig, host *agent.Host) (stop func(), err error) {
 	provider, err := otlp.NewProvider(cfg.Tracing, cfg.Node, cfg.Site, cfg.Version, host.Loggers.Node.Named("otlp"))
 	if err != nil {
@@ -36,6 +37,6 @@ func startTracing(cfg agentConfig, host *agent.Host) (stop func(), err error) {
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), lastSpansLimit)
 		defer cancel()
-		_ = provider.Shutdown(ctx) // the exporter has logged what failed
+		_ = provider.Shutdown(ctx) // the exporter logs its own errors
 	}, nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// txnReport is what a transaction came to, for programs.
+// txnReport is the JSON output of txn.
 type txnReport struct {
 	OK      bool
 	Results []kvEntry
@@ -76,7 +76,7 @@ Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is 
 	return cmd
 }
 
-// parseTxn reads operations in the form of the HTTP API.
+// parseTxn parses operations in the JSON form of the HTTP API.
 func parseTxn(file []byte) ([]client.TxnOp, error) {
 	var wire []struct {
 		KV *struct {

@@ -19,14 +19,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// undoFlags are those of undo and restore.
+// undoFlags are the flags of undo and restore.
 type undoFlags struct {
 	conn        connectFlags
 	files       journalFlags
 	when        momentFlags
-	journaled   journaledFlags // of undo only
+	journaled   journaledFlags // undo only
 	dryRun, yes bool
-	output      string // of restore: a file instead of the cluster
+	output      string // restore only: write this file instead of changing the cluster
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
@@ -105,10 +105,11 @@ undo was interrupted or --journaled was not satisfied.`,
 	return cmd
 }
 
-// shownSteps is how many changes, and how many conflicts, are shown before the question.
+// shownSteps is the maximum number of changes, and of conflicts, that are listed before the
+// confirmation prompt.
 const shownSteps = 100
 
-// undo shows the difference, asks, and has just that undone.
+// undo shows the plan, asks for confirmation, and then executes exactly that plan.
 func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
 	plan, sum, err := f.difference(cmd, c, prefix, o)
 	if err != nil {
@@ -161,7 +162,7 @@ func checkPrefixExists(cmd *cobra.Command, c *client.Client, prefix string, plan
 	})
 }
 
-// pinned returns options that do exactly what a plan has shown, at whichever node and however much later.
+// pinned returns options that execute exactly the given plan, on any node and at any later time.
 func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 	o.Index = plan.Index
 	if s := plan.Selection; s != nil {
@@ -200,12 +201,12 @@ func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix stri
 	return plan, sum, err
 }
 
-// carryOut goes on by itself, a few times, when a node or the leader is lost.
+// applyPlan executes an undo. It makes up to five attempts if the node stops or the leader is lost.
 func (f *undoFlags) carryOut(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, plan command.UndoPlan, planned command.UndoSummary) (sum command.UndoSummary, err error) {
 	p := newProgress(cmd.ErrOrStderr())
 	defer p.clear()
 	var far progressState
-	started := false // some try may have written
+	started := false // set once an attempt may have written
 	o.Step = func(s command.UndoStep) error {
 		far.records, far.done, far.bytes = far.records+1, far.done+1, far.bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
 		if p.show(far); s.Conflict != command.ConflictMeanwhile {
@@ -244,7 +245,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 	}
 	if s := plan.Selection; s != nil {
 		again += fmt.Sprintf(", and with --first-rev %d --last-rev %d as its only range,", s.First, s.Last)
-	} else if f.when.text != "" { // "10m ago" will be another time
+	} else if f.when.text != "" { // "10m ago" would mean another time later
 		again += fmt.Sprintf(" and --%s %s", f.when.flag, f.when.time.Format(time.RFC3339Nano))
 	}
 	if again += " to do the rest"; outOfSpace(cause) {
@@ -277,7 +278,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 			return "(none)"
 		}
 		text := v.Value
-		for len(text) < v.Size && len(v.Value)-len(text) < utf8.UTFMax && !utf8.Valid(text) { // cut within a character
+		for len(text) < v.Size && len(v.Value)-len(text) < utf8.UTFMax && !utf8.Valid(text) { // the value was truncated inside a character
 			text = text[:len(text)-1]
 		}
 		if v.Flags != 0 {

@@ -34,7 +34,7 @@ func selectsChanges(cmd *cobra.Command) bool {
 	return len(givenFlags(cmd, "change", "first-rev", "last-rev", "since", "until", "author")) > 0
 }
 
-// parseTarget checks the flags that say what to undo, and completes o with them.
+// parseTarget validates the flags that select what to undo, and completes o with them.
 func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err error) {
 	for _, name := range []string{"change", "first-rev", "last-rev", "resume"} {
 		if n, _ := cmd.Flags().GetUint64(name); n == 0 && cmd.Flags().Changed(name) {
@@ -69,7 +69,8 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 	return err
 }
 
-// pastTime reads a flag that is a time in the past, and prints how it was understood. It is zero if the flag is absent.
+// pastTime parses a flag whose value is a time in the past, and prints how it was interpreted. It
+// returns the zero time if the flag is absent.
 func pastTime(cmd *cobra.Command, flag string) (time.Time, error) {
 	text, _ := cmd.Flags().GetString(flag)
 	t, err := parseTimeFlag("--"+flag, text)
