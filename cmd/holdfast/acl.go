@@ -44,7 +44,7 @@ shown this once. Nobody can make a second one like this: see holdfast acl reset.
 			if err != nil {
 				return err
 			}
-			return conn.table(cmd, t, tokenCard(&t))
+			return conn.table(cmd, t, tokenRows(&t))
 		},
 	}
 	conn.add(cmd)
@@ -144,7 +144,7 @@ func newTokenList() *cobra.Command {
 			}
 			rows := [][]string{{"ACCESSOR", "DESCRIPTION", "POLICIES", "ROLES", "ROOT", "ENDS"}}
 			for _, t := range all {
-				rows = append(rows, []string{t.AccessorID, t.Description, names(t.Policies), names(t.Roles), t.Root, endOf(&t)})
+				rows = append(rows, []string{t.AccessorID, t.Description, linkNames(t.Policies), linkNames(t.Roles), t.Root, tokenExpiry(&t)})
 			}
 			return conn.table(cmd, all, rows)
 		},
@@ -153,7 +153,7 @@ func newTokenList() *cobra.Command {
 	return cmd
 }
 
-func names(links []client.Link) string {
+func linkNames(links []client.Link) string {
 	all := make([]string, len(links))
 	for i, l := range links {
 		all[i] = l.Name
@@ -161,7 +161,7 @@ func names(links []client.Link) string {
 	return strings.Join(all, ", ")
 }
 
-func links(names []string) []client.Link {
+func linksByName(names []string) []client.Link {
 	all := make([]client.Link, len(names))
 	for i, name := range names {
 		all[i] = client.Link{Name: name}
@@ -169,22 +169,22 @@ func links(names []string) []client.Link {
 	return all
 }
 
-func endOf(t *client.Token) string {
+func tokenExpiry(t *client.Token) string {
 	if t.ExpirationTime == nil {
 		return "never"
 	}
 	return t.ExpirationTime.Local().Format(time.DateTime)
 }
 
-func tokenCard(t *client.Token) [][]string {
+func tokenRows(t *client.Token) [][]string {
 	used := "never"
 	if !t.LastUsed.IsZero() {
 		used = strings.TrimSpace(t.LastUsed.Local().Format(time.DateTime) + " from " + t.LastAddress)
 	}
 	return [][]string{
 		{"Accessor", t.AccessorID}, {"Secret", t.SecretID}, {"Description", t.Description},
-		{"Policies", names(t.Policies)}, {"Roles", names(t.Roles)},
-		{"Sites", cmp.Or(strings.Join(t.Sites, ", "), "all")}, {"Addresses", cmp.Or(strings.Join(t.Addresses, ", "), "all")}, {"Ends", endOf(t)},
+		{"Policies", linkNames(t.Policies)}, {"Roles", linkNames(t.Roles)},
+		{"Sites", cmp.Or(strings.Join(t.Sites, ", "), "all")}, {"Addresses", cmp.Or(strings.Join(t.Addresses, ", "), "all")}, {"Ends", tokenExpiry(t)},
 		{"Sees", cmp.Or(t.Root, "the whole store")}, {"Certificates", cmp.Or(strings.Join(t.Certificates, ", "), "none")}, {"Last used", used},
 	}
 }
@@ -204,7 +204,7 @@ func newTokenRead() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return conn.table(cmd, t, tokenCard(&t))
+			return conn.table(cmd, t, tokenRows(&t))
 		},
 	}
 	conn.add(cmd)
@@ -242,10 +242,10 @@ func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 		t.Description = f.description
 	}
 	if given("policy") {
-		t.Policies = links(f.policies)
+		t.Policies = linksByName(f.policies)
 	}
 	if given("role") {
-		t.Roles = links(f.roles)
+		t.Roles = linksByName(f.roles)
 	}
 	if given("site") {
 		t.Sites = f.sites
@@ -328,7 +328,7 @@ func putToken(cmd *cobra.Command, conn *connectFlags, c *client.Client, flags *t
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, t, tokenCard(&t))
+		return conn.table(cmd, t, tokenRows(&t))
 	}
 }
 

@@ -13,9 +13,9 @@ import (
 )
 
 // startBootstrapped runs a node with ACLs. Commands use its management token by default.
-func startBootstrapped(t *testing.T) (l *lone, management string) {
+func startBootstrapped(t *testing.T) (l *singleNode, management string) {
 	t.Helper()
-	l = startGuarded(t, "--bootstrap-expect=1")
+	l = startWithACL(t, "--bootstrap-expect=1")
 	l.request("GET", "/readyz", "")
 	l.waitMember()
 	management = tokenFrom(t, "acl", "bootstrap").SecretID

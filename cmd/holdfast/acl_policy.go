@@ -180,7 +180,7 @@ func newRoleList() *cobra.Command {
 			}
 			rows := [][]string{{"NAME", "ID", "POLICIES", "DESCRIPTION"}}
 			for _, r := range all {
-				rows = append(rows, []string{r.Name, r.ID, names(r.Policies), r.Description})
+				rows = append(rows, []string{r.Name, r.ID, linkNames(r.Policies), r.Description})
 			}
 			return conn.table(cmd, all, rows)
 		},
@@ -216,7 +216,7 @@ func newRolePut() *cobra.Command {
 				r.Description = description
 			}
 			if cmd.Flags().Changed("policy") {
-				r.Policies = links(policies)
+				r.Policies = linksByName(policies)
 			}
 			if r, _, err = c.PutRole(cmd.Context(), r); err != nil {
 				return err

@@ -18,7 +18,7 @@ import (
 )
 
 // startWithACL starts a node with --acl and points later commands at it.
-func startGuarded(t *testing.T, flags ...string) *lone {
+func startWithACL(t *testing.T, flags ...string) *singleNode {
 	t.Helper()
 	free := freeAddresses(t, 2)
 	flags = append(flags, "--node=n1", "--site=home", "--home", "--acl", "--log-level=error",
@@ -27,7 +27,7 @@ func startGuarded(t *testing.T, flags ...string) *lone {
 	if r.status != 0 {
 		t.Fatal(r.err)
 	}
-	l := &lone{t: t, cfg: cfg}
+	l := &singleNode{t: t, cfg: cfg}
 	l.start()
 	t.Cleanup(func() { _ = l.stop() })
 	t.Setenv("HOLDFAST_HTTP_ADDR", cfg.HTTP)
@@ -68,7 +68,7 @@ func TestRemedy_SuggestsClientCertificateWhenRequired(t *testing.T) {
 
 func TestACL_TokenCommands(t *testing.T) {
 	audit := filepath.Join(t.TempDir(), "audit")
-	l := startGuarded(t, "--bootstrap-expect=1", "--audit-log", audit)
+	l := startWithACL(t, "--bootstrap-expect=1", "--audit-log", audit)
 	l.request("GET", "/readyz", "")
 	l.waitMember()
 	root := tokenFrom(t, "acl", "bootstrap").SecretID

@@ -141,7 +141,7 @@ and that over the file.`,
 				cfg.ConfigFile = os.Getenv(envName("config"))
 			}
 			if f.withParent {
-				ctx = untilEnd(ctx, cmd.InOrStdin())
+				ctx = cancelOnEOF(ctx, cmd.InOrStdin())
 			}
 			// Status 2 means that no node responded, which does not apply to the agent.
 			return withStatus(1, run(ctx, cfg))
@@ -498,7 +498,7 @@ var errParentEnded = errors.New("the process that started this one has ended")
 
 // cancelOnEOF returns a context that is also cancelled when in reaches EOF. in is a pipe whose
 // write end the parent process holds, so EOF arrives however the parent exits.
-func untilEnd(ctx context.Context, in io.Reader) context.Context {
+func cancelOnEOF(ctx context.Context, in io.Reader) context.Context {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() { // runs until the parent or this process exits
 		_, _ = io.Copy(io.Discard, in)

@@ -20,7 +20,7 @@ import (
 )
 
 // parseAgent runs an agent command line and returns the configuration that the node would get.
-func parseAgent(t *testing.T, args ...string) (cfg agentConfig, r ran) {
+func parseAgent(t *testing.T, args ...string) (cfg agentConfig, r cliResult) {
 	t.Helper()
 	r = cliWith(t, func(_ context.Context, c agentConfig) error { cfg = c; return nil }, "", append([]string{"agent"}, args...)...)
 	return cfg, r

@@ -108,7 +108,7 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		}
 		s := mergeBackupSettings(cmd, b.Settings, &given)
 		if s.To == "" {
-			return refuse("give "+placeHelp, "--to is missing")
+			return refuse("give "+locationHelp, "--to is missing")
 		}
 		if given.Override && b.Coverage == nil { // only older releases omit Coverage
 			return refuse("upgrade the cluster first", "the node is too old for --override")
@@ -139,7 +139,7 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		return backupProblem(&b)
 	})
 	flags := cmd.Flags()
-	flags.StringVar(&given.To, "to", "", placeHelp+", as the nodes reach it")
+	flags.StringVar(&given.To, "to", "", locationHelp+", as the nodes reach it")
 	flags.StringVar(&given.Keep, "keep", "", "how long every point in time stays restorable (default 30d)")
 	flags.StringVar(&given.BaseEvery, "base-every", "", "time between full snapshots (default 24h)")
 	flags.StringVar(&given.CheckAt, "check-at", "", "time of the nightly trial restore, in UTC (default 03:00)")

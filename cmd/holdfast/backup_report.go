@@ -65,13 +65,13 @@ func printBackup(cmd *cobra.Command, conn *connectFlags, b *command.Backup) erro
 }
 
 func intervalRow(i *command.Interval) []string {
-	return []string{i.Label(), zoned(i.First.Time), zoned(i.Until), fmt.Sprintf("%d to %d", i.First.Revision, i.Last.Revision)}
+	return []string{i.Label(), formatZoned(i.First.Time), formatZoned(i.Until), fmt.Sprintf("%d to %d", i.First.Revision, i.Last.Revision)}
 }
 
 func lossRows(heading string, losses []command.Loss) [][]string {
 	rows := [][]string{{heading, "SINCE", "UNTIL", "REVISIONS", "NOTICED"}}
 	for i := range losses {
-		rows = append(rows, append(intervalRow(&losses[i].Interval), zoned(losses[i].Noticed)))
+		rows = append(rows, append(intervalRow(&losses[i].Interval), formatZoned(losses[i].Noticed)))
 	}
 	return rows
 }
@@ -93,11 +93,11 @@ func backupRows(b *command.Backup) [][]string {
 	switch c := b.Check; {
 	case c == nil:
 	case c.Problem != "":
-		check = moment(c.Time) + ": failed"
+		check = formatTime(c.Time) + ": failed"
 	case c.Restored:
-		check = fmt.Sprintf("%s: restored %s of revision %d, equal to the cluster's", moment(c.Time), units.Plural(c.Keys, "key"), c.Revision)
+		check = fmt.Sprintf("%s: restored %s of revision %d, equal to the cluster's", formatTime(c.Time), units.Plural(c.Keys, "key"), c.Revision)
 	default:
-		check = moment(c.Time) + ": checksums are right; not restored, because there is no --identity-file"
+		check = formatTime(c.Time) + ": checksums are right; not restored, because there is no --identity-file"
 	}
 	return [][]string{
 		{"Location", s.To}, {"Keeps", fmt.Sprintf("%s, with a base every %s", s.Keep, s.BaseEvery)}, {"Encrypted", encrypted},

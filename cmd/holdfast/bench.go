@@ -83,7 +83,7 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 				cfg.Addresses = []string{cfg.Target.DefaultAddress()}
 			}
 			if w := cmd.ErrOrStderr(); isTerminal(w) {
-				cfg.Progress = func(m bench.Moment) { _, _ = fmt.Fprintln(w, momentLine(m)) }
+				cfg.Progress = func(m bench.Moment) { _, _ = fmt.Fprintln(w, progressLine(m)) }
 			}
 			run := bench.Run
 			if library {
@@ -157,7 +157,7 @@ func parseMix(text string) (bench.Mix, error) {
 }
 
 // progressLine formats the progress of a running benchmark.
-func momentLine(m bench.Moment) string {
+func progressLine(m bench.Moment) string {
 	line := fmt.Sprintf("%4.0fs  %9s/s  p50 %s ms  p99 %s ms", m.Elapsed.Seconds(), units.Count(uint64(m.PerSecond)),
 		latency(m.P50.Seconds()*1000), latency(m.P99.Seconds()*1000))
 	if m.Errors > 0 {
@@ -227,12 +227,12 @@ func printBench(w io.Writer, res *bench.Result) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, "\nprocessor time per request: %s, this client %s\n", processorTime("servers", res.Server), processorTime("", res.Client))
+	_, err := fmt.Fprintf(w, "\nprocessor time per request: %s, this client %s\n", cpuTime("servers", res.Server), cpuTime("", res.Client))
 	return err
 }
 
 // cpuTime formats the CPU time per request.
-func processorTime(whose string, c bench.CPU) string {
+func cpuTime(whose string, c bench.CPU) string {
 	text := "not known"
 	if c.MicrosecondsPerOperation != nil {
 		text = fmt.Sprintf("%.1f µs", *c.MicrosecondsPerOperation)

@@ -87,7 +87,7 @@ func TestBench_ProgressLine(t *testing.T) {
 		"   1s     14,569/s  p50 4.08 ms  p99 10.3 ms  (warm-up)": {Elapsed: time.Second, WarmingUp: true, PerSecond: 14569.2, P50: 4080 * time.Microsecond, P99: 10300 * time.Microsecond},
 		"  12s          0/s  p50 0.00 ms  p99 0.00 ms  3 errors":  {Elapsed: 12 * time.Second, Errors: 3},
 	} {
-		if got := momentLine(m); got != want {
+		if got := progressLine(m); got != want {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
 	}

@@ -21,7 +21,7 @@ func (f *connectFlags) benchByClient(ctx context.Context, cfg bench.Config) (*be
 			return nil, err
 		}
 		defer c.Close()
-		cfg.Library = throughClient{c}
+		cfg.Library = benchClient{c}
 		return bench.Run(ctx, cfg)
 	case bench.Etcd:
 		if cfg.TLS != nil || cfg.Token != "" {
@@ -41,10 +41,10 @@ func (f *connectFlags) benchByClient(ctx context.Context, cfg bench.Config) (*be
 }
 
 // benchClient adapts Holdfast's Go client to bench.Library.
-type throughClient struct{ *client.Client }
+type benchClient struct{ *client.Client }
 
 // Put implements bench.Library.
-func (c throughClient) Put(ctx context.Context, key string, value []byte) error {
+func (c benchClient) Put(ctx context.Context, key string, value []byte) error {
 	_, _, err := c.Client.Put(ctx, key, value)
 	if errors.Is(err, command.ErrOutcomeUnknown) {
 		err = errors.Join(err, bench.ErrOutcomeUnknown)
@@ -53,7 +53,7 @@ func (c throughClient) Put(ctx context.Context, key string, value []byte) error 
 }
 
 // Get implements bench.Library.
-func (c throughClient) Get(ctx context.Context, op bench.Op, key string) error {
+func (c benchClient) Get(ctx context.Context, op bench.Op, key string) error {
 	var mode []client.ReadOption
 	switch op {
 	case bench.Stale:

@@ -26,7 +26,7 @@ const (
 	// checkQuiet is how long a check runs before it shows its progress.
 	checkQuiet = 2 * time.Second
 	// exitUncheckable is the exit status when a check could not be performed.
-	uncheckable = 2
+	exitUncheckable = 2
 )
 
 func newCheck() *cobra.Command {
@@ -39,12 +39,12 @@ checksum and whether the parts fit together, and list what is wrong. Nothing is
 changed. Notes are no damage: the next start copes with them. Exit status: 0 all is
 well, 1 something is damaged, 2 it could not be checked.`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			return withStatus(uncheckable, exactArgs(1, 1)(cmd, args))
+			return withStatus(exitUncheckable, exactArgs(1, 1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, err := check(cmd.Context(), args[0], cmd.ErrOrStderr())
 			if err != nil {
-				return withStatus(uncheckable, err)
+				return withStatus(exitUncheckable, err)
 			}
 			if asJSON {
 				err = writeJSON(cmd.OutOrStdout(), r)
@@ -52,7 +52,7 @@ well, 1 something is damaged, 2 it could not be checked.`,
 				err = r.print(cmd.OutOrStdout())
 			}
 			if err != nil {
-				return withStatus(uncheckable, err)
+				return withStatus(exitUncheckable, err)
 			}
 			if !r.OK {
 				return refuse("do what is listed for it", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
@@ -62,7 +62,7 @@ well, 1 something is damaged, 2 it could not be checked.`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return withStatus(uncheckable, explainFlag(cmd, err))
+		return withStatus(exitUncheckable, explainFlag(cmd, err))
 	})
 	return cmd
 }

@@ -47,7 +47,7 @@ func dataDir(t *testing.T) (path string, stop func()) {
 
 func TestCheck_ExitStatus(t *testing.T) {
 	dir, stop := dataDir(t)
-	want := func(status int, out, errs string, args ...string) ran {
+	want := func(status int, out, errs string, args ...string) cliResult {
 		t.Helper()
 		r := cli(t, "", append([]string{"check"}, args...)...)
 		if r.status != status || !strings.Contains(r.out, out) || !strings.Contains(r.err, errs) {

@@ -12,7 +12,7 @@ import (
 )
 
 // compareSide is one side of a comparison.
-type compared struct {
+type compareSide struct {
 	flags     sideFlags
 	endpoint  command.Endpoint
 	hasPrefix bool // the argument names its own prefix
@@ -23,7 +23,7 @@ type compared struct {
 func newCompare() *cobra.Command {
 	var (
 		f              jobFlags
-		a, b           compared
+		a, b           compareSide
 		prefix, repair string
 		stale          bool
 	)
@@ -67,7 +67,7 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 			default:
 				f.spec.Kind, f.spec.Mode = command.JobSend, command.ModeRepair
 			}
-			d := f.direct(cmd)
+			d := f.newDirectTask(cmd)
 			defer d.close()
 			d.stale, d.report.sides = stale, [2]string{"A", "B"}
 			if from == &b {
@@ -91,7 +91,7 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 }
 
 // rejectUnusedCompareFlags rejects the flags that have no effect on the two sides.
-func rejectUnusedCompareFlags(cmd *cobra.Command, a, b *compared, repair bool) (err error) {
+func rejectUnusedCompareFlags(cmd *cobra.Command, a, b *compareSide, repair bool) (err error) {
 	if !repair {
 		err = rejectGiven(cmd, "without --repair", "reason", "dry-run")
 	}
@@ -107,9 +107,9 @@ func rejectUnusedCompareFlags(cmd *cobra.Command, a, b *compared, repair bool) (
 	return err
 }
 
-func (c *compared) isHoldfast() bool { return c.file == "" && c.endpoint.System == "" }
+func (c *compareSide) isHoldfast() bool { return c.file == "" && c.endpoint.System == "" }
 
-func (c *compared) parse(cmd *cobra.Command, text, prefix string) (err error) {
+func (c *compareSide) parse(cmd *cobra.Command, text, prefix string) (err error) {
 	if c.endpoint.Prefix = prefix; namesFile(text) {
 		c.file = text
 		return c.flags.rejectAll(cmd, "on a file")
@@ -124,7 +124,7 @@ func (c *compared) parse(cmd *cobra.Command, text, prefix string) (err error) {
 	return cmp.Or(err, c.flags.fill(&c.endpoint, 0, 1))
 }
 
-func (c *compared) open(cmd *cobra.Command, d *direct, other *compared) (err error) {
+func (c *compareSide) open(cmd *cobra.Command, d *directTask, other *compareSide) (err error) {
 	if c.file != "" {
 		c.store, err = d.openFile(cmd, c.file, c.endpoint.Prefix, other.endpoint.Prefix)
 	} else {

@@ -11,7 +11,7 @@ import (
 func TestCompletion_QueriesTheCluster(t *testing.T) {
 	defer func(usual time.Duration) { completionTimeout = usual }(completionTimeout)
 	completionTimeout = time.Minute
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	defer l.stop()
 	for _, key := range []string{"app/colour", "app/db/host", "app/größe", "app/$(date)", "app/two%20words", "other"} {

@@ -58,10 +58,10 @@ stays down until dev start.`,
 	fs.BoolVar(&cfg.ACL, "acl", false, "judge requests by their tokens, and make a first one")
 	fs.BoolVar(&cfg.TLS, "tls", false, "encrypt all connections; clients with TLS are served 100 ports above the others")
 	cmd.AddCommand(
-		devOrder(&dir, "cut", "SITE", "Cut a site off from the others", "All traffic between the site's nodes and the others stops, silently."),
-		devOrder(&dir, "heal", "SITE", "Let a site be reached again", "Undo dev cut."),
-		devOrder(&dir, "kill", "NODE", "Kill a node (SIGKILL)", "The node's process ends at once, without any chance to tidy up."),
-		devOrder(&dir, "start", "NODE", "Start a node that has ended", "The node starts with the data it had."),
+		devAction(&dir, "cut", "SITE", "Cut a site off from the others", "All traffic between the site's nodes and the others stops, silently."),
+		devAction(&dir, "heal", "SITE", "Let a site be reached again", "Undo dev cut."),
+		devAction(&dir, "kill", "NODE", "Kill a node (SIGKILL)", "The node's process ends at once, without any chance to tidy up."),
+		devAction(&dir, "start", "NODE", "Start a node that has ended", "The node starts with the data it had."),
 		newDevStatus(&dir),
 	)
 	run := cmd.RunE
@@ -71,7 +71,7 @@ stays down until dev start.`,
 }
 
 // devAction returns a subcommand that sends a request to the running dev cluster.
-func devOrder(dir *string, do, what, short, long string) *cobra.Command {
+func devAction(dir *string, do, what, short, long string) *cobra.Command {
 	return &cobra.Command{
 		Use:   do + " " + what,
 		Short: short,
@@ -127,7 +127,7 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	}
 	cfg.Env = agentEnv()
 	out := &devOutput{w: cmd.OutOrStdout()}
-	cfg.News = out.news
+	cfg.News = out.event
 	cluster, err := devcluster.Open(cfg)
 	if err != nil {
 		return err
@@ -154,7 +154,7 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	_ = table(&nodes, devRows(cluster.Nodes()))
 	out.print("\n%s\n", nodes.String())
 	for _, err := range unready {
-		out.news(explain(err))
+		out.event(explain(err))
 	}
 	if ca := cluster.AuthorityFile(); ca != "" {
 		out.print("Nodes speak TLS. For clients: curl --cacert %s https://127.0.0.1:%d/v1/kv/?keys\n", ca, cfg.HTTPPort+100)
@@ -194,6 +194,6 @@ func (o *devOutput) print(format string, args ...any) {
 }
 
 // event prints a message with a timestamp.
-func (o *devOutput) news(sentence string) {
+func (o *devOutput) event(sentence string) {
 	o.print("%s  %s\n", time.Now().Format(time.TimeOnly), sentence)
 }

@@ -104,12 +104,12 @@ func startDev(t *testing.T, dir string, more ...string) *devRun {
 	return d
 }
 
-func (d *devRun) wrote(text string) {
+func (d *devRun) awaitOutput(text string) {
 	d.t.Helper()
 	eventually(d.t, fmt.Sprintf("dev writes %q", text), func() bool { return strings.Contains(d.out.String(), text) })
 }
 
-func (d *devRun) tell(args ...string) ran {
+func (d *devRun) run(args ...string) cliResult {
 	d.t.Helper()
 	return cli(d.t, "", append(append([]string{"dev"}, args...), "--dir", d.dir)...)
 }
@@ -117,7 +117,7 @@ func (d *devRun) tell(args ...string) ran {
 func (d *devRun) nodes() map[string]devcluster.NodeState {
 	d.t.Helper()
 	var all []devcluster.NodeState
-	if r := d.tell("status", "--json"); json.Unmarshal([]byte(r.out), &all) != nil {
+	if r := d.run("status", "--json"); json.Unmarshal([]byte(r.out), &all) != nil {
 		d.t.Fatalf("%+v", r)
 	}
 	named := map[string]devcluster.NodeState{}
@@ -134,7 +134,7 @@ func TestDev_RunsACluster(t *testing.T) {
 	httpPort, raftPort := fivePorts(t), fivePorts(t)
 	ports := []string{"--http-port", strconv.Itoa(httpPort), "--raft-port", strconv.Itoa(raftPort)}
 	d := startDev(t, dir, ports...)
-	d.wrote("Ctrl-C stops")
+	d.awaitOutput("Ctrl-C stops")
 
 	// The table names every node with its address and process.
 	nodes := d.nodes()
@@ -161,36 +161,36 @@ func TestDev_RunsACluster(t *testing.T) {
 	}
 
 	// A cut applies to all nodes, including nodes that start later.
-	d.tell("cut", "east").success(t, "east is cut off from the other sites\n")
-	d.wrote("e1 (east) is cut off, and goes on serving its copy")
-	d.tell("cut", "east").success(t, "east was cut off already\n")
-	d.tell("cut", "mars").refusal(t, `no site "mars"`, "home, east, west")
-	d.tell("kill", "e1").success(t, fmt.Sprintf("e1 (pid %d) is killed\n", nodes["e1"].PID))
-	d.wrote(fmt.Sprintf("e1 (pid %d) was ended by signal killed; holdfast dev start e1 brings it back", nodes["e1"].PID))
+	d.run("cut", "east").success(t, "east is cut off from the other sites\n")
+	d.awaitOutput("e1 (east) is cut off, and goes on serving its copy")
+	d.run("cut", "east").success(t, "east was cut off already\n")
+	d.run("cut", "mars").refusal(t, `no site "mars"`, "home, east, west")
+	d.run("kill", "e1").success(t, fmt.Sprintf("e1 (pid %d) is killed\n", nodes["e1"].PID))
+	d.awaitOutput(fmt.Sprintf("e1 (pid %d) was ended by signal killed; holdfast dev start e1 brings it back", nodes["e1"].PID))
 	if alive(nodes["e1"].PID) || d.nodes()["e1"].PID != 0 {
 		t.Error("e1 still runs")
 	}
-	d.tell("kill", "e1").refusal(t, "e1 does not run", "dev start e1")
-	if r := d.tell("start", "e1"); r.status != 0 || !strings.HasPrefix(r.out, "e1 runs again (pid ") {
+	d.run("kill", "e1").refusal(t, "e1 does not run", "dev start e1")
+	if r := d.run("start", "e1"); r.status != 0 || !strings.HasPrefix(r.out, "e1 runs again (pid ") {
 		t.Errorf("%+v", r)
 	}
-	d.wrote("e1 (east) starts without contact to a leader, and serves the copy it has")
-	d.tell("start", "e1").refusal(t, "e1 runs already")
-	d.tell("start", "x9").refusal(t, `no node "x9"`)
-	d.tell("heal", "east").success(t, "east can be reached again\n")
-	d.wrote("e1 (east) is level again")
-	d.tell("heal", "east").success(t, "east was not cut off\n")
+	d.awaitOutput("e1 (east) starts without contact to a leader, and serves the copy it has")
+	d.run("start", "e1").refusal(t, "e1 runs already")
+	d.run("start", "x9").refusal(t, `no node "x9"`)
+	d.run("heal", "east").success(t, "east can be reached again\n")
+	d.awaitOutput("e1 (east) is level again")
+	d.run("heal", "east").success(t, "east was not cut off\n")
 
 	// A leader change is reported. A node that exits by itself stays down.
 	if err := os.WriteFile(filepath.Join(dir, "leader"), []byte("n2"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d.wrote("n2 leads, ")
+	d.awaitOutput("n2 leads, ")
 	if err := os.WriteFile(filepath.Join(dir, "n3.fails"), []byte("disk is gone; replace it"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d.tell("kill", "n3")
-	d.tell("start", "n3").refusal(t, "n3 ended: disk is gone; replace it")
+	d.run("kill", "n3")
+	d.run("start", "n3").refusal(t, "n3 ended: disk is gone; replace it")
 
 	// Ctrl-C stops all nodes.
 	nodes = d.nodes()
@@ -212,7 +212,7 @@ func TestDev_RunsACluster(t *testing.T) {
 			t.Errorf("%s was not stopped by a signal it could catch: %q, %v", name, log, err)
 		}
 	}
-	d.tell("status").refusal(t, "no dev cluster runs in "+dir)
+	d.run("status").refusal(t, "no dev cluster runs in "+dir)
 
 	// The next run reuses the ports of this one, and rejects different node ports.
 	cli(t, "", "dev", "--dir", dir, "--raft-port", strconv.Itoa(raftPort+100)).refusal(t, fmt.Sprintf("--raft-port %d", raftPort))
@@ -220,7 +220,7 @@ func TestDev_RunsACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := startDev(t, dir)
-	again.wrote(fmt.Sprintf("http://127.0.0.1:%d", httpPort))
+	again.awaitOutput(fmt.Sprintf("http://127.0.0.1:%d", httpPort))
 }
 
 // A test can run a cluster without the command.
@@ -267,20 +267,20 @@ func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 
 func TestDev_NodesExitWhenItIsKilled(t *testing.T) {
 	d := startDev(t, shortDir(t), "--http-port", strconv.Itoa(fivePorts(t)), "--raft-port", strconv.Itoa(fivePorts(t)))
-	d.wrote("Ctrl-C stops")
+	d.awaitOutput("Ctrl-C stops")
 	nodes := d.nodes()
 	if err := d.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	<-d.done
 	for name, n := range nodes {
-		eventually(t, name+" has ended", func() bool { return ended(n.PID) })
+		eventually(t, name+" has ended", func() bool { return exited(n.PID) })
 	}
 }
 
 // exited reports whether a process has exited. It counts zombies too, because an orphan stays one
 // until init reaps it.
-func ended(pid int) bool {
+func exited(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return !alive(pid)

@@ -20,12 +20,12 @@ import (
 
 // directRetryTimeout is how long a directTask retries requests to a store that has responded
 // before.
-const directPatience = time.Minute
+const directRetryTimeout = time.Minute
 
 // directTask is a send or comparison that runs in this process instead of as a job on a node. This
 // is needed for local files, which no node can read, and it lets users compare without operator
 // rights.
-type direct struct {
+type directTask struct {
 	transfer.Task
 	flags   *jobFlags
 	report  *jobReport
@@ -37,15 +37,15 @@ type direct struct {
 	waited  atomic.Bool
 }
 
-func (f *jobFlags) direct(cmd *cobra.Command) *direct {
-	d := &direct{flags: f, began: time.Now(), Task: transfer.Task{Spec: f.spec, Tally: &transfer.Tally{}}}
+func (f *jobFlags) newDirectTask(cmd *cobra.Command) *directTask {
+	d := &directTask{flags: f, began: time.Now(), Task: transfer.Task{Spec: f.spec, Tally: &transfer.Tally{}}}
 	d.report = newJobReport(cmd, &f.conn, &d.Spec, f.quiet)
 	d.Tally.Each = func(r command.KeyResult) { _ = d.report.result(r) } // the summary reports the error
 	d.network = transfer.Network{Limits: transfer.NewLimit(f.spec.Rate), Count: d.Tally.Wire, Reason: f.spec.Reason}
 	return d
 }
 
-func (d *direct) close() {
+func (d *directTask) close() {
 	for _, end := range d.closers {
 		end()
 	}
@@ -54,7 +54,7 @@ func (d *direct) close() {
 // open returns the store at an endpoint. under is the prefix that its keys have on the other side.
 // If the endpoint is this cluster, or is any Holdfast cluster and own is set, the command's token
 // and certificates are used unless the endpoint has its own.
-func (d *direct) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
+func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
 	network, scope := d.network, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}
 	if e.System == "" && (own || e.Local()) {
 		if err := d.flags.conn.lend(&e, &network); err != nil {
@@ -103,7 +103,7 @@ func (f connectFlags) lend(e *command.Endpoint, n *transfer.Network) (err error)
 }
 
 // run performs the task, after asking for confirmation if it needs any.
-func (d *direct) run(ctx context.Context) error {
+func (d *directTask) run(ctx context.Context) error {
 	if _, _, err := d.Check(ctx); err != nil { // no retries yet, so a wrong address fails at once
 		return err
 	}
@@ -120,7 +120,7 @@ func (d *direct) run(ctx context.Context) error {
 }
 
 // perform runs a task, and prints its summary.
-func (d *direct) perform(ctx context.Context, t *transfer.Task, r *jobReport) (err error) {
+func (d *directTask) perform(ctx context.Context, t *transfer.Task, r *jobReport) (err error) {
 	if t.Spec.Kind == command.JobCompare {
 		err = t.Compare(ctx, transfer.Look{Stale: d.stale})
 	} else {
@@ -137,10 +137,10 @@ func (d *direct) perform(ctx context.Context, t *transfer.Task, r *jobReport) (e
 }
 
 // retryRemote implements transfer.Retry. It retries remote errors for up to directRetryTimeout.
-func (d *direct) patiently(ctx context.Context, do func() error) error {
+func (d *directTask) patiently(ctx context.Context, do func() error) error {
 	for began := time.Now(); ; {
 		err := do()
-		if !errors.Is(err, command.ErrRemote) || time.Since(began) > directPatience {
+		if !errors.Is(err, command.ErrRemote) || time.Since(began) > directRetryTimeout {
 			return err
 		}
 		if !d.report.json && !d.waited.Swap(true) {
@@ -160,7 +160,7 @@ func (f *jobFlags) sendFile(cmd *cobra.Command, path string) (err error) {
 	if err := jobs.Complete(&f.spec); err != nil {
 		return err
 	}
-	d := f.direct(cmd)
+	d := f.newDirectTask(cmd)
 	defer d.close()
 	for _, e := range f.spec.To {
 		target, err := d.open(e, f.spec.From.Prefix, false)

@@ -20,7 +20,7 @@ import (
 // openFile returns a store with the file's keys under prefix. under is the prefix that these keys
 // have on the other side. The whole file is read first, so no key of a corrupt file is written
 // anywhere.
-func (d *direct) openFile(cmd *cobra.Command, path, prefix, under string) (transfer.Store, error) {
+func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (transfer.Store, error) {
 	f, err := spoolToFile(cmd, path)
 	if err != nil {
 		return nil, err

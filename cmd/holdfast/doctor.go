@@ -61,7 +61,7 @@ changed. The exit status is 1 when there is more than notes.`,
 			} else {
 				_, err = io.WriteString(cmd.OutOrStdout(), e.String())
 			}
-			if err == nil && !e.well() {
+			if err == nil && !e.healthy() {
 				return errNo
 			}
 			return err
@@ -146,7 +146,7 @@ func hostSettings(cfg agentConfig) *doctor.Settings {
 	}
 }
 
-func (e examination) well() bool {
+func (e examination) healthy() bool {
 	return len(e.findings) == 0 || e.findings[0].Severity == doctor.Note
 }
 
@@ -156,15 +156,15 @@ func (e examination) String() string {
 	for i, f := range e.findings {
 		fmt.Fprintf(&b, "%2d. %-8s  %s: %s\n%14s%s\n", i+1, f.Severity, printable(f.Where), printable(f.Problem), "-> ", printable(f.Remedy))
 	}
-	examined, verdict := 0, "begin with 1"
+	examined, result := 0, "begin with 1"
 	for _, n := range e.cluster.Nodes {
 		if n.Unexamined == "" {
 			examined++
 		}
 	}
-	if e.well() {
-		verdict = "nothing to mend"
+	if e.healthy() {
+		result = "nothing to mend"
 	}
-	fmt.Fprintf(&b, "examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "node"), verdict)
+	fmt.Fprintf(&b, "examined %d of %s: %s\n", examined, units.Plural(len(e.cluster.Nodes), "node"), result)
 	return b.String()
 }

@@ -35,7 +35,7 @@ func TestDoctor_ExplainsWhyANodeWouldNotStart(t *testing.T) {
 }
 
 func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	defer l.stop()
 	l.request("PUT", "/v1/kv/private-key", "private-value")

@@ -29,7 +29,7 @@ var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/
 // WriteOutput calls write to produce a command's output at path. A regular file is replaced as by
 // ReplaceFile, "-" means standard output, and a device or pipe is written to in place. The returned
 // writer is for status messages: it is standard error if the data went to standard output.
-func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (told io.Writer, err error) {
+func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
 	stdout := cmd.OutOrStdout()
 	if path == "-" {
 		return cmd.ErrOrStderr(), buffered(dataOutput(cmd), write)

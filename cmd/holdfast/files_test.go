@@ -71,7 +71,7 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 }
 
 func TestSnapshotSave_WritesIntoPipe(t *testing.T) {
-	file, content := archiveFile(t)
+	file, content := newSnapshotFile(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content) }))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
@@ -93,7 +93,7 @@ func TestSnapshotSave_WritesIntoPipe(t *testing.T) {
 }
 
 func TestSnapshot_ReadsFromPipe(t *testing.T) {
-	_, content := archiveFile(t)
+	_, content := newSnapshotFile(t)
 	var restored []byte
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
@@ -248,9 +248,9 @@ func TestWriteOutput_AppendsToInheritedDescriptor(t *testing.T) {
 			cmd.SetOut(f)
 		}
 		_, _ = f.WriteString("before ")
-		told, err := writeOutput(cmd, fmt.Sprint("/dev/fd/", f.Fd()), writes("data"))
+		messages, err := writeOutput(cmd, fmt.Sprint("/dev/fd/", f.Fd()), writes("data"))
 		_, _ = f.WriteString(" after")
-		if got, _ := os.ReadFile(f.Name()); err != nil || told == io.Writer(f) || string(got) != "before data after" {
+		if got, _ := os.ReadFile(f.Name()); err != nil || messages == io.Writer(f) || string(got) != "before data after" {
 			t.Errorf("standard output %v: %q, %v", isStdout, got, err)
 		}
 	}

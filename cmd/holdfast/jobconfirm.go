@@ -72,7 +72,7 @@ func (f *jobFlags) showPreview(cmd *cobra.Command, spec *command.JobSpec, previe
 	case f.dryRun:
 		return refuse("upgrade the cluster, or list the differences with holdfast compare", "--dry-run needs a newer node: this one is too old to preview a job")
 	default:
-		r.remark("the node is too old to preview the changes; holdfast compare lists the differences")
+		r.notice("the node is too old to preview the changes; holdfast compare lists the differences")
 	}
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // withoutNode runs a command line against an address at which nothing listens.
-func withoutNode(t *testing.T, args ...string) ran {
+func withoutNode(t *testing.T, args ...string) cliResult {
 	return cli(t, "", append(args, "--http-addr", "unix://"+t.TempDir()+"/none")...)
 }
 

@@ -41,7 +41,7 @@ func newJobReport(cmd *cobra.Command, conn *connectFlags, spec *command.JobSpec,
 }
 
 // notice prints a message that is not a result to standard error. It prints nothing with --json.
-func (r *jobReport) remark(format string, args ...any) {
+func (r *jobReport) notice(format string, args ...any) {
 	if _ = r.out.Flush(); !r.json {
 		_, _ = fmt.Fprintln(r.cmd.ErrOrStderr(), printable(fmt.Sprintf(format, args...)))
 	}
@@ -145,16 +145,16 @@ func (r *jobReport) summary(job command.Job) error {
 func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) bool) error {
 	var problem, run string
 	f := client.Follow{
-		Missed: func(why error) { r.remark("not all keys are listed: %v", why) },
+		Missed: func(why error) { r.notice("not all keys are listed: %v", why) },
 		Until: func(job command.Job) bool {
 			if _ = r.out.Flush(); job.State == command.JobPaused {
 				job.Problem = "holdfast jobs resume " + id + " goes on"
 			}
 			if job.Problem != problem && job.Problem != "" && !job.State.Over() {
-				r.remark("%s: %s", job.State, job.Problem)
+				r.notice("%s: %s", job.State, job.Problem)
 			}
 			if run != "" && job.Run != "" && job.Run != run {
-				r.remark("%s goes on with the job; what was sent before counts as equal", job.Node)
+				r.notice("%s goes on with the job; what was sent before counts as equal", job.Node)
 			}
 			problem, run = job.Problem, cmp.Or(job.Run, run)
 			return until != nil && until(job)
@@ -165,7 +165,7 @@ func (r *jobReport) follow(c *client.Client, id string, until func(command.Job) 
 	}
 	job, err := c.FollowJob(r.cmd.Context(), id, f)
 	if r.cmd.Context().Err() != nil && !r.temporary {
-		r.remark("the job goes on: holdfast jobs follow %[1]s shows it, holdfast jobs end %[1]s stops it", id)
+		r.notice("the job goes on: holdfast jobs follow %[1]s shows it, holdfast jobs end %[1]s stops it", id)
 	}
 	if err != nil {
 		return cmp.Or(r.out.Flush(), err)

@@ -21,7 +21,7 @@ func newJobs() *cobra.Command {
 			return j.report(false).follow(j.c, j.ID, nil)
 		}),
 		jobCommand("pause", "Stop a job until it is resumed", func(j *namedJob) error {
-			return j.tell(j.c.PauseJob(j.cmd.Context(), j.ID))
+			return j.printState(j.c.PauseJob(j.cmd.Context(), j.ID))
 		}),
 		jobCommand("switch", "End a mirror once both sides are equal, and make its target writable", switchJob),
 	)
@@ -99,7 +99,7 @@ func (j *namedJob) report(quiet bool) *jobReport {
 	return newJobReport(j.cmd, &j.conn, &j.JobSpec, quiet)
 }
 
-func (j *namedJob) tell(now command.Job, err error) error {
+func (j *namedJob) printState(now command.Job, err error) error {
 	if err != nil {
 		return err
 	}
@@ -120,10 +120,10 @@ func switchJob(j *namedJob) error {
 		return err
 	}
 	r := j.report(true)
-	r.remark("waiting until the source is no longer written to, and both sides are equal")
+	r.notice("waiting until the source is no longer written to, and both sides are equal")
 	err := r.follow(j.c, j.ID, nil)
 	if err == nil {
-		r.remark("both sides are equal, and %v can be written", j.To[0])
+		r.notice("both sides are equal, and %v can be written", j.To[0])
 	}
 	return err
 }
@@ -150,7 +150,7 @@ func newJobsResume() *cobra.Command {
 				return err
 			}
 		}
-		return j.tell(j.c.RenewJob(j.cmd.Context(), j.ID, renewed...))
+		return j.printState(j.c.RenewJob(j.cmd.Context(), j.ID, renewed...))
 	})
 	cmd.PreRunE = dropEmptyJobFlags
 	side.add(cmd, "remote")

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-const placeHelp = "a directory, or s3://bucket/prefix[?endpoint=URL&region=NAME&profile=NAME]"
+const locationHelp = "a directory, or s3://bucket/prefix[?endpoint=URL&region=NAME&profile=NAME]"
 
 // spanFlag is a duration flag that also accepts days, such as 30d.
 type spanFlag time.Duration
@@ -61,9 +61,9 @@ func (f *positiveFlag) Set(text string) error {
 
 // journalFlags hold the location of a journal and its encryption keys.
 type journalFlags struct {
-	place, identityFile string
-	recipients          []string
-	timeline            uint64
+	location, identityFile string
+	recipients             []string
+	timeline               uint64
 }
 
 func (f *journalFlags) addTimeline(cmd *cobra.Command) {
@@ -79,9 +79,9 @@ func (f *journalFlags) addRecipients(cmd *cobra.Command) {
 }
 
 func (f *journalFlags) locate() (journal.Store, error) {
-	s, err := journal.Locate(f.place)
+	s, err := journal.Locate(f.location)
 	if err != nil {
-		return nil, refuse("give "+placeHelp, "the journal's place is not understood: %w", err)
+		return nil, refuse("give "+locationHelp, "the journal's place is not understood: %w", err)
 	}
 	return s, nil
 }
@@ -146,8 +146,8 @@ that it would set aside, asks for confirmation, and exits.`,
 		switch {
 		case cmd.Flags().NFlag() == 0:
 			return cmd.Help()
-		case files.place == "":
-			return refuse("give "+placeHelp, "--to is missing")
+		case files.location == "":
+			return refuse("give "+locationHelp, "--to is missing")
 		case repair:
 			// The writer's other flags are accepted, so that --repair can be added to its command line.
 			if unused := givenFlags(cmd, "override", "json"); len(unused) > 0 {
@@ -166,14 +166,14 @@ that it would set aside, asks for confirmation, and exits.`,
 		if cfg.Store, cfg.Recipients, err = files.forWriting(); err != nil {
 			return err
 		}
-		if err := mayFollow(cmd.Context(), c, &files, &cfg); err != nil {
+		if err := checkCanFollow(cmd.Context(), c, &files, &cfg); err != nil {
 			return err
 		}
-		if err := mayClaim(cmd, &cfg, override, yes); err != nil {
+		if err := checkCanClaim(cmd, &cfg, override, yes); err != nil {
 			return err
 		}
 		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.json})
-		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.place)
+		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.location)
 		w := journal.NewWriter(cfg)
 		w.Run(cmd.Context())
 		ack, _ := w.Status()
@@ -185,7 +185,7 @@ that it would set aside, asks for confirmation, and exits.`,
 	files.addIdentity(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&cfg.Name, "name", "", "name by which the cluster shows it, and writers wait for it")
-	flags.StringVar(&files.place, "to", "", placeHelp)
+	flags.StringVar(&files.location, "to", "", locationHelp)
 	flags.Var((*spanFlag)(&cfg.Interval), "interval", "gather changes for so long, unless a writer waits")
 	flags.Var((*spanFlag)(&cfg.BaseEvery), "base-every", "time between archives of everything; a restore reads the changes since the last")
 	flags.Var((*spanFlag)(&cfg.Keep), "keep", "keep every moment for so long, such as 30d (default: for ever)")
@@ -199,7 +199,7 @@ that it would set aside, asks for confirmation, and exits.`,
 // checkCanFollow fails at startup for problems that retrying would not fix, such as a corrupt
 // journal or a token without the needed rights. An unreachable cluster is not an error, because the
 // writer waits for it.
-func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *journal.Config) error {
+func checkCanFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *journal.Config) error {
 	r, err := files.open(ctx)
 	if err != nil {
 		return err
@@ -235,7 +235,7 @@ func mayFollow(ctx context.Context, c *client.Client, files *journalFlags, cfg *
 
 // checkCanClaim rejects a location that has another owner or a stronger policy, unless the operator
 // overrides that.
-func mayClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) error {
+func checkCanClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) error {
 	if override {
 		cfg.Override = rand.Text()
 	}
@@ -317,7 +317,7 @@ func newJournals() *cobra.Command {
 			for _, j := range all {
 				row := []string{j.Name, j.State, "", "", "", "", j.Location, j.Problem}
 				if j.Lag >= 0 {
-					copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), moment(j.Oldest), units.Bytes(j.Bytes)})
+					copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), formatTime(j.Oldest), units.Bytes(j.Bytes)})
 				}
 				rows = append(rows, row)
 			}

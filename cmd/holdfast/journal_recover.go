@@ -50,7 +50,7 @@ it was interrupted.`,
 		Example: "  holdfast journal recover /srv/journal --dry-run",
 		Args:    exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			f.files.place = args[0]
+			f.files.location = args[0]
 			return withKeyRemedy(f.run(cmd))
 		},
 	}
@@ -111,7 +111,7 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		}
 		span := fork.Span
 		fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", span.Timeline.Number,
-			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, zoned(span.Last.Time))
+			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, formatZoned(span.Last.Time))
 		if len(settings) > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these were changed too, and are not recovered: %s\n", printable(strings.Join(settings, "; ")))
 		}

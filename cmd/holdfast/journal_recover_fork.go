@@ -44,7 +44,7 @@ func (f *recovery) findForks(cmd *cobra.Command, c *client.Client, r *journal.Re
 	}
 	switch {
 	case r.Timeline == 0 && (len(forks) == 0 || f.after > 0):
-		return nil, refuse("after a rollback of disks, give the abandoned timeline as --timeline", "no timeline to recover from is known; %s has %s", f.files.place, coverage.Describe())
+		return nil, refuse("after a rollback of disks, give the abandoned timeline as --timeline", "no timeline to recover from is known; %s has %s", f.files.location, coverage.Describe())
 	case len(forks) == 0:
 		kept, err := lastKept(ctx, c, r, newest.Span)
 		if err != nil {
@@ -127,7 +127,7 @@ func beginsEpoch(i *command.Interval) bool { return i.First.Revision-i.Follows >
 
 // baseHeader returns the header of a base snapshot without downloading its contents.
 func baseHeader(ctx context.Context, c *client.Client, want command.BaseRequest) (base command.Base, err error) {
-	err = c.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return refusingWriter{} })
+	err = c.JournalBase(ctx, want, func(b command.Base) io.Writer { base = b; return failingWriter{} })
 	if base.Revision > 0 {
 		return base, nil
 	}
@@ -135,9 +135,9 @@ func baseHeader(ctx context.Context, c *client.Client, want command.BaseRequest)
 }
 
 // failingWriter aborts a download of which only the header is needed.
-type refusingWriter struct{}
+type failingWriter struct{}
 
-func (refusingWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+func (failingWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 // lastKept returns the last revision of span s that is also in the cluster's history, using a
 // binary search. It returns 0 if history begins after that revision.

@@ -41,7 +41,7 @@ the next base takes the place of all keys.`,
 			if err = cmp.Or(wrong, err); err != nil {
 				return err
 			}
-			files.place = args[0]
+			files.location = args[0]
 			r, err := files.open(cmd.Context())
 			if err != nil {
 				return err
@@ -151,14 +151,14 @@ it can be printed and restored, but not continued.`,
 				return err
 			}
 			defer in.Close()
-			files.place = args[0]
+			files.location = args[0]
 			to, recipients, err := files.forWriting()
 			if err != nil {
 				return err
 			}
 			last, err := journal.Compose(cmd.Context(), to, recipients, readChanges(in))
 			if err == nil {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.place)
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "wrote %s to %s\n", units.Plural(last.Revision-1, "revision"), files.location)
 			}
 			return err
 		},

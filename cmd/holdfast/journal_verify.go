@@ -24,16 +24,16 @@ func newJournalVerify() *cobra.Command {
 status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`,
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			files.place = args[0]
+			files.location = args[0]
 			r, v, err := verifyJournal(cmd.Context(), &files)
 			if err != nil {
 				return err
 			}
 			r.Close()
 			if asJSON {
-				err = writeJSON(cmd.OutOrStdout(), verdictReportOf(&v))
+				err = writeJSON(cmd.OutOrStdout(), newVerifyReport(&v))
 			} else {
-				err = printVerdict(cmd.OutOrStdout(), &v)
+				err = printVerifyResult(cmd.OutOrStdout(), &v)
 			}
 			if len(v.Faults) > 0 {
 				return refuse("holdfast journal --repair --to PLACE lists the files that it would set aside", "%w", command.ErrJournal)
@@ -52,11 +52,11 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 	}
 	switch v, err = r.Verify(ctx); {
 	case err != nil:
-		err = withStatus(uncheckable, err)
+		err = withStatus(exitUncheckable, err)
 	case r.Files == 0 && len(v.Faults) == 0:
-		err = refuse("check the place", "%s holds no journal", files.place)
+		err = refuse("check the place", "%s holds no journal", files.location)
 	case v.Sealed && files.identityFile != "":
-		err = withStatus(uncheckable, refuse("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
+		err = withStatus(exitUncheckable, refuse("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
 	default:
 		return r, v, nil
 	}
@@ -65,24 +65,24 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 }
 
 // verifyReport is the JSON output of journal verify.
-type verdictReport struct {
+type verifyReport struct {
 	Restorable   command.Coverage
 	Files, Bytes uint64
 	Faults       []string
 	Sealed       bool
 }
 
-func verdictReportOf(v *journal.Verdict) verdictReport {
-	return verdictReport{Restorable: v.Left.Coverage(), Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed}
+func newVerifyReport(v *journal.Verdict) verifyReport {
+	return verifyReport{Restorable: v.Left.Coverage(), Files: v.Left.Files, Bytes: v.Left.Bytes, Faults: append([]string{}, v.Faults...), Sealed: v.Sealed}
 }
 
-func printVerdict(w io.Writer, v *journal.Verdict) error {
+func printVerifyResult(w io.Writer, v *journal.Verdict) error {
 	rows := [][]string{{"TIMELINE", "EPOCH", "RESTORES FROM", "TO", "REVISIONS", "BASES", "SEGMENTS"}}
 	coverage := v.Left.Coverage()
 	for i, c := range coverage {
 		s := &v.Left.Spans[i]
 		rows = append(rows, []string{
-			fmt.Sprint(c.Timeline), fmt.Sprint(c.First.Epoch), zoned(c.First.Time), zoned(c.Until),
+			fmt.Sprint(c.Timeline), fmt.Sprint(c.First.Epoch), formatZoned(c.First.Time), formatZoned(c.Until),
 			fmt.Sprintf("%d to %d", c.First.Revision, c.Last.Revision), fmt.Sprint(len(s.Bases)), fmt.Sprint(len(s.Segments)),
 		})
 	}
@@ -112,7 +112,7 @@ func timelineNotes(c command.Coverage) (notes []string) {
 	for i := 1; i < len(c); i++ {
 		switch was, next := &c[i-1], &c[i]; {
 		case next.Follows > was.Last.Revision:
-			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored", zoned(was.Last.Time), zoned(next.First.Time)))
+			notes = append(notes, fmt.Sprintf("the changes between %s and %s cannot be restored", formatZoned(was.Last.Time), formatZoned(next.First.Time)))
 		case next.Follows < was.Last.Revision && next.First.Epoch > was.First.Epoch:
 			notes = append(notes, fmt.Sprintf("revisions %d to %d of timeline %d did not reach the new home site; see holdfast journal recover", next.Follows+1, was.Last.Revision, was.Timeline))
 		case next.Follows < was.Last.Revision:
@@ -129,7 +129,7 @@ func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
 	}
 	defer r.Close()
 	out := cmd.OutOrStdout()
-	if err := printVerdict(out, &v); err != nil || len(v.Faults) == 0 {
+	if err := printVerifyResult(out, &v); err != nil || len(v.Faults) == 0 {
 		return err
 	}
 	for _, f := range v.Drop {

@@ -74,7 +74,7 @@ contains only those that the token may read.`,
 					return err
 				})
 			}
-			told, err := writeOutput(cmd, cmp.Or(output, "-"), write)
+			messages, err := writeOutput(cmd, cmp.Or(output, "-"), write)
 			p.clear()
 			if err != nil {
 				return err
@@ -84,7 +84,7 @@ contains only those that the token may read.`,
 				return nil
 			}
 			report := importReport{Records: seen.records, Bytes: seen.bytes, Index: meta.Index, Seconds: p.elapsed().Seconds()}
-			return conn.lineTo(told, report, "exported %s (%s) at index %d to %s in %s",
+			return conn.lineTo(messages, report, "exported %s (%s) at index %d to %s in %s",
 				units.Plural(seen.records, "record"), units.Bytes(seen.bytes), meta.Index, output, units.Span(p.elapsed()))
 		},
 	}

@@ -13,7 +13,7 @@ import (
 
 // serveFixed starts a server that sends the same response to every request. It stores the URI of
 // the latest request in *asked.
-func answering(t *testing.T, status int, headers map[string]string, body string) (asked *string) {
+func serveFixed(t *testing.T, status int, headers map[string]string, body string) (asked *string) {
 	t.Helper()
 	asked = new(string)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -31,7 +31,7 @@ func answering(t *testing.T, status int, headers map[string]string, body string)
 
 func TestKV_RevReadsHistory(t *testing.T) {
 	headers := map[string]string{"X-Consul-Index": "4"}
-	asked := answering(t, 200, headers, `[{"Key":"a","Value":"aGk="}]`)
+	asked := serveFixed(t, 200, headers, `[{"Key":"a","Value":"aGk="}]`)
 	for want, args := range map[string][]string{
 		"/v1/kv/a?rev=7":                    {"kv", "get", "a", "--rev", "7"},
 		"/v1/kv/a?recurse=&rev=7&wait=1m0s": {"kv", "get", "a", "--recurse", "--rev", "7", "--wait", "1m"},
@@ -44,9 +44,9 @@ func TestKV_RevReadsHistory(t *testing.T) {
 	}
 	cli(t, "", "kv", "get", "a", "--rev", "0").refusal(t, "--rev 0 is not a revision")
 
-	answering(t, 404, headers, "")
+	serveFixed(t, 404, headers, "")
 	cli(t, "", "kv", "get", "a", "--rev", "7").refusal(t, `key "a" did not exist at revision 7`, `holdfast kv history KEY shows when it did`)
-	answering(t, 410, nil, `{"error":"compacted","message":"revision has been compacted: revision 7, the oldest kept is 9","hint":"read at a newer revision"}`)
+	serveFixed(t, 410, nil, `{"error":"compacted","message":"revision has been compacted: revision 7, the oldest kept is 9","hint":"read at a newer revision"}`)
 	cli(t, "", "kv", "list", "--rev", "7").refusal(t, "the oldest kept is 9; read at a newer revision")
 }
 
@@ -54,7 +54,7 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	long := strings.Repeat("é", 50)
 	encode := func(v string) string { b, _ := json.Marshal([]byte(v)); return string(b) }
-	asked := answering(t, 200, map[string]string{"X-Consul-Index": "9"}, fmt.Sprintf(`[
+	asked := serveFixed(t, 200, map[string]string{"X-Consul-Index": "9"}, fmt.Sprintf(`[
 		{"Index":9,"Op":"delete","KV":{"Key":"a","Value":null,"ModifyIndex":9},"Time":%q},
 		{"Index":7,"Op":"put","KV":{"Key":"a","Flags":42,"Value":%s,"CreateIndex":4,"ModifyIndex":7}},
 		{"Index":6,"Op":"put","KV":{"Key":"a","Value":%s,"CreateIndex":4,"ModifyIndex":6}},
@@ -81,6 +81,6 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	}
 	cli(t, "", "kv", "history", "a", "--limit", "0").refusal(t, "--limit 0")
 
-	answering(t, 404, map[string]string{"X-Consul-Index": "9"}, "")
+	serveFixed(t, 404, map[string]string{"X-Consul-Index": "9"}, "")
 	cli(t, "", "kv", "history", "a").refusal(t, `key "a" does not exist, and no change of it is kept`)
 }

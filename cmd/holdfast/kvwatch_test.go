@@ -19,7 +19,7 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 		fmt.Sprintf("id: 6.0\nevent: lock\ndata: {\"Index\":6,\"Op\":\"lock\",\"KV\":{\"Key\":\"a/b\",\"Value\":\"dHdvCg==\",\"Session\":\"s\"},\"Prev\":{\"Key\":\"a/b\",\"Value\":\"b25l\"},\"Time\":%q}\n\n", at.Format(time.RFC3339Nano)) +
 		"id: 7.2\nevent: delete\ndata: {\"Index\":7,\"Op\":\"delete\",\"KV\":{\"Key\":\"a/b\"}}\n\n" +
 		"id:\nevent: compacted\ndata: {\"Oldest\":9}\n\n"
-	asked := answering(t, http.StatusOK, nil, stream)
+	asked := serveFixed(t, http.StatusOK, nil, stream)
 	r := cli(t, "", "kv", "watch", "a/", "--init")
 	if want := "4  -  put     a/b = one\n5  -  sync\n6  2026-01-02 03:04:05  lock    a/b = two?\n7  -  delete  a/b\n"; r.out != want || *asked != "/v1/changes/a/?init=" {
 		t.Errorf("asked for %s:\n%s", *asked, r.out)

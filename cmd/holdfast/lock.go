@@ -68,7 +68,7 @@ when the lock was lost; 4 with --try when somebody else has it; 1 on other failu
 			if err != nil {
 				return err
 			}
-			defer endWithWork(cmd)()
+			defer trapSignals(cmd)()
 			host, _ := os.Hostname()
 			opts.Name = fmt.Sprintf("holdfast lock by pid %d at %s", os.Getpid(), host)
 			l, err := c.Lock(cmd.Context(), args[0], opts)
@@ -92,13 +92,13 @@ when the lock was lost; 4 with --try when somebody else has it; 1 on other failu
 // trapSignals catches the signals that would otherwise terminate this process and leave the child
 // command running without the lock. The first signal cancels cmd's context, the second kills all
 // descendants, and a third has its default effect. The caller must call stop.
-func endWithWork(cmd *cobra.Command) (stop func()) {
+func trapSignals(cmd *cobra.Command) (stop func()) {
 	ctx, end := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
 	signals, done := make(chan os.Signal, 1), make(chan struct{})
-	signal.Notify(signals, endings(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
+	signal.Notify(signals, stopSignals(syscall.SIGQUIT, syscall.SIGALRM, syscall.SIGUSR1, syscall.SIGUSR2)...)
 	go func() {
-		if twice(signals, done, end) {
+		if awaitSecondSignal(signals, done, end) {
 			signalDescendants(syscall.SIGKILL)
 			signal.Stop(signals)
 		}
@@ -113,7 +113,7 @@ func endWithWork(cmd *cobra.Command) (stop func()) {
 // awaitSecondSignal calls first when the first signal arrives, and returns true when a second one
 // does. It returns false when done is closed. Signals within duplicateSignalWindow of the first do
 // not count.
-func twice(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
+func awaitSecondSignal(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
 	var at time.Time
 	for {
 		select {
@@ -125,7 +125,7 @@ func twice(signals <-chan os.Signal, done <-chan struct{}, first func()) bool {
 		case at.IsZero():
 			at = time.Now()
 			first()
-		case time.Since(at) > sameSignal:
+		case time.Since(at) > duplicateSignalWindow:
 			return true
 		}
 	}
@@ -142,14 +142,14 @@ func runLocked(cmd *cobra.Command, l *client.Lock, line []string) error {
 	// would keep running alongside the next lock holder.
 	child.Cancel = func() error { signalDescendants(syscall.SIGTERM); return nil }
 	child.WaitDelay = lockKillAfter
-	adopt()
+	becomeSubreaper()
 	err := child.Start()
 	if err == nil {
 		// Forward an interrupt of this process to the child command.
 		stop := context.AfterFunc(cmd.Context(), func() { signalDescendants(syscall.SIGTERM) })
 		err = child.Wait()
 		if !stop() || l.Context().Err() != nil {
-			endDescendants(lockKillAfter)
+			stopDescendants(lockKillAfter)
 		}
 	}
 	// Unlocking takes a read and two writes, each of which may cross a long link.

@@ -17,12 +17,12 @@ import (
 // and then send itself SIGQUIT.
 const quitsWithWork = "TEST_QUITS_WITH_WORK"
 
-func init() { acts[quitsWithWork] = quitWithWork }
+func init() { subprocesses[quitsWithWork] = quitWithWork }
 
 func quitWithWork(string) error {
 	cmd := &cobra.Command{}
 	cmd.SetContext(context.Background())
-	defer endWithWork(cmd)()
+	defer trapSignals(cmd)()
 	work := exec.Command("sh", "-c", "trap '' TERM; sleep 60 & wait")
 	if err := work.Start(); err != nil {
 		return err
@@ -35,7 +35,7 @@ func quitWithWork(string) error {
 	case <-time.After(20 * time.Second):
 		return errors.New("the first signal has not ended the context")
 	}
-	<-time.After(2 * sameSignal) // or it would count as a duplicate
+	<-time.After(2 * duplicateSignalWindow) // or it would count as a duplicate
 	_ = syscall.Kill(os.Getpid(), syscall.SIGQUIT)
 	select {
 	case <-ended:
@@ -60,11 +60,11 @@ func TestAwaitSecondSignal_IgnoresDuplicates(t *testing.T) {
 		began := time.Now()
 		go func() {
 			for range 3 {
-				time.Sleep(sameSignal * 3 / 4)
+				time.Sleep(duplicateSignalWindow * 3 / 4)
 				signals <- syscall.SIGTERM
 			}
 		}()
-		if again := twice(signals, nil, func() { asked++ }); !again || asked != 1 || time.Since(began) != 3*(sameSignal*3/4) {
+		if again := awaitSecondSignal(signals, nil, func() { asked++ }); !again || asked != 1 || time.Since(began) != 3*(duplicateSignalWindow*3/4) {
 			t.Errorf("%v after %v, asked %d times", again, time.Since(began), asked)
 		}
 	})

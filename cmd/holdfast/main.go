@@ -26,19 +26,19 @@ func main() {
 	if zone, err := units.LocalZone(); err == nil { // otherwise warnAboutZone reports the error
 		time.Local = zone
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), endings()...)
+	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
 	// The first signal requests a clean shutdown. After that the handler is removed, so a second
 	// signal terminates the process.
-	context.AfterFunc(ctx, func() { time.AfterFunc(sameSignal, stop) })
+	context.AfterFunc(ctx, func() { time.AfterFunc(duplicateSignalWindow, stop) })
 	os.Exit(execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, withTimerSlack(runAgent)))
 }
 
 // duplicateSignalWindow is the time within which a second signal counts as a duplicate of the
 // first. timeout(1) sends its signal both to the process and to the process group.
-const sameSignal = 100 * time.Millisecond
+const duplicateSignalWindow = 100 * time.Millisecond
 
 // stopSignals returns the signals that ask a process to stop, plus those in more.
-func endings(more ...os.Signal) []os.Signal {
+func stopSignals(more ...os.Signal) []os.Signal {
 	signals := append(more, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signals = append(signals, syscall.SIGHUP)

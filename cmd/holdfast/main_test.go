@@ -29,7 +29,7 @@ const fakeAgents = "TEST_FAKE_AGENTS"
 
 // subprocesses maps environment variables to functions. If one of the variables is set, this test
 // binary calls the function with its value instead of running tests.
-var acts = map[string]func(value string) error{}
+var subprocesses = map[string]func(value string) error{}
 
 func TestMain(m *testing.M) {
 	if os.Getenv(fakeAgents) != "" {
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 		defer stop()
 		os.Exit(execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, fakeAgent))
 	}
-	for name, act := range acts {
+	for name, act := range subprocesses {
 		if value := os.Getenv(name); value != "" {
 			if err := act(value); err != nil {
 				fmt.Fprintln(os.Stderr, err)
@@ -102,26 +102,26 @@ func fakeAgent(ctx context.Context, cfg agentConfig) error {
 }
 
 // cliResult is the exit status and output of one command line.
-type ran struct {
+type cliResult struct {
 	status   int
 	out, err string
 }
 
 // cli runs one command line in this process.
-func cli(t *testing.T, stdin string, args ...string) ran {
+func cli(t *testing.T, stdin string, args ...string) cliResult {
 	t.Helper()
 	return cliWith(t, func(context.Context, agentConfig) error { return nil }, stdin, args...)
 }
 
-func cliWith(t *testing.T, run runner, stdin string, args ...string) ran {
+func cliWith(t *testing.T, run runner, stdin string, args ...string) cliResult {
 	t.Helper()
 	var out, errs bytes.Buffer
 	status := execute(t.Context(), args, strings.NewReader(stdin), &out, &errs, run)
-	return ran{status: status, out: out.String(), err: errs.String()}
+	return cliResult{status: status, out: out.String(), err: errs.String()}
 }
 
 // wantError checks that the command failed with exactly one line, which contains all of parts.
-func (r ran) refusal(t *testing.T, parts ...string) {
+func (r cliResult) refusal(t *testing.T, parts ...string) {
 	t.Helper()
 	if r.status != 1 && r.status != unanswered || r.out != "" {
 		t.Errorf("status %d, output %q, errors %q", r.status, r.out, r.err)
@@ -138,7 +138,7 @@ func (r ran) refusal(t *testing.T, parts ...string) {
 }
 
 // wantOutput checks that the command succeeded with exactly this output.
-func (r ran) success(t *testing.T, want string) {
+func (r cliResult) success(t *testing.T, want string) {
 	t.Helper()
 	if r.status != 0 || r.out != want || r.err != "" {
 		t.Errorf("status %d, errors %q, output:\n%s\nwant:\n%s", r.status, r.err, r.out, want)

@@ -26,10 +26,10 @@ import (
 // has room for valueCopies copies. Otherwise the collector would run for each copy and release
 // memory that the next one needs again, which costs more than all the rest of the write.
 const (
-	leastGarbage = 48 << 20
-	memoryGoal   = 176 << 20
-	memorySlack  = 1.5
-	valueCopies  = 8
+	minGarbage  = 48 << 20
+	memoryGoal  = 176 << 20
+	memorySlack = 1.5
+	valueCopies = 8
 )
 
 // valueRoom returns the number of bytes that are added to memoryGoal if values can be as large as
@@ -90,7 +90,7 @@ type valueTraffic struct {
 }
 
 // quietSamples is the number of quiet samples, one per second, after which a burst is over.
-const quietLooks = 3
+const quietSamples = 3
 
 // ended takes a sample of the total bytes allocated so far, and reports whether a burst has just
 // ended.
@@ -102,7 +102,7 @@ func (v *valueTraffic) ended(allocated uint64) bool {
 		return false
 	case since > v.room/4:
 		v.quiet = 1
-	case v.quiet > quietLooks:
+	case v.quiet > quietSamples:
 		v.quiet = 0
 		return true
 	case v.quiet > 0:
@@ -122,7 +122,7 @@ func memoryLimit(goal int64, live, stacks uint64) int64 {
 // every change briefly stops the world.
 func garbagePercent(live uint64) int {
 	percent := 100
-	for percent < 1600 && uint64(percent)*live < 100*leastGarbage {
+	for percent < 1600 && uint64(percent)*live < 100*minGarbage {
 		percent *= 2
 	}
 	return percent

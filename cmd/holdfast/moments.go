@@ -24,16 +24,16 @@ func parseTimeFlag(flag, text string) (t time.Time, err error) {
 }
 
 // formatZoned formats t in local time, with the name of the zone.
-func zoned(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
+func formatZoned(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
 
 // pointInTimeFlags select a point in time, either by time or by revision.
-type momentFlags struct {
+type pointInTimeFlags struct {
 	flag, text string
 	time       time.Time
 	revision   uint64
 }
 
-func (f *momentFlags) add(cmd *cobra.Command, flag string) {
+func (f *pointInTimeFlags) add(cmd *cobra.Command, flag string) {
 	f.flag = flag
 	cmd.Flags().StringVar(&f.text, flag, "", "the time to go back to, "+timeHelp)
 	cmd.Flags().Uint64Var(&f.revision, "rev", 0, "the revision to go back to")
@@ -41,7 +41,7 @@ func (f *momentFlags) add(cmd *cobra.Command, flag string) {
 
 // parse validates the flags and prints how it interpreted the time. It rejects a flag with an empty
 // value, which would otherwise select the newest state.
-func (f *momentFlags) parse(cmd *cobra.Command) (err error) {
+func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
 	byTime, byRevision := cmd.Flags().Changed(f.flag), cmd.Flags().Changed("rev")
 	switch f.time, err = parseTimeFlag("--"+f.flag, f.text); {
 	case err != nil:
@@ -50,18 +50,18 @@ func (f *momentFlags) parse(cmd *cobra.Command) (err error) {
 	case (byTime || byRevision) && !f.given():
 		err = refuse("give a time, or a revision from 1 on", "the moment is empty")
 	case f.time.After(time.Now()):
-		err = refuse("check the date, or add the zone", "%s is still to come", zoned(f.time))
+		err = refuse("check the date, or add the zone", "%s is still to come", formatZoned(f.time))
 	case byTime:
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", f.text, f.time.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
 	}
 	return err
 }
 
-func (f *momentFlags) given() bool { return f.text != "" || f.revision > 0 }
+func (f *pointInTimeFlags) given() bool { return f.text != "" || f.revision > 0 }
 
 // printPointInTime prints the revision and time that were selected, and their source.
-func tellMoment(cmd *cobra.Command, found command.Found, source string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "back to revision %d of %s, from %s\n", found.Revision, zoned(found.Time), source)
+func printPointInTime(cmd *cobra.Command, found command.Found, source string) {
+	fmt.Fprintf(cmd.ErrOrStderr(), "back to revision %d of %s, from %s\n", found.Revision, formatZoned(found.Time), source)
 	if len(found.Also) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; --rev chooses one of them\n", found.Also)
 	}

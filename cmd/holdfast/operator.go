@@ -259,7 +259,7 @@ func writeAutopilot(cmd *cobra.Command, conn *connectFlags, a client.Autopilot) 
 
 func newAutopilotSet() *cobra.Command {
 	var conn connectFlags
-	var wish client.Autopilot
+	var requested client.Autopilot
 	cmd := &cobra.Command{
 		Use:   "set-config",
 		Short: "Change the setting; what is not given stays as it is",
@@ -268,24 +268,24 @@ func newAutopilotSet() *cobra.Command {
 	fs := cmd.Flags()
 	// given maps each flag to a function that copies the flag's value into the configuration.
 	given := map[string]func(a *client.Autopilot){
-		"cleanup-dead-servers":      func(a *client.Autopilot) { a.CleanupDeadServers = wish.CleanupDeadServers },
-		"dead-server-time":          func(a *client.Autopilot) { a.DeadServerTime = wish.DeadServerTime },
-		"last-contact-threshold":    func(a *client.Autopilot) { a.LastContactThreshold = wish.LastContactThreshold },
-		"learner-cleanup-time":      func(a *client.Autopilot) { a.LearnerCleanupTime = wish.LearnerCleanupTime },
-		"max-trailing-logs":         func(a *client.Autopilot) { a.MaxTrailingLogs = wish.MaxTrailingLogs },
-		"min-quorum":                func(a *client.Autopilot) { a.MinQuorum = wish.MinQuorum },
-		"server-stabilization-time": func(a *client.Autopilot) { a.ServerStabilizationTime = wish.ServerStabilizationTime },
-		"voter-cleanup-time":        func(a *client.Autopilot) { a.VoterCleanupTime = wish.VoterCleanupTime },
+		"cleanup-dead-servers":      func(a *client.Autopilot) { a.CleanupDeadServers = requested.CleanupDeadServers },
+		"dead-server-time":          func(a *client.Autopilot) { a.DeadServerTime = requested.DeadServerTime },
+		"last-contact-threshold":    func(a *client.Autopilot) { a.LastContactThreshold = requested.LastContactThreshold },
+		"learner-cleanup-time":      func(a *client.Autopilot) { a.LearnerCleanupTime = requested.LearnerCleanupTime },
+		"max-trailing-logs":         func(a *client.Autopilot) { a.MaxTrailingLogs = requested.MaxTrailingLogs },
+		"min-quorum":                func(a *client.Autopilot) { a.MinQuorum = requested.MinQuorum },
+		"server-stabilization-time": func(a *client.Autopilot) { a.ServerStabilizationTime = requested.ServerStabilizationTime },
+		"voter-cleanup-time":        func(a *client.Autopilot) { a.VoterCleanupTime = requested.VoterCleanupTime },
 	}
 	duration := func(d *client.Duration, name, usage string) { fs.DurationVar((*time.Duration)(d), name, 0, usage) }
-	fs.BoolVar(&wish.CleanupDeadServers, "cleanup-dead-servers", false, "remove members that have been dead for long; one that comes back enters by itself")
-	duration(&wish.DeadServerTime, "dead-server-time", "how long after its last report a voter is dead and a spare takes its place")
-	duration(&wish.LastContactThreshold, "last-contact-threshold", "how long a healthy member may be silent, beyond the half second between its reports")
-	duration(&wish.LearnerCleanupTime, "learner-cleanup-time", "how long a learner has been dead when it is cleaned up")
-	fs.Uint64Var(&wish.MaxTrailingLogs, "max-trailing-logs", 0, "how many entries of the log a healthy member may lack")
-	fs.Uint64Var(&wish.MinQuorum, "min-quorum", 0, "clean up voters only while this many are left (0: three)")
-	duration(&wish.ServerStabilizationTime, "server-stabilization-time", "how long a member must have been healthy before it becomes a voter")
-	duration(&wish.VoterCleanupTime, "voter-cleanup-time", "how long a voter or spare has been dead when it is cleaned up")
+	fs.BoolVar(&requested.CleanupDeadServers, "cleanup-dead-servers", false, "remove members that have been dead for long; one that comes back enters by itself")
+	duration(&requested.DeadServerTime, "dead-server-time", "how long after its last report a voter is dead and a spare takes its place")
+	duration(&requested.LastContactThreshold, "last-contact-threshold", "how long a healthy member may be silent, beyond the half second between its reports")
+	duration(&requested.LearnerCleanupTime, "learner-cleanup-time", "how long a learner has been dead when it is cleaned up")
+	fs.Uint64Var(&requested.MaxTrailingLogs, "max-trailing-logs", 0, "how many entries of the log a healthy member may lack")
+	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "clean up voters only while this many are left (0: three)")
+	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "how long a member must have been healthy before it becomes a voter")
+	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "how long a voter or spare has been dead when it is cleaned up")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := conn.open()
 		if err != nil {

@@ -103,7 +103,7 @@ func newLockoutList() *cobra.Command {
 		}
 		rows := [][]string{{"NAME", "SINCE", "REMOVED MEMBERS"}}
 		for _, l := range all {
-			rows = append(rows, []string{l.Name(), moment(l.Time), strings.Join(l.Removed, ", ")})
+			rows = append(rows, []string{l.Name(), formatTime(l.Time), strings.Join(l.Removed, ", ")})
 		}
 		return table(cmd.OutOrStdout(), rows)
 	})
@@ -144,7 +144,7 @@ that were used. Other tokens are created without a server, so the cluster does n
 		}
 		rows := [][]string{{"ID", "SITE", "ROLE", "EXPIRES", "STATE"}}
 		for _, t := range all {
-			rows = append(rows, []string{t.ID, t.Site, string(t.Role), moment(t.Expires), joinTokenState(t)})
+			rows = append(rows, []string{t.ID, t.Site, string(t.Role), formatTime(t.Expires), joinTokenState(t)})
 		}
 		if err := table(cmd.OutOrStdout(), rows); err != nil {
 			return err

@@ -83,7 +83,7 @@ func (f *secretFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster's secret (else "+secretVariable+")")
 }
 
-func (f *secretFlags) authorities() (pki.Authorities, error) {
+func (f *secretFlags) loadCAs() (pki.Authorities, error) {
 	b := []byte(os.Getenv(secretVariable))
 	if f.file != "" {
 		var err error
@@ -124,7 +124,7 @@ Creating it needs the secret, and a server only with --register.`,
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
 				return refuse("give 1m to 720h", "--ttl %v is out of range", ttl)
 			}
-			authorities, err := secret.authorities()
+			authorities, err := secret.loadCAs()
 			if err != nil {
 				return err
 			}
@@ -175,7 +175,7 @@ func newCA() *cobra.Command {
   curl --cacert ca.pem https://10.0.0.1:8501/v1/kv/app/colour?raw`,
 		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			authorities, err := secret.authorities()
+			authorities, err := secret.loadCAs()
 			if err != nil {
 				return err
 			}

@@ -46,7 +46,7 @@ func remedyFor(err error) string {
 	)
 	switch {
 	case errors.As(err, &nowhere):
-		return reachRemedy(nowhere)
+		return unreachableRemedy(nowhere)
 	case errors.As(err, &named):
 		return named.Hint
 	case errors.As(err, &shared):
@@ -57,18 +57,18 @@ func remedyFor(err error) string {
 
 // unreachableRemedy returns advice for the case that no server responded. It is specific if one of
 // the attempts shows a cause, such as a TLS mismatch or a missing port.
-func reachRemedy(err *client.UnreachableError) string {
+func unreachableRemedy(err *client.UnreachableError) string {
 	for _, t := range err.Tries {
 		var (
-			named    *client.Error
-			untold   x509.UnknownAuthorityError
-			misnamed x509.HostnameError
-			alert    *net.OpError
+			named     *client.Error
+			unknownCA x509.UnknownAuthorityError
+			misnamed  x509.HostnameError
+			alert     *net.OpError
 		)
 		switch {
 		case errors.As(t.Err, &named) && named.Hint != "":
 			return named.Hint + ", with --http-addr"
-		case errors.As(t.Err, &untold):
+		case errors.As(t.Err, &unknownCA):
 			return "name the file of its authority with --ca-file; on a host that has the cluster's secret, holdfast operator ca prints it"
 		case errors.As(t.Err, &misnamed):
 			return "use a name that the certificate has, in --http-addr or with --tls-server-name"
@@ -110,7 +110,7 @@ const unanswered = 2
 // rejectionCodes are the error codes of definite rejections, which any node would repeat. They have
 // exit status 1. All other codes mean that a node cannot serve the request now, or that the outcome
 // of a write is unknown. docs/CLI.md lists both groups.
-var refusals = map[string]bool{
+var rejectionCodes = map[string]bool{
 	codeCondition: true, codeFailed: true, "invalid_key": true, "acl_disabled": true, "changed": true, "forbidden": true,
 
 	"bad_request": true, "method_not_allowed": true, "no_datacenter": true, "reply_too_large": true,
@@ -135,7 +135,7 @@ func exitStatus(err error) int {
 	if e := new(statusError); errors.As(err, &e) {
 		return e.status
 	}
-	if refusals[codeOf(err)] {
+	if rejectionCodes[codeOf(err)] {
 		return 1
 	}
 	return unanswered

@@ -99,7 +99,7 @@ func TestExitStatus_IsTwoWithoutDefiniteResponse(t *testing.T) {
 
 // A truncated response is not a definite result, so it has exit status 2.
 func TestKVExport_ExitsWithTwoWhenTruncated(t *testing.T) {
-	answering(t, http.StatusOK, nil, `[{"key":"a","flags":0,"value":""},`)
+	serveFixed(t, http.StatusOK, nil, `[{"key":"a","flags":0,"value":""},`)
 	if r := cli(t, "", "kv", "export"); r.status != unanswered || !strings.Contains(r.err, "the export was cut off") {
 		t.Errorf("%+v", r)
 	}

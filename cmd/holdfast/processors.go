@@ -8,11 +8,11 @@ import (
 // minProcs is the minimum GOMAXPROCS, however few CPUs the host has. On a busy host, the kernel may
 // deschedule two threads that are copying a large value for a tenth of a second. If they held all
 // Ps, the node could not respond to heartbeats in that time.
-const leastProcessors = 4
+const minProcs = 4
 
 // raiseMaxProcs raises GOMAXPROCS to minProcs, unless the environment sets it.
-func shareProcessors() {
-	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < leastProcessors {
-		runtime.GOMAXPROCS(leastProcessors)
+func raiseMaxProcs() {
+	if os.Getenv("GOMAXPROCS") == "" && runtime.GOMAXPROCS(0) < minProcs {
+		runtime.GOMAXPROCS(minProcs)
 	}
 }

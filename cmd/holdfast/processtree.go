@@ -7,7 +7,7 @@ import (
 )
 
 // process is the ID of a running process and of its parent.
-type running struct{ pid, parent int }
+type process struct{ pid, parent int }
 
 // descendants returns the IDs of this process's children, their children, and so on.
 func descendants() (pids []int) {
@@ -30,9 +30,9 @@ func signalDescendants(sig syscall.Signal) {
 
 // stopDescendants sends SIGTERM to all descendants, and SIGKILL to any that remain after timeout.
 // It returns when none is left.
-func endDescendants(patience time.Duration) {
+func stopDescendants(timeout time.Duration) {
 	signalDescendants(syscall.SIGTERM)
-	for late := time.Now().Add(patience); len(descendants()) > 0; time.Sleep(10 * time.Millisecond) {
+	for late := time.Now().Add(timeout); len(descendants()) > 0; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(late) {
 			signalDescendants(syscall.SIGKILL)
 		}

@@ -10,7 +10,7 @@ import (
 
 // becomeSubreaper makes this process the parent of its orphaned descendants, so that it can still
 // find them.
-func adopt() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+func becomeSubreaper() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
 // reap collects the orphans that have exited, which would otherwise stay zombies until this process
 // exits. The caller must not be waiting for any other child.
@@ -23,7 +23,7 @@ func reap() {
 }
 
 // processes lists all processes of the system except zombies.
-func processes() (all []running) {
+func processes() (all []process) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
@@ -43,7 +43,7 @@ func processes() (all []running) {
 			continue
 		}
 		if parent, err := strconv.Atoi(string(fields[1])); err == nil {
-			all = append(all, running{pid, parent})
+			all = append(all, process{pid, parent})
 		}
 	}
 	return all

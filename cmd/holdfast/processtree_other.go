@@ -9,18 +9,18 @@ import (
 )
 
 // becomeSubreaper does nothing on this platform, where init adopts orphans.
-func adopt() {}
+func becomeSubreaper() {}
 
 func reap() {}
 
 // processes lists all processes of the system except zombies.
-func processes() (all []running) {
+func processes() (all []process) {
 	out, err := exec.Command("ps", "-A", "-o", "pid=,ppid=,stat=").Output()
 	if err != nil {
 		return nil
 	}
 	for line := range bytes.Lines(out) {
-		var p running
+		var p process
 		var state string
 		if _, err := fmt.Sscan(string(line), &p.pid, &p.parent, &state); err == nil && state[0] != 'Z' {
 			all = append(all, p)

@@ -16,10 +16,10 @@ import (
 // file, and stop them.
 const endsStarted = "TEST_ENDS_STARTED"
 
-func init() { acts[endsStarted] = startAndEnd }
+func init() { subprocesses[endsStarted] = startAndEnd }
 
 func startAndEnd(pids string) error {
-	adopt()
+	becomeSubreaper()
 	// Start a normal process, an orphan, and a process that ignores SIGTERM.
 	cmd := exec.Command("sh", "-c", `sleep 60 & echo $! >>"$0"; (sleep 60 & echo $! >>"$0"); (trap "" TERM; sleep 60 & echo $! >>"$0"; wait) & wait`, pids)
 	if err := cmd.Start(); err != nil {
@@ -35,7 +35,7 @@ func startAndEnd(pids string) error {
 	}
 	signalDescendants(syscall.SIGTERM)
 	_ = cmd.Wait()
-	endDescendants(200 * time.Millisecond)
+	stopDescendants(200 * time.Millisecond)
 	return nil
 }
 

@@ -91,7 +91,7 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 	for _, s := range p.Members {
 		row := []string{s.Site, s.Name, "no", "", "", "", "", ""}
 		if s.Reachable {
-			row = []string{s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm), fmt.Sprint(s.Revision), moment(s.Certified), s.CutOff, s.Unfit}
+			row = []string{s.Site, s.Name, "yes", fmt.Sprintf("%d of term %d", s.LastIndex, s.LastTerm), fmt.Sprint(s.Revision), formatTime(s.Certified), s.CutOff, s.Unfit}
 		}
 		if s.Name == p.Seed {
 			row[7] = "the seed"
@@ -109,7 +109,7 @@ Site %s becomes home in place of site %s, and epoch %d begins. %s becomes the on
 voter and goes on with what %s holds: revision %d and what is in its log behind that.
 
 May be lost: every write that was acknowledged at %s after %s.
-`, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, moment(p.Certified))
+`, p.Site, p.HomeSite, p.Epoch, p.Seed, p.Source, p.Revision, p.HomeSite, formatTime(p.Certified))
 	text += `That includes lockouts, join token revocations and site policies. Repeat any that were made
 after that time as soon as the promotion is complete: until then, a locked-out host can get in.
 The backup or a journal may have some of these writes. Keep its files: after the promotion,
@@ -127,7 +127,7 @@ To do it, confirm with the text %s
 	return err
 }
 
-func moment(t time.Time) string {
+func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return "never"
 	}

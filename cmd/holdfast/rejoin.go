@@ -123,7 +123,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	}
 	ctx, cancel := context.WithTimeout(ctx, rejoinLimit)
 	defer cancel()
-	tr, err := listenAsStranger(ctx, path, join, id, secure)
+	tr, err := openNonMemberTransport(ctx, path, join, id, secure)
 	if err != nil {
 		return r, err
 	}
@@ -149,7 +149,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		if !parted {
 			return never()
 		}
-		if out, err = asideFile(path, out, fork); err != nil {
+		if out, err = unreplicatedFile(path, out, fork); err != nil {
 			return err
 		}
 		r = rejoinReport{Node: id.Name, Home: fork.Site, Epoch: fork.Epoch, Revision: state.Revision()}
@@ -173,7 +173,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 
 // openNonMemberTransport opens a transport with which to query members, without claiming membership
 // of any cluster. It uses the node's certificate if there is one.
-func listenAsStranger(ctx context.Context, path, join string, id store.Identity, secure agent.TLS) (*transport.Transport, error) {
+func openNonMemberTransport(ctx context.Context, path, join string, id store.Identity, secure agent.TLS) (*transport.Transport, error) {
 	return agent.OpenStranger(ctx, agent.Config{
 		Node: id.Name, Site: id.Site, DataDir: path, Role: command.RoleLearner, Raft: "127.0.0.1:0", Join: []string{join}, TLS: secure,
 	}, store.Identity{ID: id.ID, Name: id.Name, Site: id.Site})
@@ -181,7 +181,7 @@ func listenAsStranger(ctx context.Context, path, join string, id store.Identity,
 
 // unreplicatedFile returns the path of the file for the unreplicated changes. The file must survive
 // when the data directory is emptied.
-func asideFile(dir, out string, fork command.Fork) (string, error) {
+func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
 	if out == "" {
 		return filepath.Join(dir, fmt.Sprintf("%sbefore-epoch-%d-%s.jsonl", store.AsidePrefix, fork.Epoch, time.Now().UTC().Format("20060102T150405Z"))), nil
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	defer func() { _ = l.stop() }()
 	l.request("PUT", "/v1/kv/a", "1")
@@ -23,7 +23,7 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 	}
 	path, stop := dataDir(t)
 	stop()
-	rejoin := func(args ...string) ran {
+	rejoin := func(args ...string) cliResult {
 		return cli(t, "", append([]string{"rejoin", "--data-dir", path, "--join", l.cfg.AdvertiseRaft}, args...)...)
 	}
 	cli(t, "", "rejoin", "--join", l.cfg.AdvertiseRaft).refusal(t, "--data-dir is missing")
@@ -60,7 +60,7 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 // Two sites were promoted independently of each other. The changes that only one of them has can be
 // saved, although both are in the same epoch.
 func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
 	l.waitMember()
@@ -84,7 +84,7 @@ func TestRejoin_HandlesTwoHomesInSameEpoch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	other := &lone{t: t, cfg: l.cfg}
+	other := &singleNode{t: t, cfg: l.cfg}
 	other.cfg.DataDir = filepath.Join(t.TempDir(), "other")
 	if err := os.CopyFS(other.cfg.DataDir, os.DirFS(l.cfg.DataDir)); err != nil {
 		t.Fatal(err)

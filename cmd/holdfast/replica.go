@@ -21,11 +21,11 @@ func newReplica() *cobra.Command {
 		Short: "Pause and resume a learner's copy, and see how it is",
 	}
 	cmd.AddCommand(
-		newReplicaOrder("pause", "Stop the syncing of the learner that is asked",
+		newReplicaAction("pause", "Stop the syncing of the learner that is asked",
 			`Stop the syncing of the learner that is asked. It goes on serving reads of what it
 has, which grow older, also after a restart, and refuses at once what needs the
 leader. resume starts the syncing again.`, (*client.Client).PauseReplica),
-		newReplicaOrder("resume", "Start the syncing of a paused learner again",
+		newReplicaAction("resume", "Start the syncing of a paused learner again",
 			`Start the syncing of the learner that is asked again. It takes what it missed from
 the log, or as a copy.`, (*client.Client).ResumeReplica),
 		newReplicaStatus(),
@@ -36,7 +36,7 @@ the log, or as a copy.`, (*client.Client).ResumeReplica),
 
 // newReplicaAction returns a command that sends a request to a single learner and prints the
 // resulting status.
-func newReplicaOrder(use, short, long string, order func(*client.Client, context.Context) (command.ReplicaStatus, client.Meta, error)) *cobra.Command {
+func newReplicaAction(use, short, long string, order func(*client.Client, context.Context) (command.ReplicaStatus, client.Meta, error)) *cobra.Command {
 	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   use,
@@ -81,7 +81,7 @@ func newReplicaStatus() *cobra.Command {
 				return writeJSON(cmd.OutOrStdout(), s)
 			}
 			return table(cmd.OutOrStdout(), slices.Concat(
-				[][]string{{"Running", fmt.Sprint(s.Running)}}, partRows(s), copyRows(s), troubleRows(s)))
+				[][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s), replicaRows(s), problemRows(s)))
 		},
 	}
 	conn.add(cmd)
@@ -125,7 +125,7 @@ func replicasRows(all []command.Replica) [][]string {
 			status += ", past to come"
 		}
 		rows = append(rows, []string{
-			r.Name, r.Site, status, lagOf(r.Lag), orUnknown(r.Lag.Seconds), clock(r.LastSeenTimestamp), r.LastRequest, address,
+			r.Name, r.Site, status, lagOf(r.Lag), secondsOrUnknown(r.Lag.Seconds), formatTimestamp(r.LastSeenTimestamp), r.LastRequest, address,
 			units.Count(r.TransferredEntries), units.Bytes(r.TransferredBytes), units.Count(r.SnapshotsSent), units.Count(r.DeltasSent), logUsed(r.Log),
 		})
 	}
@@ -136,11 +136,11 @@ func lagOf(l command.Lag) string {
 	if l.Entries == 0 {
 		return "none"
 	}
-	return lacks(l)
+	return describeLag(l)
 }
 
 // secondsOrUnknown formats a number of seconds. A negative number means that it is unknown.
-func orUnknown(s float64) string {
+func secondsOrUnknown(s float64) string {
 	if s < 0 {
 		return "unknown"
 	}
@@ -149,7 +149,7 @@ func orUnknown(s float64) string {
 
 // formatTimestamp formats an RFC 3339 timestamp in local time. It returns "never" if the timestamp
 // is empty or invalid.
-func clock(timestamp string) string {
+func formatTimestamp(timestamp string) string {
 	at, err := time.Parse(time.RFC3339Nano, timestamp)
 	if err != nil {
 		return "never"

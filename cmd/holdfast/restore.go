@@ -36,8 +36,8 @@ keys are kept. To keep what others have written since, use holdfast undo.`,
 		Args:    exactArgs(0, 0),
 		PreRunE: notEmpty("output"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.files.place == "" {
-				return refuse("give "+placeHelp, "--from is missing")
+			if f.files.location == "" {
+				return refuse("give "+locationHelp, "--from is missing")
 			}
 			var folder *string
 			if cmd.Flags().Changed("prefix") {
@@ -50,7 +50,7 @@ keys are kept. To keep what others have written since, use holdfast undo.`,
 			if err = cmp.Or(err, f.when.parse(cmd)); err != nil {
 				return err
 			}
-			return f.withArchive(cmd, folder, func(a archived) error {
+			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
 				switch {
 				case f.output != "" && folder != nil && a.Keys == 0:
 					return refuse("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
@@ -72,15 +72,15 @@ keys are kept. To keep what others have written since, use holdfast undo.`,
 	return cmd
 }
 
-func (f *undoFlags) save(cmd *cobra.Command, a archived, path string) error {
-	told, err := writeOutput(cmd, path, func(w io.Writer) error { _, err := io.Copy(w, a.file); return err })
+func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error {
+	messages, err := writeOutput(cmd, path, func(w io.Writer) error { _, err := io.Copy(w, a.file); return err })
 	if err != nil {
 		return err
 	}
-	return f.conn.lineTo(told, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, path, units.Bytes(uint64(a.file.Size())))
+	return f.conn.lineTo(messages, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, path, units.Bytes(uint64(a.file.Size())))
 }
 
-func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a archived) error {
+func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
 	if f.dryRun || !f.yes {
 		if err := f.confirmRestore(cmd, c, a.file); err != nil || f.dryRun {
 			return err
@@ -91,7 +91,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a archived)
 		return err
 	}
 	return f.conn.line(cmd, struct {
-		archived
+		snapshotFile
 		Index uint64 // the cluster's index after the restore
 	}{a, meta.Index}, "restored %s of index %d, now index %d", units.Plural(a.Keys, "key"), a.Revision, meta.Index)
 }

@@ -28,7 +28,7 @@ type settingChange struct {
 // confirmRestore shows everything that a full restore would change. Unless this is a dry run, it then asks for confirmation.
 func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive *io.SectionReader) error {
 	fromStart := func() *io.SectionReader { return io.NewSectionReader(archive, 0, archive.Size()) }
-	plan, sum, err := f.difference(cmd, c, "", client.UndoOptions{Archive: fromStart(), Force: true})
+	plan, sum, err := f.showPlan(cmd, c, "", client.UndoOptions{Archive: fromStart(), Force: true})
 	if err != nil {
 		return err
 	}

@@ -18,22 +18,22 @@ import (
 )
 
 // snapshotFile is a temporary snapshot file of the point in time that is to be restored.
-type archived struct {
+type snapshotFile struct {
 	store.ArchiveInfo
 	file *io.SectionReader
 }
 
 // withSnapshotFile calls use with a snapshot file of the point in time that the flags select. If
 // prefix is not nil, the file has only the keys under it.
-func (f *undoFlags) withArchive(cmd *cobra.Command, prefix *string, use func(archived) error) error {
+func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use func(snapshotFile) error) error {
 	file, err := store.Scratch{}.Create()
 	if err != nil {
 		return refuse("name a directory with space in TMPDIR", "%w", err)
 	}
 	defer file.Close()
 	write := f.fromJournal
-	if info, err := os.Stat(f.files.place); f.files.place == "-" || err == nil && !info.IsDir() {
-		write = f.fromArchive
+	if info, err := os.Stat(f.files.location); f.files.location == "-" || err == nil && !info.IsDir() {
+		write = f.fromSnapshotFile
 	}
 	info, err := write(cmd, prefix, file)
 	if errors.Is(err, syscall.ENOSPC) {
@@ -41,7 +41,7 @@ func (f *undoFlags) withArchive(cmd *cobra.Command, prefix *string, use func(arc
 	} else if err != nil {
 		return withKeyRemedy(err)
 	}
-	return use(archived{info, file.Reader()})
+	return use(snapshotFile{info, file.Reader()})
 }
 
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent
@@ -64,7 +64,7 @@ func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer
 	if p.Lineage == p.Span.Last.Lineage {
 		source += ", which ends there"
 	}
-	tellMoment(cmd, p.Found, source)
+	printPointInTime(cmd, p.Found, source)
 	if !f.when.given() && r.Timeline == 0 && len(r.Spans) > 1 {
 		for _, note := range timelineNotes(r.Coverage()[len(r.Spans)-2:]) {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
@@ -138,15 +138,15 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 	return err == nil && found.Revision > end.Revision
 }
 
-func (f *undoFlags) fromArchive(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
+func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
 	if f.when.given() || f.files.timeline > 0 {
-		return info, refuse("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.place)
+		return info, refuse("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
 	}
 	ids, err := journal.ReadIdentities(f.files.identityFile)
 	if err != nil {
 		return info, refuse("check --identity-file", "%w", err)
 	}
-	in, err := openSource(cmd, f.files.place)
+	in, err := openSource(cmd, f.files.location)
 	if err != nil {
 		return info, err
 	}
@@ -167,7 +167,7 @@ func (f *undoFlags) fromArchive(cmd *cobra.Command, prefix *string, to io.Writer
 		})
 	})
 	if err == nil {
-		tellMoment(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
+		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
 	}
 	return info, err
 }

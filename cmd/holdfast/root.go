@@ -111,7 +111,7 @@ func group(cmd *cobra.Command) {
 }
 
 // synonyms maps command names from other tools to the equivalent names in Holdfast.
-var otherWords = map[string][]string{
+var synonyms = map[string][]string{
 	"set": {"put"}, "write": {"put"}, "add": {"put"}, "create": {"put"},
 	"read": {"get"}, "cat": {"get"}, "show": {"get"},
 	"rm": {"delete", "destroy"}, "remove": {"delete", "destroy"}, "del": {"delete", "destroy"}, "unset": {"delete"},
@@ -136,7 +136,7 @@ func commandNamed(cmd *cobra.Command, name string) *cobra.Command {
 }
 
 func wrongSubcommand(cmd *cobra.Command, got string) error {
-	words, other := otherWords[got]
+	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
 		if c := commandNamed(cmd, name); c != nil {
 			return refuse("write: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)

@@ -15,7 +15,7 @@ import (
 // holdfast binary.
 func runAgent(ctx context.Context, cfg agentConfig) error {
 	limitMemory(ctx, cfg.MaxValue)
-	shareProcessors()
+	raiseMaxProcs()
 	var host agent.Host
 	host.Loggers = agent.NewLoggers(cfg.Config, host)
 	if cfg.Tracing.Endpoint != "" {

@@ -18,7 +18,7 @@ import (
 )
 
 // singleNode is a one-node cluster that runs in this process.
-type lone struct {
+type singleNode struct {
 	t    *testing.T
 	cfg  agentConfig
 	stop func() error
@@ -39,7 +39,7 @@ func freeAddresses(t *testing.T, count int) (free []string) {
 	return free
 }
 
-func newLone(t *testing.T) *lone {
+func newSingleNode(t *testing.T) *singleNode {
 	t.Helper()
 	free := freeAddresses(t, 2)
 	cfg, r := parseAgent(t, "--node=n1", "--site=home", "--home", "--bootstrap-expect=1", "--log-level=error",
@@ -47,10 +47,10 @@ func newLone(t *testing.T) *lone {
 	if r.status != 0 {
 		t.Fatal(r.err)
 	}
-	return &lone{t: t, cfg: cfg}
+	return &singleNode{t: t, cfg: cfg}
 }
 
-func (l *lone) start() {
+func (l *singleNode) start() {
 	ctx, cancel := context.WithCancel(l.t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- runAgent(ctx, l.cfg) }()
@@ -61,7 +61,7 @@ func (l *lone) start() {
 }
 
 // request repeats an HTTP request until it gets status 200, and returns the response body.
-func (l *lone) request(method, path, body string) string {
+func (l *singleNode) request(method, path, body string) string {
 	l.t.Helper()
 	var last string
 	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
@@ -86,7 +86,7 @@ func (l *lone) request(method, path, body string) string {
 }
 
 // waitMember waits until the node has recorded its membership in its data directory.
-func (l *lone) waitMember() {
+func (l *singleNode) waitMember() {
 	l.t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
 		switch id, _, err := store.Inspect(l.cfg.DataDir); {
@@ -99,7 +99,7 @@ func (l *lone) waitMember() {
 }
 
 // corruptState corrupts the metadata in the state file.
-func damageState(t *testing.T, dir string) {
+func corruptState(t *testing.T, dir string) {
 	t.Helper()
 	path := filepath.Join(dir, "state.db")
 	b, err := os.ReadFile(path)
@@ -115,7 +115,7 @@ func damageState(t *testing.T, dir string) {
 	}
 }
 
-func setAside(t *testing.T, dir string) []string {
+func quarantinedFiles(t *testing.T, dir string) []string {
 	t.Helper()
 	kept, err := filepath.Glob(filepath.Join(dir, "state.db.damaged-*"))
 	if err != nil {
@@ -125,19 +125,19 @@ func setAside(t *testing.T, dir string) []string {
 }
 
 func TestAgent_RebuildsCorruptStateFromLog(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
 	for round := range 2 {
 		if err := l.stop(); err != nil {
 			t.Fatal(err)
 		}
-		damageState(t, l.cfg.DataDir)
+		corruptState(t, l.cfg.DataDir)
 		l.start()
 		if v := l.request("GET", "/v1/kv/a?raw", ""); v != "1" {
 			t.Errorf("round %d: a is %q", round, v)
 		}
-		if kept := setAside(t, l.cfg.DataDir); len(kept) != 1 {
+		if kept := quarantinedFiles(t, l.cfg.DataDir); len(kept) != 1 {
 			t.Errorf("round %d: set aside as %q, want one file", round, kept)
 		}
 	}
@@ -148,7 +148,7 @@ func TestAgent_RebuildsCorruptStateFromLog(t *testing.T) {
 
 // If no other node has the data, the corrupt state file is left untouched.
 func TestAgent_KeepsUnrecoverableCorruptState(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
 	if err := l.stop(); err != nil {
@@ -174,7 +174,7 @@ func TestAgent_KeepsUnrecoverableCorruptState(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	damageState(t, l.cfg.DataDir)
+	corruptState(t, l.cfg.DataDir)
 	before, err := os.ReadFile(filepath.Join(l.cfg.DataDir, "state.db"))
 	if err != nil {
 		t.Fatal(err)
@@ -184,14 +184,14 @@ func TestAgent_KeepsUnrecoverableCorruptState(t *testing.T) {
 		t.Errorf("it ends with %v", err)
 	}
 	after, err := os.ReadFile(filepath.Join(l.cfg.DataDir, "state.db"))
-	if err != nil || !bytes.Equal(before, after) || len(setAside(t, l.cfg.DataDir)) > 0 {
+	if err != nil || !bytes.Equal(before, after) || len(quarantinedFiles(t, l.cfg.DataDir)) > 0 {
 		t.Errorf("the damaged state was touched: %v", err)
 	}
 }
 
 // Stale reads need no other node, so a member serves them before it has reached the cluster.
 func TestAgent_ServesStaleReadsWhenStartedCutOff(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
 	l.waitMember()
@@ -225,11 +225,11 @@ func TestAgent_ServesStaleReadsWhenStartedCutOff(t *testing.T) {
 }
 
 func TestAgent_RejectedJoinWritesNothing(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
 	defer func() { _ = l.stop() }()
-	other := newLone(t)
+	other := newSingleNode(t)
 	other.cfg.Node, other.cfg.BootstrapExpect, other.cfg.Join = "n1", 0, []string{l.cfg.AdvertiseRaft}
 	if err := runAgent(t.Context(), other.cfg); !strings.Contains(fmt.Sprint(err), command.ErrNameInUse.Message) {
 		t.Errorf("a second n1 ends with %v", err)
@@ -241,10 +241,10 @@ func TestAgent_RejectedJoinWritesNothing(t *testing.T) {
 
 // The cluster also checks the configuration of a member that has joined before.
 func TestAgent_ExitsIfDatacenterChanged(t *testing.T) {
-	l := newLone(t)
+	l := newSingleNode(t)
 	l.start()
 	l.request("PUT", "/v1/kv/a", "1")
-	peer := newLone(t)
+	peer := newSingleNode(t)
 	peer.cfg.Node, peer.cfg.BootstrapExpect, peer.cfg.Join = "n2", 0, []string{l.cfg.AdvertiseRaft}
 	peer.cfg.Role = command.RoleLearner
 	defer func() { _ = l.stop() }()

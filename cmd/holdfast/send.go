@@ -82,7 +82,7 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 	r := newJobReport(cmd, &f.conn, &job.JobSpec, f.quiet)
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
 	if job.Kind == command.JobMirror && (err == nil || err == errNo) {
-		r.remark("the job %[1]s passes changes on; holdfast jobs switch %[1]s ends that with both sides equal", job.ID)
+		r.notice("the job %[1]s passes changes on; holdfast jobs switch %[1]s ends that with both sides equal", job.ID)
 	}
 	return err
 }

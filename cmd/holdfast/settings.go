@@ -125,7 +125,7 @@ func asWritten(kind string, file []byte) ([]byte, error) {
 		if err := yaml.NewDecoder(bytes.NewReader(text)).Decode(&all); err != nil && !errors.Is(err, io.EOF) {
 			return nil, err
 		}
-		quote(&all)
+		markAsStrings(&all)
 		return yaml.Marshal(&all)
 	case "json":
 		d := json.NewDecoder(bytes.NewReader(text))
@@ -145,12 +145,12 @@ func asWritten(kind string, file []byte) ([]byte, error) {
 }
 
 // markAsStrings marks all scalars in and below n as strings, except nulls.
-func quote(n *yaml.Node) {
+func markAsStrings(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && n.Tag != "!!null" {
 		n.Tag, n.Style = "!!str", yaml.DoubleQuotedStyle
 	}
 	for _, of := range n.Content {
-		quote(of)
+		markAsStrings(of)
 	}
 }
 

@@ -47,7 +47,7 @@ func siteRows(sites []command.Site) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), state(s), diskState(s), revision(s), short(s.Lineage), lag(s), s.LastContact, s.HTTP, s.Address, s.Version,
+				name, s.Name, string(s.Role), serverState(s), diskState(s), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version,
 			})
 		}
 	}
@@ -55,8 +55,8 @@ func siteRows(sites []command.Site) [][]string {
 }
 
 // serverState returns a server's state, with a mark if the server cannot write or read the current
-// state.
-func state(s command.Server) string {
+// serverState.
+func serverState(s command.Server) string {
 	if s.Degraded != "" {
 		return s.State + " (degraded)"
 	}
@@ -72,10 +72,10 @@ func diskState(s command.Server) string {
 }
 
 // shortLineage returns a prefix of a lineage that is long enough to tell two lineages apart.
-func short(lineage string) string { return lineage[:min(12, len(lineage))] }
+func shortLineage(lineage string) string { return lineage[:min(12, len(lineage))] }
 
 // appliedRevision formats the revision that a server has applied, if it is known.
-func revision(s command.Server) string {
+func appliedRevision(s command.Server) string {
 	if s.LastContact == "never" {
 		return "unknown"
 	}
@@ -83,7 +83,7 @@ func revision(s command.Server) string {
 }
 
 // serverLag describes how far a server's replica is behind.
-func lag(s command.Server) string {
+func serverLag(s command.Server) string {
 	l := s.Lag
 	known := l.Seconds >= 0 && s.LastContact != "never"
 	switch {
@@ -92,14 +92,14 @@ func lag(s command.Server) string {
 	case l.Entries == 0 && l.Bytes == 0:
 		return "none"
 	case !known:
-		return lacks(l)
+		return describeLag(l)
 	}
-	return lacks(l, units.Span(seconds(l.Seconds)))
+	return describeLag(l, units.Span(seconds(l.Seconds)))
 }
 
 // describeLag describes a lag in entries and bytes, followed by more, any stall, and the estimated
 // time to catch up.
-func lacks(l command.Lag, more ...string) string {
+func describeLag(l command.Lag, more ...string) string {
 	parts := append([]string{units.Plural(l.Entries, "entry"), units.Bytes(l.Bytes)}, more...)
 	if l.Stalled > 0 {
 		parts = append(parts, "no further for "+units.Span(seconds(l.Stalled)))

@@ -18,7 +18,7 @@ import (
 // slack of its threads, followed by its process ID.
 const showsSlack = "TEST_SHOWS_SLACK"
 
-func init() { acts[showsSlack] = showSlack }
+func init() { subprocesses[showsSlack] = showSlack }
 
 func showSlack(slack string) error {
 	d, err := time.ParseDuration(slack)

@@ -31,7 +31,7 @@ revision, in one file. History, members and lock-delays are not in it.`,
 }
 
 // snapshotReport describes a snapshot file in JSON output.
-type archiveReport struct {
+type snapshotReport struct {
 	File string
 	store.ArchiveInfo
 	Meta raft.SnapshotMeta
@@ -60,16 +60,16 @@ Exit status: 0 it is, 1 or 2 it is not.`,
 			if stale {
 				opts = append(opts, client.Stale())
 			}
-			r := archiveReport{File: args[0]}
+			r := snapshotReport{File: args[0]}
 			p := newProgress(cmd.ErrOrStderr())
-			told, err := writeOutput(cmd, r.File, func(w io.Writer) error {
+			messages, err := writeOutput(cmd, r.File, func(w io.Writer) error {
 				archive, _, err := c.Snapshot(cmd.Context(), opts...)
 				if err != nil {
 					return err
 				}
 				defer func() { _ = archive.Close() }()
 				counted := &countingReader{r: io.TeeReader(archive, w)}
-				r.ArchiveInfo, r.Meta, err = store.CheckArchive(shownReader{counted, p}, "")
+				r.ArchiveInfo, r.Meta, err = store.CheckArchive(progressReader{counted, p}, "")
 				r.Size = uint64(counted.n.Load())
 				return err
 			})
@@ -77,7 +77,7 @@ Exit status: 0 it is, 1 or 2 it is not.`,
 			if err != nil {
 				return err
 			}
-			return conn.lineTo(told, r, "saved %s and %s at index %d to %s (%s)",
+			return conn.lineTo(messages, r, "saved %s and %s at index %d to %s (%s)",
 				units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size))
 		},
 	}
@@ -87,12 +87,12 @@ Exit status: 0 it is, 1 or 2 it is not.`,
 }
 
 // progressReader shows the number of bytes that have been read through it.
-type shownReader struct {
+type progressReader struct {
 	*countingReader
 	p *progress
 }
 
-func (r shownReader) Read(b []byte) (int, error) {
+func (r progressReader) Read(b []byte) (int, error) {
 	n, err := r.countingReader.Read(b)
 	r.p.show(progressState{bytes: uint64(r.n.Load())})
 	return n, err
@@ -117,7 +117,7 @@ Exit status: 0 if it is restored, 1 if it was rejected, 2 if no node could do it
 outcome is unknown.`,
 		Args: exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, f, err := openArchive(cmd, args[0])
+			r, f, err := openSnapshotFile(cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -138,7 +138,7 @@ outcome is unknown.`,
 			}
 			took := time.Since(began)
 			return conn.line(cmd, struct {
-				archiveReport
+				snapshotReport
 				Index   uint64 // the cluster's index after the restore
 				Seconds float64
 			}{r, meta.Index, took.Seconds()}, "restored %s of index %d, now index %d, in %s",
@@ -159,21 +159,21 @@ func newSnapshotInspect() *cobra.Command {
 		Long: `Read a whole archive, verify it, and show what it holds. No cluster is asked. Exit
 status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			return withStatus(uncheckable, exactArgs(1, 1)(cmd, args))
+			return withStatus(exitUncheckable, exactArgs(1, 1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, f, err := openArchive(cmd, args[0])
+			r, f, err := openSnapshotFile(cmd, args[0])
 			if errors.Is(err, command.ErrArchive) {
 				return err
 			}
 			if err != nil {
-				return withStatus(uncheckable, err)
+				return withStatus(exitUncheckable, err)
 			}
 			_ = f.Close()
 			if asJSON {
-				return withStatus(uncheckable, writeJSON(cmd.OutOrStdout(), r))
+				return withStatus(exitUncheckable, writeJSON(cmd.OutOrStdout(), r))
 			}
-			return withStatus(uncheckable, table(cmd.OutOrStdout(), [][]string{
+			return withStatus(exitUncheckable, table(cmd.OutOrStdout(), [][]string{
 				{"File", fmt.Sprintf("%s (%s)", r.File, units.Bytes(r.Size))},
 				{"Cluster", r.Cluster},
 				{"Datacenter", r.Datacenter},
@@ -187,14 +187,14 @@ status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return withStatus(uncheckable, explainFlag(cmd, err))
+		return withStatus(exitUncheckable, explainFlag(cmd, err))
 	})
 	return cmd
 }
 
 // openSnapshotFile opens a snapshot file, or standard input for "-", and verifies all of its
 // contents.
-func openArchive(cmd *cobra.Command, path string) (r archiveReport, f *os.File, err error) {
+func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.File, err error) {
 	if f, err = spoolToFile(cmd, path); err != nil {
 		return r, nil, err
 	}
@@ -207,7 +207,7 @@ func openArchive(cmd *cobra.Command, path string) (r archiveReport, f *os.File, 
 	if err != nil {
 		return r, nil, fileProblem(path, err)
 	}
-	r = archiveReport{File: path, Size: uint64(info.Size())}
+	r = snapshotReport{File: path, Size: uint64(info.Size())}
 	if r.ArchiveInfo, r.Meta, err = store.CheckArchive(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
 		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
 			return r, nil, refuse("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))

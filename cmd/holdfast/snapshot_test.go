@@ -17,7 +17,7 @@ import (
 )
 
 // newSnapshotFile writes a snapshot file that holds one key.
-func archiveFile(t *testing.T) (path string, content []byte) {
+func newSnapshotFile(t *testing.T) (path string, content []byte) {
 	t.Helper()
 	s, err := store.OpenState(store.StateConfig{Dir: t.TempDir(), MaxData: 1 << 28})
 	if err != nil {
@@ -46,7 +46,7 @@ func archiveFile(t *testing.T) (path string, content []byte) {
 }
 
 func TestSnapshot_SaveInspectRestore(t *testing.T) {
-	_, content := archiveFile(t)
+	_, content := newSnapshotFile(t)
 	var asked, restored string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
@@ -68,7 +68,7 @@ func TestSnapshot_SaveInspectRestore(t *testing.T) {
 		t.Errorf("%d bytes are saved of %d, %v", len(b), len(content), err)
 	}
 	r := cli(t, "", "snapshot", "inspect", "--json", file)
-	var report archiveReport
+	var report snapshotReport
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil || r.status != 0 || report.Keys != 1 || report.Revision != 1 || report.Cluster != "c1" || report.Meta.Index != 1 {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -81,7 +81,7 @@ func TestSnapshot_SaveInspectRestore(t *testing.T) {
 }
 
 func TestSnapshot_TruncatedFileIsNeitherSavedNorSent(t *testing.T) {
-	file, content := archiveFile(t)
+	file, content := newSnapshotFile(t)
 	asked := 0
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked++

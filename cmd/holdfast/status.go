@@ -63,7 +63,7 @@ state, or a learner with a complete replica.`,
 				}
 				return err
 			}
-			r, err := askNode(cmd.Context(), c, conn)
+			r, err := fetchNodeReport(cmd.Context(), c, conn)
 			if err != nil {
 				return err
 			}
@@ -79,7 +79,7 @@ state, or a learner with a complete replica.`,
 }
 
 // fetchNodeReport collects the report of the first node that responds.
-func askNode(ctx context.Context, c *client.Client, conn connectFlags) (nodeReport, error) {
+func fetchNodeReport(ctx context.Context, c *client.Client, conn connectFlags) (nodeReport, error) {
 	replica, meta, err := c.ReplicaStatus(ctx)
 	if errors.Is(err, command.ErrNotReady) {
 		// A node without a replica cannot authorize tokens, but its readiness endpoint needs none
@@ -189,23 +189,23 @@ func (r nodeReport) print(w io.Writer) error {
 	}
 	return table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
-		partRows(r.Replica),
+		roleRows(r.Replica),
 		[][]string{{"Ready", ready}, {"Leader", leader}, {"Datacenter", r.Datacenter}},
-		copyRows(r.Replica),
+		replicaRows(r.Replica),
 		[][]string{{"Version", r.versionLine()}},
 		tlsRows(r.Replica.TLS),
-		troubleRows(r.Replica),
+		problemRows(r.Replica),
 		r.stalledRows(),
 	))
 }
 
 // roleRows, replicaRows and problemRows return the table rows for a replica's role, its progress
 // and its problems.
-func partRows(s command.ReplicaStatus) [][]string {
+func roleRows(s command.ReplicaStatus) [][]string {
 	return [][]string{{"Part", s.Mode}, {"Status", s.Status}}
 }
 
-func copyRows(s command.ReplicaStatus) [][]string {
+func replicaRows(s command.ReplicaStatus) [][]string {
 	staleness := "unknown"
 	switch {
 	case s.Staleness >= 0:
@@ -259,7 +259,7 @@ func tlsRows(s *command.TLSState) (rows [][]string) {
 	return rows
 }
 
-func troubleRows(s command.ReplicaStatus) (rows [][]string) {
+func problemRows(s command.ReplicaStatus) (rows [][]string) {
 	if s.Degraded != "" {
 		rows = append(rows, []string{"Degraded", s.Degraded})
 	}

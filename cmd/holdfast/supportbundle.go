@@ -28,11 +28,11 @@ since they name keys.`,
 			if err != nil {
 				return err
 			}
-			told, err := writeOutput(cmd, args[0], e.writeBundle)
+			messages, err := writeOutput(cmd, args[0], e.writeBundle)
 			if err != nil {
 				return err
 			}
-			return f.lineTo(told, map[string]string{"File": args[0]}, "saved %s", args[0])
+			return f.lineTo(messages, map[string]string{"File": args[0]}, "saved %s", args[0])
 		},
 	}
 	f.add(cmd)

@@ -14,7 +14,7 @@ import (
 const otlpHeadersVariable = "OTEL_EXPORTER_OTLP_HEADERS"
 
 // flushTimeout is how long a stopped node waits for the collector to accept the remaining spans.
-const lastSpansLimit = 2 * time.Second
+const flushTimeout = 2 * time.Second
 
 func (c *agentConfig) checkTracing() error {
 	if c.Tracing.Endpoint == "" {
@@ -35,7 +35,7 @@ func startTracing(cfg agentConfig, host *agent.Host) (stop func(), err error) {
 	}
 	host.Tracer = provider.Tracer("holdfast")
 	return func() {
-		ctx, cancel := context.WithTimeout(context.Background(), lastSpansLimit)
+		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 		defer cancel()
 		_ = provider.Shutdown(ctx) // the exporter logs its own errors
 	}, nil

@@ -23,7 +23,7 @@ import (
 type undoFlags struct {
 	conn        connectFlags
 	files       journalFlags
-	when        momentFlags
+	when        pointInTimeFlags
 	journaled   journaledFlags // undo only
 	dryRun, yes bool
 	output      string // restore only: write this file instead of changing the cluster
@@ -34,7 +34,7 @@ func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
 	f.conn.addReason(cmd)
 	f.files.addIdentity(cmd)
 	f.when.add(cmd, timeFlag)
-	cmd.Flags().StringVar(&f.files.place, "from", "", "a journal or backup (a directory, or s3://bucket/prefix), or an archive")
+	cmd.Flags().StringVar(&f.files.location, "from", "", "a journal or backup (a directory, or s3://bucket/prefix), or an archive")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print all of the difference, and change nothing")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask")
 }
@@ -79,12 +79,12 @@ undo was interrupted or --journaled was not satisfied.`,
 			switch {
 			case err != nil:
 				return err
-			case f.files.place == "":
+			case f.files.location == "":
 				return f.undo(cmd, c, args[0], o)
 			case selectsChanges(cmd):
 				return f.undoFromJournal(cmd, c, args[0], o)
 			}
-			return f.withArchive(cmd, &args[0], func(a archived) error {
+			return f.withSnapshotFile(cmd, &args[0], func(a snapshotFile) error {
 				o.Archive, o.Time, o.Revision = a.file, time.Time{}, 0
 				return f.undo(cmd, c, args[0], o)
 			})
@@ -111,7 +111,7 @@ const shownSteps = 100
 
 // undo shows the plan, asks for confirmation, and then executes exactly that plan.
 func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
-	plan, sum, err := f.difference(cmd, c, prefix, o)
+	plan, sum, err := f.showPlan(cmd, c, prefix, o)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 		if err := agree(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}
-		if sum, err = f.carryOut(cmd, c, prefix, pinned(o, plan), plan, sum); err != nil {
+		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), plan, sum); err != nil {
 			return err
 		}
 		if !f.conn.json {
@@ -172,7 +172,7 @@ func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 	return o
 }
 
-func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
+func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
 	err = buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		shown, hidden := map[bool]int{}, 0
 		o.DryRun, o.Step = true, func(s command.UndoStep) error {
@@ -184,9 +184,9 @@ func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix stri
 		}
 		o.Plan = func(p command.UndoPlan) {
 			if p.Selection != nil {
-				tellSelection(cmd, p)
+				printSelection(cmd, p)
 			} else if o.Archive == nil {
-				tellMoment(cmd, p.To, p.Source)
+				printPointInTime(cmd, p.To, p.Source)
 			}
 		}
 		if plan, sum, err = c.Undo(cmd.Context(), prefix, o); err != nil || f.conn.json {
@@ -202,7 +202,7 @@ func (f *undoFlags) difference(cmd *cobra.Command, c *client.Client, prefix stri
 }
 
 // applyPlan executes an undo. It makes up to five attempts if the node stops or the leader is lost.
-func (f *undoFlags) carryOut(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, plan command.UndoPlan, planned command.UndoSummary) (sum command.UndoSummary, err error) {
+func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, plan command.UndoPlan, planned command.UndoSummary) (sum command.UndoSummary, err error) {
 	p := newProgress(cmd.ErrOrStderr())
 	defer p.clear()
 	var far progressState
@@ -294,7 +294,7 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 		notes = append(notes, fmt.Sprint("change ", s.Index))
 	}
 	if !s.Time.IsZero() {
-		notes = append(notes, "at "+moment(s.Time))
+		notes = append(notes, "at "+formatTime(s.Time))
 	}
 	if s.Author != nil {
 		notes = append(notes, "by "+authorLine(s.Author))

@@ -49,13 +49,13 @@ func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err 
 		return refuse("remove one of them", "%s and %s both say where the range ends", ends[0], ends[1])
 	case len(starts) == 0 && len(ends) > 0 && o.Author == "":
 		return refuse("add --first-rev or --since", "%s needs the start of the range", ends[0])
-	case len(starts) == 0 && o.Author == "" && f.files.place == "":
+	case len(starts) == 0 && o.Author == "" && f.files.location == "":
 		return refuse("give --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "no flag says what to undo")
 	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
 		return refuse("swap them", "--last-rev is below --first-rev")
-	case f.files.timeline > 0 && f.files.place == "":
+	case f.files.timeline > 0 && f.files.location == "":
 		return refuse("add --from with the location of the backup", "--timeline only applies to --from")
-	case f.files.identityFile != "" && f.files.place == "":
+	case f.files.identityFile != "" && f.files.location == "":
 		return refuse("add --from, or set the key on the nodes with holdfast backup set --identity-file", "--identity-file only applies to --from")
 	}
 	if err := f.when.parse(cmd); err != nil {
@@ -77,15 +77,15 @@ func pastTime(cmd *cobra.Command, flag string) (time.Time, error) {
 	switch {
 	case err != nil || t.IsZero():
 	case t.After(time.Now()):
-		err = refuse("check the date, or add the zone", "--%s %s is in the future", flag, zoned(t))
+		err = refuse("check the date, or add the zone", "--%s %s is in the future", flag, formatZoned(t))
 	default:
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", text, t.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
 	}
 	return t, err
 }
 
-// tellSelection prints which changes a plan has selected.
-func tellSelection(cmd *cobra.Command, p command.UndoPlan) {
+// printSelection prints which changes a plan has selected.
+func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 	by := ""
 	if p.Selection.Author != "" {
 		by = fmt.Sprintf(" by %q", p.Selection.Author)
@@ -99,8 +99,8 @@ func tellSelection(cmd *cobra.Command, p command.UndoPlan) {
 // undoFromJournal runs an undo that selects from the journal in --from. The node cannot read that journal, so the changes
 // in the range are written to a temporary file and uploaded.
 func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
-	if info, err := os.Stat(f.files.place); f.files.place == "-" || err == nil && !info.IsDir() {
-		return refuse("give the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.place)
+	if info, err := os.Stat(f.files.location); f.files.location == "-" || err == nil && !info.IsDir() {
+		return refuse("give the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
 	}
 	file, err := store.Scratch{}.Create()
 	if err != nil {
@@ -132,7 +132,7 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.Und
 		return 0, 0, err
 	}
 	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
-		fmt.Fprintf(cmd.ErrOrStderr(), "the journal ends at revision %d of %s; later changes are not selected\n", end, zoned(start.Span.Last.Time))
+		fmt.Fprintf(cmd.ErrOrStderr(), "the journal ends at revision %d of %s; later changes are not selected\n", end, formatZoned(start.Span.Last.Time))
 	}
 	return start.Revision + 1, end, buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
