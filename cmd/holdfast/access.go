@@ -11,14 +11,14 @@ import (
 // checkAccess validates the flags that restrict who can connect to the node, and completes a with
 // them.
 func (f *agentFlags) checkAccess(a *agent.Access) (err error) {
-	for _, list := range []struct {
-		flag  string
-		given []string
-		to    *[]netip.Prefix
-	}{{"--allow-clients", f.allowClients, &a.Clients.Allow}, {"--allow-nodes", f.allowNodes, &a.Nodes}, {"--proxies", f.proxies, &a.Clients.Proxies}} {
-		if *list.to, err = parseRanges(list.flag, list.given); err != nil {
-			return err
-		}
+	if a.Clients.Allow, err = parseRanges("--allow-clients", f.allowClients); err != nil {
+		return err
+	}
+	if a.Nodes, err = parseRanges("--allow-nodes", f.allowNodes); err != nil {
+		return err
+	}
+	if a.Clients.Proxies, err = parseRanges("--proxies", f.proxies); err != nil {
+		return err
 	}
 	for i, name := range a.Clients.Names {
 		a.Clients.Names[i] = strings.ToLower(strings.TrimSpace(name))

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -18,37 +17,24 @@ import (
 )
 
 func newACL() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "acl",
-		Short: "Say who may do what: tokens, policies and roles",
-	}
-	cmd.AddCommand(newACLBootstrap(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole())
-	group(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "acl", Short: "Say who may do what: tokens, policies and roles"}
+	return group(cmd, newACLBootstrap(), newACLReset(), newACLCan(), newACLToken(), newACLPolicy(), newACLRole())
 }
 
 func newACLBootstrap() *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
 		Short: "Make the first token, which may do everything",
 		Long: `Make the first token of a cluster whose nodes run with --acl. It may do everything, and its secret is
 shown this once. Nobody can make a second one like this: see holdfast acl reset.`,
-		Args: exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			t, _, err := c.BootstrapACL(cmd.Context(), "")
-			if err != nil {
-				return err
-			}
-			return conn.table(cmd, t, tokenRows(&t))
-		},
 	}
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		t, _, err := c.BootstrapACL(cmd.Context(), "")
+		if err != nil {
+			return err
+		}
+		return conn.table(cmd, t, tokenRows(&t))
+	})
 }
 
 func newACLReset() *cobra.Command {
@@ -122,35 +108,22 @@ or self for the token of --token. The exit status is 1 if it may not.`,
 
 func newACLToken() *cobra.Command {
 	cmd := &cobra.Command{Use: "token", Short: "List, make, change and end tokens"}
-	cmd.AddCommand(newTokenList(), newTokenRead(), newTokenCreate(), newTokenUpdate(), newTokenDelete())
-	group(cmd)
-	return cmd
+	return group(cmd, newTokenList(), newTokenRead(), newTokenCreate(), newTokenUpdate(), newTokenDelete())
 }
 
 func newTokenList() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List all tokens",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			all, _, err := c.Tokens(cmd.Context())
-			if err != nil {
-				return err
-			}
-			rows := [][]string{{"ACCESSOR", "DESCRIPTION", "POLICIES", "ROLES", "ROOT", "ENDS"}}
-			for _, t := range all {
-				rows = append(rows, []string{t.AccessorID, t.Description, linkNames(t.Policies), linkNames(t.Roles), t.Root, tokenExpiry(&t)})
-			}
-			return conn.table(cmd, all, rows)
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "list", Short: "List all tokens"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		all, _, err := c.Tokens(cmd.Context())
+		if err != nil {
+			return err
+		}
+		rows := [][]string{{"ACCESSOR", "DESCRIPTION", "POLICIES", "ROLES", "ROOT", "ENDS"}}
+		for _, t := range all {
+			rows = append(rows, []string{t.AccessorID, t.Description, linkNames(t.Policies), linkNames(t.Roles), t.Root, tokenExpiry(&t)})
+		}
+		return conn.table(cmd, all, rows)
+	})
 }
 
 func linkNames(links []client.Link) string {
@@ -256,9 +229,6 @@ func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 	if given("certificate") {
 		t.Certificates = f.certificates
 	}
-	if given("root") && f.root == "" {
-		return refuse("name a folder such as team-a/, or leave the flag out for the whole store", "--root is empty")
-	}
 	if given("root") {
 		t.Root = f.root
 	}
@@ -269,25 +239,17 @@ func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 }
 
 func newTokenCreate() *cobra.Command {
-	var conn connectFlags
 	var flags tokenFlags
 	cmd := &cobra.Command{
 		Use:     "create",
 		Short:   "Make a token; its secret is shown this once",
 		Example: `  holdfast acl token create --description "deploys of app" --policy app-write --ttl 24h`,
-		Args:    exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			return putToken(cmd, &conn, c, &flags, "")
-		},
 	}
 	flags.add(cmd)
 	cmd.Flags().StringVar(&flags.root, "root", "", "folder, such as team-a/, that the token sees as the whole store")
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		return putToken(cmd, conn, c, &flags, "")
+	})
 }
 
 func newTokenUpdate() *cobra.Command {
@@ -363,14 +325,9 @@ func newTokenDelete() *cobra.Command {
 
 // readRules reads the rules of a policy from a file, or from standard input.
 func readRules(cmd *cobra.Command, path string) (string, error) {
-	in, err := openSource(cmd, path)
+	b, err := readInput(cmd, path)
 	if err != nil {
 		return "", err
-	}
-	defer func() { _ = in.Close() }()
-	b, err := io.ReadAll(in)
-	if err != nil {
-		return "", fileProblem(path, err)
 	}
 	if b, err = wholeText(b); err != nil {
 		return "", refuse(saveAsUTF8, "the rules cannot be read: %w", err)

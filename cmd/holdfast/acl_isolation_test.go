@@ -41,7 +41,7 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 	t.Run("an incomplete export keeps the old file", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "export.json")
 		cli(t, "", "kv", "export", "-o", file)
-		cli(t, "", "kv", "export", "-o", file, "--token", team).refusal(t, "--partial")
+		cli(t, "", "kv", "export", "-o", file, "--token", team).wantError(t, "--partial")
 		if b, err := os.ReadFile(file); err != nil || !strings.Contains(string(b), "vault/pin") {
 			t.Errorf("the file has %s, %v", b, err)
 		}
@@ -51,7 +51,7 @@ func TestACL_TokensAreIsolated(t *testing.T) {
 	})
 	t.Run("a bound token is deleted by its secret", func(t *testing.T) {
 		leaked := tokenFrom(t, "acl", "token", "create", "--site=east")
-		cli(t, "", "acl", "token", "delete", leaked.SecretID).success(t, "ended "+leaked.AccessorID+"\n")
+		cli(t, "", "acl", "token", "delete", leaked.SecretID).wantOutput(t, "ended "+leaked.AccessorID+"\n")
 	})
 	t.Run("each token has its own idempotency keys", func(t *testing.T) {
 		for key, token := range map[string]string{"a/order": team, "b/order": management} {
@@ -103,11 +103,11 @@ func TestOutput_EscapesControlCharacters(t *testing.T) {
 	}
 	const value = text + "\x1b[2J\xff\r"
 	cli(t, value, "kv", "put", "k", "-")
-	cli(t, "", "kv", "get", "--raw", "k").success(t, value)
-	cli(t, "", "kv", "get", "k").success(t, value+"\n")
+	cli(t, "", "kv", "get", "--raw", "k").wantOutput(t, value)
+	cli(t, "", "kv", "get", "k").wantOutput(t, value+"\n")
 }
 
 func TestAgent_RejectsDirectoryAsAuditLog(t *testing.T) {
 	_, r := parseAgent(t, "--node=n1", "--site=home", "--home", "--bootstrap-expect=1", "--data-dir", t.TempDir(), "--audit-log", t.TempDir())
-	r.refusal(t, "is a directory")
+	r.wantError(t, "is a directory")
 }

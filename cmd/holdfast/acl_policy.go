@@ -10,57 +10,37 @@ import (
 
 func newACLPolicy() *cobra.Command {
 	cmd := &cobra.Command{Use: "policy", Short: "List, write and delete policies"}
-	cmd.AddCommand(newPolicyList(), newPolicyRead(), newPolicyPut(), newPolicyDelete())
-	group(cmd)
-	return cmd
+	return group(cmd, newPolicyList(), newPolicyRead(), newPolicyPut(), newPolicyDelete())
 }
 
 func newPolicyList() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List all policies",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			all, _, err := c.Policies(cmd.Context())
-			if err != nil {
-				return err
-			}
-			rows := [][]string{{"NAME", "ID", "DESCRIPTION"}}
-			for _, p := range all {
-				rows = append(rows, []string{p.Name, p.ID, p.Description})
-			}
-			return conn.table(cmd, all, rows)
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "list", Short: "List all policies"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		all, _, err := c.Policies(cmd.Context())
+		if err != nil {
+			return err
+		}
+		rows := [][]string{{"NAME", "ID", "DESCRIPTION"}}
+		for _, p := range all {
+			rows = append(rows, []string{p.Name, p.ID, p.Description})
+		}
+		return conn.table(cmd, all, rows)
+	})
 }
 
 func newPolicyRead() *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   "read NAME",
 		Short: "Print the rules of a policy",
 		Args:  exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			p, _, err := c.Policy(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			return conn.lineTo(dataOutput(cmd), p, "%s", p.Rules)
-		},
 	}
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		p, _, err := c.Policy(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		return conn.lineTo(dataOutput(cmd), p, "%s", p.Rules)
+	})
 }
 
 func newPolicyPut() *cobra.Command {
@@ -124,141 +104,103 @@ func findPolicy(cmd *cobra.Command, c *client.Client, name string) (p client.Pol
 }
 
 func newPolicyDelete() *cobra.Command {
-	var (
-		conn connectFlags
-		yes  bool
-	)
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a policy; tokens that had it go on without",
 		Args:  exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
-			if err != nil {
-				return err
-			}
-			if err := agree(cmd, !mustConfirm(cmd, yes), "delete the policy "+printable(p.Name)); err != nil {
-				return err
-			}
-			meta, err := c.DeletePolicy(cmd.Context(), p.ID)
-			if err != nil {
-				return err
-			}
-			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
-		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
+		if err != nil {
+			return err
+		}
+		if err := agree(cmd, !mustConfirm(cmd, yes), "delete the policy "+printable(p.Name)); err != nil {
+			return err
+		}
+		meta, err := c.DeletePolicy(cmd.Context(), p.ID)
+		if err != nil {
+			return err
+		}
+		return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
+	})
 }
 
 func newACLRole() *cobra.Command {
 	cmd := &cobra.Command{Use: "role", Short: "List, write and delete roles: policies under one name"}
-	cmd.AddCommand(newRoleList(), newRolePut(), newRoleDelete())
-	group(cmd)
-	return cmd
+	return group(cmd, newRoleList(), newRolePut(), newRoleDelete())
 }
 
 func newRoleList() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List all roles",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			all, _, err := c.Roles(cmd.Context())
-			if err != nil {
-				return err
-			}
-			rows := [][]string{{"NAME", "ID", "POLICIES", "DESCRIPTION"}}
-			for _, r := range all {
-				rows = append(rows, []string{r.Name, r.ID, linkNames(r.Policies), r.Description})
-			}
-			return conn.table(cmd, all, rows)
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "list", Short: "List all roles"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		all, _, err := c.Roles(cmd.Context())
+		if err != nil {
+			return err
+		}
+		rows := [][]string{{"NAME", "ID", "POLICIES", "DESCRIPTION"}}
+		for _, r := range all {
+			rows = append(rows, []string{r.Name, r.ID, linkNames(r.Policies), r.Description})
+		}
+		return conn.table(cmd, all, rows)
+	})
 }
 
 func newRolePut() *cobra.Command {
-	var conn connectFlags
 	var description string
 	var policies []string
 	cmd := &cobra.Command{
 		Use:   "put NAME --policy NAME,...",
 		Short: "Make a role of some policies, or change it to them",
 		Args:  exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			all, _, err := c.Roles(cmd.Context(), client.Consistent())
-			if err != nil {
-				return err
-			}
-			r, done := client.Role{Name: args[0]}, "made"
-			for _, there := range all {
-				if there.Name == args[0] {
-					r, done = there, "changed"
-				}
-			}
-			if cmd.Flags().Changed("description") {
-				r.Description = description
-			}
-			if cmd.Flags().Changed("policy") {
-				r.Policies = linksByName(policies)
-			}
-			if r, _, err = c.PutRole(cmd.Context(), r); err != nil {
-				return err
-			}
-			return conn.line(cmd, r, "%s role %s", done, r.Name)
-		},
 	}
 	cmd.Flags().StringVar(&description, "description", "", "what the role is for")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "names of its policies")
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		all, _, err := c.Roles(cmd.Context(), client.Consistent())
+		if err != nil {
+			return err
+		}
+		r, done := client.Role{Name: args[0]}, "made"
+		for _, there := range all {
+			if there.Name == args[0] {
+				r, done = there, "changed"
+			}
+		}
+		if cmd.Flags().Changed("description") {
+			r.Description = description
+		}
+		if cmd.Flags().Changed("policy") {
+			r.Policies = linksByName(policies)
+		}
+		if r, _, err = c.PutRole(cmd.Context(), r); err != nil {
+			return err
+		}
+		return conn.line(cmd, r, "%s role %s", done, r.Name)
+	})
 }
 
 func newRoleDelete() *cobra.Command {
-	var (
-		conn connectFlags
-		yes  bool
-	)
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a role; tokens that had it go on without",
 		Args:  exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
-			if err != nil {
-				return err
-			}
-			if err := agree(cmd, !mustConfirm(cmd, yes), "delete the role "+printable(r.Name)); err != nil {
-				return err
-			}
-			meta, err := c.DeleteRole(cmd.Context(), r.ID)
-			if err != nil {
-				return err
-			}
-			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
-		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
+		if err != nil {
+			return err
+		}
+		if err := agree(cmd, !mustConfirm(cmd, yes), "delete the role "+printable(r.Name)); err != nil {
+			return err
+		}
+		meta, err := c.DeleteRole(cmd.Context(), r.ID)
+		if err != nil {
+			return err
+		}
+		return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
+	})
 }

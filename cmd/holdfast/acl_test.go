@@ -55,7 +55,7 @@ func TestStatus_NamesMissingVotersBeforeTokensExist(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(map[string]string{"error": "not_ready", "message": why, "hint": "wait"})
 	}))
 	defer node.Close()
-	cli(t, "", "status", "--http-addr", node.URL).refusal(t, "1 of 3 first voters")
+	cli(t, "", "status", "--http-addr", node.URL).wantError(t, "1 of 3 first voters")
 }
 
 func TestRemedy_SuggestsClientCertificateWhenRequired(t *testing.T) {
@@ -74,26 +74,26 @@ func TestACL_TokenCommands(t *testing.T) {
 	root := tokenFrom(t, "acl", "bootstrap").SecretID
 	t.Setenv("CONSUL_HTTP_TOKEN", root)
 	const rule = `key_prefix "a/" { policy = "write" }`
-	cli(t, rule, "acl", "policy", "put", "a", "-").success(t, "made policy a\n")
+	cli(t, rule, "acl", "policy", "put", "a", "-").wantOutput(t, "made policy a\n")
 	team := tokenFrom(t, "acl", "token", "create", "--policy=a")
 
 	t.Run("an unset variable names no token", func(t *testing.T) {
-		cli(t, "", "acl", "token", "update", "", "--policy=a").refusal(t, "is empty")
-		cli(t, "", "acl", "can", "", "write", "b").refusal(t, "is empty")
+		cli(t, "", "acl", "token", "update", "", "--policy=a").wantError(t, "is empty")
+		cli(t, "", "acl", "can", "", "write", "b").wantError(t, "is empty")
 	})
 	t.Run("a secret names its token and stays out of the audit log", func(t *testing.T) {
 		leaked := tokenFrom(t, "acl", "token", "create", "--policy=a")
-		cli(t, "", "acl", "can", leaked.SecretID, "write", "a/x").success(t, "yes: "+rule+"\n")
-		cli(t, "", "acl", "token", "delete", leaked.SecretID).success(t, "ended "+leaked.AccessorID+"\n")
+		cli(t, "", "acl", "can", leaked.SecretID, "write", "a/x").wantOutput(t, "yes: "+rule+"\n")
+		cli(t, "", "acl", "token", "delete", leaked.SecretID).wantOutput(t, "ended "+leaked.AccessorID+"\n")
 		if b, err := os.ReadFile(audit); err != nil || strings.Contains(string(b), leaked.SecretID) {
 			t.Errorf("%v\n%s", err, b)
 		}
 	})
 	t.Run("can judges the key that a request would mean", func(t *testing.T) {
-		cli(t, "", "acl", "can", team.AccessorID, "write", "/a/x").success(t, "yes: "+rule+"\n")
+		cli(t, "", "acl", "can", team.AccessorID, "write", "/a/x").wantOutput(t, "yes: "+rule+"\n")
 	})
 	t.Run("the anonymous token does not end", func(t *testing.T) {
-		cli(t, "", "acl", "token", "update", "anonymous", "--ttl=1h").refusal(t, "cannot end")
+		cli(t, "", "acl", "token", "update", "anonymous", "--ttl=1h").wantError(t, "cannot end")
 	})
 	t.Run("the file counts before the variable", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "token")
@@ -101,11 +101,11 @@ func TestACL_TokenCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Setenv("CONSUL_HTTP_TOKEN_FILE", file)
-		cli(t, "", "kv", "put", "b", "1").refusal(t, team.AccessorID)
+		cli(t, "", "kv", "put", "b", "1").wantError(t, team.AccessorID)
 	})
 	t.Run("a token from a file of Windows", func(t *testing.T) {
-		cli(t, "", "kv", "put", "b", "1", "--token", "\ufeff"+team.SecretID+"\r").refusal(t, team.AccessorID)
-		cli(t, "", "kv", "get", "b", "--token", "two\nlines").refusal(t, "the token has")
+		cli(t, "", "kv", "put", "b", "1", "--token", "\ufeff"+team.SecretID+"\r").wantError(t, team.AccessorID)
+		cli(t, "", "kv", "get", "b", "--token", "two\nlines").wantError(t, "the token has")
 	})
 	t.Run("a policy of another datacenter gives nothing", func(t *testing.T) {
 		for dc, status := range map[string]int{"dc1": 0, "dc2": 1} {
@@ -161,6 +161,6 @@ func TestACL_TokenCommands(t *testing.T) {
 		}
 	})
 	t.Run("a pipe that failed empties no policy", func(t *testing.T) {
-		cli(t, "\r\n", "acl", "policy", "put", "a", "-").refusal(t, "no rules")
+		cli(t, "\r\n", "acl", "policy", "put", "a", "-").wantError(t, "no rules")
 	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -235,13 +236,9 @@ func (f agentFlags) check() (agentConfig, error) {
 				"--%s %q is not a name", name.flag, name.value)
 		}
 	}
-	switch {
-	case f.role == "" && c.Home:
+	c.Role = cmp.Or(command.Role(f.role), command.RoleLearner)
+	if f.role == "" && c.Home {
 		c.Role = command.RoleVoter
-	case f.role == "":
-		c.Role = command.RoleLearner
-	default:
-		c.Role = command.Role(f.role)
 	}
 	switch {
 	case !c.Role.MayVote() && c.Role != command.RoleLearner:
@@ -260,13 +257,7 @@ func (f agentFlags) check() (agentConfig, error) {
 	}
 	c.DataDir = abs
 
-	if err := c.checkAddresses(); err != nil {
-		return c, err
-	}
-	if err := c.checkTLS(f.tlsMode); err != nil {
-		return c, err
-	}
-	if err := f.checkAccess(&c.Access); err != nil {
+	if err := cmp.Or(c.checkAddresses(), c.checkTLS(f.tlsMode), f.checkAccess(&c.Access)); err != nil {
 		return c, err
 	}
 	if f.aclDefault != "" && !c.ACL.Enabled {
@@ -298,91 +289,68 @@ func (f agentFlags) check() (agentConfig, error) {
 		return c, refuse("give the addresses of the other voters with --join", "%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
 	}
 
-	if c.LogStore != "wal" && c.LogStore != "boltdb" {
-		return c, refuse("give wal or boltdb", "--log-store %q is not known", c.LogStore)
-	}
-	if c.RaftMultiplier < 1 || c.RaftMultiplier > 10 {
-		return c, refuse("give 1 to 10", "--raft-multiplier %d is out of range", c.RaftMultiplier)
-	}
-	if c.LeaderPriority < 0 || c.LeaderPriority > maxLeaderPriority {
-		return c, refuse(fmt.Sprintf("give 0 to %d", maxLeaderPriority), "--leader-priority %d is out of range", c.LeaderPriority)
-	}
-	if c.LeaderHoldOff < minLeaderHoldOff {
-		return c, refuse(fmt.Sprintf("give %v or more", minLeaderHoldOff), "--leader-hold-off %v is out of range", c.LeaderHoldOff)
-	}
-	if f.maxValue < minMaxValue || f.maxValue > maxMaxValue {
-		return c, refuse(fmt.Sprintf("give %v to %v", byteSize(minMaxValue), byteSize(maxMaxValue)), "--max-value %v is out of range", f.maxValue)
-	}
-	c.MaxValue = int(f.maxValue)
-	if c.History.Age < 0 || f.historyBytes < minHistoryBytes {
-		return c, refuse(fmt.Sprintf("give an age from 0 on and at least %v", byteSize(minHistoryBytes)),
-			"--history-age %v with --history-bytes %v is out of range", c.History.Age, f.historyBytes)
-	}
-	if f.defaultRead != "stale" && f.defaultRead != "leader" {
-		return c, refuse("give stale or leader", "--default-read %q is not known", f.defaultRead)
-	}
+	c.MaxValue, c.MaxDataSize, c.OnceBytes = int(f.maxValue), uint64(f.maxDataSize), int64(f.onceBytes)
+	c.History.Bytes, c.LogRetention, c.Disk.Reserve = uint64(f.historyBytes), uint64(f.logRetention), uint64(f.diskReserve)
+	c.CatchUpRate, c.WANRate = int64(f.catchUpRate), int64(f.wanRate)
 	c.AskLeader = f.defaultRead == "leader"
-	if c.SessionTTLMin < minSessionTTLMin || c.SessionTTLMin > maxSessionTTLMin {
-		return c, refuse(fmt.Sprintf("give %v to %v", minSessionTTLMin, maxSessionTTLMin), "--session-ttl-min %v is out of range", c.SessionTTLMin)
-	}
-	if c.OnceRetention < minOnceRetention || c.OnceRetention > maxOnceRetention {
-		return c, refuse(fmt.Sprintf("give %v to %v", minOnceRetention, maxOnceRetention), "--idempotency-retention %v is out of range", c.OnceRetention)
-	}
-	if f.onceBytes < minOnceBytes || f.onceBytes > maxOnceBytes {
-		return c, refuse(fmt.Sprintf("give %v to %v", minOnceBytes, maxOnceBytes), "--idempotency-bytes %v is out of range", f.onceBytes)
-	}
-	c.OnceBytes = int64(f.onceBytes)
-	if c.LogOutage < minLogOutage {
-		return c, refuse(fmt.Sprintf("give %v or more", minLogOutage), "--log-retention-outage %v is out of range", c.LogOutage)
-	}
-	if c.ScrubPeriod != 0 && c.ScrubPeriod < time.Minute {
-		return c, refuse("give 1m or more, or 0 to switch it off", "--scrub-period %v is out of range", c.ScrubPeriod)
-	}
-	c.History.Bytes, c.LogRetention = uint64(f.historyBytes), uint64(f.logRetention)
-	c.MaxDataSize, c.CatchUpRate, c.WANRate = uint64(f.maxDataSize), int64(f.catchUpRate), int64(f.wanRate)
+	c.LogLevel, c.LogJSON = hclog.LevelFromString(f.logLevel), f.logFormat == "json"
+	err = cmp.Or(
+		oneOf("--log-store", c.LogStore, "wal", "boltdb"),
+		inRange("--raft-multiplier", c.RaftMultiplier, 1, 10),
+		inRange("--leader-priority", c.LeaderPriority, 0, maxLeaderPriority),
+		atLeast("--leader-hold-off", c.LeaderHoldOff, minLeaderHoldOff),
+		inRange("--max-value", f.maxValue, minMaxValue, maxMaxValue),
+		require(c.History.Age >= 0 && f.historyBytes >= minHistoryBytes, fmt.Sprintf("give an age from 0 on and at least %v", byteSize(minHistoryBytes)),
+			"--history-age %v with --history-bytes %v is out of range", c.History.Age, f.historyBytes),
+		oneOf("--default-read", f.defaultRead, "stale", "leader"),
+		inRange("--session-ttl-min", c.SessionTTLMin, minSessionTTLMin, maxSessionTTLMin),
+		inRange("--idempotency-retention", c.OnceRetention, minOnceRetention, maxOnceRetention),
+		inRange("--idempotency-bytes", f.onceBytes, minOnceBytes, maxOnceBytes),
+		atLeast("--log-retention-outage", c.LogOutage, minLogOutage),
+		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "give 1m or more, or 0 to switch it off", "--scrub-period %v is out of range", c.ScrubPeriod),
+		c.checkDisk(),
+		inRange("--disk-reserve", f.diskReserve, minDiskReserve, maxDiskReserve),
+		c.checkTracing(),
+		require(c.TimerSlack >= 0 && c.TimerSlack <= maxTimerSlack, fmt.Sprintf("give 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack),
+		require(c.LogLevel != hclog.NoLevel, "give trace, debug, info, warn or error", "--log-level %q is not known", f.logLevel),
+		oneOf("--log-format", f.logFormat, "text", "json"),
+	)
+	return c, err
+}
 
-	if err := c.checkDisk(); err != nil {
-		return c, err
+// require returns an error with the given remedy and message unless ok is true.
+func require(ok bool, remedy, format string, args ...any) error {
+	if ok {
+		return nil
 	}
-	if f.diskReserve < minDiskReserve || f.diskReserve > maxDiskReserve {
-		return c, refuse(fmt.Sprintf("give %v to %v", byteSize(minDiskReserve), byteSize(maxDiskReserve)), "--disk-reserve %v is out of range", f.diskReserve)
-	}
-	c.Disk.Reserve = uint64(f.diskReserve)
+	return refuse(remedy, format, args...)
+}
 
-	if err := c.checkTracing(); err != nil {
-		return c, err
-	}
-	if c.TimerSlack < 0 || c.TimerSlack > maxTimerSlack {
-		return c, refuse(fmt.Sprintf("give 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack)
-	}
-	if c.LogLevel = hclog.LevelFromString(f.logLevel); c.LogLevel == hclog.NoLevel {
-		return c, refuse("give trace, debug, info, warn or error", "--log-level %q is not known", f.logLevel)
-	}
-	if f.logFormat != "text" && f.logFormat != "json" {
-		return c, refuse("give text or json", "--log-format %q is not known", f.logFormat)
-	}
-	c.LogJSON = f.logFormat == "json"
-	return c, nil
+func inRange[T cmp.Ordered](flag string, value, least, most T) error {
+	return require(least <= value && value <= most, fmt.Sprintf("give %v to %v", least, most), "%s %v is out of range", flag, value)
+}
+
+func atLeast(flag string, value, least time.Duration) error {
+	return require(value >= least, fmt.Sprintf("give %v or more", least), "%s %v is out of range", flag, value)
+}
+
+func oneOf(flag, value string, choices ...string) error {
+	return require(slices.Contains(choices, value), "give "+strings.Join(choices, " or "), "%s %q is not known", flag, value)
 }
 
 // checkDisk validates the disk's time limits and the standby directory. The caller validates
 // --disk-reserve.
 func (c *agentConfig) checkDisk() error {
-	for _, limit := range []struct {
-		flag  string
-		value time.Duration
-		least time.Duration
-	}{
-		{"--disk-stall-limit", c.Disk.Stall, minStallLimit},
-		{"--slow-disk-limit", c.Disk.Slow, minSlowLimit},
-		{"--standby-after", c.StandbyAfter, c.Disk.Stall},
-	} {
-		if limit.value < limit.least {
-			return refuse(fmt.Sprintf("give at least %v", limit.least), "%s %v is out of range", limit.flag, limit.value)
-		}
+	limit := func(flag string, value, least time.Duration) error {
+		return require(value >= least, fmt.Sprintf("give at least %v", least), "%s %v is out of range", flag, value)
 	}
-	if c.StandbyDir == "" {
-		return nil
+	err := cmp.Or(
+		limit("--disk-stall-limit", c.Disk.Stall, minStallLimit),
+		limit("--slow-disk-limit", c.Disk.Slow, minSlowLimit),
+		limit("--standby-after", c.StandbyAfter, c.Disk.Stall),
+	)
+	if err != nil || c.StandbyDir == "" {
+		return err
 	}
 	abs, err := filepath.Abs(c.StandbyDir)
 	switch {

@@ -148,7 +148,7 @@ func TestAgent_RejectsInvalidFlags(t *testing.T) {
 	} {
 		t.Run(args, func(t *testing.T) {
 			_, r := parseAgent(t, strings.Fields(args)...)
-			r.refusal(t, parts...)
+			r.wantError(t, parts...)
 		})
 	}
 }
@@ -209,7 +209,7 @@ func TestSettings_ErrorsNameTheirSource(t *testing.T) {
 				args = []string{"--config", path}
 			}
 			_, r := parseAgent(t, args...)
-			r.refusal(t, c.parts...)
+			r.wantError(t, c.parts...)
 		})
 	}
 }
@@ -218,7 +218,7 @@ func TestAgent_PrintsFatalErrorOnOneLine(t *testing.T) {
 	r := cliWith(t, func(context.Context, agentConfig) error {
 		return command.ErrWrongCluster.With("n9 belongs to\nanother one")
 	}, "", "agent", "--node=n1", "--site=s", "--data-dir=d")
-	r.refusal(t, "node belongs to another cluster: n9 belongs to another one", "--data-dir")
+	r.wantError(t, "node belongs to another cluster: n9 belongs to another one", "--data-dir")
 }
 
 func TestAgent_StopsWhenParentExits(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 func newBackup() *cobra.Command {
@@ -20,26 +21,7 @@ func newBackup() *cobra.Command {
 and runs a trial restore each night. Another node takes over if it fails. For a single
 snapshot file, see holdfast snapshot save.`,
 	}
-	cmd.AddCommand(newBackupSet(), newBackupStatus(), newBackupOff(), newBackupAcknowledge())
-	group(cmd)
-	return cmd
-}
-
-// backupCommand is a command that runs with a client of the cluster.
-func backupCommand(cmd *cobra.Command, run func(*client.Client, *connectFlags, []string) error) *cobra.Command {
-	var conn connectFlags
-	if cmd.Args == nil {
-		cmd.Args = exactArgs(0, 0)
-	}
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		c, err := conn.open()
-		if err != nil {
-			return err
-		}
-		return run(c, &conn, args)
-	}
-	conn.add(cmd)
-	return cmd
+	return group(cmd, newBackupSet(), newBackupStatus(), newBackupOff(), newBackupAcknowledge())
 }
 
 // reportLimit is the longest time that a backup writer needs to report to a new leader or to pick
@@ -54,9 +36,7 @@ func awaitBackup(ctx context.Context, c *client.Client, limit time.Duration, don
 		if waited := time.Since(began); err != nil || b.Settings == nil || waited >= limit || done(&b, waited) {
 			return b, err
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 200*time.Millisecond) {
 			return b, context.Cause(ctx)
 		}
 	}
@@ -72,7 +52,7 @@ history, the backup and each journal.
 Exit status: 0 if the backup is up to date or there is none; 1 if it is failing or behind,
 its check has failed, or a loss of coverage has not been acknowledged; 2 if no node responds.`,
 	}
-	return backupCommand(cmd, func(c *client.Client, conn *connectFlags, _ []string) error {
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
 		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil })
 		if err != nil {
 			return err
@@ -100,7 +80,7 @@ Exit status: 0 if the backup is up to date, 1 if the settings were rejected or t
 a problem, 2 if no node responds. With --wait 0, it only says that the settings are stored.`,
 		Example: `  holdfast backup set --to 's3://backups/holdfast?region=eu-west-1' --keep 30d`,
 	}
-	backupCommand(cmd, func(c *client.Client, conn *connectFlags, _ []string) error {
+	withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
 		b, err := c.Backup(ctx)
 		if err != nil {
@@ -169,7 +149,7 @@ func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSetti
 func newBackupOff() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{Use: "off", Short: "Stop the backup; its files stay"}
-	backupCommand(cmd, func(c *client.Client, conn *connectFlags, _ []string) error {
+	withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
 		if mustConfirm(cmd, yes) {
 			b, err := c.Backup(ctx)
@@ -202,7 +182,7 @@ cluster raises an alert that stays until you acknowledge it. NAME is "history", 
 the name of a journal; without it, all losses are acknowledged. The command lists them.`,
 		Args: exactArgs(0, 1),
 	}
-	return backupCommand(cmd, func(c *client.Client, conn *connectFlags, args []string) error {
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
 		if len(args) > 0 && args[0] == "" {
 			return refuse("leave it out to acknowledge all losses", "NAME is empty")
 		}

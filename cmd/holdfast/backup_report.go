@@ -1,8 +1,8 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -37,31 +37,25 @@ func printBackup(cmd *cobra.Command, conn *connectFlags, b *command.Backup) erro
 	if conn.json {
 		return conn.table(cmd, b, nil)
 	}
-	return buffered(cmd.OutOrStdout(), func(w io.Writer) error {
-		var tables [][][]string
-		if b.Settings == nil {
-			fmt.Fprintln(w, "no backup: holdfast backup set --to LOCATION starts one")
-		} else if err := table(w, backupRows(b)); err != nil {
-			return err
+	w := bufio.NewWriter(cmd.OutOrStdout()) // keeps the first write error for Flush
+	if b.Settings == nil {
+		fmt.Fprintln(w, "no backup: holdfast backup set --to LOCATION starts one")
+	} else {
+		_ = table(w, backupRows(b))
+	}
+	if len(b.Coverage) > 0 {
+		rows := [][]string{{"RESTORABLE FROM", "SINCE", "UNTIL", "REVISIONS"}}
+		for i := range b.Coverage {
+			rows = append(rows, intervalRow(&b.Coverage[i]))
 		}
-		if len(b.Coverage) > 0 {
-			rows := [][]string{{"RESTORABLE FROM", "SINCE", "UNTIL", "REVISIONS"}}
-			for i := range b.Coverage {
-				rows = append(rows, intervalRow(&b.Coverage[i]))
-			}
-			tables = append(tables, rows)
-		}
-		if len(b.Losses) > 0 {
-			tables = append(tables, lossRows("LOST FROM", b.Losses))
-		}
-		for _, rows := range tables {
-			fmt.Fprintln(w)
-			if err := table(w, rows); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+		fmt.Fprintln(w)
+		_ = table(w, rows)
+	}
+	if len(b.Losses) > 0 {
+		fmt.Fprintln(w)
+		_ = table(w, lossRows("LOST FROM", b.Losses))
+	}
+	return w.Flush()
 }
 
 func intervalRow(i *command.Interval) []string {

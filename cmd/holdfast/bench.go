@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"maps"
@@ -182,7 +183,8 @@ func latency(ms float64) string {
 }
 
 // printBench prints a benchmark result as text.
-func printBench(w io.Writer, res *bench.Result) error {
+func printBench(out io.Writer, res *bench.Result) error {
+	w := bufio.NewWriter(out) // keeps the first write error for Flush
 	loop := "closed loop"
 	if res.Rate > 0 {
 		loop = fmt.Sprintf("%g requests due per second", res.Rate)
@@ -191,11 +193,9 @@ func printBench(w io.Writer, res *bench.Result) error {
 	if res.Interrupted {
 		interrupted = " (interrupted)"
 	}
-	if _, err := fmt.Fprintf(w, "%s at %s\n%s, %s, %.1fs measured%s; %s (%s), values of %s, seed %d\n\n",
+	fmt.Fprintf(w, "%s at %s\n%s, %s, %.1fs measured%s; %s (%s), values of %s, seed %d\n\n",
 		res.Target, strings.Join(res.Addresses, ", "), units.Plural(res.Connections, "connection"), loop, res.Seconds, interrupted,
-		units.Plural(res.Keys, "key"), res.Distribution, units.Bytes(uint64(res.ValueSize)), res.Seed); err != nil {
-		return err
-	}
+		units.Plural(res.Keys, "key"), res.Distribution, units.Bytes(uint64(res.ValueSize)), res.Seed)
 	rows := [][]string{{"REQUEST", "PER SECOND", "COUNT", "MEAN MS", "P50", "P90", "P99", "P99.9", "MAX", "ERRORS", "OUTCOME UNKNOWN"}}
 	troubles := [][]string{{"REQUEST", "ERROR", "COUNT"}}
 	for _, o := range res.Operations {
@@ -213,22 +213,16 @@ func printBench(w io.Writer, res *bench.Result) error {
 			units.Count(uint64(failed)), units.Count(uint64(o.OutcomeUnknown)),
 		})
 	}
-	if err := table(w, rows); err != nil {
-		return err
-	}
+	_ = table(w, rows)
 	if len(troubles) > 1 {
-		_, _ = fmt.Fprintln(w)
-		if err := table(w, troubles); err != nil {
-			return err
-		}
+		fmt.Fprintln(w)
+		_ = table(w, troubles)
 	}
 	if res.Unsent > 0 {
-		if _, err := fmt.Fprintf(w, "\n%s were due and not sent, since all connections were busy; no latency has them\n", units.Plural(uint64(res.Unsent), "request")); err != nil {
-			return err
-		}
+		fmt.Fprintf(w, "\n%s were due and not sent, since all connections were busy; no latency has them\n", units.Plural(uint64(res.Unsent), "request"))
 	}
-	_, err := fmt.Fprintf(w, "\nprocessor time per request: %s, this client %s\n", cpuTime("servers", res.Server), cpuTime("", res.Client))
-	return err
+	fmt.Fprintf(w, "\nprocessor time per request: %s, this client %s\n", cpuTime("servers", res.Server), cpuTime("", res.Client))
+	return w.Flush()
 }
 
 // cpuTime formats the CPU time per request.

@@ -29,7 +29,7 @@ func TestBench_RejectsInvalidFlags(t *testing.T) {
 		"leader":                      {"takes no argument"},
 	} {
 		t.Run(args, func(t *testing.T) {
-			cli(t, "", append([]string{"bench"}, strings.Fields(args)...)...).refusal(t, parts...)
+			cli(t, "", append([]string{"bench"}, strings.Fields(args)...)...).wantError(t, parts...)
 		})
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -142,19 +143,14 @@ func (r checkReport) print(w io.Writer) error {
 			hints = append(hints, hint)
 		}
 	}
-	if _, err := fmt.Fprintln(w); err != nil {
-		return err
-	}
-	if err := table(w, rows); err != nil {
-		return err
-	}
+	out := bufio.NewWriter(w) // keeps the first write error for Flush
+	fmt.Fprintln(out)
+	_ = table(out, rows)
 	if more := r.Problems + r.Notes - uint64(len(r.Found)); more > 0 {
 		hints = append([]string{fmt.Sprintf("and %s more", units.Count(more))}, hints...)
 	}
 	for _, h := range hints {
-		if _, err := fmt.Fprintln(w, printable(h)); err != nil {
-			return err
-		}
+		fmt.Fprintln(out, printable(h))
 	}
-	return nil
+	return out.Flush()
 }

@@ -40,7 +40,7 @@ func TestCompletion_QueriesTheCluster(t *testing.T) {
 
 func TestMan_PagesContainTheHelp(t *testing.T) {
 	dir := t.TempDir()
-	cli(t, "", "man", dir).success(t, "")
+	cli(t, "", "man", dir).wantOutput(t, "")
 	for file, want := range map[string]string{"holdfast.1": "HOLDFAST_HTTP_ADDR", "holdfast-kv-get.1": "max-stale"} {
 		if page, err := os.ReadFile(filepath.Join(dir, file)); !strings.Contains(string(page), want) {
 			t.Errorf("%s lacks %s: %v\n%s", file, want, err, page)

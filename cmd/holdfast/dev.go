@@ -57,17 +57,13 @@ stays down until dev start.`,
 	fs.StringVar(&cfg.LogLevel, "log-level", "info", "of the nodes' logs: trace, debug, info, warn or error")
 	fs.BoolVar(&cfg.ACL, "acl", false, "judge requests by their tokens, and make a first one")
 	fs.BoolVar(&cfg.TLS, "tls", false, "encrypt all connections; clients with TLS are served 100 ports above the others")
-	cmd.AddCommand(
+	return group(cmd,
 		devAction(&dir, "cut", "SITE", "Cut a site off from the others", "All traffic between the site's nodes and the others stops, silently."),
 		devAction(&dir, "heal", "SITE", "Let a site be reached again", "Undo dev cut."),
 		devAction(&dir, "kill", "NODE", "Kill a node (SIGKILL)", "The node's process ends at once, without any chance to tidy up."),
 		devAction(&dir, "start", "NODE", "Start a node that has ended", "The node starts with the data it had."),
 		newDevStatus(&dir),
 	)
-	run := cmd.RunE
-	group(cmd)
-	cmd.RunE = run
-	return cmd
 }
 
 // devAction returns a subcommand that sends a request to the running dev cluster.

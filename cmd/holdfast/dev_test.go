@@ -152,34 +152,34 @@ func TestDev_RunsACluster(t *testing.T) {
 	}
 
 	// A second dev command on the same directory is rejected, whatever its ports.
-	cli(t, "", "dev", "--dir", dir).refusal(t, "another holdfast dev runs the cluster in "+dir, "--dir")
+	cli(t, "", "dev", "--dir", dir).wantError(t, "another holdfast dev runs the cluster in "+dir, "--dir")
 	// In another directory it is rejected because the ports are in use, and leaves no files behind.
 	other := filepath.Join(filepath.Dir(dir), "other")
-	cli(t, "", append([]string{"dev", "--dir", other}, ports...)...).refusal(t, fmt.Sprintf("port %d, where n1 would listen for clients, is in use", httpPort), "--http-port")
+	cli(t, "", append([]string{"dev", "--dir", other}, ports...)...).wantError(t, fmt.Sprintf("port %d, where n1 would listen for clients, is in use", httpPort), "--http-port")
 	if _, err := os.Stat(other); !os.IsNotExist(err) {
 		t.Errorf("%s was made: %v", other, err)
 	}
 
 	// A cut applies to all nodes, including nodes that start later.
-	d.run("cut", "east").success(t, "east is cut off from the other sites\n")
+	d.run("cut", "east").wantOutput(t, "east is cut off from the other sites\n")
 	d.awaitOutput("e1 (east) is cut off, and goes on serving its copy")
-	d.run("cut", "east").success(t, "east was cut off already\n")
-	d.run("cut", "mars").refusal(t, `no site "mars"`, "home, east, west")
-	d.run("kill", "e1").success(t, fmt.Sprintf("e1 (pid %d) is killed\n", nodes["e1"].PID))
+	d.run("cut", "east").wantOutput(t, "east was cut off already\n")
+	d.run("cut", "mars").wantError(t, `no site "mars"`, "home, east, west")
+	d.run("kill", "e1").wantOutput(t, fmt.Sprintf("e1 (pid %d) is killed\n", nodes["e1"].PID))
 	d.awaitOutput(fmt.Sprintf("e1 (pid %d) was ended by signal killed; holdfast dev start e1 brings it back", nodes["e1"].PID))
 	if alive(nodes["e1"].PID) || d.nodes()["e1"].PID != 0 {
 		t.Error("e1 still runs")
 	}
-	d.run("kill", "e1").refusal(t, "e1 does not run", "dev start e1")
+	d.run("kill", "e1").wantError(t, "e1 does not run", "dev start e1")
 	if r := d.run("start", "e1"); r.status != 0 || !strings.HasPrefix(r.out, "e1 runs again (pid ") {
 		t.Errorf("%+v", r)
 	}
 	d.awaitOutput("e1 (east) starts without contact to a leader, and serves the copy it has")
-	d.run("start", "e1").refusal(t, "e1 runs already")
-	d.run("start", "x9").refusal(t, `no node "x9"`)
-	d.run("heal", "east").success(t, "east can be reached again\n")
+	d.run("start", "e1").wantError(t, "e1 runs already")
+	d.run("start", "x9").wantError(t, `no node "x9"`)
+	d.run("heal", "east").wantOutput(t, "east can be reached again\n")
 	d.awaitOutput("e1 (east) is level again")
-	d.run("heal", "east").success(t, "east was not cut off\n")
+	d.run("heal", "east").wantOutput(t, "east was not cut off\n")
 
 	// A leader change is reported. A node that exits by itself stays down.
 	if err := os.WriteFile(filepath.Join(dir, "leader"), []byte("n2"), 0o600); err != nil {
@@ -190,7 +190,7 @@ func TestDev_RunsACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.run("kill", "n3")
-	d.run("start", "n3").refusal(t, "n3 ended: disk is gone; replace it")
+	d.run("start", "n3").wantError(t, "n3 ended: disk is gone; replace it")
 
 	// Ctrl-C stops all nodes.
 	nodes = d.nodes()
@@ -212,10 +212,10 @@ func TestDev_RunsACluster(t *testing.T) {
 			t.Errorf("%s was not stopped by a signal it could catch: %q, %v", name, log, err)
 		}
 	}
-	d.run("status").refusal(t, "no dev cluster runs in "+dir)
+	d.run("status").wantError(t, "no dev cluster runs in "+dir)
 
 	// The next run reuses the ports of this one, and rejects different node ports.
-	cli(t, "", "dev", "--dir", dir, "--raft-port", strconv.Itoa(raftPort+100)).refusal(t, fmt.Sprintf("--raft-port %d", raftPort))
+	cli(t, "", "dev", "--dir", dir, "--raft-port", strconv.Itoa(raftPort+100)).wantError(t, fmt.Sprintf("--raft-port %d", raftPort))
 	if err := os.Remove(filepath.Join(dir, "n3.fails")); err != nil {
 		t.Fatal(err)
 	}
@@ -319,7 +319,7 @@ func TestDev_RejectsInvalidFlags(t *testing.T) {
 		if !strings.Contains(args, "--dir") {
 			args += " --dir " + filepath.Join(full, "new")
 		}
-		cli(t, "", append([]string{"dev"}, strings.Fields(args)...)...).refusal(t, parts...)
+		cli(t, "", append([]string{"dev"}, strings.Fields(args)...)...).wantError(t, parts...)
 	}
 	if entries, err := os.ReadDir(full); err != nil || len(entries) != 1 {
 		t.Errorf("%v %v", entries, err)

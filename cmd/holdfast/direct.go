@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // directRetryTimeout is how long a directTask retries requests to a store that has responded
@@ -107,7 +108,7 @@ func (d *directTask) run(ctx context.Context) error {
 	if _, _, err := d.Check(ctx); err != nil { // no retries yet, so a wrong address fails at once
 		return err
 	}
-	d.UseRetry(d.patiently)
+	d.UseRetry(d.retryRemote)
 	proceed, err := d.flags.confirm(d.report.cmd, &d.Spec, func(r *jobReport) error {
 		r.sides = d.report.sides
 		preview := transfer.Task{Spec: *r.spec, From: d.From, To: d.To, Tally: &transfer.Tally{Each: func(k command.KeyResult) { _ = r.result(k) }}}
@@ -137,7 +138,7 @@ func (d *directTask) perform(ctx context.Context, t *transfer.Task, r *jobReport
 }
 
 // retryRemote implements transfer.Retry. It retries remote errors for up to directRetryTimeout.
-func (d *directTask) patiently(ctx context.Context, do func() error) error {
+func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 	for began := time.Now(); ; {
 		err := do()
 		if !errors.Is(err, command.ErrRemote) || time.Since(began) > directRetryTimeout {
@@ -146,8 +147,8 @@ func (d *directTask) patiently(ctx context.Context, do func() error) error {
 		if !d.report.json && !d.waited.Swap(true) {
 			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "trying again for a minute:", printable(err.Error()))
 		}
-		if err := transfer.Sleep(ctx, time.Second); err != nil {
-			return err
+		if !retry.Sleep(ctx, time.Second) {
+			return ctx.Err()
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestDoctor_ExplainsWhyANodeWouldNotStart(t *testing.T) {
 	if r.status != 1 || len(lines) < 3 || !strings.Contains(lines[0], "secret: no such file") || !strings.Contains(lines[2], taken.Addr().String()+" is in use") || strings.Contains(r.out, "not/yet") {
 		t.Errorf("%+v", r)
 	}
-	cli(t, "", "doctor", "--agent-config", file+".absent").refusal(t, ".absent")
+	cli(t, "", "doctor", "--agent-config", file+".absent").wantError(t, ".absent")
 }
 
 func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
@@ -45,7 +45,7 @@ func TestSupportBundle_ContainsNoSecretsOrValues(t *testing.T) {
 	} {
 		file := settingsFile(t, "{node: n1, site: home, data-dir: ., http: '%s', raft: '%s', %s}", l.cfg.HTTP, l.cfg.Raft, settings)
 		bundle := filepath.Join(t.TempDir(), "bundle.zip")
-		cli(t, "", "support-bundle", bundle, "--agent-config", file, "--http-addr", l.cfg.HTTP, "--token", "private-secret", "--timeout", "1m").success(t, "saved "+bundle+"\n")
+		cli(t, "", "support-bundle", bundle, "--agent-config", file, "--http-addr", l.cfg.HTTP, "--token", "private-secret", "--timeout", "1m").wantOutput(t, "saved "+bundle+"\n")
 		archive, err := zip.OpenReader(bundle)
 		if err != nil {
 			t.Fatal(err)

@@ -38,7 +38,7 @@ func TestTransferCommands_RejectInvalidJobs(t *testing.T) {
 		"export app/":                                   "holdfast kv export",
 	} {
 		t.Run(args, func(t *testing.T) {
-			cli(t, "", append(strings.Fields(args), "--http-addr", "unix://"+t.TempDir()+"/none")...).refusal(t, want)
+			cli(t, "", append(strings.Fields(args), "--http-addr", "unix://"+t.TempDir()+"/none")...).wantError(t, want)
 		})
 	}
 }

@@ -295,3 +295,17 @@ func spoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 	}
 	return f, nil
 }
+
+// ReadInput returns the contents of a file, or of standard input if path is "-".
+func readInput(cmd *cobra.Command, path string) ([]byte, error) {
+	in, err := openSource(cmd, path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = in.Close() }()
+	b, err := io.ReadAll(in)
+	if err != nil && cmd.Context().Err() == nil {
+		err = fileProblem(path, err)
+	}
+	return b, err
+}

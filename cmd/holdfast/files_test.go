@@ -190,7 +190,7 @@ func TestConfigFile_KeepsNumericNamesAsWritten(t *testing.T) {
 
 func TestFlags_RejectLongNameWithOneDash(t *testing.T) {
 	for _, args := range [][]string{{"kv", "export", "-output", "backup.json"}, {"kv", "export", "-output=backup.json"}, {"-http-addr", "x", "sites"}} {
-		cli(t, "", args...).refusal(t, "write --")
+		cli(t, "", args...).wantError(t, "write --")
 	}
 }
 
@@ -225,9 +225,9 @@ func TestInput_WaitCanBeInterrupted(t *testing.T) {
 
 func TestTextInput_RejectsInvalidUTF8AndTrailingData(t *testing.T) {
 	newFakeNode(t)
-	cli(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").refusal(t, "line 2 is not UTF-8")
-	cli(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").refusal(t, "line 1 is not UTF-8")
-	cli(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").refusal(t, "something follows")
+	cli(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").wantError(t, "line 2 is not UTF-8")
+	cli(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").wantError(t, "line 1 is not UTF-8")
+	cli(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").wantError(t, "something follows")
 	for _, file := range []string{"{\"data-dir\": \"caf\xe9\"}", `{"node": "n1"} {"acl": true}`} {
 		if got, err := asWritten("json", []byte(file)); err == nil {
 			t.Errorf("%q is taken for %s", file, got)

@@ -60,7 +60,7 @@ func TestDryRun_SaysThatTheNodeIsTooOld(t *testing.T) {
 			w.WriteHeader(http.StatusBadRequest)
 			return json.NewEncoder(w).Encode(map[string]string{"Error": command.ErrInvalidJob.Code, "Message": message}) == nil
 		})
-		cli(t, "", "send", "a/", "--to", "here/b/", "--to", "here/c/", "--dry-run").refusal(t, "--dry-run needs a newer node")
+		cli(t, "", "send", "a/", "--to", "here/b/", "--to", "here/c/", "--dry-run").wantError(t, "--dry-run needs a newer node")
 	}
 }
 

@@ -32,7 +32,7 @@ func TestTransferCommands_RejectFlagsThatDoNotApply(t *testing.T) {
 		"compare a.snap b.snap --stale":                                "--stale",
 		"compare here etcd://a.invalid:1 --b-tls-server-name a.server": "--b-tls-server-name",
 	} {
-		t.Run(args, func(t *testing.T) { withoutNode(t, strings.Fields(args)...).refusal(t, want) })
+		t.Run(args, func(t *testing.T) { withoutNode(t, strings.Fields(args)...).wantError(t, want) })
 	}
 }
 

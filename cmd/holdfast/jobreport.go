@@ -109,12 +109,10 @@ func lagText(l *command.MirrorLag) string {
 	case l.Changes == 0:
 		return "none"
 	case l.Changes < 0:
-		return "up to " + secondsText(l.Seconds)
+		return "up to " + formatSeconds(l.Seconds)
 	}
-	return units.Plural(uint64(l.Changes), "change") + ", " + secondsText(l.Seconds)
+	return units.Plural(uint64(l.Changes), "change") + ", " + formatSeconds(l.Seconds)
 }
-
-func secondsText(s float64) string { return units.Span(time.Duration(s * float64(time.Second))) }
 
 // summary prints the state and totals of a job. It returns cliutil.ErrNo if any keys are left
 // unsettled, such as differences and conflicts.
@@ -126,7 +124,7 @@ func (r *jobReport) summary(job command.Job) error {
 			_, _ = fmt.Fprintln(r.out, printable(note))
 		}
 		_, _ = fmt.Fprintf(r.out, "%s: %s; %s, %s on the wire\n",
-			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), secondsText(job.Seconds), units.Bytes(job.Counts.WireBytes))
+			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), formatSeconds(job.Seconds), units.Bytes(job.Counts.WireBytes))
 	}
 	switch err := r.out.Flush(); {
 	case err != nil:

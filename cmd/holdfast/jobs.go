@@ -13,8 +13,7 @@ import (
 func newJobs() *cobra.Command {
 	cmd := newJobsList()
 	cmd.Use, cmd.Short = "jobs", "List, pause, resume and end sends and mirrors"
-	list := cmd.RunE
-	cmd.AddCommand(
+	return group(cmd,
 		newJobsList(), newJobsResume(), newJobsEnd(),
 		jobCommand("show", "Show a job, and the keys about which there is something to say", showJob),
 		jobCommand("follow", "Print what a job does, key by key, until it is over", func(j *namedJob) error {
@@ -25,31 +24,17 @@ func newJobs() *cobra.Command {
 		}),
 		jobCommand("switch", "End a mirror once both sides are equal, and make its target writable", switchJob),
 	)
-	group(cmd)
-	cmd.RunE = list
-	return cmd
 }
 
 func newJobsList() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List all jobs",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			jobs, err := c.Jobs(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return conn.table(cmd, jobs, jobRows(jobs...))
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "list", Short: "List all jobs"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		jobs, err := c.Jobs(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return conn.table(cmd, jobs, jobRows(jobs...))
+	})
 }
 
 func jobRows(jobs ...command.Job) [][]string {

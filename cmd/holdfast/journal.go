@@ -78,6 +78,12 @@ func (f *journalFlags) addRecipients(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.recipients, "recipient", nil, "encrypt for these public age keys")
 }
 
+// isSnapshotFile reports whether the location is a file or standard input, and so not a journal.
+func (f *journalFlags) isSnapshotFile() bool {
+	info, err := os.Stat(f.location)
+	return f.location == "-" || err == nil && !info.IsDir()
+}
+
 func (f *journalFlags) locate() (journal.Store, error) {
 	s, err := journal.Locate(f.location)
 	if err != nil {
@@ -139,9 +145,7 @@ of its encryption is rejected unless you give --override.
 
 The writer does not start on a damaged journal. With --repair, the command lists the files
 that it would set aside, asks for confirmation, and exits.`,
-		PreRunE: notEmpty("recipient"),
 	}
-	group(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
 		case cmd.Flags().NFlag() == 0:
@@ -192,8 +196,8 @@ that it would set aside, asks for confirmation, and exits.`,
 	flags.BoolVar(&repair, "repair", false, "set aside the files that are damaged or cannot be used")
 	flags.BoolVar(&override, "override", false, "take the location over from another journal, shorten its retention, or end its encryption")
 	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation of --repair or --override")
-	cmd.AddCommand(newJournalVerify(), newJournalPrint(), newJournalRecover(), newJournalWrite(), newJournalKeygen(), newJournalForget())
-	return cmd
+	return group(cmd, newJournalVerify(), newJournalPrint(), newJournalRecover(), newJournalWrite(), newJournalKeygen(), newJournalForget())
+
 }
 
 // checkCanFollow fails at startup for problems that retrying would not fix, such as a corrupt
@@ -275,59 +279,41 @@ func newJournalKeygen() *cobra.Command {
 }
 
 func newJournalForget() *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   "forget NAME",
 		Short: "Take a journal that runs no longer off the cluster's list",
 		Args:  exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err == nil {
-				err = c.ForgetJournal(cmd.Context(), args[0])
-			}
-			if err != nil {
-				return err
-			}
-			return conn.line(cmd, struct{ Forgotten string }{args[0]}, "forgot journal %s; its files stay", args[0])
-		},
 	}
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		if err := c.ForgetJournal(cmd.Context(), args[0]); err != nil {
+			return err
+		}
+		return conn.line(cmd, struct{ Forgotten string }{args[0]}, "forgot journal %s; its files stay", args[0])
+	})
 }
 
 func newJournals() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "journals",
-		Short: "List the journals, and how far each is behind",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
+	cmd := &cobra.Command{Use: "journals", Short: "List the journals, and how far each is behind"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		all, err := c.Journals(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if len(all) == 0 {
+			return conn.line(cmd, all, "no journals: holdfast journal and holdfast backup set begin one")
+		}
+		rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "BACK TO", "SIZE", "PLACE", "PROBLEM"}}
+		for _, j := range all {
+			row := []string{j.Name, j.State, "", "", "", "", j.Location, j.Problem}
+			if j.Lag >= 0 {
+				copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), formatTime(j.Oldest), units.Bytes(j.Bytes)})
 			}
-			all, err := c.Journals(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if len(all) == 0 {
-				return conn.line(cmd, all, "no journals: holdfast journal and holdfast backup set begin one")
-			}
-			rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "BACK TO", "SIZE", "PLACE", "PROBLEM"}}
-			for _, j := range all {
-				row := []string{j.Name, j.State, "", "", "", "", j.Location, j.Problem}
-				if j.Lag >= 0 {
-					copy(row[2:], []string{fmt.Sprint(j.Durable.Revision), journalLag(&j), formatTime(j.Oldest), units.Bytes(j.Bytes)})
-				}
-				rows = append(rows, row)
-			}
-			return conn.table(cmd, all, rows)
-		},
-	}
-	conn.add(cmd)
-	return cmd
+			rows = append(rows, row)
+		}
+		return conn.table(cmd, all, rows)
+	})
 }
 
 func journalLag(j *command.Journal) string {
-	return fmt.Sprintf("%d (%s)", j.Lag, units.Span(time.Duration(j.LagSeconds*float64(time.Second))))
+	return fmt.Sprintf("%d (%s)", j.Lag, formatSeconds(j.LagSeconds))
 }

@@ -143,8 +143,7 @@ print --json writes them:
 Neighbours with the same Index become one revision; revisions are counted anew. A change
 without a Time has that of the one before, or is of 1970. The journal belongs to no cluster:
 it can be printed and restored, but not continued.`,
-		Args:    exactArgs(1, 2),
-		PreRunE: notEmpty("recipient"),
+		Args: exactArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in, err := openSource(cmd, append(args, "-")[1])
 			if err != nil {

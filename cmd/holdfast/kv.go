@@ -14,13 +14,8 @@ import (
 )
 
 func newKV() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "kv",
-		Short: "Read and write keys",
-	}
-	cmd.AddCommand(newKVGet(), newKVPut(), newKVDelete(), newKVList(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport())
-	group(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "kv", Short: "Read and write keys"}
+	return group(cmd, newKVGet(), newKVPut(), newKVDelete(), newKVList(), newKVHistory(), newKVWatch(), newKVExport(), newKVImport())
 }
 
 // kvEntry is a record in the JSON form of the HTTP API, with its value in base64.
@@ -81,9 +76,7 @@ only the keys.`,
 			if recurse {
 				return printRecords(cmd, conn, reads, args[0], opts, func(w io.Writer, records []command.Record) error {
 					for _, r := range records {
-						if _, err := fmt.Fprintf(w, "%s:%s\n", r.Key, r.Value); err != nil {
-							return err
-						}
+						fmt.Fprintf(w, "%s:%s\n", r.Key, r.Value)
 					}
 					return nil
 				})
@@ -204,9 +197,7 @@ func printKeys(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix, s
 	}
 	return buffered(dataOutput(cmd), func(w io.Writer) error {
 		for _, k := range keys {
-			if _, err := fmt.Fprintln(w, k); err != nil {
-				return err
-			}
+			fmt.Fprintln(w, k)
 		}
 		return nil
 	})
@@ -387,20 +378,12 @@ func reportAbsent(cmd *cobra.Command, conn connectFlags, c *client.Client, key s
 // reportWrite prints the result of a write. A failed condition makes the command fail, so that
 // scripts notice it.
 func reportWrite(cmd *cobra.Command, conn connectFlags, what, key string, ok bool, meta client.Meta) error {
-	w := cmd.OutOrStdout()
-	if conn.json {
-		if err := writeJSON(w, writeReport{OK: ok, Index: meta.Index}); err != nil {
+	if ok || conn.json {
+		if err := conn.line(cmd, writeReport{OK: ok, Index: meta.Index}, "%s at index %d", what, meta.Index); err != nil || ok {
 			return err
 		}
 	}
-	if !ok {
-		return refuse("read it again for its ModifyIndex", "%s was left as it is at index %d, --cas does not hold: %w", key, meta.Index, errCondition)
-	}
-	if conn.json {
-		return nil
-	}
-	_, err := fmt.Fprintf(w, "%s at index %d\n", what, meta.Index)
-	return err
+	return refuse("read it again for its ModifyIndex", "%s was left as it is at index %d, --cas does not hold: %w", key, meta.Index, errCondition)
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a
@@ -410,14 +393,5 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	if !isFile && arg != "-" {
 		return []byte(arg), nil
 	}
-	in, err := openSource(cmd, path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = in.Close() }()
-	b, err := io.ReadAll(in)
-	if err != nil && cmd.Context().Err() == nil {
-		err = fileProblem(path, err)
-	}
-	return b, err
+	return readInput(cmd, path)
 }

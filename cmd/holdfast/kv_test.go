@@ -165,24 +165,24 @@ func TestKV_PutGetDelete(t *testing.T) {
 	if err := os.WriteFile(file, []byte("from a file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cli(t, "", "kv", "put", "a/x", "one").success(t, "set a/x at index 1\n")
-	cli(t, "from\x00stdin", "kv", "put", "a/y", "-", "--flags", "42").success(t, "set a/y at index 2\n")
-	cli(t, "", "kv", "put", "b", "@"+file).success(t, "set b at index 3\n")
-	cli(t, "", "kv", "put", "c", "@"+file+".absent").refusal(t, "no such file")
+	cli(t, "", "kv", "put", "a/x", "one").wantOutput(t, "set a/x at index 1\n")
+	cli(t, "from\x00stdin", "kv", "put", "a/y", "-", "--flags", "42").wantOutput(t, "set a/y at index 2\n")
+	cli(t, "", "kv", "put", "b", "@"+file).wantOutput(t, "set b at index 3\n")
+	cli(t, "", "kv", "put", "c", "@"+file+".absent").wantError(t, "no such file")
 
-	cli(t, "", "kv", "get", "a/x").success(t, "one\n")
-	cli(t, "", "kv", "get", "a/y", "--raw").success(t, "from\x00stdin")
-	cli(t, "", "kv", "get", "b", "--raw").success(t, "from a file\n")
-	cli(t, "", "kv", "get", "none").refusal(t, `key "none" does not exist`)
-	cli(t, "", "kv", "get", "a/", "--recurse").success(t, "a/x:one\na/y:from\x00stdin\n")
-	cli(t, "", "kv", "get", "a/", "--keys").success(t, "a/x\na/y\n")
-	cli(t, "", "kv", "list").success(t, "a/x\na/y\nb\n")
-	cli(t, "", "kv", "list", "none").success(t, "")
-	cli(t, "", "kv", "list", "a/", "--count").success(t, "2\n")
-	cli(t, "", "kv", "list", "none", "--count", "--json").success(t, "0\n")
-	cli(t, "", "kv", "list", "--count", "--long").refusal(t, "--count")
-	cli(t, "", "kv", "list", "none", "--json").success(t, "[]\n")
-	cli(t, "", "kv", "list", "a/", "--long").success(t, ""+
+	cli(t, "", "kv", "get", "a/x").wantOutput(t, "one\n")
+	cli(t, "", "kv", "get", "a/y", "--raw").wantOutput(t, "from\x00stdin")
+	cli(t, "", "kv", "get", "b", "--raw").wantOutput(t, "from a file\n")
+	cli(t, "", "kv", "get", "none").wantError(t, `key "none" does not exist`)
+	cli(t, "", "kv", "get", "a/", "--recurse").wantOutput(t, "a/x:one\na/y:from\x00stdin\n")
+	cli(t, "", "kv", "get", "a/", "--keys").wantOutput(t, "a/x\na/y\n")
+	cli(t, "", "kv", "list").wantOutput(t, "a/x\na/y\nb\n")
+	cli(t, "", "kv", "list", "none").wantOutput(t, "")
+	cli(t, "", "kv", "list", "a/", "--count").wantOutput(t, "2\n")
+	cli(t, "", "kv", "list", "none", "--count", "--json").wantOutput(t, "0\n")
+	cli(t, "", "kv", "list", "--count", "--long").wantError(t, "--count")
+	cli(t, "", "kv", "list", "none", "--json").wantOutput(t, "[]\n")
+	cli(t, "", "kv", "list", "a/", "--long").wantOutput(t, ""+
 		"KEY  FLAGS  SIZE  CREATED  MODIFIED  SESSION\n"+
 		"a/x  0      3 B   1        1         -\n"+
 		"a/y  42     10 B  2        2         -\n")
@@ -193,16 +193,16 @@ func TestKV_PutGetDelete(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 
-	cli(t, "", "kv", "put", "a/x", "two", "--cas", "1").success(t, "set a/x at index 4\n")
-	cli(t, "", "kv", "put", "a/x", "three", "--cas", "1").refusal(t, "a/x was left as it is at index 4", "--cas")
-	cli(t, "", "kv", "put", "new", "v", "--cas", "0").success(t, "set new at index 5\n")
-	cli(t, "", "kv", "delete", "a/x", "--cas", "1").refusal(t, "a/x was left")
-	cli(t, "", "kv", "delete", "a/x", "--json").success(t, "{\n  \"OK\": true,\n  \"Index\": 6\n}\n")
-	cli(t, "", "kv", "delete", "", "--recurse").refusal(t, "the store would be empty", "add --all")
-	cli(t, "", "kv", "delete", "nothing").success(t, "there was no key nothing\n")
-	cli(t, "", "kv", "delete", "a").success(t, "there was no key a; holdfast kv delete --recurse a/ deletes the folder\n")
-	cli(t, "", "kv", "delete", "", "--recurse", "--all").success(t, "deleted all keys under \"\" at index 9\n")
-	cli(t, "", "kv", "list").success(t, "")
+	cli(t, "", "kv", "put", "a/x", "two", "--cas", "1").wantOutput(t, "set a/x at index 4\n")
+	cli(t, "", "kv", "put", "a/x", "three", "--cas", "1").wantError(t, "a/x was left as it is at index 4", "--cas")
+	cli(t, "", "kv", "put", "new", "v", "--cas", "0").wantOutput(t, "set new at index 5\n")
+	cli(t, "", "kv", "delete", "a/x", "--cas", "1").wantError(t, "a/x was left")
+	cli(t, "", "kv", "delete", "a/x", "--json").wantOutput(t, "{\n  \"OK\": true,\n  \"Index\": 6\n}\n")
+	cli(t, "", "kv", "delete", "", "--recurse").wantError(t, "the store would be empty", "add --all")
+	cli(t, "", "kv", "delete", "nothing").wantOutput(t, "there was no key nothing\n")
+	cli(t, "", "kv", "delete", "a").wantOutput(t, "there was no key a; holdfast kv delete --recurse a/ deletes the folder\n")
+	cli(t, "", "kv", "delete", "", "--recurse", "--all").wantOutput(t, "deleted all keys under \"\" at index 9\n")
+	cli(t, "", "kv", "list").wantOutput(t, "")
 }
 
 func TestKV_ReadFlagsReachTheNode(t *testing.T) {
@@ -226,10 +226,10 @@ func TestKV_ReadFlagsReachTheNode(t *testing.T) {
 	// Connection flags can also come before the subcommand.
 	address := os.Getenv("HOLDFAST_HTTP_ADDR")
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1")
-	cli(t, "", "--http-addr", address, "kv", "get", "k").success(t, "v\n")
-	cli(t, "", "--http-addr", "127.0.0.1:2", "kv", "get", "k", "--http-addr", address).success(t, "v\n")
-	cli(t, "", "--json", "version", "--json=false").success(t, cli(t, "", "version").out)
-	cli(t, "", "--token", "x", "dev", "heal", "east").refusal(t, "holdfast dev heal has no flag --token")
+	cli(t, "", "--http-addr", address, "kv", "get", "k").wantOutput(t, "v\n")
+	cli(t, "", "--http-addr", "127.0.0.1:2", "kv", "get", "k", "--http-addr", address).wantOutput(t, "v\n")
+	cli(t, "", "--json", "version", "--json=false").wantOutput(t, cli(t, "", "version").out)
+	cli(t, "", "--token", "x", "dev", "heal", "east").wantError(t, "holdfast dev heal has no flag --token")
 	t.Setenv("HOLDFAST_HTTP_ADDR", address)
 	if r := cli(t, "", "kv", "get", "k", "-v"); r.out != "v\n" || !strings.Contains(r.err, "answered by e1 at east") || !strings.Contains(r.err, "at most 30ms old") {
 		t.Errorf("%+v", r)
@@ -273,13 +273,13 @@ func TestKVImport_ReadsBothExportFormats(t *testing.T) {
 
 func TestKVExport_WritesToStandardOutput(t *testing.T) {
 	n := newFakeNode(t)
-	cli(t, "", "kv", "export").success(t, "[]\n")
-	cli(t, "", "kv", "export", "--format", "ndjson").success(t, "")
+	cli(t, "", "kv", "export").wantOutput(t, "[]\n")
+	cli(t, "", "kv", "export", "--format", "ndjson").wantOutput(t, "")
 	n.set("a", "x", 1)
 	n.set("b", "", 0)
-	cli(t, "", "kv", "export").success(t, "[\n\t"+`{"key":"a","flags":1,"value":"eA=="}`+",\n\t"+`{"key":"b","flags":0,"value":""}`+"\n]\n")
-	cli(t, "", "kv", "export", "b", "--format", "ndjson").success(t, `{"key":"b","flags":0,"value":""}`+"\n")
-	cli(t, "", "kv", "export", "--format", "xml").refusal(t, "--format")
+	cli(t, "", "kv", "export").wantOutput(t, "[\n\t"+`{"key":"a","flags":1,"value":"eA=="}`+",\n\t"+`{"key":"b","flags":0,"value":""}`+"\n]\n")
+	cli(t, "", "kv", "export", "b", "--format", "ndjson").wantOutput(t, `{"key":"b","flags":0,"value":""}`+"\n")
+	cli(t, "", "kv", "export", "--format", "xml").wantError(t, "--format")
 }
 
 func TestKVExport_KeepsOldFileOnFailure(t *testing.T) {
@@ -299,7 +299,7 @@ func TestKVExport_KeepsOldFileOnFailure(t *testing.T) {
 	if b, _ := os.ReadFile(file); string(b) != "before" || err != nil || len(entries) != 1 {
 		t.Errorf("%q, %v", b, entries)
 	}
-	cli(t, "", "kv", "export", "-o", filepath.Join(dir, "none", "f")).refusal(t, "no such file or directory")
+	cli(t, "", "kv", "export", "-o", filepath.Join(dir, "none", "f")).wantError(t, "no such file or directory")
 }
 
 func TestKVImport_ResumesAfterFailure(t *testing.T) {
@@ -336,7 +336,7 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 		}
 		return ""
 	}
-	cli(t, twoRecords, "kv", "import").refusal(t, "stopped at record 2 (b)", "is too large", "what is before it, 1 record, is imported", "split it")
+	cli(t, twoRecords, "kv", "import").wantError(t, "stopped at record 2 (b)", "is too large", "what is before it, 1 record, is imported", "split it")
 
 	for name, c := range map[string]struct{ input, want string }{
 		"cut off":   {twoRecords[:60], "in the middle"},
@@ -354,12 +354,12 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n.bulk = nil
-			cli(t, c.input, "kv", "import").refusal(t, "the import stopped", c.want, "import the file again")
+			cli(t, c.input, "kv", "import").wantError(t, "the import stopped", c.want, "import the file again")
 		})
 	}
-	cli(t, "", "kv", "import", t.TempDir()).refusal(t, "is a directory")
-	cli(t, "", "kv", "import", "/nowhere/f").refusal(t, "no such file")
-	cli(t, "", "kv", "import", "--timeout", "0s").refusal(t, "--timeout 0s")
+	cli(t, "", "kv", "import", t.TempDir()).wantError(t, "is a directory")
+	cli(t, "", "kv", "import", "/nowhere/f").wantError(t, "no such file")
+	cli(t, "", "kv", "import", "--timeout", "0s").wantError(t, "--timeout 0s")
 	if r := cli(t, " \n", "kv", "import"); r.status != 0 || !strings.HasPrefix(r.out, "imported 0 records") {
 		t.Errorf("%+v", r)
 	}
@@ -368,7 +368,7 @@ func TestKVImport_ReportsWhereItStopped(t *testing.T) {
 func TestKVImport_GivesUpAfterTimeout(t *testing.T) {
 	n := newFakeNode(t)
 	n.bulk = func(int, int) string { return `{"error":"no_leader","message":"No cluster leader","hint":"wait"}` }
-	cli(t, twoRecords, "kv", "import", "--timeout", "200ms").refusal(t, "No cluster leader", "nothing is imported; wait, and import the file again")
+	cli(t, twoRecords, "kv", "import", "--timeout", "200ms").wantError(t, "No cluster leader", "nothing is imported; wait, and import the file again")
 	if n.requests < 2 {
 		t.Errorf("%d tries", n.requests)
 	}
@@ -410,12 +410,12 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", s.URL)
-	cli(t, "", "replicas").success(t, ""+
+	cli(t, "", "replicas").wantOutput(t, ""+
 		"NODE  SITE  STATUS       LAG                             AGE      LAST SEEN  LAST REQUEST  ADDRESS  ENTRIES  SENT     FULL  DELTAS  LOG USED\n"+
 		"e1    east  paused       3 entries, 99 B, level in 2.0s  unknown  never      probe         [::1]:9  1,200    2.0 KiB  1     2       85%, needs a copy in 1m0s\n"+
 		"w1    west  unreachable  none                            1.5s     never      -             -        0        0 B      0     0       beyond it: needs a copy\n")
 	for _, order := range []string{"pause", "resume"} {
-		cli(t, "", "replica", order).success(t, "the copy at "+s.URL+" is paused, at revision 7\n")
+		cli(t, "", "replica", order).wantOutput(t, "the copy at "+s.URL+" is paused, at revision 7\n")
 	}
 	if !slices.Equal(orders, []string{"PUT /v1/replica/pause", "PUT /v1/replica/resume"}) {
 		t.Errorf("%q", orders)
@@ -427,7 +427,7 @@ func TestReplica_ListPauseAndResume(t *testing.T) {
 	if r := cli(t, "", "replica", "status"); !strings.HasPrefix(r.out, "Running        false\nPart           learner\nStatus         paused\n") {
 		t.Errorf("%+v", r)
 	}
-	cli(t, "", "replica", "pause", "--http-addr", "a:1,b:2").refusal(t, "2 nodes", "--http-addr")
+	cli(t, "", "replica", "pause", "--http-addr", "a:1,b:2").wantError(t, "2 nodes", "--http-addr")
 }
 
 func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
@@ -456,12 +456,12 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	}))
 	defer s.Close()
 	t.Setenv("HOLDFAST_HTTP_ADDR", "127.0.0.1:1,"+s.URL)
-	cli(t, "", "sites").success(t, ""+
+	cli(t, "", "sites").wantOutput(t, ""+
 		"SITE         NODE  ROLE     STATE        DISK     REVISION  LINEAGE       LAG                                          LAST CONTACT  HTTP    NODE PORT  VERSION\n"+
 		"home (home)  n1    voter    leader       slow     9         001122334455  none                                         0s            h:8500  h:8300     1.0.0\n"+
 		"east         e1    learner  catching-up  unknown  7         -             1,200 entries, 2.0 KiB, 1.5s, level in 2.0s  3ms           e:8500  e:8300     1.0.0\n"+
 		"east         e2    learner  learner      unknown  7         -             unknown                                      0s            f:8500  f:8300     1.0.0\n")
-	cli(t, "", "status").success(t, ""+
+	cli(t, "", "status").wantOutput(t, ""+
 		"Node           e1 at east ("+s.URL+")\n"+
 		"Part           learner\n"+
 		"Status         cut-off\n"+
@@ -478,9 +478,9 @@ func TestSitesAndStatus_PrintTablesAndJSON(t *testing.T) {
 	if r := cli(t, "", "status", "--json"); json.Unmarshal([]byte(r.out), &report) != nil || report.Replica.AppliedIndex != 70 || !report.Ready || report.LeaderName != "n1" {
 		t.Errorf("%+v", r)
 	}
-	cli(t, "", "status", "--ready").success(t, "")
+	cli(t, "", "status", "--ready").wantOutput(t, "")
 	notReady = true
-	cli(t, "", "status", "--ready").refusal(t, "node has no complete copy yet; wait")
+	cli(t, "", "status", "--ready").wantError(t, "node has no complete copy yet; wait")
 	if r := cli(t, "", "status"); !strings.Contains(r.out, "no: node has no complete copy yet") {
 		t.Errorf("%+v", r)
 	}
@@ -548,7 +548,7 @@ func TestExitStatus_DistinguishesFailures(t *testing.T) {
 
 func TestKVDelete_ReportsMissingKeys(t *testing.T) {
 	newFakeNode(t)
-	cli(t, "", "kv", "delete", "typo/", "--recurse").success(t, "there were no keys under \"typo/\"\n")
+	cli(t, "", "kv", "delete", "typo/", "--recurse").wantOutput(t, "there were no keys under \"typo/\"\n")
 	for _, flag := range []string{"--recurse", "--recurse=false"} {
 		if r := cli(t, "", "kv", "delete", "typo", "--json", flag); r.status != 0 || !strings.Contains(r.out, `"Absent": true`) {
 			t.Errorf("%s: %+v", flag, r)

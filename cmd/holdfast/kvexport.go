@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"encoding/json"
 	"io"
@@ -130,15 +129,5 @@ func writePairs(w io.Writer, lines bool, records func(each func(client.Pair) err
 		after = "[]\n"
 	}
 	_, err = io.WriteString(w, after)
-	return err
-}
-
-// Buffered calls write with a buffered w, and then flushes the buffer.
-func buffered(w io.Writer, write func(io.Writer) error) error {
-	b := bufio.NewWriterSize(w, 64<<10)
-	err := write(b)
-	if ferr := b.Flush(); err == nil {
-		err = ferr
-	}
 	return err
 }

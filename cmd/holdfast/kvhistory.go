@@ -67,15 +67,10 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 			if err != nil {
 				return refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist, and no change of it is kept: %w", args[0], err)
 			}
-			if conn.json {
-				list := make([]kvChange, len(changes))
-				for i, ch := range changes {
-					list[i] = changeOf(ch)
-				}
-				return writeJSON(cmd.OutOrStdout(), list)
-			}
+			list := make([]kvChange, len(changes))
 			rows := [][]string{{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}}
-			for _, ch := range changes {
+			for i, ch := range changes {
+				list[i] = changeOf(ch)
 				rows = append(rows, historyRow(ch))
 			}
 			if slices.ContainsFunc(changes, func(ch client.Change) bool { return ch.Author != nil }) {
@@ -84,7 +79,7 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 					rows[i+1] = append(rows[i+1], authorLine(ch.Author))
 				}
 			}
-			return table(cmd.OutOrStdout(), rows)
+			return conn.table(cmd, list, rows)
 		},
 	}
 	conn.add(cmd)

@@ -42,12 +42,12 @@ func TestKV_RevReadsHistory(t *testing.T) {
 			t.Errorf("%v asked for %s: %+v", args, *asked, r)
 		}
 	}
-	cli(t, "", "kv", "get", "a", "--rev", "0").refusal(t, "--rev 0 is not a revision")
+	cli(t, "", "kv", "get", "a", "--rev", "0").wantError(t, "--rev 0 is not a revision")
 
 	serveFixed(t, 404, headers, "")
-	cli(t, "", "kv", "get", "a", "--rev", "7").refusal(t, `key "a" did not exist at revision 7`, `holdfast kv history KEY shows when it did`)
+	cli(t, "", "kv", "get", "a", "--rev", "7").wantError(t, `key "a" did not exist at revision 7`, `holdfast kv history KEY shows when it did`)
 	serveFixed(t, 410, nil, `{"error":"compacted","message":"revision has been compacted: revision 7, the oldest kept is 9","hint":"read at a newer revision"}`)
-	cli(t, "", "kv", "list", "--rev", "7").refusal(t, "the oldest kept is 9; read at a newer revision")
+	cli(t, "", "kv", "list", "--rev", "7").wantError(t, "the oldest kept is 9; read at a newer revision")
 }
 
 func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
@@ -61,7 +61,7 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 		{"Index":5,"Op":"put","KV":{"Key":"a","Value":"//8=","CreateIndex":4,"ModifyIndex":5}},
 		{"Index":4,"Op":"put","KV":{"Key":"a","Value":null,"CreateIndex":4,"ModifyIndex":4}}]`,
 		at.Format(time.RFC3339Nano), encode("two\nlines"), encode(long)))
-	cli(t, "", "kv", "history", "a").success(t, ""+
+	cli(t, "", "kv", "history", "a").wantOutput(t, ""+
 		"INDEX  TIME                 CHANGE  FLAGS  SIZE   VALUE\n"+
 		"9      2026-01-02 03:04:05  delete  -      -      -\n"+
 		"7      -                    put     42     9 B    two?lines\n"+
@@ -79,8 +79,8 @@ func TestKVHistory_PrintsTableAndJSON(t *testing.T) {
 	if *asked != "/v1/history/a?from=2&limit=5&stale=&to=9" {
 		t.Errorf("asked for %s", *asked)
 	}
-	cli(t, "", "kv", "history", "a", "--limit", "0").refusal(t, "--limit 0")
+	cli(t, "", "kv", "history", "a", "--limit", "0").wantError(t, "--limit 0")
 
 	serveFixed(t, 404, map[string]string{"X-Consul-Index": "9"}, "")
-	cli(t, "", "kv", "history", "a").refusal(t, `key "a" does not exist, and no change of it is kept`)
+	cli(t, "", "kv", "history", "a").wantError(t, `key "a" does not exist, and no change of it is kept`)
 }

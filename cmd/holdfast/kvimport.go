@@ -129,8 +129,7 @@ func remedyOf(err error) string {
 	if remedy := remedyFor(err); remedy != "" {
 		return remedy + ", and import the file again"
 	}
-	var format *formatError
-	if errors.As(err, &format) {
+	if _, ok := errors.AsType[*formatError](err); ok {
 		return "correct it, and import the file again"
 	}
 	return "import the file again"

@@ -112,8 +112,7 @@ func printEventJSON(w io.Writer, e client.Event) error {
 	}
 	line := kvEvent{ID: e.ID, kvChange: changeOf(e.Change)}
 	if e.Prev != nil {
-		before := entryOf(*e.Prev)
-		line.Prev = &before
+		line.Prev = new(entryOf(*e.Prev))
 	}
 	return enc.Encode(line)
 }

@@ -47,7 +47,7 @@ func TestKVWatch_PrintsOneLinePerChange(t *testing.T) {
 	if got := strings.Join(ids, " "); got != "5@a%2Fb 5 6.0 7.2" {
 		t.Errorf("the ids are %s", got)
 	}
-	cli(t, "", "kv", "watch", "--init", "--from", "3").refusal(t, "--init begins with what there is now")
+	cli(t, "", "kv", "watch", "--init", "--from", "3").wantError(t, "--init begins with what there is now")
 }
 
 func TestKVWatch_ResyncsAfterClusterRebuild(t *testing.T) {

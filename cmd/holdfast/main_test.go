@@ -121,7 +121,7 @@ func cliWith(t *testing.T, run runner, stdin string, args ...string) cliResult {
 }
 
 // wantError checks that the command failed with exactly one line, which contains all of parts.
-func (r cliResult) refusal(t *testing.T, parts ...string) {
+func (r cliResult) wantError(t *testing.T, parts ...string) {
 	t.Helper()
 	if r.status != 1 && r.status != unanswered || r.out != "" {
 		t.Errorf("status %d, output %q, errors %q", r.status, r.out, r.err)
@@ -138,7 +138,7 @@ func (r cliResult) refusal(t *testing.T, parts ...string) {
 }
 
 // wantOutput checks that the command succeeded with exactly this output.
-func (r cliResult) success(t *testing.T, want string) {
+func (r cliResult) wantOutput(t *testing.T, want string) {
 	t.Helper()
 	if r.status != 0 || r.out != want || r.err != "" {
 		t.Errorf("status %d, errors %q, output:\n%s\nwant:\n%s", r.status, r.err, r.out, want)
@@ -189,7 +189,7 @@ func TestRoot_RejectsUnknownWordsWithSuggestion(t *testing.T) {
 		"kv get a --http-addr ftp://x":  {"ftp://x", "--http-addr"},
 		"kv get /a":                     {"begins with a slash", "; "},
 	} {
-		t.Run(args, func(t *testing.T) { cli(t, "", strings.Fields(args)...).refusal(t, parts...) })
+		t.Run(args, func(t *testing.T) { cli(t, "", strings.Fields(args)...).wantError(t, parts...) })
 	}
 }
 

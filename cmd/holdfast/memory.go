@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // These constants tune the garbage collector. By default, Go lets garbage grow to the size of the
@@ -51,19 +52,12 @@ func limitMemory(ctx context.Context, maxValue int) {
 	}
 	limit(goal)
 	go func() {
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
 		defer limit(math.MaxInt64)
 		defer percent(100)
 		samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 		values := valueTraffic{room: uint64(goal - memoryGoal)}
 		lastLimit, lastPercent := goal, 0
-		for {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
+		retry.Every(ctx, time.Second, func() {
 			metrics.Read(samples)
 			live, stacks := samples[0].Value.Uint64(), samples[1].Value.Uint64()
 			if want := memoryLimit(goal, live, stacks); want != lastLimit {
@@ -77,7 +71,7 @@ func limitMemory(ctx context.Context, maxValue int) {
 			if values.ended(samples[2].Value.Uint64()) {
 				debug.FreeOSMemory()
 			}
-		}
+		})
 	}()
 }
 

@@ -86,18 +86,8 @@ func parseOwner(text string) (command.Endpoint, error) {
 }
 
 func newMirrors() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "mirrors",
-		Short: "List the prefixes that other clusters own here",
-	}
-	cmd.AddCommand(newMirrorsRelease())
-	group(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := conn.open()
-		if err != nil {
-			return err
-		}
+	cmd := &cobra.Command{Use: "mirrors", Short: "List the prefixes that other clusters own here"}
+	withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
 		mirrors, err := c.Mirrors(cmd.Context())
 		if err != nil {
 			return err
@@ -107,9 +97,8 @@ func newMirrors() *cobra.Command {
 			rows = append(rows, mirrorRow(&m))
 		}
 		return conn.table(cmd, mirrors, rows)
-	}
-	conn.add(cmd)
-	return cmd
+	})
+	return group(cmd, newMirrorsRelease())
 }
 
 func mirrorRow(m *command.MirrorStatus) []string {
@@ -129,33 +118,26 @@ func mirrorRow(m *command.MirrorStatus) []string {
 }
 
 func newMirrorsRelease() *cobra.Command {
-	var (
-		conn connectFlags
-		yes  bool
-	)
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "release ID",
 		Short: "Make a mirror's keys this cluster's own, when their owner is lost",
 		Long: `Make the keys of a mirror writable here, as they are, without asking their owner.
 Should the owner come back, its job fails and writes nothing more.`,
 		Args: exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err == nil && mustConfirm(cmd, yes) {
-				err = confirmRelease(cmd, c, args[0])
-			}
-			if err == nil {
-				err = c.ReleaseMirror(cmd.Context(), args[0])
-			}
-			if err != nil {
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		if mustConfirm(cmd, yes) {
+			if err := confirmRelease(cmd, c, args[0]); err != nil {
 				return err
 			}
-			return conn.line(cmd, struct{ OK bool }{true}, "released %s: its keys can be written here", args[0])
-		},
-	}
-	conn.add(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
-	return cmd
+		}
+		if err := c.ReleaseMirror(cmd.Context(), args[0]); err != nil {
+			return err
+		}
+		return conn.line(cmd, struct{ OK bool }{true}, "released %s: its keys can be written here", args[0])
+	})
 }
 
 func confirmRelease(cmd *cobra.Command, c *client.Client, id string) error {

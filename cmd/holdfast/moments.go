@@ -52,7 +52,7 @@ func (f *pointInTimeFlags) parse(cmd *cobra.Command) (err error) {
 	case f.time.After(time.Now()):
 		err = refuse("check the date, or add the zone", "%s is still to come", formatZoned(f.time))
 	case byTime:
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", f.text, f.time.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
+		err = printParsedTime(cmd, f.text, f.time)
 	}
 	return err
 }
@@ -66,3 +66,20 @@ func printPointInTime(cmd *cobra.Command, found command.Found, source string) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the leader's clock also passed that time after revisions %v; --rev chooses one of them\n", found.Also)
 	}
 }
+
+// printParsedTime tells the user that text was interpreted as t.
+func printParsedTime(cmd *cobra.Command, text string, t time.Time) error {
+	_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", text, t.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
+	return err
+}
+
+// formatTime formats t in local time. The zero time is "never".
+func formatTime(t time.Time) string {
+	if t.IsZero() {
+		return "never"
+	}
+	return t.Local().Format(time.DateTime)
+}
+
+// formatSeconds formats a duration that is given in seconds.
+func formatSeconds(s float64) string { return units.Span(time.Duration(s * float64(time.Second))) }

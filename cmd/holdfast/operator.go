@@ -19,43 +19,33 @@ func newOperator() *cobra.Command {
 		Short: "Look after the cluster",
 		Long:  "Look after the cluster: who leads, who belongs to it, and how its members do.",
 	}
-	cmd.AddCommand(newTransferLeader(), newPromoteSite(), newRemovePeer(), newLockout(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
-	group(cmd)
-	return cmd
+	return group(cmd, newTransferLeader(), newPromoteSite(), newRemovePeer(), newLockout(), newListPeers(), newAutopilot(), newTLS(), newTLSSecret(), newJoinToken(), newCA())
 }
 
 func newTransferLeader() *cobra.Command {
-	var conn connectFlags
 	var to string
 	cmd := &cobra.Command{
 		Use:   "transfer-leader",
 		Short: "Hand leadership to another voter",
 		Long: `Hand leadership to another voter, the most complete one unless --id names one.
 Requests wait meanwhile and do not fail.`,
-		Args: exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			if _, err := c.TransferLeader(cmd.Context(), to); err != nil {
-				return err
-			}
-			peers, _, err := c.RaftConfiguration(cmd.Context())
-			if err != nil {
-				return err
-			}
-			for _, p := range peers {
-				if p.Leader {
-					return conn.line(cmd, p, "%s leads now", p.Node)
-				}
-			}
-			return nil
-		},
 	}
 	cmd.Flags().StringVar(&to, "id", "", "ID or name of the voter that is to lead")
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		if _, err := c.TransferLeader(cmd.Context(), to); err != nil {
+			return err
+		}
+		peers, _, err := c.RaftConfiguration(cmd.Context())
+		if err != nil {
+			return err
+		}
+		for _, p := range peers {
+			if p.Leader {
+				return conn.line(cmd, p, "%s leads now", p.Node)
+			}
+		}
+		return nil
+	})
 }
 
 func newRemovePeer() *cobra.Command {
@@ -97,31 +87,20 @@ is a new member. For a lost or stolen host, use "holdfast operator lockout add".
 }
 
 func newListPeers() *cobra.Command {
-	var conn connectFlags
 	var stale bool
-	cmd := &cobra.Command{
-		Use:   "list-peers",
-		Short: "List the servers of the Raft configuration",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			var opts []client.ReadOption
-			if stale {
-				opts = append(opts, client.Stale())
-			}
-			peers, _, err := c.RaftConfiguration(cmd.Context(), opts...)
-			if err != nil {
-				return err
-			}
-			return conn.table(cmd, peers, peerRows(peers))
-		},
-	}
+	cmd := &cobra.Command{Use: "list-peers", Short: "List the servers of the Raft configuration"}
 	cmd.Flags().BoolVar(&stale, "stale", false, "as the node that is asked has it, which needs no leader")
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		var opts []client.ReadOption
+		if stale {
+			opts = append(opts, client.Stale())
+		}
+		peers, _, err := c.RaftConfiguration(cmd.Context(), opts...)
+		if err != nil {
+			return err
+		}
+		return conn.table(cmd, peers, peerRows(peers))
+	})
 }
 
 func peerRows(peers []client.RaftServer) [][]string {
@@ -141,37 +120,27 @@ func newAutopilot() *cobra.Command {
 		Use:   "autopilot",
 		Short: "How the members do, who votes, and the setting that decides it",
 	}
-	cmd.AddCommand(newAutopilotHealth(), newAutopilotState(), newAutopilotGet(), newAutopilotSet())
-	group(cmd)
-	return cmd
+	return group(cmd, newAutopilotHealth(), newAutopilotState(), newAutopilotGet(), newAutopilotSet())
 }
 
 // errUnhealthy makes the command exit with status 1 after it has printed the table.
 var errUnhealthy = refuse("see which", "not all members are healthy")
 
 func newAutopilotHealth() *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Show how the leader sees the members; exit status 1 when not all are healthy",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			h, _, err := c.Health(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if err := conn.table(cmd, h, healthRows(h)); err != nil || h.Healthy {
-				return err
-			}
-			return errUnhealthy
-		},
 	}
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		h, _, err := c.Health(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if err := conn.table(cmd, h, healthRows(h)); err != nil || h.Healthy {
+			return err
+		}
+		return errUnhealthy
+	})
 }
 
 func healthRows(h client.Health) [][]string {
@@ -186,25 +155,14 @@ func healthRows(h client.Health) [][]string {
 }
 
 func newAutopilotState() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "state",
-		Short: "Show who votes, who is meant to, and how each does",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			st, _, err := c.AutopilotState(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return conn.table(cmd, st, stateRows(st))
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "state", Short: "Show who votes, who is meant to, and how each does"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		st, _, err := c.AutopilotState(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return conn.table(cmd, st, stateRows(st))
+	})
 }
 
 // stateRows lists the servers in the order of their names.
@@ -222,25 +180,14 @@ func stateRows(st client.AutopilotState) [][]string {
 }
 
 func newAutopilotGet() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "get-config",
-		Short: "Show the setting",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			a, _, err := c.Autopilot(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return writeAutopilot(cmd, &conn, a)
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "get-config", Short: "Show the setting"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		a, _, err := c.Autopilot(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return writeAutopilot(cmd, conn, a)
+	})
 }
 
 func writeAutopilot(cmd *cobra.Command, conn *connectFlags, a client.Autopilot) error {
@@ -258,13 +205,8 @@ func writeAutopilot(cmd *cobra.Command, conn *connectFlags, a client.Autopilot) 
 }
 
 func newAutopilotSet() *cobra.Command {
-	var conn connectFlags
 	var requested client.Autopilot
-	cmd := &cobra.Command{
-		Use:   "set-config",
-		Short: "Change the setting; what is not given stays as it is",
-		Args:  exactArgs(0, 0),
-	}
+	cmd := &cobra.Command{Use: "set-config", Short: "Change the setting; what is not given stays as it is"}
 	fs := cmd.Flags()
 	// given maps each flag to a function that copies the flag's value into the configuration.
 	given := map[string]func(a *client.Autopilot){
@@ -286,11 +228,7 @@ func newAutopilotSet() *cobra.Command {
 	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "clean up voters only while this many are left (0: three)")
 	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "how long a member must have been healthy before it becomes a voter")
 	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "how long a voter or spare has been dead when it is cleaned up")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := conn.open()
-		if err != nil {
-			return err
-		}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
 			return err
@@ -307,8 +245,6 @@ func newAutopilotSet() *cobra.Command {
 		if !ok {
 			return refuse("try again", "somebody else has changed the setting meanwhile")
 		}
-		return writeAutopilot(cmd, &conn, a)
-	}
-	conn.add(cmd)
-	return cmd
+		return writeAutopilot(cmd, conn, a)
+	})
 }

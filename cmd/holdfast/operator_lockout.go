@@ -13,31 +13,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
-// withClient adds the connection flags to cmd, and makes it call run with an open client. It
-// returns cmd.
-func withClient(cmd *cobra.Command, run func(conn *connectFlags, c *client.Client, args []string) error) *cobra.Command {
-	var conn connectFlags
-	conn.add(cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		c, err := conn.open()
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		return run(&conn, c, args)
-	}
-	return cmd
-}
-
 func newLockout() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lockout",
 		Short: "Lock a lost or stolen host, or a whole site, out of the cluster",
 		Long:  "Lock a lost or stolen host, or a whole site, out of the cluster, and list and lift lockouts.",
 	}
-	cmd.AddCommand(newLockoutAdd(), newLockoutList(), newLockoutLift())
-	group(cmd)
-	return cmd
+	return group(cmd, newLockoutAdd(), newLockoutList(), newLockoutLift())
 }
 
 func newLockoutAdd() *cobra.Command {
@@ -53,7 +35,6 @@ Send the command to a voter. It fails if the host can still get in, for example 
 held the cluster secret, and says what else to do. The lockout is in force even then.`,
 		Example: `  holdfast operator lockout add --node e1
   holdfast operator lockout add --site east`,
-		Args: exactArgs(0, 0),
 	}
 	cmd.Flags().StringVar(&r.Node, "node", "", "name or ID of the node to lock out")
 	cmd.Flags().StringVar(&r.Site, "site", "", "site to lock out; with --node, the site of that node")
@@ -92,20 +73,17 @@ func describeLockout(r command.LockoutResult) string {
 }
 
 func newLockoutList() *cobra.Command {
-	cmd := &cobra.Command{Use: "list", Short: "List the lockouts that are in force", Args: exactArgs(0, 0)}
+	cmd := &cobra.Command{Use: "list", Short: "List the lockouts that are in force"}
 	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
 		all, _, err := c.Lockouts(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if conn.json {
-			return writeJSON(cmd.OutOrStdout(), all)
-		}
 		rows := [][]string{{"NAME", "SINCE", "REMOVED MEMBERS"}}
 		for _, l := range all {
 			rows = append(rows, []string{l.Name(), formatTime(l.Time), strings.Join(l.Removed, ", ")})
 		}
-		return table(cmd.OutOrStdout(), rows)
+		return conn.table(cmd, all, rows)
 	})
 }
 
@@ -132,21 +110,17 @@ func newJoinTokenList() *cobra.Command {
 		Short: "List the join tokens that the cluster knows",
 		Long: `List the join tokens that were created with --register or revoked, and the single-use tokens
 that were used. Other tokens are created without a server, so the cluster does not know them.`,
-		Args: exactArgs(0, 0),
 	}
 	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
 		all, _, err := c.JoinTokens(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if conn.json {
-			return writeJSON(cmd.OutOrStdout(), all)
-		}
 		rows := [][]string{{"ID", "SITE", "ROLE", "EXPIRES", "STATE"}}
 		for _, t := range all {
 			rows = append(rows, []string{t.ID, t.Site, string(t.Role), formatTime(t.Expires), joinTokenState(t)})
 		}
-		if err := table(cmd.OutOrStdout(), rows); err != nil {
+		if err := conn.table(cmd, all, rows); err != nil || conn.json {
 			return err
 		}
 		_, err = fmt.Fprintln(cmd.ErrOrStderr(), "Valid tokens that were created without --register are not listed.")

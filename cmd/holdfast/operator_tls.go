@@ -7,40 +7,34 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
 func newTLS() *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   "tls [required|optional]",
 		Short: "Show or set whether nodes need TLS",
 		Long: `Show whether nodes without TLS are refused, or set it. A cluster that goes over to TLS requires it by
 itself once all members have it. To go back, make it optional, and start the nodes without --tls, one by one.`,
 		Args: exactArgs(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			if len(args) == 1 {
-				if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
-					return refuse("write required or optional", "TLS cannot be %q", args[0])
-				}
-				if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
-					return err
-				}
-			}
-			now, _, err := c.NodesNeedTLS(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return conn.line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", now)
-		},
 	}
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		if len(args) == 1 {
+			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
+				return refuse("write required or optional", "TLS cannot be %q", args[0])
+			}
+			if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
+				return err
+			}
+		}
+		now, _, err := c.NodesNeedTLS(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return conn.line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", now)
+	})
 }
 
 func newTLSSecret() *cobra.Command {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -69,4 +71,11 @@ func drawStatusLine(w io.Writer, text string) {
 func isTerminal(w io.Writer) bool {
 	f, ok := termsafe.Unwrap(w).(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// Buffered calls write with a buffered w, and then flushes the buffer. The flush reports the first
+// write error, so write need not check each one.
+func buffered(w io.Writer, write func(io.Writer) error) error {
+	b := bufio.NewWriterSize(w, 64<<10)
+	return cmp.Or(write(b), b.Flush())
 }

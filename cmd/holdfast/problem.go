@@ -26,7 +26,7 @@ var (
 // Explain formats err as one line, with its cause and, if one is known, its remedy.
 func explain(err error) string {
 	line := err.Error()
-	if ours := new(problem.Problem); !errors.As(err, &ours) { // a Problem's text already includes its remedy
+	if _, ok := errors.AsType[*problem.Problem](err); !ok { // a Problem's text already includes its remedy
 		if codeOf(err) == codeInterrupted {
 			line = "interrupted"
 		}
@@ -39,18 +39,14 @@ func explain(err error) string {
 
 // Remedy returns advice for an error from the cluster, or "" if there is none.
 func remedyFor(err error) string {
-	var (
-		named   *client.Error
-		shared  *command.Error
-		nowhere *client.UnreachableError
-	)
-	switch {
-	case errors.As(err, &nowhere):
-		return unreachableRemedy(nowhere)
-	case errors.As(err, &named):
-		return named.Hint
-	case errors.As(err, &shared):
-		return shared.Hint
+	if e, ok := errors.AsType[*client.UnreachableError](err); ok {
+		return unreachableRemedy(e)
+	}
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		return e.Hint
+	}
+	if e, ok := errors.AsType[*command.Error](err); ok {
+		return e.Hint
 	}
 	return ""
 }
@@ -59,18 +55,14 @@ func remedyFor(err error) string {
 // the attempts shows a cause, such as a TLS mismatch or a missing port.
 func unreachableRemedy(err *client.UnreachableError) string {
 	for _, t := range err.Tries {
-		var (
-			named     *client.Error
-			unknownCA x509.UnknownAuthorityError
-			misnamed  x509.HostnameError
-			alert     *net.OpError
-		)
+		var named *client.Error
+		var alert *net.OpError
 		switch {
 		case errors.As(t.Err, &named) && named.Hint != "":
 			return named.Hint + ", with --http-addr"
-		case errors.As(t.Err, &unknownCA):
+		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
 			return "name the file of its authority with --ca-file; on a host that has the cluster's secret, holdfast operator ca prints it"
-		case errors.As(t.Err, &misnamed):
+		case errors.As(t.Err, new(x509.HostnameError)):
 			return "use a name that the certificate has, in --http-addr or with --tls-server-name"
 		case errors.As(t.Err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate"):
 			return "it wants a valid certificate of the authority in its --client-ca: give one with --client-cert and --client-key"
@@ -132,7 +124,7 @@ var rejectionCodes = map[string]bool{
 
 // ExitStatus returns the exit status for err.
 func exitStatus(err error) int {
-	if e := new(statusError); errors.As(err, &e) {
+	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.status
 	}
 	if rejectionCodes[codeOf(err)] {
@@ -161,15 +153,12 @@ const (
 
 // ErrorCode returns the code of err. For an error from a node, that is the code of the HTTP API.
 func codeOf(err error) string {
-	var (
-		named   *client.Error
-		shared  *command.Error
-		nowhere *client.UnreachableError
-	)
+	var named *client.Error
+	var shared *command.Error
 	switch {
 	case errors.Is(err, errCondition), errors.Is(err, errTxn):
 		return codeCondition
-	case errors.As(err, &nowhere):
+	case errors.As(err, new(*client.UnreachableError)):
 		return codeUnreachable
 	case errors.As(err, &named) && named.Code != "":
 		return named.Code

@@ -121,7 +121,7 @@ func TestRemedy_MatchesTheServerAtTheAddress(t *testing.T) {
 		"127.0.0.1:99999":       {"port 99999 is out of range"},
 	} {
 		for _, args := range [][]string{{"kv", "get", "a"}, {"kv", "put", "a", "b"}, {"kv", "import"}, {"status"}} {
-			cli(t, `{"key":"a","value":""}`, append(args, "--http-addr", address)...).refusal(t, parts...)
+			cli(t, `{"key":"a","value":""}`, append(args, "--http-addr", address)...).wantError(t, parts...)
 		}
 	}
 }

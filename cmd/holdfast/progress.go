@@ -14,9 +14,7 @@ import (
 // writer is not a terminal.
 type progress struct {
 	w     io.Writer // nil if progress is not shown
-	now   func() time.Time
 	begin time.Time
-	every time.Duration
 
 	mu      sync.Mutex // guards the fields below, and writes to w
 	shown   time.Time
@@ -24,11 +22,10 @@ type progress struct {
 }
 
 func newProgress(w io.Writer) *progress {
-	p := &progress{now: time.Now, every: 100 * time.Millisecond}
+	p := &progress{begin: time.Now()}
 	if isTerminal(w) {
 		p.w = w
 	}
-	p.begin = p.now()
 	return p
 }
 
@@ -49,8 +46,8 @@ func (p *progress) show(t progressState) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.now()
-	if p.visible && t.waiting == "" && now.Sub(p.shown) < p.every {
+	now := time.Now()
+	if p.visible && t.waiting == "" && now.Sub(p.shown) < 100*time.Millisecond {
 		return
 	}
 	p.shown, p.visible = now, true
@@ -67,7 +64,7 @@ func (p *progress) clear() {
 	}
 }
 
-func (p *progress) elapsed() time.Duration { return p.now().Sub(p.begin) }
+func (p *progress) elapsed() time.Duration { return time.Since(p.begin) }
 
 const barWidth = 24
 

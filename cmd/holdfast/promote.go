@@ -5,20 +5,18 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 func newPromoteSite() *cobra.Command {
 	var (
-		conn    connectFlags
 		confirm string
 		force   bool
 		wait    time.Duration
@@ -38,44 +36,37 @@ An old home that still runs goes on, as long as no node of it reaches a node of 
 new one. From then on it takes no writes; what it wrote meanwhile is set aside by
 holdfast rejoin, which brings its nodes back.`,
 		Args: exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			defer c.Close()
-			var plan command.PromotionPlan
-			if confirm == "" {
-				if plan, _, err = c.PromoteSite(cmd.Context(), args[0], "", force); err != nil {
-					return err
-				}
-				if conn.json {
-					return writeJSON(cmd.OutOrStdout(), plan)
-				}
-				if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
-					return err
-				}
-				if confirm, err = askConfirmation(cmd, &plan); err != nil || confirm == "" {
-					return err
-				}
-			}
-			if plan, _, err = c.PromoteSite(cmd.Context(), args[0], confirm, force); err != nil {
-				return err
-			}
-			if wait > 0 {
-				if err := awaitHome(cmd.Context(), c, plan.Site, wait); err != nil {
-					return err
-				}
-			}
-			return conn.line(cmd, plan, "%s", promoted(&plan, wait > 0))
-		},
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&confirm, "confirm", "", "the text that confirms the plan")
 	fs.BoolVar(&force, "force", false, "go on though some voters of the home site are reached, as long as they are no majority")
 	fs.DurationVar(&wait, "wait", time.Minute, "how long to wait until the site is home; 0 does not wait")
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) (err error) {
+		var plan command.PromotionPlan
+		if confirm == "" {
+			if plan, _, err = c.PromoteSite(cmd.Context(), args[0], "", force); err != nil {
+				return err
+			}
+			if conn.json {
+				return writeJSON(cmd.OutOrStdout(), plan)
+			}
+			if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
+				return err
+			}
+			if confirm, err = askConfirmation(cmd, &plan); err != nil || confirm == "" {
+				return err
+			}
+		}
+		if plan, _, err = c.PromoteSite(cmd.Context(), args[0], confirm, force); err != nil {
+			return err
+		}
+		if wait > 0 {
+			if err := awaitHome(cmd.Context(), c, plan.Site, wait); err != nil {
+				return err
+			}
+		}
+		return conn.line(cmd, plan, "%s", promoted(&plan, wait > 0))
+	})
 }
 
 func promoted(p *command.PromotionPlan, done bool) string {
@@ -127,24 +118,16 @@ To do it, confirm with the text %s
 	return err
 }
 
-func formatTime(t time.Time) string {
-	if t.IsZero() {
-		return "never"
-	}
-	return t.Local().Format(time.DateTime)
-}
-
 // askConfirmation prompts for the plan's confirmation text. It returns "" if standard input is not
 // a terminal.
 func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, error) {
-	in, ok := cmd.InOrStdin().(*os.File)
-	if !ok || !term.IsTerminal(int(in.Fd())) {
+	if !interactive(cmd) {
 		return "", nil
 	}
 	if _, err := fmt.Fprint(cmd.OutOrStdout(), "confirm: "); err != nil {
 		return "", err
 	}
-	line, err := bufio.NewReader(endingWith(cmd.Context(), in)).ReadString('\n')
+	line, err := bufio.NewReader(endingWith(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
 	if line = strings.TrimSpace(line); err == nil && line != p.Confirm {
 		return "", refuse("give the text that the plan names", "not confirmed; nothing was done")
 	}
@@ -162,9 +145,7 @@ func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Dur
 				return nil
 			}
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, 200*time.Millisecond) {
 			return refuse("look at holdfast sites, and at the log of the seed, which goes on with it", "site %s is not home after %v", site, wait)
 		}
 	}

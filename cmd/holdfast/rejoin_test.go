@@ -26,9 +26,9 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 	rejoin := func(args ...string) cliResult {
 		return cli(t, "", append([]string{"rejoin", "--data-dir", path, "--join", l.cfg.AdvertiseRaft}, args...)...)
 	}
-	cli(t, "", "rejoin", "--join", l.cfg.AdvertiseRaft).refusal(t, "--data-dir is missing")
-	cli(t, "", "rejoin", "--data-dir", path).refusal(t, "--join is missing")
-	rejoin().refusal(t, "belongs to no cluster")
+	cli(t, "", "rejoin", "--join", l.cfg.AdvertiseRaft).wantError(t, "--data-dir is missing")
+	cli(t, "", "rejoin", "--data-dir", path).wantError(t, "--join is missing")
+	rejoin().wantError(t, "belongs to no cluster")
 	setCluster := func(id string, epoch uint64) {
 		t.Helper()
 		own, _, err := store.Inspect(path)
@@ -47,8 +47,8 @@ func TestRejoin_ChangesNothingWithoutPromotion(t *testing.T) {
 		}
 	}
 	setCluster(member.ClusterID, 1)
-	rejoin().refusal(t, "no other site has become home")
-	cli(t, "", "rejoin", "--data-dir", path, "--join", "127.0.0.1:1").refusal(t, "connection refused")
+	rejoin().wantError(t, "no other site has become home")
+	cli(t, "", "rejoin", "--data-dir", path, "--join", "127.0.0.1:1").wantError(t, "connection refused")
 	if _, err := os.Stat(filepath.Join(path, "state.db")); err != nil {
 		t.Error(err)
 	}

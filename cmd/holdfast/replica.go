@@ -16,11 +16,8 @@ import (
 )
 
 func newReplica() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "replica",
-		Short: "Pause and resume a learner's copy, and see how it is",
-	}
-	cmd.AddCommand(
+	cmd := &cobra.Command{Use: "replica", Short: "Pause and resume a learner's copy, and see how it is"}
+	return group(cmd,
 		newReplicaAction("pause", "Stop the syncing of the learner that is asked",
 			`Stop the syncing of the learner that is asked. It goes on serving reads of what it
 has, which grow older, also after a restart, and refuses at once what needs the
@@ -30,87 +27,55 @@ leader. resume starts the syncing again.`, (*client.Client).PauseReplica),
 the log, or as a copy.`, (*client.Client).ResumeReplica),
 		newReplicaStatus(),
 	)
-	group(cmd)
-	return cmd
 }
 
 // newReplicaAction returns a command that sends a request to a single learner and prints the
 // resulting status.
 func newReplicaAction(use, short, long string, order func(*client.Client, context.Context) (command.ReplicaStatus, client.Meta, error)) *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   use,
 		Short: short,
 		Long:  long,
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			if len(conn.addresses) > 1 {
-				return refuse("give the address of the learner with --http-addr", "it is not clear which of %d nodes is meant", len(conn.addresses))
-			}
-			s, meta, err := order(c, cmd.Context())
-			if err != nil {
-				return err
-			}
-			return conn.line(cmd, s, "the copy at %s is %s, at revision %d", meta.Address, s.Status, s.Applied)
-		},
 	}
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		if len(conn.addresses) > 1 {
+			return refuse("give the address of the learner with --http-addr", "it is not clear which of %d nodes is meant", len(conn.addresses))
+		}
+		s, meta, err := order(c, cmd.Context())
+		if err != nil {
+			return err
+		}
+		return conn.line(cmd, s, "the copy at %s is %s, at revision %d", meta.Address, s.Status, s.Applied)
+	})
 }
 
 func newReplicaStatus() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "status",
-		Short: "Show how the copy of the node that is asked is",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			s, _, err := c.ReplicaStatus(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if conn.json {
-				return writeJSON(cmd.OutOrStdout(), s)
-			}
-			return table(cmd.OutOrStdout(), slices.Concat(
-				[][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s), replicaRows(s), problemRows(s)))
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "status", Short: "Show how the copy of the node that is asked is"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		s, _, err := c.ReplicaStatus(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return conn.table(cmd, s, slices.Concat(
+			[][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s), replicaRows(s), problemRows(s)))
+	})
 }
 
 func newReplicas() *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   "replicas",
 		Short: "Show how the leader sees each learner",
 		Long: `Show how the leader sees each learner: how far behind it is, when it was last
 heard, what it was sent, and how much of the log that is kept for it is used up.
 Any node may be asked.`,
-		Args: exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			all, _, err := c.Replicas(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return conn.table(cmd, all, replicasRows(all))
-		},
 	}
-	conn.add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		all, _, err := c.Replicas(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return conn.table(cmd, all, replicasRows(all))
+	})
 }
 
 func replicasRows(all []command.Replica) [][]string {
@@ -144,7 +109,7 @@ func secondsOrUnknown(s float64) string {
 	if s < 0 {
 		return "unknown"
 	}
-	return units.Span(seconds(s))
+	return formatSeconds(s)
 }
 
 // formatTimestamp formats an RFC 3339 timestamp in local time. It returns "never" if the timestamp
@@ -163,7 +128,7 @@ func logUsed(p command.LogPlace) string {
 	}
 	text := fmt.Sprintf("%.0f%%", p.Used*100)
 	if p.Warning && p.ExpiresIn >= 0 {
-		text += ", needs a copy in " + units.Span(seconds(p.ExpiresIn))
+		text += ", needs a copy in " + formatSeconds(p.ExpiresIn)
 	}
 	return text
 }

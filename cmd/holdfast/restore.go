@@ -33,8 +33,7 @@ With --prefix, only the keys under it are restored, by ordinary transactions, an
 keys are kept. To keep what others have written since, use holdfast undo.`,
 		Example: `  holdfast restore --from s3://backups/holdfast --at '2026-03-01 14:05' --dry-run
   holdfast restore --from /srv/journal --prefix app/ --rev 1200`,
-		Args:    exactArgs(0, 0),
-		PreRunE: notEmpty("output"),
+		Args: exactArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.files.location == "" {
 				return refuse("give "+locationHelp, "--from is missing")

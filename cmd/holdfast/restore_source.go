@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"syscall"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -26,28 +26,23 @@ type snapshotFile struct {
 // withSnapshotFile calls use with a snapshot file of the point in time that the flags select. If
 // prefix is not nil, the file has only the keys under it.
 func (f *undoFlags) withSnapshotFile(cmd *cobra.Command, prefix *string, use func(snapshotFile) error) error {
-	file, err := store.Scratch{}.Create()
-	if err != nil {
-		return refuse("name a directory with space in TMPDIR", "%w", err)
-	}
-	defer file.Close()
 	write := f.fromJournal
-	if info, err := os.Stat(f.files.location); f.files.location == "-" || err == nil && !info.IsDir() {
+	if f.files.isSnapshotFile() {
 		write = f.fromSnapshotFile
 	}
-	info, err := write(cmd, prefix, file)
-	if errors.Is(err, syscall.ENOSPC) {
-		return refuse("name a directory with more space in TMPDIR", "%w", err)
-	} else if err != nil {
-		return withKeyRemedy(err)
-	}
-	return use(snapshotFile{info, file.Reader()})
+	var info store.ArchiveInfo
+	return withScratchFile(func(w io.Writer) (err error) {
+		info, err = write(cmd, prefix, w)
+		return err
+	}, func(file *io.SectionReader) error { return use(snapshotFile{info, file}) })
 }
 
 // keeps reports whether the record with this key goes into the snapshot file. A file that is sent
 // to a cluster omits the records that the node would drop, so that the node need not rewrite it.
 func (f *undoFlags) keeps(key string) bool { return f.output != "" || store.Restorable(key) }
 
+// fromJournal writes the selected point in time of a journal as a snapshot file, and tells the user
+// which point that is.
 func (f *undoFlags) fromJournal(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
 	r, p, err := f.openAtPoint(cmd.Context())
 	if err != nil {
@@ -103,9 +98,7 @@ func (f *undoFlags) openAtPoint(ctx context.Context) (r *journal.Reader, p journ
 		if !behind || time.Since(began) > catchUpLimit || time.Since(f.when.time) > 2*catchUpLimit {
 			return nil, p, err
 		}
-		select {
-		case <-time.After(journal.DefaultInterval / 2):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, journal.DefaultInterval/2) {
 			return nil, p, context.Cause(ctx)
 		}
 	}
@@ -138,6 +131,7 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 	return err == nil && found.Revision > end.Revision
 }
 
+// fromSnapshotFile copies the selected records of a snapshot file, which may be encrypted.
 func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
 	if f.when.given() || f.files.timeline > 0 {
 		return info, refuse("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
@@ -170,4 +164,19 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 		printPointInTime(cmd, command.Found{Moment: command.Moment{Revision: info.Revision, Time: info.Wall}}, "the snapshot file")
 	}
 	return info, err
+}
+
+// withScratchFile calls write to fill a temporary file, and then calls use with its contents.
+func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) error) error {
+	file, err := store.Scratch{}.Create()
+	if err != nil {
+		return refuse("name a directory with space in TMPDIR", "%w", err)
+	}
+	defer file.Close()
+	if err := write(file); errors.Is(err, syscall.ENOSPC) {
+		return refuse("name a directory with more space in TMPDIR", "%w", err)
+	} else if err != nil {
+		return withKeyRemedy(err)
+	}
+	return use(file.Reader())
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -31,12 +32,11 @@ HOLDFAST_DATA_DIR, and so on.`,
 	new(connectFlags).add(root)
 	root.Version = version // enables --version
 	root.SetFlagErrorFunc(explainFlag)
-	root.AddCommand(newACL(), newAgent(run), newBench(), newCheck(), newDev(), newKV(), newLock(), newOperator(), newRejoin(), newReplica(), newReplicas(), newSession(), newSites(), newSnapshot(), newStatus(), newTxn(), newVersion())
-	root.AddCommand(newBackup(), newJournal(), newJournals(), newRestore(), newUndo())
-	root.AddCommand(newSend(), newMirror(), newMirrors(), newJobs(), newCompare(), newImport(), newExport())
-	root.AddCommand(newDoctor(), newMan(), newSupportBundle())
-	group(root)
-	return root
+	return group(root,
+		newACL(), newAgent(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), newDoctor(), newExport(),
+		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newMan(), newMirror(), newMirrors(),
+		newOperator(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
+		newSnapshot(), newStatus(), newSupportBundle(), newTxn(), newUndo(), newVersion())
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the
@@ -100,14 +100,18 @@ func inherit(cmd *cobra.Command) error {
 
 // group adds subcommands to cmd, and returns cmd. Given an unknown subcommand, cmd suggests the
 // closest one. Given no arguments, it prints its help, unless it has its own RunE.
-func group(cmd *cobra.Command) {
+func group(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
+	cmd.AddCommand(subcommands...)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return nil
 		}
 		return wrongSubcommand(cmd, args[0])
 	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	if cmd.RunE == nil {
+		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+	}
+	return cmd
 }
 
 // synonyms maps command names from other tools to the equivalent names in Holdfast.
@@ -251,4 +255,23 @@ func badValue(source, value string, f *pflag.Flag, err error) error {
 		what = err.Error()
 	}
 	return refuse("give "+strings.TrimPrefix(what, "it must be "), "%s=%q is not understood", source, value)
+}
+
+// withClient adds the connection flags to cmd, and makes it call run with an open client. It
+// returns cmd.
+func withClient(cmd *cobra.Command, run func(conn *connectFlags, c *client.Client, args []string) error) *cobra.Command {
+	if cmd.Args == nil {
+		cmd.Args = exactArgs(0, 0)
+	}
+	var conn connectFlags
+	conn.add(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		c, err := conn.open()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return run(&conn, c, args)
+	}
+	return cmd
 }

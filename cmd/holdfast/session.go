@@ -11,13 +11,8 @@ import (
 )
 
 func newSession() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "session",
-		Short: "See and end the sessions that locks belong to",
-	}
-	cmd.AddCommand(newSessionList(), newSessionDestroy())
-	group(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "session", Short: "See and end the sessions that locks belong to"}
+	return group(cmd, newSessionList(), newSessionDestroy())
 }
 
 func newSessionList() *cobra.Command {

@@ -184,8 +184,7 @@ func setFlag(cmd *cobra.Command, f *pflag.Flag, source string, value any) error 
 		text = strings.ReplaceAll(text, " ", "") // accept "5 s"
 	}
 	if err := cmd.Flags().Set(f.Name, text); err != nil {
-		var invalid *pflag.InvalidValueError
-		if errors.As(err, &invalid) {
+		if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 			err = invalid.Unwrap()
 		}
 		return badValue(source, text, f, err)

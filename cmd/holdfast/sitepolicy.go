@@ -80,21 +80,10 @@ func newSitesUnset() *cobra.Command {
 }
 
 func newSitesPolicies() *cobra.Command {
-	var conn connectFlags
-	cmd := &cobra.Command{
-		Use:   "policies",
-		Short: "List the site policies, and the sites that each applies to",
-		Args:  exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			return printSitePolicies(cmd, &conn, c)
-		},
-	}
-	conn.add(cmd)
-	return cmd
+	cmd := &cobra.Command{Use: "policies", Short: "List the site policies, and the sites that each applies to"}
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		return printSitePolicies(cmd, conn, c)
+	})
 }
 
 func printSitePolicies(cmd *cobra.Command, conn *connectFlags, c *client.Client) error {

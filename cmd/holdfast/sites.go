@@ -3,37 +3,29 @@ package main
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func newSites() *cobra.Command {
-	var conn connectFlags
 	cmd := &cobra.Command{
 		Use:   "sites",
 		Short: "Show the sites and their nodes",
 		Long: `Show the sites and their nodes, as the node that is asked knows them. Every node
 knows them, also one that is cut off.`,
-		Args: exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			sites, _, err := c.Sites(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return conn.table(cmd, sites, siteRows(sites))
-		},
 	}
-	conn.add(cmd)
 	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		sites, _, err := c.Sites(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return conn.table(cmd, sites, siteRows(sites))
+	})
 }
 
 func siteRows(sites []command.Site) [][]string {
@@ -94,7 +86,7 @@ func serverLag(s command.Server) string {
 	case !known:
 		return describeLag(l)
 	}
-	return describeLag(l, units.Span(seconds(l.Seconds)))
+	return describeLag(l, formatSeconds(l.Seconds))
 }
 
 // describeLag describes a lag in entries and bytes, followed by more, any stall, and the estimated
@@ -102,12 +94,10 @@ func serverLag(s command.Server) string {
 func describeLag(l command.Lag, more ...string) string {
 	parts := append([]string{units.Plural(l.Entries, "entry"), units.Bytes(l.Bytes)}, more...)
 	if l.Stalled > 0 {
-		parts = append(parts, "no further for "+units.Span(seconds(l.Stalled)))
+		parts = append(parts, "no further for "+formatSeconds(l.Stalled))
 	}
 	if l.ETA > 0 {
-		parts = append(parts, "level in "+units.Span(seconds(l.ETA)))
+		parts = append(parts, "level in "+formatSeconds(l.ETA))
 	}
 	return strings.Join(parts, ", ")
 }
-
-func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }

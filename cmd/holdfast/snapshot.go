@@ -25,9 +25,7 @@ func newSnapshot() *cobra.Command {
 		Long: `An archive holds all keys, sessions and settings of a cluster as they were at one
 revision, in one file. History, members and lock-delays are not in it.`,
 	}
-	cmd.AddCommand(newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
-	group(cmd)
-	return cmd
+	return group(cmd, newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
 }
 
 // snapshotReport describes a snapshot file in JSON output.
@@ -39,10 +37,7 @@ type snapshotReport struct {
 }
 
 func newSnapshotSave() *cobra.Command {
-	var (
-		conn  connectFlags
-		stale bool
-	)
+	var stale bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write an archive of the cluster to a file",
@@ -51,39 +46,33 @@ writes go on meanwhile. The file appears, or is replaced, only once it is comple
 With - the archive goes to standard output, and what is said of it to standard error.
 Exit status: 0 it is, 1 or 2 it is not.`,
 		Args: exactArgs(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			var opts []client.ReadOption
-			if stale {
-				opts = append(opts, client.Stale())
-			}
-			r := snapshotReport{File: args[0]}
-			p := newProgress(cmd.ErrOrStderr())
-			messages, err := writeOutput(cmd, r.File, func(w io.Writer) error {
-				archive, _, err := c.Snapshot(cmd.Context(), opts...)
-				if err != nil {
-					return err
-				}
-				defer func() { _ = archive.Close() }()
-				counted := &countingReader{r: io.TeeReader(archive, w)}
-				r.ArchiveInfo, r.Meta, err = store.CheckArchive(progressReader{counted, p}, "")
-				r.Size = uint64(counted.n.Load())
-				return err
-			})
-			p.clear()
-			if err != nil {
-				return err
-			}
-			return conn.lineTo(messages, r, "saved %s and %s at index %d to %s (%s)",
-				units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size))
-		},
 	}
-	conn.add(cmd)
 	cmd.Flags().BoolVar(&stale, "stale", false, "archive the copy of the node that is asked, whatever its age; needs no leader")
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+		var opts []client.ReadOption
+		if stale {
+			opts = append(opts, client.Stale())
+		}
+		r := snapshotReport{File: args[0]}
+		p := newProgress(cmd.ErrOrStderr())
+		messages, err := writeOutput(cmd, r.File, func(w io.Writer) error {
+			archive, _, err := c.Snapshot(cmd.Context(), opts...)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = archive.Close() }()
+			counted := &countingReader{r: io.TeeReader(archive, w)}
+			r.ArchiveInfo, r.Meta, err = store.CheckArchive(progressReader{counted, p}, "")
+			r.Size = uint64(counted.n.Load())
+			return err
+		})
+		p.clear()
+		if err != nil {
+			return err
+		}
+		return conn.lineTo(messages, r, "saved %s and %s at index %d to %s (%s)",
+			units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size))
+	})
 }
 
 // progressReader shows the number of bytes that have been read through it.

@@ -39,10 +39,7 @@ type nodeReport struct {
 }
 
 func newStatus() *cobra.Command {
-	var (
-		conn  connectFlags
-		ready bool
-	)
+	var ready bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show how a node is",
@@ -50,32 +47,25 @@ func newStatus() *cobra.Command {
 and how old that may be. With --ready print nothing and tell by the exit status
 whether it may serve: a voter that can get writes committed and read the current
 state, or a learner with a complete replica.`,
-		Args: exactArgs(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := conn.open()
-			if err != nil {
-				return err
-			}
-			if ready {
-				err := c.Ready(cmd.Context())
-				if codeOf(err) == command.ErrNotReady.Code {
-					err = withStatus(1, err) // "not ready" is a definite result
-				}
-				return err
-			}
-			r, err := fetchNodeReport(cmd.Context(), c, conn)
-			if err != nil {
-				return err
-			}
-			if conn.json {
-				return writeJSON(cmd.OutOrStdout(), r)
-			}
-			return r.print(cmd.OutOrStdout())
-		},
 	}
-	conn.add(cmd)
 	cmd.Flags().BoolVar(&ready, "ready", false, "only tell by the exit status whether the node may serve")
-	return cmd
+	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+		if ready {
+			err := c.Ready(cmd.Context())
+			if codeOf(err) == command.ErrNotReady.Code {
+				err = withStatus(1, err) // "not ready" is a definite result
+			}
+			return err
+		}
+		r, err := fetchNodeReport(cmd.Context(), c, *conn)
+		if err != nil {
+			return err
+		}
+		if conn.json {
+			return writeJSON(cmd.OutOrStdout(), r)
+		}
+		return r.print(cmd.OutOrStdout())
+	})
 }
 
 // fetchNodeReport collects the report of the first node that responds.
@@ -224,9 +214,9 @@ func replicaRows(s command.ReplicaStatus) [][]string {
 	switch cu := s.LastCatchUp; cu.Kind {
 	case "":
 	case command.CatchUpLog:
-		catchUp = fmt.Sprintf("by log: %s log entries, %s", units.Count(cu.Records), units.Span(seconds(cu.Seconds)))
+		catchUp = fmt.Sprintf("by log: %s log entries, %s", units.Count(cu.Records), formatSeconds(cu.Seconds))
 	default:
-		catchUp = fmt.Sprintf("by %s: %s, %s, %s", cu.Kind, units.Plural(cu.Records, "record"), units.Bytes(cu.Bytes), units.Span(seconds(cu.Seconds)))
+		catchUp = fmt.Sprintf("by %s: %s, %s, %s", cu.Kind, units.Plural(cu.Records, "record"), units.Bytes(cu.Bytes), formatSeconds(cu.Seconds))
 	}
 	rows := [][]string{
 		{"Revision", fmt.Sprintf("%d (Raft index %d)", s.Applied, s.AppliedIndex)},

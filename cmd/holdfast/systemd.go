@@ -11,6 +11,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // statusPeriod is the interval between status updates to systemd, unless its watchdog needs a
@@ -62,12 +63,5 @@ func (n *notifier) run() {
 	if limit, _ := daemon.SdWatchdogEnabled(false); limit > 0 {
 		period = min(period, limit/3)
 	}
-	for {
-		select {
-		case <-time.After(period):
-			notify(daemon.SdNotifyWatchdog, n.statusLine())
-		case <-n.ctx.Done():
-			return
-		}
-	}
+	retry.Every(n.ctx, period, func() { notify(daemon.SdNotifyWatchdog, n.statusLine()) })
 }

@@ -44,11 +44,7 @@ Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is 
 			if err != nil {
 				return err
 			}
-			source := args[0]
-			if source != "-" {
-				source = "@" + source
-			}
-			file, err := valueOf(cmd, source)
+			file, err := readInput(cmd, args[0])
 			if err != nil {
 				return err
 			}

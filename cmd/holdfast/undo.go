@@ -302,16 +302,3 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	_, err := fmt.Fprintln(w, printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
 	return err
 }
-
-// notEmpty refuses flags that are there without a value, as after a variable that is not set, where the command would do
-// something else without them.
-func notEmpty(names ...string) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, _ []string) error {
-		for _, name := range names {
-			if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {
-				return refuse("give it a value, or leave it out", "--%s is empty", name)
-			}
-		}
-		return nil
-	}
-}

@@ -4,11 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,7 +13,6 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
-	"github.com/holdfast-db/holdfast/store"
 )
 
 // givenFlags returns those of the named flags that are on the command line, with their dashes.
@@ -79,7 +75,7 @@ func pastTime(cmd *cobra.Command, flag string) (time.Time, error) {
 	case t.After(time.Now()):
 		err = refuse("check the date, or add the zone", "--%s %s is in the future", flag, formatZoned(t))
 	default:
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "%q is taken as %s\n", text, t.Format("Mon 2006-01-02 15:04:05 MST (UTC-07:00)"))
+		err = printParsedTime(cmd, text, t)
 	}
 	return t, err
 }
@@ -99,23 +95,16 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 // undoFromJournal runs an undo that selects from the journal in --from. The node cannot read that journal, so the changes
 // in the range are written to a temporary file and uploaded.
 func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
-	if info, err := os.Stat(f.files.location); f.files.location == "-" || err == nil && !info.IsDir() {
+	if f.files.isSnapshotFile() {
 		return refuse("give the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
 	}
-	file, err := store.Scratch{}.Create()
-	if err != nil {
-		return refuse("name a directory with space in TMPDIR", "%w", err)
-	}
-	defer file.Close()
-	first, last, err := f.writeChanges(cmd, prefix, o, file)
-	if errors.Is(err, syscall.ENOSPC) {
-		return refuse("name a directory with more space in TMPDIR", "%w", err)
-	} else if err != nil {
-		return withKeyRemedy(err)
-	}
-	return f.undo(cmd, c, prefix, client.UndoOptions{
-		Changes: file.Reader(), FirstRevision: first, LastRevision: last,
-		Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor,
+	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor}
+	return withScratchFile(func(w io.Writer) (err error) {
+		upload.FirstRevision, upload.LastRevision, err = f.writeChanges(cmd, prefix, o, w)
+		return err
+	}, func(file *io.SectionReader) error {
+		upload.Changes = file
+		return f.undo(cmd, c, prefix, upload)
 	})
 }
 

@@ -67,6 +67,6 @@ func TestUndo_RejectsContradictoryFlags(t *testing.T) {
 		"--rev=3 --identity-file=k":  "only applies to --from",
 		"--author=x --from=-":        "no changes to select from",
 	} {
-		cli(t, "", append([]string{"undo", "a/"}, strings.Fields(flags)...)...).refusal(t, want)
+		cli(t, "", append([]string{"undo", "a/"}, strings.Fields(flags)...)...).wantError(t, want)
 	}
 }
