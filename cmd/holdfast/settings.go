@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,9 +12,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pelletier/go-toml/v2"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/spf13/viper"
+	"github.com/subosito/gotenv"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -38,82 +40,106 @@ func isSetting(cmd *cobra.Command, f *pflag.Flag) bool {
 // ApplySettings sets each flag of cmd that is not on the command line from the environment, or else
 // from the configuration file, if cmd has a --config flag. Empty variables and null values count as
 // unset.
-func applySettings(cmd *cobra.Command) error {
-	env := viper.New()
-	env.SetEnvPrefix(envPrefix)
-	env.SetEnvKeyReplacer(strings.NewReplacer("-", "_"))
-	env.AutomaticEnv()
-
-	file := viper.New()
+func applySettings(cmd *cobra.Command) (err error) {
 	var path string
 	if f := cmd.Flags().Lookup("config"); f != nil {
-		path = f.Value.String()
-		if path == "" {
-			path = env.GetString("config")
-		}
+		path = cmp.Or(f.Value.String(), os.Getenv(envName("config")))
 	}
+	var file map[string]any
 	if path != "" {
-		if err := readConfig(cmd, file, path); err != nil {
+		if file, err = readConfigFile(cmd, path); err != nil {
 			return err
 		}
 	}
-	var first error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if first != nil || f.Changed || !isSetting(cmd, f) {
+		if err != nil || f.Changed || !isSetting(cmd, f) {
 			return
 		}
-		switch {
-		case env.IsSet(f.Name):
-			first = setFlag(cmd, f, envName(f.Name), env.Get(f.Name))
-		case file.InConfig(f.Name):
-			first = setFlag(cmd, f, f.Name+" in "+path, file.Get(f.Name))
+		if value := os.Getenv(envName(f.Name)); value != "" {
+			err = setFlag(cmd, f, envName(f.Name), value)
+		} else if value := file[f.Name]; value != nil {
+			err = setFlag(cmd, f, f.Name+" in "+path, value)
 		}
 	})
-	return first
+	return err
 }
 
-// readConfig reads the file and refuses keys that are no flags.
-func readConfig(cmd *cobra.Command, file *viper.Viper, path string) error {
+// decoders maps the extension of a configuration file to its decoder.
+var decoders = map[string]func(text []byte, into any) error{
+	"yaml": yaml.Unmarshal, "yml": yaml.Unmarshal, "toml": toml.Unmarshal, "json": json.Unmarshal,
+	"env": decodeDotenv, "dotenv": decodeDotenv,
+}
+
+// decodeDotenv decodes NAME=value lines into a *map[string]any.
+func decodeDotenv(text []byte, into any) error {
+	env, err := gotenv.StrictParse(bytes.NewReader(text))
+	for name, value := range env {
+		(*into.(*map[string]any))[name] = value
+	}
+	return err
+}
+
+// readConfigFile returns the settings in a configuration file, with their keys in lower case. It
+// rejects keys that are not flags of cmd.
+func readConfigFile(cmd *cobra.Command, path string) (map[string]any, error) {
 	b, err := os.ReadFile(path)
-	if pe := new(os.PathError); errors.As(err, &pe) {
-		return refuse("check --config", "configuration file %s cannot be read: %w", path, pe.Err)
+	if pe, ok := errors.AsType[*os.PathError](err); ok {
+		return nil, refuse("check --config", "configuration file %s cannot be read: %w", path, pe.Err)
 	}
 	kind := strings.TrimPrefix(strings.ToLower(filepath.Ext(path)), ".")
-	if !slices.Contains(viper.SupportedExts, kind) {
-		return refuse("name it .yaml, .toml or .json, for what it holds", "the format of configuration file %s is not known", path)
+	if decoders[kind] == nil {
+		return nil, refuse("name it .yaml, .toml or .json, for what it holds", "the format of configuration file %s is not known", path)
 	}
 	if err == nil {
 		b, err = asWritten(kind, b)
 	}
-	if err == nil {
-		file.SetConfigType(kind)
-		err = file.ReadConfig(bytes.NewReader(b))
-	}
-	if err != nil && strings.Contains(err.Error(), "decoder not found") {
-		return refuse("name it .yaml, .toml or .json, for what it holds", "the format of configuration file %s is not known", path)
-	}
 	if err != nil {
-		return refuse("correct the file", "configuration file %s is damaged: %w", path, err)
+		return nil, refuse("correct the file", "configuration file %s is damaged: %w", path, err)
 	}
+	file := map[string]any{}
+	if err := decoders[kind](b, &file); err != nil {
+		return nil, refuse("correct the file", "configuration file %s is damaged: While parsing config: %w", path, err)
+	}
+	for key, value := range file {
+		if lower := strings.ToLower(key); lower != key {
+			delete(file, key)
+			file[lower] = value
+		}
+	}
+
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if isSetting(cmd, f) && !f.Hidden {
 			known = append(known, f.Name)
 		}
 	})
-	keys := file.AllKeys()
+	keys := leafKeys("", file)
 	slices.Sort(keys)
 	for _, key := range keys {
 		if f := cmd.Flags().Lookup(key); f == nil || !isSetting(cmd, f) {
-			return refuse(didYouMean(key, known, "", cmd.CommandPath()+" --help lists the flags, and each is a key"),
+			return nil, refuse(didYouMean(key, known, "", cmd.CommandPath()+" --help lists the flags, and each is a key"),
 				"configuration file %s has an unknown key %q", path, key)
 		}
 	}
-	return nil
+	return file, nil
 }
 
-// asWritten turns the numbers of a file into the text that stands there: a site called 0042
-// or 1e3 is no number, though YAML takes it for one.
+// leafKeys returns the keys of all values in m that are not maps, in lower case. It joins the keys
+// of nested maps with dots.
+func leafKeys(prefix string, m map[string]any) (keys []string) {
+	for key, value := range m {
+		if nested, ok := value.(map[string]any); ok {
+			keys = append(keys, leafKeys(prefix+key+".", nested)...)
+		} else {
+			keys = append(keys, strings.ToLower(prefix+key))
+		}
+	}
+	return keys
+}
+
+// asWritten converts a configuration file to UTF-8 and, in YAML and JSON, quotes its numbers so
+// that they keep their spelling. A site named 0042 or 1e3 is not a number, although YAML parses it
+// as one.
 func asWritten(kind string, file []byte) ([]byte, error) {
 	text, err := wholeText(file)
 	if err != nil {
