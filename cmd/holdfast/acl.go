@@ -75,7 +75,7 @@ or self for the token of --token. The exit status is 1 if it may not.`,
   holdfast acl can 6a1253d2-1785-24fd-91c2-f8e78c745511 read app/ --resource key_prefix`,
 		Args: exactArgs(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
+			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
 				return err
 			}
@@ -169,7 +169,7 @@ func newTokenRead() *cobra.Command {
 		Short: "Show a token, or with self the own one",
 		Args:  exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
+			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
 				return err
 			}
@@ -260,7 +260,7 @@ func newTokenUpdate() *cobra.Command {
 		Short: "Change a token; what no flag names stays",
 		Args:  exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
+			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
 				return err
 			}
@@ -304,7 +304,7 @@ func newTokenDelete() *cobra.Command {
 		Short: "End a token",
 		Args:  exactArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := conn.openForToken(cmd.Context(), args[0])
+			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
 				return err
 			}
@@ -341,7 +341,7 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 // openForToken opens a client and resolves name to a token's accessor ID. name may be an accessor
 // ID, a secret, "self" or "anonymous". Secrets look like accessor IDs, but must never be put in a
 // URL path, because paths are logged.
-func (f *connectFlags) openForToken(ctx context.Context, name string) (c *client.Client, accessor string, err error) {
+func openForToken(ctx context.Context, f *connectFlags, name string) (c *client.Client, accessor string, err error) {
 	if c, err = f.open(); err != nil {
 		return nil, "", err
 	}

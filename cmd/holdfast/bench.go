@@ -86,11 +86,12 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 			if w := cmd.ErrOrStderr(); isTerminal(w) {
 				cfg.Progress = func(m bench.Moment) { _, _ = fmt.Fprintln(w, progressLine(m)) }
 			}
-			run := bench.Run
-			if library {
-				run = conn.benchByClient
-			}
-			res, err := run(cmd.Context(), cfg)
+			var res *bench.Result
+if library {
+res, err = benchByClient(cmd.Context(), &conn, cfg)
+} else {
+res, err = bench.Run(cmd.Context(), cfg)
+}
 			if err != nil {
 				return err
 			}

@@ -13,7 +13,7 @@ import (
 )
 
 // benchByClient runs a benchmark through the target's Go client.
-func (f *connectFlags) benchByClient(ctx context.Context, cfg bench.Config) (*bench.Result, error) {
+func benchByClient(ctx context.Context, f *connectFlags, cfg bench.Config) (*bench.Result, error) {
 	switch cfg.Target {
 	case bench.Holdfast:
 		c, err := f.open()

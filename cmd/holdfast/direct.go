@@ -58,7 +58,7 @@ func (d *directTask) close() {
 func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.Store, error) {
 	network, scope := d.network, command.Scope{Prefix: e.Prefix, Except: d.Spec.Except}
 	if e.System == "" && (own || e.Local()) {
-		if err := d.flags.conn.lend(&e, &network); err != nil {
+		if err := completeEndpoint(d.flags.conn, &e, &network); err != nil {
 			return nil, err
 		}
 	}
@@ -78,7 +78,7 @@ func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.
 
 // completeEndpoint fills in the addresses, token and TLS settings that e lacks from the connection
 // flags.
-func (f connectFlags) lend(e *command.Endpoint, n *transfer.Network) (err error) {
+func completeEndpoint(f connectFlags, e *command.Endpoint, n *transfer.Network) (err error) {
 	if !e.Local() {
 		f.addresses = e.Addresses
 	}
