@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -14,6 +14,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newACL() *cobra.Command {
@@ -28,12 +30,12 @@ func newACLBootstrap() *cobra.Command {
 		Long: `Make the first token of a cluster whose nodes run with --acl. It may do everything, and its secret is
 shown this once. Nobody can make a second one like this: see holdfast acl reset.`,
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		t, _, err := c.BootstrapACL(cmd.Context(), "")
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, t, tokenRows(&t))
+		return conn.Table(cmd, t, tokenRows(&t))
 	})
 }
 
@@ -47,10 +49,10 @@ on the host of a voter, with that node's data directory; then ask that node for 
 holdfast acl bootstrap. All other tokens stay as they are, and every node writes to its log that
 this was done.`,
 		Example: `  holdfast acl reset --data-dir /var/lib/holdfast && holdfast acl bootstrap`,
-		Args:    exactArgs(0, 0),
+		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
-				return refuse("give that of the voter on this host", "--data-dir is missing")
+				return problem.Refuse("give that of the voter on this host", "--data-dir is missing")
 			}
 			if err := agent.AllowBootstrap(dir); err != nil {
 				return err
@@ -64,7 +66,7 @@ this was done.`,
 }
 
 func newACLCan() *cobra.Command {
-	var conn connectFlags
+	var conn cliutil.Conn
 	resource := "key"
 	cmd := &cobra.Command{
 		Use:   "can TOKEN read|list|write NAME",
@@ -73,7 +75,7 @@ func newACLCan() *cobra.Command {
 or self for the token of --token. The exit status is 1 if it may not.`,
 		Example: `  holdfast acl can self write app/colour
   holdfast acl can 6a1253d2-1785-24fd-91c2-f8e78c745511 read app/ --resource key_prefix`,
-		Args: exactArgs(2, 3),
+		Args: cliutil.Args(2, 3),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
@@ -95,14 +97,14 @@ or self for the token of --token. The exit status is 1 if it may not.`,
 			if a.Why != "" {
 				why = a.Why
 			}
-			if err := conn.line(cmd, a, "%s: %s", answer, why); err != nil || a.Allow {
+			if err := conn.Line(cmd, a, "%s: %s", answer, why); err != nil || a.Allow {
 				return err
 			}
-			return errNo
+			return cliutil.ErrNo
 		},
 	}
 	cmd.Flags().StringVar(&resource, "resource", resource, "what NAME is: key, key_prefix, session, agent, operator or acl")
-	conn.add(cmd)
+	conn.Add(cmd)
 	return cmd
 }
 
@@ -113,7 +115,7 @@ func newACLToken() *cobra.Command {
 
 func newTokenList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List all tokens"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Tokens(cmd.Context())
 		if err != nil {
 			return err
@@ -122,7 +124,7 @@ func newTokenList() *cobra.Command {
 		for _, t := range all {
 			rows = append(rows, []string{t.AccessorID, t.Description, linkNames(t.Policies), linkNames(t.Roles), t.Root, tokenExpiry(&t)})
 		}
-		return conn.table(cmd, all, rows)
+		return conn.Table(cmd, all, rows)
 	})
 }
 
@@ -163,11 +165,11 @@ func tokenRows(t *client.Token) [][]string {
 }
 
 func newTokenRead() *cobra.Command {
-	var conn connectFlags
+	var conn cliutil.Conn
 	cmd := &cobra.Command{
 		Use:   "read ACCESSOR",
 		Short: "Show a token, or with self the own one",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
@@ -177,10 +179,10 @@ func newTokenRead() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return conn.table(cmd, t, tokenRows(&t))
+			return conn.Table(cmd, t, tokenRows(&t))
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	return cmd
 }
 
@@ -209,7 +211,7 @@ func (f *tokenFlags) add(cmd *cobra.Command) {
 func (f *tokenFlags) apply(cmd *cobra.Command, t *client.Token) error {
 	given := cmd.Flags().Changed
 	if given("ttl") && f.ttl <= 0 {
-		return refuse("give a duration such as 24h", "--ttl %v is over already", f.ttl)
+		return problem.Refuse("give a duration such as 24h", "--ttl %v is over already", f.ttl)
 	}
 	if given("description") {
 		t.Description = f.description
@@ -247,18 +249,18 @@ func newTokenCreate() *cobra.Command {
 	}
 	flags.add(cmd)
 	cmd.Flags().StringVar(&flags.root, "root", "", "folder, such as team-a/, that the token sees as the whole store")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return putToken(cmd, conn, c, &flags, "")
 	})
 }
 
 func newTokenUpdate() *cobra.Command {
-	var conn connectFlags
+	var conn cliutil.Conn
 	var flags tokenFlags
 	cmd := &cobra.Command{
 		Use:   "update ACCESSOR",
 		Short: "Change a token; what no flag names stays",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
@@ -268,11 +270,11 @@ func newTokenUpdate() *cobra.Command {
 		},
 	}
 	flags.add(cmd)
-	conn.add(cmd)
+	conn.Add(cmd)
 	return cmd
 }
 
-func putToken(cmd *cobra.Command, conn *connectFlags, c *client.Client, flags *tokenFlags, accessor string) (err error) {
+func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *tokenFlags, accessor string) (err error) {
 	for {
 		var t client.Token
 		if accessor != "" {
@@ -290,50 +292,50 @@ func putToken(cmd *cobra.Command, conn *connectFlags, c *client.Client, flags *t
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, t, tokenRows(&t))
+		return conn.Table(cmd, t, tokenRows(&t))
 	}
 }
 
 func newTokenDelete() *cobra.Command {
 	var (
-		conn connectFlags
+		conn cliutil.Conn
 		yes  bool
 	)
 	cmd := &cobra.Command{
 		Use:   "delete ACCESSOR",
 		Short: "End a token",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
 			if err != nil {
 				return err
 			}
-			if err := agree(cmd, !mustConfirm(cmd, yes), "delete the token "+accessor); err != nil {
+			if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the token "+accessor); err != nil {
 				return err
 			}
 			meta, err := c.DeleteToken(cmd.Context(), accessor)
 			if err != nil {
 				return err
 			}
-			return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", accessor)
+			return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", accessor)
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
-	conn.add(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	conn.Add(cmd)
 	return cmd
 }
 
 // readRules reads the rules of a policy from a file, or from standard input.
 func readRules(cmd *cobra.Command, path string) (string, error) {
-	b, err := readInput(cmd, path)
+	b, err := cliutil.ReadInput(cmd, path)
 	if err != nil {
 		return "", err
 	}
-	if b, err = wholeText(b); err != nil {
-		return "", refuse(saveAsUTF8, "the rules cannot be read: %w", err)
+	if b, err = cliutil.WholeText(b); err != nil {
+		return "", problem.Refuse(cliutil.SaveAsUTF8, "the rules cannot be read: %w", err)
 	}
 	if len(bytes.TrimSpace(b)) == 0 { // a failed command earlier in the pipeline leaves empty input
-		return "", refuse("write {} for a policy that is to have none", "the input has no rules")
+		return "", problem.Refuse("write {} for a policy that is to have none", "the input has no rules")
 	}
 	return string(b), nil
 }
@@ -341,13 +343,13 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 // openForToken opens a client and resolves name to a token's accessor ID. name may be an accessor
 // ID, a secret, "self" or "anonymous". Secrets look like accessor IDs, but must never be put in a
 // URL path, because paths are logged.
-func openForToken(ctx context.Context, f *connectFlags, name string) (c *client.Client, accessor string, err error) {
-	if c, err = f.open(); err != nil {
+func openForToken(ctx context.Context, f *cliutil.Conn, name string) (c *client.Client, accessor string, err error) {
+	if c, err = f.Open(); err != nil {
 		return nil, "", err
 	}
-	switch name = asTyped(name); name {
+	switch name = cliutil.TrimWord(name); name {
 	case "":
-		return nil, "", refuse("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
+		return nil, "", problem.Refuse("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
 	case "anonymous":
 		return c, client.Anonymous, nil
 	case "self":
@@ -355,7 +357,7 @@ func openForToken(ctx context.Context, f *connectFlags, name string) (c *client.
 		return c, t.AccessorID, err
 	}
 	all, _, err := c.Tokens(ctx)
-	if err != nil && exitStatus(err) == unanswered {
+	if err != nil && cliutil.ExitStatus(err) == cliutil.ExitUnavailable {
 		return nil, "", err
 	}
 	if slices.ContainsFunc(all, func(t client.Token) bool { return strings.EqualFold(t.AccessorID, name) }) {
@@ -367,8 +369,8 @@ func openForToken(ctx context.Context, f *connectFlags, name string) (c *client.
 	// Either the caller is not allowed to read tokens, or the node is too old to look one up by its
 	// secret. Every token can read itself, so try name as the request's token.
 	bearer := *f
-	bearer.token = name
-	own, err := bearer.open()
+	bearer.Token = name
+	own, err := bearer.Open()
 	if err != nil {
 		return nil, "", err
 	}

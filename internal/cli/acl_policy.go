@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func newACLPolicy() *cobra.Command {
@@ -15,7 +16,7 @@ func newACLPolicy() *cobra.Command {
 
 func newPolicyList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List all policies"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Policies(cmd.Context())
 		if err != nil {
 			return err
@@ -24,7 +25,7 @@ func newPolicyList() *cobra.Command {
 		for _, p := range all {
 			rows = append(rows, []string{p.Name, p.ID, p.Description})
 		}
-		return conn.table(cmd, all, rows)
+		return conn.Table(cmd, all, rows)
 	})
 }
 
@@ -32,19 +33,19 @@ func newPolicyRead() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "read NAME",
 		Short: "Print the rules of a policy",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
-		return conn.lineTo(dataOutput(cmd), p, "%s", p.Rules)
+		return conn.LineTo(cliutil.DataOutput(cmd), p, "%s", p.Rules)
 	})
 }
 
 func newPolicyPut() *cobra.Command {
-	var conn connectFlags
+	var conn cliutil.Conn
 	var description string
 	cmd := &cobra.Command{
 		Use:   "put NAME FILE",
@@ -56,13 +57,13 @@ Consul, in HCL or JSON. The one with the longest name decides:
   key_prefix "app/secret/" { policy = "deny" }
   session_prefix ""        { policy = "write" }
   operator = "read"`,
-		Args: exactArgs(2, 2),
+		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rules, err := readRules(cmd, args[1])
 			if err != nil {
 				return err
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -84,11 +85,11 @@ Consul, in HCL or JSON. The one with the longest name decides:
 			if found {
 				done = "changed"
 			}
-			return conn.line(cmd, p, "%s policy %s", done, p.Name)
+			return conn.Line(cmd, p, "%s policy %s", done, p.Name)
 		},
 	}
 	cmd.Flags().StringVar(&description, "description", "", "what the policy is for")
-	conn.add(cmd)
+	conn.Add(cmd)
 	return cmd
 }
 
@@ -108,22 +109,22 @@ func newPolicyDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a policy; tokens that had it go on without",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		p, _, err := c.Policy(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err
 		}
-		if err := agree(cmd, !mustConfirm(cmd, yes), "delete the policy "+printable(p.Name)); err != nil {
+		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the policy "+cliutil.Printable(p.Name)); err != nil {
 			return err
 		}
 		meta, err := c.DeletePolicy(cmd.Context(), p.ID)
 		if err != nil {
 			return err
 		}
-		return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
+		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted policy %s", args[0])
 	})
 }
 
@@ -134,7 +135,7 @@ func newACLRole() *cobra.Command {
 
 func newRoleList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List all roles"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Roles(cmd.Context())
 		if err != nil {
 			return err
@@ -143,7 +144,7 @@ func newRoleList() *cobra.Command {
 		for _, r := range all {
 			rows = append(rows, []string{r.Name, r.ID, linkNames(r.Policies), r.Description})
 		}
-		return conn.table(cmd, all, rows)
+		return conn.Table(cmd, all, rows)
 	})
 }
 
@@ -153,11 +154,11 @@ func newRolePut() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put NAME --policy NAME,...",
 		Short: "Make a role of some policies, or change it to them",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 	}
 	cmd.Flags().StringVar(&description, "description", "", "what the role is for")
 	cmd.Flags().StringSliceVar(&policies, "policy", nil, "names of its policies")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		all, _, err := c.Roles(cmd.Context(), client.Consistent())
 		if err != nil {
 			return err
@@ -177,7 +178,7 @@ func newRolePut() *cobra.Command {
 		if r, _, err = c.PutRole(cmd.Context(), r); err != nil {
 			return err
 		}
-		return conn.line(cmd, r, "%s role %s", done, r.Name)
+		return conn.Line(cmd, r, "%s role %s", done, r.Name)
 	})
 }
 
@@ -186,21 +187,21 @@ func newRoleDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a role; tokens that had it go on without",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		r, _, err := c.Role(cmd.Context(), args[0], client.Consistent())
 		if err != nil {
 			return err
 		}
-		if err := agree(cmd, !mustConfirm(cmd, yes), "delete the role "+printable(r.Name)); err != nil {
+		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the role "+cliutil.Printable(r.Name)); err != nil {
 			return err
 		}
 		meta, err := c.DeleteRole(cmd.Context(), r.ID)
 		if err != nil {
 			return err
 		}
-		return conn.line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
+		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "deleted role %s", args[0])
 	})
 }

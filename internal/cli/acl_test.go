@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"compress/gzip"
@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // startWithACL starts a node with --acl and points later commands at it.
@@ -61,7 +62,7 @@ func TestStatus_NamesMissingVotersBeforeTokensExist(t *testing.T) {
 func TestRemedy_SuggestsClientCertificateWhenRequired(t *testing.T) {
 	required := &net.OpError{Op: "remote error", Err: tls.AlertError(116)}
 	err := &client.UnreachableError{Tries: []client.Try{{Address: "https://n1:8501", Err: required}}}
-	if got := remedyFor(err); !strings.Contains(got, "--client-cert") {
+	if got := cliutil.Remedy(err); !strings.Contains(got, "--client-cert") {
 		t.Error(got)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 )
 
 // Address ranges in the configuration file take effect without a restart. An invalid file changes
@@ -32,12 +33,12 @@ func TestAgent_ReloadsAccessRulesFromConfigFile(t *testing.T) {
 		said.Store(&text)
 		return len(b), nil
 	})})
-	r := cliWith(t, func(ctx context.Context, cfg agentConfig) error {
+	r := cliWith(t, func(ctx context.Context, cfg agentcmd.Config) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		var live atomic.Pointer[agent.Access]
 		live.Store(&cfg.Access)
-		go followSettings(ctx, cfg, &live, &agent.Loggers{Node: logger, Raft: logger})
+		go agentcmd.WatchConfig(ctx, cfg, &live, &agent.Loggers{Node: logger, Raft: logger})
 		allowed := func() string {
 			var list []string
 			for _, p := range live.Load().Clients.Allow {

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -14,13 +14,14 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/store"
 )
 
 // singleNode is a one-node cluster that runs in this process.
 type singleNode struct {
 	t    *testing.T
-	cfg  agentConfig
+	cfg  agentcmd.Config
 	stop func() error
 }
 
@@ -53,7 +54,7 @@ func newSingleNode(t *testing.T) *singleNode {
 func (l *singleNode) start() {
 	ctx, cancel := context.WithCancel(l.t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- runAgent(ctx, l.cfg) }()
+	go func() { ended <- agentcmd.Run(ctx, l.cfg) }()
 	l.stop = func() error {
 		cancel()
 		return <-ended
@@ -179,7 +180,7 @@ func TestAgent_KeepsUnrecoverableCorruptState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = runAgent(t.Context(), l.cfg)
+	err = agentcmd.Run(t.Context(), l.cfg)
 	if err == nil || !strings.Contains(err.Error(), "is damaged") || !strings.Contains(err.Error(), "no address of another member") {
 		t.Errorf("it ends with %v", err)
 	}
@@ -231,7 +232,7 @@ func TestAgent_RejectedJoinWritesNothing(t *testing.T) {
 	defer func() { _ = l.stop() }()
 	other := newSingleNode(t)
 	other.cfg.Node, other.cfg.BootstrapExpect, other.cfg.Join = "n1", 0, []string{l.cfg.AdvertiseRaft}
-	if err := runAgent(t.Context(), other.cfg); !strings.Contains(fmt.Sprint(err), command.ErrNameInUse.Message) {
+	if err := agentcmd.Run(t.Context(), other.cfg); !strings.Contains(fmt.Sprint(err), command.ErrNameInUse.Message) {
 		t.Errorf("a second n1 ends with %v", err)
 	}
 	if _, err := os.Stat(other.cfg.DataDir); !os.IsNotExist(err) {
@@ -255,7 +256,7 @@ func TestAgent_ExitsIfDatacenterChanged(t *testing.T) {
 		t.Fatal(err)
 	}
 	peer.cfg.Datacenter = "other"
-	if err := runAgent(t.Context(), peer.cfg); !strings.Contains(fmt.Sprint(err), command.ErrWrongCluster.Message) {
+	if err := agentcmd.Run(t.Context(), peer.cfg); !strings.Contains(fmt.Sprint(err), command.ErrWrongCluster.Message) {
 		t.Errorf("it ends with %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -16,13 +16,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // parseAgent runs an agent command line and returns the configuration that the node would get.
-func parseAgent(t *testing.T, args ...string) (cfg agentConfig, r cliResult) {
+func parseAgent(t *testing.T, args ...string) (cfg agentcmd.Config, r cliResult) {
 	t.Helper()
-	r = cliWith(t, func(_ context.Context, c agentConfig) error { cfg = c; return nil }, "", append([]string{"agent"}, args...)...)
+	r = cliWith(t, func(_ context.Context, c agentcmd.Config) error { cfg = c; return nil }, "", append([]string{"agent"}, args...)...)
 	return cfg, r
 }
 
@@ -40,7 +42,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 		"--timer-slack", "2ms", "--https", "n1.example:8501", "--tls", "auto", "--tls-secret-file", "/etc/secret", "--client-ca", "/etc/ca",
 		"--allow-clients", "10.1.2.3/8, 192.0.2.1", "--allow-nodes", "fd00::/8", "--proxies", "10.0.0.1", "--http-names", "KV.example",
 		"--max-connections", "7", "--max-connections-per-address", "6", "--rate-per-address", "5.5")
-	want := agentConfig{Config: agent.Config{
+	want := agentcmd.Config{Config: agent.Config{
 		Node: "n1", Site: "berlin", Home: true, Role: command.RoleVoter, DataDir: dir,
 		HTTP: "0.0.0.0:8500", HTTPS: "n1.example:8501", Raft: "[::]:8300",
 		TLS: agent.TLS{Mode: agent.TLSAuto, SecretFile: "/etc/secret", ClientCAFile: "/etc/ca"},
@@ -59,7 +61,7 @@ func TestAgent_BuildsConfigFromFlags(t *testing.T) {
 		Disk:       disk.Limits{Stall: 2 * time.Second, Slow: 50 * time.Millisecond, Reserve: 1 << 30},
 		StandbyDir: "/mnt/other", StandbyAfter: time.Minute,
 		LogLevel: hclog.Debug, LogJSON: true,
-		Version: version,
+		Version: cliutil.Version,
 	}, FaultSwitch: "/run/x.sock", TimerSlack: 2 * time.Millisecond}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\ngot  %+v\nwant %+v", r, got, want)
@@ -72,7 +74,7 @@ func TestAgent_Defaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := agentConfig{Config: agent.Config{
+	want := agentcmd.Config{Config: agent.Config{
 		Node: "e1", Site: "east", Role: command.RoleLearner, DataDir: abs,
 		TLS: agent.TLS{Mode: agent.TLSOff}, Access: agent.Access{Clients: http.Access{Connections: http.DefaultConnections, PerAddress: http.DefaultPerAddress}},
 		HTTP: "127.0.0.1:8500", Raft: "127.0.0.1:8300", AdvertiseHTTP: "127.0.0.1:8500", AdvertiseRaft: "127.0.0.1:8300",
@@ -80,7 +82,7 @@ func TestAgent_Defaults(t *testing.T) {
 		History: command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30}, LogRetention: 512 << 20, LogOutage: 24 * time.Hour, ScrubPeriod: 24 * time.Hour,
 		SessionTTLMin: 10 * time.Second, OnceRetention: 15 * time.Minute, OnceBytes: 64 << 20,
 		Disk: disk.Limits{Stall: 1500 * time.Millisecond, Slow: 250 * time.Millisecond, Reserve: 128 << 20}, StandbyAfter: 30 * time.Second,
-		LogLevel: hclog.Info, Version: version,
+		LogLevel: hclog.Info, Version: cliutil.Version,
 	}, TimerSlack: time.Millisecond}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\ngot  %+v\nwant %+v", r, got, want)
@@ -215,7 +217,7 @@ func TestSettings_ErrorsNameTheirSource(t *testing.T) {
 }
 
 func TestAgent_PrintsFatalErrorOnOneLine(t *testing.T) {
-	r := cliWith(t, func(context.Context, agentConfig) error {
+	r := cliWith(t, func(context.Context, agentcmd.Config) error {
 		return command.ErrWrongCluster.With("n9 belongs to\nanother one")
 	}, "", "agent", "--node=n1", "--site=s", "--data-dir=d")
 	r.wantError(t, "node belongs to another cluster: n9 belongs to another one", "--data-dir")
@@ -223,12 +225,12 @@ func TestAgent_PrintsFatalErrorOnOneLine(t *testing.T) {
 
 func TestAgent_StopsWhenParentExits(t *testing.T) {
 	var cause error
-	r := cliWith(t, func(ctx context.Context, _ agentConfig) error {
+	r := cliWith(t, func(ctx context.Context, _ agentcmd.Config) error {
 		<-ctx.Done()
 		cause = context.Cause(ctx)
 		return nil
 	}, "the parent says something and ends", "agent", "--node=n1", "--site=s", "--data-dir=d", "--with-parent")
-	if r.status != 0 || !errors.Is(cause, errParentEnded) {
+	if r.status != 0 || !errors.Is(cause, agentcmd.ErrParentExited) {
 		t.Errorf("%+v, cause %v", r, cause)
 	}
 }

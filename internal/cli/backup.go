@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -52,7 +54,7 @@ history, the backup and each journal.
 Exit status: 0 if the backup is up to date or there is none; 1 if it is failing or behind,
 its check has failed, or a loss of coverage has not been acknowledged; 2 if no node responds.`,
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		b, err := awaitBackup(cmd.Context(), c, reportLimit, func(b *command.Backup, _ time.Duration) bool { return b.Journal != nil })
 		if err != nil {
 			return err
@@ -80,7 +82,7 @@ Exit status: 0 if the backup is up to date, 1 if the settings were rejected or t
 a problem, 2 if no node responds. With --wait 0, it only says that the settings are stored.`,
 		Example: `  holdfast backup set --to 's3://backups/holdfast?region=eu-west-1' --keep 30d`,
 	}
-	withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
 		b, err := c.Backup(ctx)
 		if err != nil {
@@ -88,15 +90,15 @@ a problem, 2 if no node responds. With --wait 0, it only says that the settings 
 		}
 		s := mergeBackupSettings(cmd, b.Settings, &given)
 		if s.To == "" {
-			return refuse("give "+locationHelp, "--to is missing")
+			return problem.Refuse("give "+locationHelp, "--to is missing")
 		}
 		if given.Override && b.Coverage == nil { // only older releases omit Coverage
-			return refuse("upgrade the cluster first", "the node is too old for --override")
+			return problem.Refuse("upgrade the cluster first", "the node is too old for --override")
 		}
 		// The first attempt has no override, so that the operator sees what would be overridden.
-		if err = c.SetBackup(ctx, s); codeOf(err) == "bad_request" && given.Override {
-			fmt.Fprintln(cmd.ErrOrStderr(), printable(err.Error()))
-			err = agree(cmd, !mustConfirm(cmd, yes), "override that")
+		if err = c.SetBackup(ctx, s); cliutil.ErrorCode(err) == "bad_request" && given.Override {
+			fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(err.Error()))
+			err = cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override that")
 		}
 		if s.Override = given.Override; err == nil && s.Override {
 			err = c.SetBackup(ctx, s)
@@ -149,12 +151,12 @@ func mergeBackupSettings(cmd *cobra.Command, current, given *command.BackupSetti
 func newBackupOff() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{Use: "off", Short: "Stop the backup; its files stay"}
-	withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		ctx := cmd.Context()
-		if mustConfirm(cmd, yes) {
+		if cliutil.MustConfirm(cmd, yes) {
 			b, err := c.Backup(ctx)
 			if err == nil && b.Settings != nil {
-				err = agree(cmd, false, printable(fmt.Sprintf("stop the backup to %s, so that later changes are not backed up", b.Settings.To)))
+				err = cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the backup to %s, so that later changes are not backed up", b.Settings.To)))
 			}
 			if err != nil {
 				return err
@@ -169,7 +171,7 @@ func newBackupOff() *cobra.Command {
 		}
 		return printBackup(cmd, conn, &b)
 	})
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return cmd
 }
 
@@ -180,19 +182,19 @@ func newBackupAcknowledge() *cobra.Command {
 		Long: `When history, the backup or a journal loses points in time before their retention ends, the
 cluster raises an alert that stays until you acknowledge it. NAME is "history", "backup" or
 the name of a journal; without it, all losses are acknowledged. The command lists them.`,
-		Args: exactArgs(0, 1),
+		Args: cliutil.Args(0, 1),
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) > 0 && args[0] == "" {
-			return refuse("leave it out to acknowledge all losses", "NAME is empty")
+			return problem.Refuse("leave it out to acknowledge all losses", "NAME is empty")
 		}
 		losses, err := c.AcknowledgeLosses(cmd.Context(), append(args, "")[0])
 		if err != nil {
 			return err
 		}
 		if len(losses) == 0 {
-			return conn.line(cmd, losses, "there is no loss to acknowledge")
+			return conn.Line(cmd, losses, "there is no loss to acknowledge")
 		}
-		return conn.table(cmd, losses, lossRows("ACKNOWLEDGED", losses))
+		return conn.Table(cmd, losses, lossRows("ACKNOWLEDGED", losses))
 	})
 }

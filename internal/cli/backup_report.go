@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -16,32 +18,32 @@ func backupProblem(b *command.Backup) error {
 	const retries = "the cluster keeps trying with these settings"
 	switch j := b.Journal; {
 	case len(b.Losses) > 0:
-		return refuse("find the cause and save a snapshot, then run holdfast backup acknowledge", "points in time can no longer be restored: %s", b.Losses[0].Describe())
+		return problem.Refuse("find the cause and save a snapshot, then run holdfast backup acknowledge", "points in time can no longer be restored: %s", b.Losses[0].Describe())
 	case b.Settings == nil:
 		return nil
 	case j != nil && j.Problem != "":
-		return refuse(retries, "the backup has a problem: %s", j.Problem)
+		return problem.Refuse(retries, "the backup has a problem: %s", j.Problem)
 	case b.Check != nil && b.Check.Problem != "":
-		return refuse("once that is fixed, holdfast backup set checks again", "the backup has failed its check: %s", b.Check.Problem)
+		return problem.Refuse("once that is fixed, holdfast backup set checks again", "the backup has failed its check: %s", b.Check.Problem)
 	case j == nil || j.State == "silent":
-		return refuse(retries+"; see the nodes' logs", "no node reports that it writes the backup")
+		return problem.Refuse(retries+"; see the nodes' logs", "no node reports that it writes the backup")
 	case j.Lag < 0:
-		return refuse(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
+		return problem.Refuse(retries+"; a large first snapshot takes time, so run holdfast backup status later", "the current state has not been written to %s yet", b.Settings.To)
 	case j.State != "level":
-		return refuse(retries, "the backup is behind by %s revisions", journalLag(j))
+		return problem.Refuse(retries, "the backup is behind by %s revisions", journalLag(j))
 	}
 	return nil
 }
 
-func printBackup(cmd *cobra.Command, conn *connectFlags, b *command.Backup) error {
-	if conn.json {
-		return conn.table(cmd, b, nil)
+func printBackup(cmd *cobra.Command, conn *cliutil.Conn, b *command.Backup) error {
+	if conn.JSON {
+		return conn.Table(cmd, b, nil)
 	}
 	w := bufio.NewWriter(cmd.OutOrStdout()) // keeps the first write error for Flush
 	if b.Settings == nil {
 		fmt.Fprintln(w, "no backup: holdfast backup set --to LOCATION starts one")
 	} else {
-		_ = table(w, backupRows(b))
+		_ = cliutil.Table(w, backupRows(b))
 	}
 	if len(b.Coverage) > 0 {
 		rows := [][]string{{"RESTORABLE FROM", "SINCE", "UNTIL", "REVISIONS"}}
@@ -49,11 +51,11 @@ func printBackup(cmd *cobra.Command, conn *connectFlags, b *command.Backup) erro
 			rows = append(rows, intervalRow(&b.Coverage[i]))
 		}
 		fmt.Fprintln(w)
-		_ = table(w, rows)
+		_ = cliutil.Table(w, rows)
 	}
 	if len(b.Losses) > 0 {
 		fmt.Fprintln(w)
-		_ = table(w, lossRows("LOST FROM", b.Losses))
+		_ = cliutil.Table(w, lossRows("LOST FROM", b.Losses))
 	}
 	return w.Flush()
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -12,17 +12,19 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func newBench() *cobra.Command {
 	var (
-		conn      connectFlags
+		conn      cliutil.Conn
 		cfg       bench.Config
 		mix       string
 		library   bool
-		valueSize byteSize = 256
+		valueSize cliutil.ByteSize = 256
 	)
 	target, distribution, watchBy := string(bench.Holdfast), string(bench.Uniform), ""
 	cmd := &cobra.Command{
@@ -53,17 +55,17 @@ holdfast kv delete --recurse bench/ removes them. Do not run it against data you
 --target drives Consul, etcd and rqlite by their own HTTP APIs with the same loads. With --client the
 requests of all connections go through one Go client, as those of the goroutines of a program do.
 For etcd that is its gRPC client, in the program peers/etcdclient beside this one: make peers builds it.`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags := cmd.Flags()
 			if flags.Changed("count") && flags.Changed("duration") {
-				return refuse("drop one of them", "--count and --duration both say when to end")
+				return problem.Refuse("drop one of them", "--count and --duration both say when to end")
 			}
 			if flags.Changed("count") && cfg.Count == 0 {
-				return refuse("give 1 or more", "--count 0 measures nothing")
+				return problem.Refuse("give 1 or more", "--count 0 measures nothing")
 			}
 			if flags.Changed("rate") && cfg.Rate == 0 {
-				return refuse("give requests per second, or leave it out for as many as the servers answer", "--rate 0 asks for nothing")
+				return problem.Refuse("give requests per second, or leave it out for as many as the servers answer", "--rate 0 asks for nothing")
 			}
 			if !slices.Contains(bench.Targets(), target) {
 				return unknownName("--target", target, bench.Targets())
@@ -76,37 +78,37 @@ For etcd that is its gRPC client, in the program peers/etcdclient beside this on
 				return err
 			}
 			cfg.Target, cfg.Distribution, cfg.WatchBy = bench.Target(target), bench.Distribution(distribution), bench.WatchBy(watchBy)
-			if cfg.TLS, cfg.Addresses, err = conn.secure(); err != nil {
+			if cfg.TLS, cfg.Addresses, err = conn.Secure(); err != nil {
 				return err
 			}
-			cfg.Token, cfg.ValueSize = conn.token, int(valueSize)
+			cfg.Token, cfg.ValueSize = conn.Token, int(valueSize)
 			if !flags.Changed("http-addr") {
 				cfg.Addresses = []string{cfg.Target.DefaultAddress()}
 			}
-			if w := cmd.ErrOrStderr(); isTerminal(w) {
+			if w := cmd.ErrOrStderr(); cliutil.IsTerminal(w) {
 				cfg.Progress = func(m bench.Moment) { _, _ = fmt.Fprintln(w, progressLine(m)) }
 			}
 			var res *bench.Result
-if library {
-res, err = benchByClient(cmd.Context(), &conn, cfg)
-} else {
-res, err = bench.Run(cmd.Context(), cfg)
-}
+			if library {
+				res, err = benchByClient(cmd.Context(), &conn, cfg)
+			} else {
+				res, err = bench.Run(cmd.Context(), cfg)
+			}
 			if err != nil {
 				return err
 			}
-			if conn.json {
-				err = writeJSON(cmd.OutOrStdout(), res)
+			if conn.JSON {
+				err = cliutil.WriteJSON(cmd.OutOrStdout(), res)
 			} else {
 				err = printBench(cmd.OutOrStdout(), res)
 			}
 			if err == nil && !slices.ContainsFunc(res.Operations, func(o bench.Operation) bool { return o.Count > 0 }) && !res.Interrupted {
-				err = refuse("see what went wrong above", "no request was carried out")
+				err = problem.Refuse("see what went wrong above", "no request was carried out")
 			}
 			return err
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	fs := cmd.Flags()
 	fs.StringVar(&target, "target", target, "what is driven: "+strings.Join(bench.Targets(), ", "))
 	fs.StringVar(&mix, "mix", "put", "what is asked, such as put=10,get=90, of "+strings.Join(bench.OpNames(), ", "))
@@ -131,7 +133,7 @@ res, err = bench.Run(cmd.Context(), cfg)
 }
 
 func unknownName(flag, got string, known []string) error {
-	return refuse(didYouMean(got, known, "", "give one of "+strings.Join(known, ", ")), "%s %q is not known", flag, got)
+	return problem.Refuse(cliutil.DidYouMean(got, known, "", "give one of "+strings.Join(known, ", ")), "%s %q is not known", flag, got)
 }
 
 // parseMix parses --mix, a list of request types with weights. The default weight is 1.
@@ -144,13 +146,13 @@ func parseMix(text string) (bench.Mix, error) {
 			return nil, unknownName("--mix: the request", name, bench.OpNames())
 		}
 		if _, twice := mix[op]; twice {
-			return nil, refuse("give one weight", "--mix names %s twice", name)
+			return nil, problem.Refuse("give one weight", "--mix names %s twice", name)
 		}
 		mix[op] = 1
 		if weighed {
 			n, err := strconv.ParseUint(weight, 10, 16)
 			if err != nil {
-				return nil, refuse("give a whole number from 0 to 65535, as in put=10,get=90", "--mix: the weight %q of %s is not understood", weight, name)
+				return nil, problem.Refuse("give a whole number from 0 to 65535, as in put=10,get=90", "--mix: the weight %q of %s is not understood", weight, name)
 			}
 			mix[op] = int(n)
 		}
@@ -214,10 +216,10 @@ func printBench(out io.Writer, res *bench.Result) error {
 			units.Count(uint64(failed)), units.Count(uint64(o.OutcomeUnknown)),
 		})
 	}
-	_ = table(w, rows)
+	_ = cliutil.Table(w, rows)
 	if len(troubles) > 1 {
 		fmt.Fprintln(w)
-		_ = table(w, troubles)
+		_ = cliutil.Table(w, troubles)
 	}
 	if res.Unsent > 0 {
 		fmt.Fprintf(w, "\n%s were due and not sent, since all connections were busy; no latency has them\n", units.Plural(uint64(res.Unsent), "request"))

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -9,14 +9,16 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/devtools/bench"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // benchByClient runs a benchmark through the target's Go client.
-func benchByClient(ctx context.Context, f *connectFlags, cfg bench.Config) (*bench.Result, error) {
+func benchByClient(ctx context.Context, f *cliutil.Conn, cfg bench.Config) (*bench.Result, error) {
 	switch cfg.Target {
 	case bench.Holdfast:
-		c, err := f.open()
+		c, err := f.Open()
 		if err != nil {
 			return nil, err
 		}
@@ -25,7 +27,7 @@ func benchByClient(ctx context.Context, f *connectFlags, cfg bench.Config) (*ben
 		return bench.Run(ctx, cfg)
 	case bench.Etcd:
 		if cfg.TLS != nil || cfg.Token != "" {
-			return nil, refuse("leave them out, or --client", "etcd's Go client gets no certificates and no token from here")
+			return nil, problem.Refuse("leave them out, or --client", "etcd's Go client gets no certificates and no token from here")
 		}
 		self, err := os.Executable()
 		if err != nil {
@@ -33,11 +35,11 @@ func benchByClient(ctx context.Context, f *connectFlags, cfg bench.Config) (*ben
 		}
 		program, err := exec.LookPath(filepath.Join(filepath.Dir(self), "peers", "etcdclient"))
 		if err != nil {
-			return nil, refuse("build it with make peers", "etcd's Go client is a program of its own: %v", err)
+			return nil, problem.Refuse("build it with make peers", "etcd's Go client is a program of its own: %v", err)
 		}
 		return bench.RunIn(exec.CommandContext(ctx, program), cfg)
 	}
-	return nil, refuse("leave --client out", "--client is for the Go clients of Holdfast and etcd")
+	return nil, problem.Refuse("leave --client out", "--client is for the Go clients of Holdfast and etcd")
 }
 
 // benchClient adapts Holdfast's Go client to bench.Library.

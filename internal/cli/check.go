@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -40,30 +42,30 @@ checksum and whether the parts fit together, and list what is wrong. Nothing is
 changed. Notes are no damage: the next start copes with them. Exit status: 0 all is
 well, 1 something is damaged, 2 it could not be checked.`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			return withStatus(exitUncheckable, exactArgs(1, 1)(cmd, args))
+			return cliutil.WithStatus(exitUncheckable, cliutil.Args(1, 1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, err := check(cmd.Context(), args[0], cmd.ErrOrStderr())
 			if err != nil {
-				return withStatus(exitUncheckable, err)
+				return cliutil.WithStatus(exitUncheckable, err)
 			}
 			if asJSON {
-				err = writeJSON(cmd.OutOrStdout(), r)
+				err = cliutil.WriteJSON(cmd.OutOrStdout(), r)
 			} else {
 				err = r.print(cmd.OutOrStdout())
 			}
 			if err != nil {
-				return withStatus(exitUncheckable, err)
+				return cliutil.WithStatus(exitUncheckable, err)
 			}
 			if !r.OK {
-				return refuse("do what is listed for it", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
+				return problem.Refuse("do what is listed for it", "data directory %s has %s", args[0], units.Plural(r.Problems, "problem"))
 			}
 			return nil
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return withStatus(exitUncheckable, explainFlag(cmd, err))
+		return cliutil.WithStatus(exitUncheckable, cliutil.ExplainFlag(cmd, err))
 	})
 	return cmd
 }
@@ -91,7 +93,7 @@ func check(ctx context.Context, dir string, errs io.Writer) (checkReport, error)
 	shown := false
 	defer func() {
 		if shown {
-			drawStatusLine(errs, "")
+			cliutil.DrawStatusLine(errs, "")
 		}
 	}()
 	for {
@@ -101,9 +103,9 @@ func check(ctx context.Context, dir string, errs io.Writer) (checkReport, error)
 		case <-ctx.Done():
 			return checkReport{}, ctx.Err()
 		case <-tick.C:
-			if took := time.Since(begin); took > checkQuiet && isTerminal(errs) {
+			if took := time.Since(begin); took > checkQuiet && cliutil.IsTerminal(errs) {
 				shown = true
-				drawStatusLine(errs, fmt.Sprintf("checking %s for %s", dir, units.Span(took)))
+				cliutil.DrawStatusLine(errs, fmt.Sprintf("checking %s for %s", dir, units.Span(took)))
 			}
 		}
 	}
@@ -121,7 +123,7 @@ func (r checkReport) print(w io.Writer) error {
 	if r.Notes > 0 {
 		result += ", " + units.Plural(r.Notes, "note")
 	}
-	if err := table(w, [][]string{
+	if err := cliutil.Table(w, [][]string{
 		{"Node", r.ID},
 		{"Log", log},
 		{"Revision", fmt.Sprintf("%d (Raft index %d), history from %d", r.Revision, r.RaftIndex, r.Oldest)},
@@ -145,12 +147,12 @@ func (r checkReport) print(w io.Writer) error {
 	}
 	out := bufio.NewWriter(w) // keeps the first write error for Flush
 	fmt.Fprintln(out)
-	_ = table(out, rows)
+	_ = cliutil.Table(out, rows)
 	if more := r.Problems + r.Notes - uint64(len(r.Found)); more > 0 {
 		hints = append([]string{fmt.Sprintf("and %s more", units.Count(more))}, hints...)
 	}
 	for _, h := range hints {
-		fmt.Fprintln(out, printable(h))
+		fmt.Fprintln(out, cliutil.Printable(h))
 	}
 	return out.Flush()
 }

@@ -1,6 +1,12 @@
-// Command holdfast is the whole of Holdfast: the server (agent), a cluster of
-// five on one machine to try it on (dev), and the command line.
-package main
+// Package cli implements the holdfast command line.
+//
+// Each file is named after the command that it implements: kv.go and kv_watch.go hold "holdfast kv"
+// and "holdfast kv watch". root.go builds the command tree. The jobs_ files also serve send,
+// mirror, compare, import and export, which all start or imitate jobs.
+//
+// The agent command is in package agentcmd, and doctor and support-bundle are in package doctor.
+// Package cliutil has the code that all of them share.
+package cli
 
 import (
 	"context"
@@ -18,11 +24,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-func main() {
+// Main runs the command in os.Args and returns its exit status.
+func Main() int {
 	if zone, err := units.LocalZone(); err == nil { // otherwise warnAboutZone reports the error
 		time.Local = zone
 	}
@@ -30,7 +39,7 @@ func main() {
 	// The first signal requests a clean shutdown. After that the handler is removed, so a second
 	// signal terminates the process.
 	context.AfterFunc(ctx, func() { time.AfterFunc(duplicateSignalWindow, stop) })
-	os.Exit(execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, withTimerSlack(runAgent)))
+	return execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, agentcmd.WithTimerSlack(agentcmd.Run))
 }
 
 // duplicateSignalWindow is the time within which a second signal counts as a duplicate of the
@@ -46,13 +55,9 @@ func stopSignals(more ...os.Signal) []os.Signal {
 	return signals
 }
 
-// A Runner runs a node with a validated configuration until ctx is cancelled. It returns nil after
-// a clean shutdown.
-type runner func(ctx context.Context, cfg agentConfig) error
-
 // execute runs one command line and returns its exit status. It prints a failure to errs as one
 // line with the cause and the remedy, or as a JSON object with --json.
-func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run runner) int {
+func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writer, run agentcmd.Runner) int {
 	// All output is escaped, because any message may quote a user's text. See cliutil.DataOutput
 	// for the exception.
 	safeOut, safeErrs := termsafe.NewWriter(out), termsafe.NewWriter(errs)
@@ -65,25 +70,21 @@ func execute(ctx context.Context, args []string, in io.Reader, out, errs io.Writ
 	root.SetErr(errs)
 	cmd, err := root, longWithOneDash(root, args)
 	if err == nil {
-		cmd, err = root.ExecuteContextC(context.WithValue(ctx, argumentsKey{}, args))
+		cmd, err = root.ExecuteContextC(context.WithValue(ctx, agentcmd.ArgsKey{}, args))
 	}
 	if err == nil {
 		return 0
 	}
-	if errors.Is(err, errNo) {
+	if errors.Is(err, cliutil.ErrNo) {
 		return 1
 	}
 	if wantsJSON(cmd, args) {
-		_ = json.NewEncoder(errs).Encode(reportOf(err))
+		_ = json.NewEncoder(errs).Encode(cliutil.NewErrorReport(err))
 	} else {
-		_, _ = fmt.Fprintln(errs, "holdfast:", explain(err))
+		_, _ = fmt.Fprintln(errs, "holdfast:", cliutil.Explain(err))
 	}
-	return exitStatus(err)
+	return cliutil.ExitStatus(err)
 }
-
-// ErrNo makes a command exit with status 1 without an error message. A command returns it after it
-// has printed a negative result.
-var errNo = errors.New("no")
 
 // wantsJSON reports whether errors should be printed as JSON. It also works if the command line is
 // so malformed that its flags were not parsed.
@@ -100,6 +101,6 @@ func wantsJSON(cmd *cobra.Command, args []string) bool {
 	if at := slices.Index(args, "--"); at >= 0 {
 		args = args[:at]
 	}
-	byVariable, _ := strconv.ParseBool(os.Getenv(envName("json")))
+	byVariable, _ := strconv.ParseBool(os.Getenv(cliutil.EnvName("json")))
 	return byVariable || slices.Contains(args, "--json")
 }

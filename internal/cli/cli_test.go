@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -20,7 +20,10 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // fakeAgents names the variable that makes this test binary act as holdfast, with fakeAgent in
@@ -32,6 +35,7 @@ const fakeAgents = "TEST_FAKE_AGENTS"
 var subprocesses = map[string]func(value string) error{}
 
 func TestMain(m *testing.M) {
+	cliutil.Version = "0.0.0-test"
 	if os.Getenv(fakeAgents) != "" {
 		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
@@ -48,7 +52,7 @@ func TestMain(m *testing.M) {
 	}
 	// Keep the developer's own settings out of the tests.
 	for _, e := range os.Environ() {
-		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, envPrefix+"_") {
+		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, cliutil.EnvPrefix+"_") {
 			_ = os.Unsetenv(name)
 		}
 	}
@@ -58,7 +62,7 @@ func TestMain(m *testing.M) {
 // fakeAgent serves the endpoints that the dev command polls. A file named "leader" next to the data
 // directories names the leader, which defaults to n1. A file named "<node>.fails" makes that node
 // fail at startup.
-func fakeAgent(ctx context.Context, cfg agentConfig) error {
+func fakeAgent(ctx context.Context, cfg agentcmd.Config) error {
 	beside := filepath.Dir(cfg.DataDir)
 	if b, err := os.ReadFile(filepath.Join(beside, cfg.Node+".fails")); err == nil {
 		return errors.New(string(b))
@@ -110,10 +114,10 @@ type cliResult struct {
 // cli runs one command line in this process.
 func cli(t *testing.T, stdin string, args ...string) cliResult {
 	t.Helper()
-	return cliWith(t, func(context.Context, agentConfig) error { return nil }, stdin, args...)
+	return cliWith(t, func(context.Context, agentcmd.Config) error { return nil }, stdin, args...)
 }
 
-func cliWith(t *testing.T, run runner, stdin string, args ...string) cliResult {
+func cliWith(t *testing.T, run agentcmd.Runner, stdin string, args ...string) cliResult {
 	t.Helper()
 	var out, errs bytes.Buffer
 	status := execute(t.Context(), args, strings.NewReader(stdin), &out, &errs, run)
@@ -123,7 +127,7 @@ func cliWith(t *testing.T, run runner, stdin string, args ...string) cliResult {
 // wantError checks that the command failed with exactly one line, which contains all of parts.
 func (r cliResult) wantError(t *testing.T, parts ...string) {
 	t.Helper()
-	if r.status != 1 && r.status != unanswered || r.out != "" {
+	if r.status != 1 && r.status != cliutil.ExitUnavailable || r.out != "" {
 		t.Errorf("status %d, output %q, errors %q", r.status, r.out, r.err)
 	}
 	line, rest, _ := strings.Cut(r.err, "\n")
@@ -200,8 +204,8 @@ func TestRoot_PrintsUsageErrorsAsJSON(t *testing.T) {
 		"kv get --json", "kv get --rceurse --json", "kv get --json --rceurse", "kv get x -jsno --json", "gte --json",
 	} {
 		r := cli(t, "", strings.Fields(args)...)
-		var report errorReport
-		if err := json.Unmarshal([]byte(r.err), &report); err != nil || r.status != 1 || report.Error.Code != codeFailed {
+		var report cliutil.ErrorReport
+		if err := json.Unmarshal([]byte(r.err), &report); err != nil || r.status != 1 || report.Error.Code != cliutil.CodeFailed {
 			t.Errorf("%s: %+v, %v", args, r, err)
 		}
 	}
@@ -223,11 +227,11 @@ func TestHelp_ExitsWithZero(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
-	if r := cli(t, "", "version"); r.status != 0 || !strings.HasPrefix(r.out, "holdfast "+version) {
+	if r := cli(t, "", "version"); r.status != 0 || !strings.HasPrefix(r.out, "holdfast "+cliutil.Version) {
 		t.Errorf("%+v", r)
 	}
-	var v versionReport
-	if r := cli(t, "", "version", "--json"); json.Unmarshal([]byte(r.out), &v) != nil || v.Version != version || v.Go == "" {
+	var v cliutil.VersionReport
+	if r := cli(t, "", "version", "--json"); json.Unmarshal([]byte(r.out), &v) != nil || v.Version != cliutil.Version || v.Go == "" {
 		t.Errorf("%+v", r)
 	}
 }
@@ -240,10 +244,10 @@ func TestExplain_ReturnsOneLine(t *testing.T) {
 		{errors.New("disk\nis\n full"), "disk is full"},
 		{fmt.Errorf("join: %w", command.ErrNameInUse.With("n1")), "join: node name is in use: n1; choose another --node"},
 		{errors.New("port is taken; choose another"), "port is taken; choose another"},
-		{fmt.Errorf("start: %w", refuse("mend it", "it is %s", "broken")), "start: it is broken; mend it"},
+		{fmt.Errorf("start: %w", problem.Refuse("mend it", "it is %s", "broken")), "start: it is broken; mend it"},
 		{context.Canceled, "interrupted"},
 	} {
-		if got := explain(c.err); got != c.want {
+		if got := cliutil.Explain(c.err); got != c.want {
 			t.Errorf("got  %q\nwant %q", got, c.want)
 		}
 	}

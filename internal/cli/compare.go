@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -8,7 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // compareSide is one side of a comparison.
@@ -40,7 +42,7 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 ` + endpointHelp,
 		Example: `  holdfast compare here https://other:8501 --prefix app/ --b-token-file token
   holdfast compare monday.snap here --prefix app/ --repair a-to-b`,
-		Args: exactArgs(2, 2),
+		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cmp.Or(a.parse(cmd, args[0], prefix), b.parse(cmd, args[1], prefix)); err != nil {
 				return err
@@ -59,11 +61,11 @@ revision. --token and --ca-file count for each side of Holdfast that has none of
 			switch {
 			case repair == "":
 			case repair != "a-to-b" && repair != "b-to-a":
-				return refuse("write --repair a-to-b to make B as A is, or b-to-a", "--repair %s names no direction", repair)
+				return problem.Refuse("write --repair a-to-b to make B as A is, or b-to-a", "--repair %s names no direction", repair)
 			case to.file != "":
-				return refuse("repair in the other direction", "%s is a file, and cannot be repaired", to.file)
+				return problem.Refuse("repair in the other direction", "%s is a file, and cannot be repaired", to.file)
 			case stale:
-				return refuse("drop one of them", "--repair needs the newest state, which contradicts --stale")
+				return problem.Refuse("drop one of them", "--repair needs the newest state, which contradicts --stale")
 			default:
 				f.spec.Kind, f.spec.Mode = command.JobSend, command.ModeRepair
 			}

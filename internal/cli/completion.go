@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // completionTimeout is how long completion may block the shell when the cluster does not respond.
@@ -55,7 +56,7 @@ func addCompletions(cmd *cobra.Command) {
 			complete = listMembers(func(s command.Server) bool { return s.Voter && !s.Leader }).complete
 		case f.Name == "id" && cmd.Name() == "remove-peer":
 			complete = listNodes.complete
-		case flagChoices[f.Name] != nil && isSetting(cmd, f):
+		case flagChoices[f.Name] != nil && cliutil.IsSetting(cmd, f):
 			complete = cobra.FixedCompletions(flagChoices[f.Name], cobra.ShellCompDirectiveNoFileComp)
 		default:
 			return
@@ -101,11 +102,11 @@ func completionClient(cmd *cobra.Command) (*client.Client, error) {
 		return nil, err
 	}
 	text := func(name string) string { value, _ := cmd.Flags().GetString(name); return value }
-	conn := connectFlags{token: text("token"), tls: client.TLS{
+	conn := cliutil.Conn{Token: text("token"), TLS: client.TLS{
 		CAFile: text("ca-file"), CAPath: text("ca-path"), CertFile: text("client-cert"), KeyFile: text("client-key"), ServerName: text("tls-server-name"),
 	}}
-	conn.addresses, _ = cmd.Flags().GetStringSlice("http-addr")
-	return conn.open()
+	conn.Addresses, _ = cmd.Flags().GetStringSlice("http-addr")
+	return conn.Open()
 }
 
 // listKeys lists one level of keys under the typed prefix, using a stale read.

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
@@ -72,7 +73,7 @@ func devAction(dir *string, do, what, short, long string) *cobra.Command {
 		Use:   do + " " + what,
 		Short: short,
 		Long:  long,
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			done, err := devcluster.Order(*dir, do, args[0])
 			if err != nil {
@@ -89,16 +90,16 @@ func newDevStatus(dir *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the nodes and their processes",
-		Args:  exactArgs(0, 0),
+		Args:  cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			nodes, err := devcluster.Nodes(*dir)
 			if err != nil {
 				return err
 			}
 			if asJSON {
-				return writeJSON(cmd.OutOrStdout(), nodes)
+				return cliutil.WriteJSON(cmd.OutOrStdout(), nodes)
 			}
-			return table(cmd.OutOrStdout(), devRows(nodes))
+			return cliutil.Table(cmd.OutOrStdout(), devRows(nodes))
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -147,10 +148,10 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 		return err
 	}
 	var nodes strings.Builder
-	_ = table(&nodes, devRows(cluster.Nodes()))
+	_ = cliutil.Table(&nodes, devRows(cluster.Nodes()))
 	out.print("\n%s\n", nodes.String())
 	for _, err := range unready {
-		out.event(explain(err))
+		out.event(cliutil.Explain(err))
 	}
 	if ca := cluster.AuthorityFile(); ca != "" {
 		out.print("Nodes speak TLS. For clients: curl --cacert %s https://127.0.0.1:%d/v1/kv/?keys\n", ca, cfg.HTTPPort+100)
@@ -174,7 +175,7 @@ func dirHint(dir string) string {
 // agentEnv returns this process's environment without the HOLDFAST_ variables, which are meant for
 // the dev command and not for its five nodes.
 func agentEnv() []string {
-	return slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, envPrefix+"_") })
+	return slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, cliutil.EnvPrefix+"_") })
 }
 
 // devOutput serializes the output of the dev command, because events come from several goroutines.

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
 	"github.com/holdfast-db/holdfast/internal/devtools/devcluster"
 )
 
@@ -330,9 +331,9 @@ func TestDev_AgentArgumentsAreValid(t *testing.T) {
 	cfg := devcluster.Config{Dir: "/d", HTTPPort: 8500, RaftPort: 8300, LogStore: "wal", LogLevel: "info"}
 	voters := 0
 	for _, n := range cfg.Nodes() {
-		var got agentConfig
+		var got agentcmd.Config
 		args := cfg.AgentArgs(n)
-		r := cliWith(t, func(_ context.Context, c agentConfig) error { got = c; return nil }, "", args...)
+		r := cliWith(t, func(_ context.Context, c agentcmd.Config) error { got = c; return nil }, "", args...)
 		if r.status != 0 {
 			t.Fatalf("%s: %s", n.Name, r.err)
 		}

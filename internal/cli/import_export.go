@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 const migrateHelp = `Both sides are compared, one consistent state is copied, and then a job follows the
@@ -48,10 +50,10 @@ read once, by this command.
 		Example: `  holdfast import --from consul://consul:8500 --from-token-file token --id from-consul
   holdfast import --from etcd://etcd:2379 --from-prefix /config/ --prefix config/
   holdfast import --from backup.snap`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if from == "" {
-				return refuse("name a store or a file, as in --from consul://host:8500", "--from is missing")
+				return problem.Refuse("name a store or a file, as in --from consul://host:8500", "--from is missing")
 			}
 			if err := f.setSource(cmd, from, fromPrefix); err != nil {
 				return err
@@ -104,10 +106,10 @@ func newExport() *cobra.Command {
 		Short:   "Move out to Consul or etcd",
 		Long:    "Bring keys to a running Consul or etcd. For a file, see holdfast kv export.\n\n" + migrateHelp,
 		Example: `  holdfast export app/ --to etcd://etcd:2379//app/ --id to-etcd`,
-		Args:    exactArgs(0, 1),
+		Args:    cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if len(to) == 0 {
-				return refuse("name a store, as in --to consul://host:8500; for a file write: holdfast kv export", "--to is missing")
+				return problem.Refuse("name a store, as in --to consul://host:8500; for a file write: holdfast kv export", "--to is missing")
 			}
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, strings.Join(args, "")
 			f.spec.To, err = f.side.endpoints(f.spec.From.Prefix, to...)
@@ -127,7 +129,7 @@ func newExport() *cobra.Command {
 func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 	if !f.once {
 		if f.spec.Kind = command.JobMirror; f.spec.Mode != "" {
-			return refuse("add --once, or use --replace", "--mode is for a copy that does not follow changes")
+			return problem.Refuse("add --once, or use --replace", "--mode is for a copy that does not follow changes")
 		}
 	} else if f.spec.Replace {
 		return rejectGiven(cmd, "with --once, which copies by --mode", "replace")
@@ -139,7 +141,7 @@ func (f *migrateFlags) migrate(cmd *cobra.Command) error {
 		return err
 	}
 	err := f.start(cmd)
-	if f.once && (err == nil || err == errNo) {
+	if f.once && (err == nil || err == cliutil.ErrNo) {
 		err = cmp.Or(f.verifyCopy(cmd), err)
 	}
 	return err
@@ -157,7 +159,7 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 	r, err := f.compareSides(cmd, "after", promised)
 	if err == nil && (r.listed > 0 || repair && r.counts.Different > 0) {
 		r.notice("the target differs from the source after the copy; stop the writers on both sides, and run the command again")
-		return errNo
+		return cliutil.ErrNo
 	}
 	return err
 }
@@ -165,7 +167,7 @@ func (f *migrateFlags) verifyCopy(cmd *cobra.Command) error {
 // compareSides counts the differences with a temporary job on the cluster. It prints the keys that
 // list selects, or none if list is nil.
 func (f *migrateFlags) compareSides(cmd *cobra.Command, when string, list func(command.KeyResult) bool) (*jobReport, error) {
-	c, err := f.conn.open()
+	c, err := f.conn.Open()
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func newJobs() *cobra.Command {
@@ -28,12 +29,12 @@ func newJobs() *cobra.Command {
 
 func newJobsList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List all jobs"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		jobs, err := c.Jobs(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, jobs, jobRows(jobs...))
+		return conn.Table(cmd, jobs, jobRows(jobs...))
 	})
 }
 
@@ -53,7 +54,7 @@ func jobRows(jobs ...command.Job) [][]string {
 type namedJob struct {
 	command.Job
 	cmd  *cobra.Command
-	conn connectFlags
+	conn cliutil.Conn
 	c    *client.Client
 }
 
@@ -62,12 +63,12 @@ func jobCommand(name, short string, do func(*namedJob) error) *cobra.Command {
 	j.cmd = &cobra.Command{
 		Use:   name + " ID",
 		Short: short,
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if args[0] == "" || strings.Contains(args[0], "/") {
 				return command.ErrJobNotFound.With("%q", args[0])
 			}
-			if j.c, err = j.conn.open(); err == nil {
+			if j.c, err = j.conn.Open(); err == nil {
 				j.Job, err = j.c.Job(cmd.Context(), args[0])
 			}
 			if err != nil {
@@ -76,7 +77,7 @@ func jobCommand(name, short string, do func(*namedJob) error) *cobra.Command {
 			return do(j)
 		},
 	}
-	j.conn.add(j.cmd)
+	j.conn.Add(j.cmd)
 	return j.cmd
 }
 
@@ -88,12 +89,12 @@ func (j *namedJob) printState(now command.Job, err error) error {
 	if err != nil {
 		return err
 	}
-	return j.conn.line(j.cmd, now, "%s is %s", now.ID, now.State)
+	return j.conn.Line(j.cmd, now, "%s is %s", now.ID, now.State)
 }
 
 func showJob(j *namedJob) error {
-	if !j.conn.json {
-		if err := table(j.cmd.OutOrStdout(), jobRows(j.Job)); err != nil {
+	if !j.conn.JSON {
+		if err := cliutil.Table(j.cmd.OutOrStdout(), jobRows(j.Job)); err != nil {
 			return err
 		}
 	}
@@ -146,21 +147,21 @@ func newJobsResume() *cobra.Command {
 func newJobsEnd() *cobra.Command {
 	var force, yes bool
 	cmd := jobCommand("end", "Stop a job and forget it; the target of a mirror becomes writable as it is", func(j *namedJob) error {
-		if j.Kind == command.JobMirror && j.State != command.JobDone && mustConfirm(j.cmd, yes) {
+		if j.Kind == command.JobMirror && j.State != command.JobDone && cliutil.MustConfirm(j.cmd, yes) {
 			effect := "make %v writable as it is"
 			if force {
 				effect = "leave %v read-only"
 			}
-			if err := agree(j.cmd, false, printable(fmt.Sprintf("end mirror %s and "+effect, j.ID, j.To[0]))); err != nil {
+			if err := cliutil.Confirm(j.cmd, false, cliutil.Printable(fmt.Sprintf("end mirror %s and "+effect, j.ID, j.To[0]))); err != nil {
 				return err
 			}
 		}
 		if err := j.c.EndJob(j.cmd.Context(), j.ID, force); err != nil {
 			return err
 		}
-		return j.conn.line(j.cmd, struct{ OK bool }{true}, "ended %s", j.ID)
+		return j.conn.Line(j.cmd, struct{ OK bool }{true}, "ended %s", j.ID)
 	})
 	cmd.Flags().BoolVar(&force, "force", false, "do not ask the target of a mirror, which stays read-only")
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	return cmd
 }

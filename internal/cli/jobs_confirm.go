@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -12,7 +12,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // destructiveAction describes the data that a job may destroy, or returns "" if it only adds keys.
@@ -48,13 +50,13 @@ func previewOf(s *command.JobSpec) command.JobSpec {
 // terminal, it first calls preview to list the changes.
 func (f *jobFlags) confirm(cmd *cobra.Command, spec *command.JobSpec, preview func(*jobReport) error) (proceed bool, err error) {
 	action := destructiveAction(spec)
-	if !f.dryRun && (action == "" || !mustConfirm(cmd, f.yes)) {
+	if !f.dryRun && (action == "" || !cliutil.MustConfirm(cmd, f.yes)) {
 		return true, nil
 	}
 	if err := f.showPreview(cmd, spec, preview); err != nil || f.dryRun {
 		return false, err
 	}
-	err = agree(cmd, false, action)
+	err = cliutil.Confirm(cmd, false, action)
 	return err == nil, err
 }
 
@@ -66,11 +68,11 @@ func (f *jobFlags) showPreview(cmd *cobra.Command, spec *command.JobSpec, previe
 		r.out, r.json = bufio.NewWriter(cmd.ErrOrStderr()), false
 	}
 	switch err := preview(r); {
-	case err == errNo:
+	case err == cliutil.ErrNo:
 	case !predatesPreviews(err, &comparison):
 		return err
 	case f.dryRun:
-		return refuse("upgrade the cluster, or list the differences with holdfast compare", "--dry-run needs a newer node: this one is too old to preview a job")
+		return problem.Refuse("upgrade the cluster, or list the differences with holdfast compare", "--dry-run needs a newer node: this one is too old to preview a job")
 	default:
 		r.notice("the node is too old to preview the changes; holdfast compare lists the differences")
 	}
@@ -98,7 +100,7 @@ func runComparison(c *client.Client, r *jobReport) error {
 	}
 	r.temporary = true
 	err = r.follow(c, job.ID, nil)
-	if err == errNo {
+	if err == cliutil.ErrNo {
 		err = nil
 	}
 	return cmp.Or(err, c.EndJob(context.WithoutCancel(ctx), job.ID, false))

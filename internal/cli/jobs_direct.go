@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -13,9 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -78,15 +80,15 @@ func (d *directTask) open(e command.Endpoint, under string, own bool) (transfer.
 
 // completeEndpoint fills in the addresses, token and TLS settings that e lacks from the connection
 // flags.
-func completeEndpoint(f connectFlags, e *command.Endpoint, n *transfer.Network) (err error) {
+func completeEndpoint(f cliutil.Conn, e *command.Endpoint, n *transfer.Network) (err error) {
 	if !e.Local() {
-		f.addresses = e.Addresses
+		f.Addresses = e.Addresses
 	}
-	if n.TLS, e.Addresses, err = f.secure(); err != nil {
+	if n.TLS, e.Addresses, err = f.Secure(); err != nil {
 		return err
 	}
 	for i, a := range e.Addresses {
-		if scheme, path, isSocket := strings.Cut(a, unixScheme); isSocket {
+		if scheme, path, isSocket := strings.Cut(a, cliutil.UnixScheme); isSocket {
 			e.Addresses = []string{cmp.Or(strings.TrimSuffix(scheme, "+"), "http") + "://localhost"}
 			n.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "unix", path)
@@ -98,7 +100,7 @@ func completeEndpoint(f connectFlags, e *command.Endpoint, n *transfer.Network) 
 		}
 	}
 	if e.Credentials.Token == "" {
-		e.Credentials.Token, err = f.secret()
+		e.Credentials.Token, err = f.Secret()
 	}
 	return err
 }
@@ -145,7 +147,7 @@ func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 			return err
 		}
 		if !d.report.json && !d.waited.Swap(true) {
-			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "trying again for a minute:", printable(err.Error()))
+			_, _ = fmt.Fprintln(d.report.cmd.ErrOrStderr(), "trying again for a minute:", cliutil.Printable(err.Error()))
 		}
 		if !retry.Sleep(ctx, time.Second) {
 			return ctx.Err()
@@ -156,7 +158,7 @@ func (d *directTask) retryRemote(ctx context.Context, do func() error) error {
 // sendFile sends the keys of a file.
 func (f *jobFlags) sendFile(cmd *cobra.Command, path string) (err error) {
 	if s := &f.spec; f.detach || s.ID != "" || s.Mode == command.ModeMove || s.FirstRevision != 0 || s.LastRevision != 0 {
-		return refuse("leave out --detach, --id, --mode move and revisions", "a file is sent by this command, as it is")
+		return problem.Refuse("leave out --detach, --id, --mode move and revisions", "a file is sent by this command, as it is")
 	}
 	if err := jobs.Complete(&f.spec); err != nil {
 		return err

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -12,8 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
 	"github.com/holdfast-db/holdfast/internal/transfer/foreign"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -21,7 +23,7 @@ import (
 // have on the other side. The whole file is read first, so no key of a corrupt file is written
 // anywhere.
 func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (transfer.Store, error) {
-	f, err := spoolToFile(cmd, path)
+	f, err := cliutil.SpoolToFile(cmd, path)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +34,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 		return err
 	})
 	if err != nil {
-		return nil, refuse("give an archive of Holdfast, a snapshot of Consul or etcd, or what kv export writes", "file %s cannot be read: %w", path, err)
+		return nil, problem.Refuse("give an archive of Holdfast, a snapshot of Consul or etcd, or what kv export writes", "file %s cannot be read: %w", path, err)
 	}
 	spool.NoFlags, d.closers = foreign.IsEtcdSnapshot(f), append(d.closers, spool.Close)
 	return spool, nil
@@ -41,7 +43,7 @@ func (d *directTask) openFile(cmd *cobra.Command, path, prefix, under string) (t
 // isBlank reports whether r contains only a byte-order mark and white space, as when a shell
 // redirects a command that prints nothing.
 func isBlank(r io.Reader) bool {
-	text, _ := decodeText(r)
+	text, _ := cliutil.DecodeText(r)
 	_, err := beginsArray(text)
 	return errors.Is(err, io.EOF)
 }

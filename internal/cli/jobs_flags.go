@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // dropEmptyJobFlags treats a list flag whose values are all empty, such as --to-token "", as absent. The flags for which
@@ -27,7 +28,7 @@ func dropEmptyJobFlags(cmd *cobra.Command, _ []string) (err error) {
 func rejectGiven(cmd *cobra.Command, why string, names ...string) error {
 	for _, name := range names {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() != f.DefValue {
-			return refuse("leave it out", "--%s has no effect %s", name, why)
+			return problem.Refuse("leave it out", "--%s has no effect %s", name, why)
 		}
 	}
 	return nil

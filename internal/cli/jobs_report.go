@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -12,7 +12,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/transfer"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -36,14 +38,14 @@ type jobReport struct {
 	counts command.JobCounts
 }
 
-func newJobReport(cmd *cobra.Command, conn *connectFlags, spec *command.JobSpec, quiet bool) *jobReport {
-	return &jobReport{cmd: cmd, out: bufio.NewWriter(cmd.OutOrStdout()), json: conn.json, quiet: quiet, spec: spec, sides: [2]string{"source", "target"}}
+func newJobReport(cmd *cobra.Command, conn *cliutil.Conn, spec *command.JobSpec, quiet bool) *jobReport {
+	return &jobReport{cmd: cmd, out: bufio.NewWriter(cmd.OutOrStdout()), json: conn.JSON, quiet: quiet, spec: spec, sides: [2]string{"source", "target"}}
 }
 
 // notice prints a message that is not a result to standard error. It prints nothing with --json.
 func (r *jobReport) notice(format string, args ...any) {
 	if _ = r.out.Flush(); !r.json {
-		_, _ = fmt.Fprintln(r.cmd.ErrOrStderr(), printable(fmt.Sprintf(format, args...)))
+		_, _ = fmt.Fprintln(r.cmd.ErrOrStderr(), cliutil.Printable(fmt.Sprintf(format, args...)))
 	}
 }
 
@@ -65,7 +67,7 @@ func (r *jobReport) result(k command.KeyResult) error {
 	if k.From != nil || k.To != nil {
 		line += fmt.Sprintf("  (%s: %s; %s: %s)", r.sides[0], versionText(k.From), r.sides[1], versionText(k.To))
 	}
-	_, err := fmt.Fprintln(r.out, printable(line))
+	_, err := fmt.Fprintln(r.out, cliutil.Printable(line))
 	return err
 }
 
@@ -121,7 +123,7 @@ func (r *jobReport) summary(job command.Job) error {
 		_ = json.NewEncoder(r.out).Encode(job) // Flush reports the error
 	} else {
 		for _, note := range job.Notes {
-			_, _ = fmt.Fprintln(r.out, printable(note))
+			_, _ = fmt.Fprintln(r.out, cliutil.Printable(note))
 		}
 		_, _ = fmt.Fprintf(r.out, "%s: %s; %s, %s on the wire\n",
 			cmp.Or(r.heading, string(job.State)), countsText(job.Counts), formatSeconds(job.Seconds), units.Bytes(job.Counts.WireBytes))
@@ -130,11 +132,11 @@ func (r *jobReport) summary(job command.Job) error {
 	case err != nil:
 		return err
 	case job.State == command.JobFailed && r.temporary:
-		return refuse("fix that, and run the command again", "%s", job.Problem)
+		return problem.Refuse("fix that, and run the command again", "%s", job.Problem)
 	case job.State == command.JobFailed:
-		return refuse("holdfast jobs resume "+job.ID+" tries again, holdfast jobs end "+job.ID+" forgets it", "%s", job.Problem)
+		return problem.Refuse("holdfast jobs resume "+job.ID+" tries again, holdfast jobs end "+job.ID+" forgets it", "%s", job.Problem)
 	case job.Counts.Unsettled() > 0:
-		return errNo
+		return cliutil.ErrNo
 	}
 	return nil
 }

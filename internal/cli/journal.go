@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -17,6 +17,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -87,7 +89,7 @@ func (f *journalFlags) isSnapshotFile() bool {
 func (f *journalFlags) locate() (journal.Store, error) {
 	s, err := journal.Locate(f.location)
 	if err != nil {
-		return nil, refuse("give "+locationHelp, "the journal's place is not understood: %w", err)
+		return nil, problem.Refuse("give "+locationHelp, "the journal's place is not understood: %w", err)
 	}
 	return s, nil
 }
@@ -97,12 +99,12 @@ func (f *journalFlags) locate() (journal.Store, error) {
 func (f *journalFlags) forWriting() (journal.Store, journal.Recipients, error) {
 	recipients, err := journal.ParseRecipients(f.recipients)
 	if err != nil {
-		return nil, nil, refuse("holdfast journal keygen makes one", "--recipient: %w", err)
+		return nil, nil, problem.Refuse("holdfast journal keygen makes one", "--recipient: %w", err)
 	}
 	s, err := f.locate()
 	if dir, ok := s.(journal.Dir); ok {
 		if err := dir.Make(); err != nil {
-			return nil, nil, refuse("make or mount the directory above it, and check its permissions", "%w", err)
+			return nil, nil, problem.Refuse("make or mount the directory above it, and check its permissions", "%w", err)
 		}
 	}
 	return s, recipients, err
@@ -115,11 +117,11 @@ func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
 	}
 	ids, err := journal.ReadIdentities(f.identityFile)
 	if err != nil {
-		return nil, refuse("check --identity-file", "%w", err)
+		return nil, problem.Refuse("check --identity-file", "%w", err)
 	}
 	r, err := journal.Open(ctx, s, ids)
 	if err != nil {
-		return nil, withStatus(unanswered, refuse("check its place, and the permissions or credentials", "the journal cannot be read: %w", err))
+		return nil, cliutil.WithStatus(cliutil.ExitUnavailable, problem.Refuse("check its place, and the permissions or credentials", "the journal cannot be read: %w", err))
 	}
 	r.Timeline = f.timeline
 	return r, nil
@@ -127,7 +129,7 @@ func (f *journalFlags) open(ctx context.Context) (*journal.Reader, error) {
 
 func newJournal() *cobra.Command {
 	var (
-		conn        connectFlags
+		conn        cliutil.Conn
 		files       journalFlags
 		repair, yes bool
 		override    bool
@@ -151,19 +153,19 @@ that it would set aside, asks for confirmation, and exits.`,
 		case cmd.Flags().NFlag() == 0:
 			return cmd.Help()
 		case files.location == "":
-			return refuse("give "+locationHelp, "--to is missing")
+			return problem.Refuse("give "+locationHelp, "--to is missing")
 		case repair:
 			// The writer's other flags are accepted, so that --repair can be added to its command line.
 			if unused := givenFlags(cmd, "override", "json"); len(unused) > 0 {
-				return refuse("remove it", "%s has no effect with --repair", unused[0])
+				return problem.Refuse("remove it", "%s has no effect with --repair", unused[0])
 			}
 			return repairJournal(cmd, &files, yes)
 		case yes && !override:
-			return refuse("remove it", "--yes only applies to --repair and --override")
+			return problem.Refuse("remove it", "--yes only applies to --repair and --override")
 		case command.CheckJournalName(cfg.Name) != nil || cfg.Name == command.BackupJournal:
-			return refuse(`give 1 to 64 letters, digits, dots, dashes and underscores, other than "backup"`, "--name %q cannot name a journal", cfg.Name)
+			return problem.Refuse(`give 1 to 64 letters, digits, dots, dashes and underscores, other than "backup"`, "--name %q cannot name a journal", cfg.Name)
 		}
-		c, err := conn.open()
+		c, err := conn.Open()
 		if err != nil {
 			return err
 		}
@@ -176,7 +178,7 @@ that it would set aside, asks for confirmation, and exits.`,
 		if err := checkCanClaim(cmd, &cfg, override, yes); err != nil {
 			return err
 		}
-		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.json})
+		cfg.Source, cfg.Log = c, hclog.New(&hclog.LoggerOptions{Name: cfg.Name, Output: cmd.ErrOrStderr(), JSONFormat: conn.JSON})
 		cfg.Log.Info("following", "nodes", strings.Join(c.Addresses(), ","), "to", files.location)
 		w := journal.NewWriter(cfg)
 		w.Run(cmd.Context())
@@ -184,7 +186,7 @@ that it would set aside, asks for confirmation, and exits.`,
 		cfg.Log.Info("stopped", "revision", ack.Durable.Revision)
 		return nil
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	files.addRecipients(cmd)
 	files.addIdentity(cmd)
 	flags := cmd.Flags()
@@ -221,7 +223,7 @@ func checkCanFollow(ctx context.Context, c *client.Client, files *journalFlags, 
 	all, _ := c.Journals(ctx) // the token may not be allowed to list journals
 	for _, j := range all {
 		if j.Name == cfg.Name && j.SilentSeconds < 3 && j.Location != "" && j.Location != cfg.Store.String() {
-			return refuse("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
+			return problem.Refuse("give another --name", "a journal %s runs already, into %s", j.Name, j.Location)
 		}
 	}
 	// The journal is new, so test the token with a position that belongs to no cluster.
@@ -248,17 +250,17 @@ func checkCanClaim(cmd *cobra.Command, cfg *journal.Config, override, yes bool) 
 	case !errors.As(err, &conflict):
 		return err
 	case !override || !conflict.Overridable:
-		return refuse(conflict.Remedy(), "%w", err)
+		return problem.Refuse(conflict.Remedy(), "%w", err)
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), printable(conflict.Reason))
-	return agree(cmd, !mustConfirm(cmd, yes), "override that")
+	fmt.Fprintln(cmd.ErrOrStderr(), cliutil.Printable(conflict.Reason))
+	return cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "override that")
 }
 
 func newJournalKeygen() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keygen FILE",
 		Short: "Write a secret age key to a new file, and print its public key",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			secret, public, err := journal.NewKey()
 			if err != nil {
@@ -270,7 +272,7 @@ func newJournalKeygen() *cobra.Command {
 				err = cmp.Or(err, f.Sync(), f.Close())
 			}
 			if err != nil {
-				return fileProblem(args[0], err)
+				return problem.File(args[0], err)
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), public)
 			return err
@@ -282,25 +284,25 @@ func newJournalForget() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget NAME",
 		Short: "Take a journal that runs no longer off the cluster's list",
-		Args:  exactArgs(1, 1),
+		Args:  cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if err := c.ForgetJournal(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		return conn.line(cmd, struct{ Forgotten string }{args[0]}, "forgot journal %s; its files stay", args[0])
+		return conn.Line(cmd, struct{ Forgotten string }{args[0]}, "forgot journal %s; its files stay", args[0])
 	})
 }
 
 func newJournals() *cobra.Command {
 	cmd := &cobra.Command{Use: "journals", Short: "List the journals, and how far each is behind"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, err := c.Journals(cmd.Context())
 		if err != nil {
 			return err
 		}
 		if len(all) == 0 {
-			return conn.line(cmd, all, "no journals: holdfast journal and holdfast backup set begin one")
+			return conn.Line(cmd, all, "no journals: holdfast journal and holdfast backup set begin one")
 		}
 		rows := [][]string{{"NAME", "STATE", "REVISION", "LAG", "BACK TO", "SIZE", "PLACE", "PROBLEM"}}
 		for _, j := range all {
@@ -310,7 +312,7 @@ func newJournals() *cobra.Command {
 			}
 			rows = append(rows, row)
 		}
-		return conn.table(cmd, all, rows)
+		return conn.Table(cmd, all, rows)
 	})
 }
 

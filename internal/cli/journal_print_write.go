@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -18,6 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -34,7 +36,7 @@ func newJournalPrint() *cobra.Command {
 keys of its first base, which have no time. With --json each change is a line with its
 whole value, as holdfast journal write reads it, and a line with the Op "reset" says that
 the next base takes the place of all keys.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, wrong := parseTimeFlag("--since", since)
 			to, err := parseTimeFlag("--until", until)
@@ -51,7 +53,7 @@ the next base takes the place of all keys.`,
 			if len(r.Spans) == 0 || errors.Is(incomplete, command.ErrNoMoment) {
 				return incomplete
 			}
-			return cmp.Or(buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+			return cmp.Or(cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 				return printJournal(cmd.Context(), r, prefix, from, to, func(ch client.Change) error { return printChange(w, ch, asJSON) })
 			}), r.Err(), incomplete)
 		},
@@ -116,15 +118,15 @@ func printChange(w io.Writer, ch client.Change, asJSON bool) error {
 	if ch.Author != nil {
 		line += "  by " + authorLine(ch.Author)
 	}
-	_, err := fmt.Fprintln(w, printable(line))
+	_, err := fmt.Fprintln(w, cliutil.Printable(line))
 	return err
 }
 
 func withKeyRemedy(err error) error {
 	if errors.Is(err, journal.ErrWrongKey) {
-		return refuse("add the secret key that they were written for to that file", "%w", err)
+		return problem.Refuse("add the secret key that they were written for to that file", "%w", err)
 	} else if errors.Is(err, journal.ErrNoKey) {
-		return refuse("give the file with their secret key as --identity-file", "%w", err)
+		return problem.Refuse("give the file with their secret key as --identity-file", "%w", err)
 	}
 	return err
 }
@@ -143,9 +145,9 @@ print --json writes them:
 Neighbours with the same Index become one revision; revisions are counted anew. A change
 without a Time has that of the one before, or is of 1970. The journal belongs to no cluster:
 it can be printed and restored, but not continued.`,
-		Args: exactArgs(1, 2),
+		Args: cliutil.Args(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in, err := openSource(cmd, append(args, "-")[1])
+			in, err := cliutil.OpenSource(cmd, append(args, "-")[1])
 			if err != nil {
 				return err
 			}
@@ -169,7 +171,7 @@ it can be printed and restored, but not continued.`,
 // readChanges parses the JSON lines that printChange writes.
 func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 	return func(yield func(command.Change, error) bool) {
-		text, _ := decodeText(in)
+		text, _ := cliutil.DecodeText(in)
 		lines := json.NewDecoder(text)
 		for n, at := 1, time.Unix(0, 0); ; n++ {
 			line, err := nextChange(lines)
@@ -188,7 +190,7 @@ func readChanges(in io.Reader) iter.Seq2[command.Change, error] {
 				err = fmt.Errorf("%.80q cannot be a key", line.KV.Key)
 			}
 			if err != nil {
-				err = refuse("holdfast journal write --help shows the form", "change %d: %w", n, err)
+				err = problem.Refuse("holdfast journal write --help shows the form", "change %d: %w", n, err)
 			}
 			if !yield(command.Change{
 				At: command.Position{Revision: line.Index}, Deleted: op != client.OpPut, Wall: at,
@@ -219,5 +221,5 @@ func nextChange(lines *json.Decoder) (line kvChange, err error) {
 
 // reachableKey reports whether key can be addressed through the HTTP API.
 func reachableKey(key string) bool {
-	return key != "" && len(key) <= command.MaxKey && printable(key) == key && !strings.Contains("/"+key+"/", "/./") && !strings.Contains("/"+key+"/", "/../")
+	return key != "" && len(key) <= command.MaxKey && cliutil.Printable(key) == key && !strings.Contains("/"+key+"/", "/./") && !strings.Contains("/"+key+"/", "/../")
 }

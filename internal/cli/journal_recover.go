@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -17,13 +17,15 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
 )
 
 // recovery holds the flags of one run of journal recover.
 type recovery struct {
-	conn               connectFlags
+	conn               cliutil.Conn
 	files              journalFlags
 	prefix             string
 	after              uint64
@@ -48,14 +50,14 @@ After a cluster's disks were rolled back, give the abandoned timeline as --timel
 Exit status: 0 if all is recovered, 1 if conflicts remain or the request was rejected, 2 if
 it was interrupted.`,
 		Example: "  holdfast journal recover /srv/journal --dry-run",
-		Args:    exactArgs(1, 1),
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.files.location = args[0]
 			return withKeyRemedy(f.run(cmd))
 		},
 	}
-	f.conn.add(cmd)
-	f.conn.addReason(cmd)
+	f.conn.Add(cmd)
+	f.conn.AddReason(cmd)
 	f.files.addIdentity(cmd)
 	f.files.addTimeline(cmd)
 	flags := cmd.Flags()
@@ -89,8 +91,8 @@ type lostKey struct {
 
 func (f *recovery) run(cmd *cobra.Command) error {
 	ctx := cmd.Context()
-	f.conn.reason = cmp.Or(f.conn.reason, "journal recover")
-	c, err := f.conn.open()
+	f.conn.Reason = cmp.Or(f.conn.Reason, "journal recover")
+	c, err := f.conn.Open()
 	if err != nil {
 		return err
 	}
@@ -113,17 +115,17 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "timeline %d has %s after revision %d, up to %s\n", span.Timeline.Number,
 			units.Plural(span.Last.Revision-fork.Revision, "revision"), fork.Revision, formatZoned(span.Last.Time))
 		if len(settings) > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these were changed too, and are not recovered: %s\n", printable(strings.Join(settings, "; ")))
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: these were changed too, and are not recovered: %s\n", cliutil.Printable(strings.Join(settings, "; ")))
 		}
 		if reached := r.Quarantined(span.Timeline); reached > span.Last.Revision {
-			incomplete = refuse("they can only be recovered if the missing files are found, and the quarantine-* files get their names back",
+			incomplete = problem.Refuse("they can only be recovered if the missing files are found, and the quarantine-* files get their names back",
 				"revisions %d to %d of timeline %d are not recovered, because a repair has set them aside", span.Last.Revision+1, reached, span.Timeline.Number)
 		}
 	}
 	keys := slices.AppendSeq([]*lostKey{}, maps.Values(lost))
 	slices.SortFunc(keys, func(a, b *lostKey) int { return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key)) })
 	if len(keys) == 0 && f.prefix != "" {
-		return refuse("check the prefix, or leave it out", "none of these revisions changes a key that begins with %q", f.prefix)
+		return problem.Refuse("check the prefix, or leave it out", "none of these revisions changes a key that begins with %q", f.prefix)
 	}
 	for _, k := range keys {
 		if err := k.compare(ctx, c, f.force); err != nil {
@@ -131,18 +133,18 @@ func (f *recovery) run(cmd *cobra.Command) error {
 		}
 	}
 	writes, conflicts := countLost(keys)
-	if !f.conn.json {
+	if !f.conn.JSON {
 		if err := printLost(cmd, keys); err != nil {
 			return err
 		}
 	}
 	if !f.dryRun && writes > 0 {
-		if err := agree(cmd, f.yes, "change "+units.Plural(writes, "key")); err != nil {
+		if err := cliutil.Confirm(cmd, f.yes, "change "+units.Plural(writes, "key")); err != nil {
 			return err
 		}
 		for _, k := range keys {
 			if err := k.write(ctx, c); err != nil {
-				return withStatus(unanswered, refuse("run the same command to do the rest", "the recovery was interrupted at %q: %w", k.Key, err))
+				return cliutil.WithStatus(cliutil.ExitUnavailable, problem.Refuse("run the same command to do the rest", "the recovery was interrupted at %q: %w", k.Key, err))
 			}
 		}
 		writes, conflicts = countLost(keys)
@@ -151,10 +153,10 @@ func (f *recovery) run(cmd *cobra.Command) error {
 	if f.dryRun {
 		verb = "would recover"
 	}
-	if err := f.conn.line(cmd, keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil || f.dryRun || conflicts == 0 {
+	if err := f.conn.Line(cmd, keys, "%s %s; %s", verb, units.Plural(writes, "key"), units.Plural(conflicts, "conflict")); err != nil || f.dryRun || conflicts == 0 {
 		return cmp.Or(err, incomplete)
 	}
-	return refuse("--force overwrites the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
+	return problem.Refuse("--force overwrites the keys that are not locked", "kept %s", units.Plural(conflicts, "conflict"))
 }
 
 // readLost adds the keys that were changed after fork to lost. It returns the names of the tokens
@@ -264,7 +266,7 @@ func countLost(keys []*lostKey) (writes, conflicts int) {
 }
 
 func printLost(cmd *cobra.Command, keys []*lostKey) error {
-	return buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+	return cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		for _, k := range keys {
 			line := fmt.Sprintf("%-8s %s", k.Action, k.Key)
 			if k.Action == "put" {
@@ -274,7 +276,7 @@ func printLost(cmd *cobra.Command, keys []*lostKey) error {
 				line = fmt.Sprintf("CONFLICT %s  kept, %s", k.Action+line[8:], k.Conflict)
 			}
 			if k.Action != "none" {
-				fmt.Fprintln(w, printable(line))
+				fmt.Fprintln(w, cliutil.Printable(line))
 			}
 		}
 		return nil

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -22,7 +24,7 @@ func newJournalVerify() *cobra.Command {
 		Short: "Read a whole journal, and say which moments it can restore",
 		Long: `Read a whole journal, and say which moments it can restore. No cluster is asked. Exit
 status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			files.location = args[0]
 			r, v, err := verifyJournal(cmd.Context(), &files)
@@ -31,12 +33,12 @@ status: 0 it is whole, 1 it is broken or there is none, 2 it could not be read.`
 			}
 			r.Close()
 			if asJSON {
-				err = writeJSON(cmd.OutOrStdout(), newVerifyReport(&v))
+				err = cliutil.WriteJSON(cmd.OutOrStdout(), newVerifyReport(&v))
 			} else {
 				err = printVerifyResult(cmd.OutOrStdout(), &v)
 			}
 			if len(v.Faults) > 0 {
-				return refuse("holdfast journal --repair --to PLACE lists the files that it would set aside", "%w", command.ErrJournal)
+				return problem.Refuse("holdfast journal --repair --to PLACE lists the files that it would set aside", "%w", command.ErrJournal)
 			}
 			return err
 		},
@@ -52,11 +54,11 @@ func verifyJournal(ctx context.Context, files *journalFlags) (r *journal.Reader,
 	}
 	switch v, err = r.Verify(ctx); {
 	case err != nil:
-		err = withStatus(exitUncheckable, err)
+		err = cliutil.WithStatus(exitUncheckable, err)
 	case r.Files == 0 && len(v.Faults) == 0:
-		err = refuse("check the place", "%s holds no journal", files.location)
+		err = problem.Refuse("check the place", "%s holds no journal", files.location)
 	case v.Sealed && files.identityFile != "":
-		err = withStatus(exitUncheckable, refuse("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
+		err = cliutil.WithStatus(exitUncheckable, problem.Refuse("put all keys that it was written for into the file", "%s does not open all of the journal", files.identityFile))
 	default:
 		return r, v, nil
 	}
@@ -86,13 +88,13 @@ func printVerifyResult(w io.Writer, v *journal.Verdict) error {
 			fmt.Sprintf("%d to %d", c.First.Revision, c.Last.Revision), fmt.Sprint(len(s.Bases)), fmt.Sprint(len(s.Segments)),
 		})
 	}
-	return buffered(w, func(w io.Writer) error {
-		err := table(w, rows)
+	return cliutil.Buffered(w, func(w io.Writer) error {
+		err := cliutil.Table(w, rows)
 		for _, note := range timelineNotes(coverage) {
 			fmt.Fprintln(w, "note:", note)
 		}
 		for _, fault := range v.Faults {
-			fmt.Fprintln(w, "fault:", printable(fault))
+			fmt.Fprintln(w, "fault:", cliutil.Printable(fault))
 		}
 		if len(v.Faults) == 0 {
 			fmt.Fprintf(w, "whole: %s, %s\n", units.Plural(v.Left.Files, "file"), units.Bytes(v.Left.Bytes))
@@ -133,14 +135,14 @@ func repairJournal(cmd *cobra.Command, files *journalFlags, yes bool) error {
 		return err
 	}
 	for _, f := range v.Drop {
-		fmt.Fprintf(out, "would set aside the %s %s\n", f.Kind, printable(f.Name))
+		fmt.Fprintf(out, "would set aside the %s %s\n", f.Kind, cliutil.Printable(f.Name))
 	}
 	fmt.Fprintln(out, "a file also looks missing if the store leaves it out of its listing; to undo a repair, remove the prefix quarantine- from the names")
-	if err := agree(cmd, yes, fmt.Sprintf("set aside %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
+	if err := cliutil.Confirm(cmd, yes, fmt.Sprintf("set aside %s, and accept the gaps", units.Plural(len(v.Drop), "file"))); err != nil {
 		return err
 	}
 	if err := r.Repair(cmd.Context(), v); err != nil {
-		return withStatus(unanswered, err)
+		return cliutil.WithStatus(cliutil.ExitUnavailable, err)
 	}
 	_, err = fmt.Fprintln(out, "repaired; the files that were set aside are named quarantine-*, and its writer fetches what is missing if history still has it")
 	return err

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"errors"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -46,7 +48,7 @@ func entriesOf(records []command.Record) []kvEntry {
 
 func newKVGet() *cobra.Command {
 	var (
-		conn          connectFlags
+		conn          cliutil.Conn
 		reads         readFlags
 		raw           bool
 		recurse, keys bool
@@ -58,13 +60,13 @@ func newKVGet() *cobra.Command {
 		Long: `Print the value of a key and a newline; with --raw exactly its bytes.
 With --recurse print "key:value" for every key that starts with KEY, with --keys
 only the keys.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if raw && (recurse || keys || conn.json) {
-				return refuse("drop --raw, or the other", "--raw prints one value and does not go with --recurse, --keys or --json")
+			if raw && (recurse || keys || conn.JSON) {
+				return problem.Refuse("drop --raw, or the other", "--raw prints one value and does not go with --recurse, --keys or --json")
 			}
 			if separator != "" && !keys {
-				return refuse("add --keys, or remove --separator", "--separator only applies to --keys")
+				return problem.Refuse("add --keys, or remove --separator", "--separator only applies to --keys")
 			}
 			opts, err := reads.options(cmd)
 			if err != nil {
@@ -81,7 +83,7 @@ only the keys.`,
 					return nil
 				})
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -90,13 +92,13 @@ only the keys.`,
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
-			switch w := dataOutput(cmd); {
+			switch w := cliutil.DataOutput(cmd); {
 			case err != nil && reads.rev > 0:
-				return refuse("holdfast kv history KEY shows when it did", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
+				return problem.Refuse("holdfast kv history KEY shows when it did", "key %q did not exist at revision %d: %w", args[0], reads.rev, err)
 			case err != nil:
-				return refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist: %w", args[0], err)
-			case conn.json:
-				return writeJSON(cmd.OutOrStdout(), entryOf(rec))
+				return problem.Refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist: %w", args[0], err)
+			case conn.JSON:
+				return cliutil.WriteJSON(cmd.OutOrStdout(), entryOf(rec))
 			case raw:
 				_, err = w.Write(rec.Value)
 				return err
@@ -106,7 +108,7 @@ only the keys.`,
 			}
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
 	cmd.Flags().BoolVar(&raw, "raw", false, "print exactly the bytes of the value")
@@ -118,7 +120,7 @@ only the keys.`,
 
 func newKVList() *cobra.Command {
 	var (
-		conn      connectFlags
+		conn      cliutil.Conn
 		reads     readFlags
 		long      bool
 		keys      bool
@@ -131,10 +133,10 @@ func newKVList() *cobra.Command {
 		Long: `List the keys that start with PREFIX, one per line in ascending order; all keys
 without it. With --long print a table with flags, sizes and revisions, too; with --count only
 how many there are.`,
-		Args: exactArgs(0, 1),
+		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if long && (keys || count || separator != "") {
-				return refuse("drop one of them", "--long shows whole records and does not go with --keys, --count or --separator")
+				return problem.Refuse("drop one of them", "--long shows whole records and does not go with --keys, --count or --separator")
 			}
 			opts, err := reads.options(cmd)
 			if err != nil {
@@ -152,11 +154,11 @@ how many there are.`,
 						fmt.Sprint(r.CreateRevision), fmt.Sprint(r.ModifyRevision), r.Session,
 					})
 				}
-				return table(w, rows)
+				return cliutil.Table(w, rows)
 			})
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
 	cmd.Flags().BoolVarP(&long, "long", "l", false, "print a table; with --json the whole records")
@@ -166,8 +168,8 @@ how many there are.`,
 	return cmd
 }
 
-func printKeys(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
-	c, err := conn.open()
+func printKeys(cmd *cobra.Command, conn cliutil.Conn, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
+	c, err := conn.Open()
 	if err != nil {
 		return err
 	}
@@ -189,13 +191,13 @@ func printKeys(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix, s
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), len(keys))
 		return err
 	}
-	if conn.json {
+	if conn.JSON {
 		if keys == nil {
 			keys = []string{}
 		}
-		return writeJSON(cmd.OutOrStdout(), keys)
+		return cliutil.WriteJSON(cmd.OutOrStdout(), keys)
 	}
-	return buffered(dataOutput(cmd), func(w io.Writer) error {
+	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error {
 		for _, k := range keys {
 			fmt.Fprintln(w, k)
 		}
@@ -203,10 +205,10 @@ func printKeys(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix, s
 	})
 }
 
-func printRecords(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix string, opts []client.ReadOption,
+func printRecords(cmd *cobra.Command, conn cliutil.Conn, reads readFlags, prefix string, opts []client.ReadOption,
 	print func(io.Writer, []command.Record) error,
 ) error {
-	c, err := conn.open()
+	c, err := conn.Open()
 	if err != nil {
 		return err
 	}
@@ -215,10 +217,10 @@ func printRecords(cmd *cobra.Command, conn connectFlags, reads readFlags, prefix
 		return err
 	}
 	reads.report(cmd.ErrOrStderr(), meta)
-	if conn.json {
-		return writeJSON(cmd.OutOrStdout(), entriesOf(records))
+	if conn.JSON {
+		return cliutil.WriteJSON(cmd.OutOrStdout(), entriesOf(records))
 	}
-	return buffered(dataOutput(cmd), func(w io.Writer) error { return print(w, records) })
+	return cliutil.Buffered(cliutil.DataOutput(cmd), func(w io.Writer) error { return print(w, records) })
 }
 
 // writeReport is the JSON output of a write.
@@ -229,11 +231,9 @@ type writeReport struct {
 	Absent bool `json:",omitempty"`
 }
 
-var errCondition = errors.New("the key is at another revision")
-
 func newKVPut() *cobra.Command {
 	var (
-		conn       connectFlags
+		conn       cliutil.Conn
 		journaled  journaledFlags
 		cas, flags uint64
 	)
@@ -243,7 +243,7 @@ func newKVPut() *cobra.Command {
 		Long: `Set a key. VALUE is the value itself, @FILE for the contents of a file, or - for
 standard input. It is on the disks of a majority of the voters when the command
 returns.`,
-		Args: exactArgs(2, 2),
+		Args: cliutil.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := journaled.options(cmd)
 			if err != nil {
@@ -253,7 +253,7 @@ returns.`,
 			if err != nil {
 				return err
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -271,8 +271,8 @@ returns.`,
 			return reportWrite(cmd, conn, fmt.Sprintf("set %s", args[0]), args[0], ok, meta)
 		},
 	}
-	conn.add(cmd)
-	conn.addReason(cmd)
+	conn.Add(cmd)
+	conn.AddReason(cmd)
 	journaled.add(cmd)
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "set it only if its ModifyIndex is this; 0: only if it does not exist")
 	cmd.Flags().Uint64Var(&flags, "flags", 0, "number to store beside the value")
@@ -281,7 +281,7 @@ returns.`,
 
 func newKVDelete() *cobra.Command {
 	var (
-		conn         connectFlags
+		conn         cliutil.Conn
 		journaled    journaledFlags
 		recurse, all bool
 		yes          bool
@@ -293,26 +293,26 @@ func newKVDelete() *cobra.Command {
 		Long: `Delete a key. It is no error if there is none. With --recurse delete all keys
 that start with KEY in one step. An empty KEY ("") is all of them, which wants --all, too.
 At a terminal, --recurse shows how many keys it would delete and asks for confirmation.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			conditional := cmd.Flags().Changed("cas")
 			if recurse && conditional {
-				return refuse("drop one of them", "--cas is about one key and does not go with --recurse")
+				return problem.Refuse("drop one of them", "--cas is about one key and does not go with --recurse")
 			}
 			if all && !recurse {
-				return refuse("add --recurse, or remove --all", "--all only applies to --recurse")
+				return problem.Refuse("add --recurse, or remove --all", "--all only applies to --recurse")
 			}
 			if yes && !recurse {
-				return refuse("remove it", "--yes only applies to --recurse")
+				return problem.Refuse("remove it", "--yes only applies to --recurse")
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
 				return err
 			}
 			if recurse && strings.Trim(args[0], "/") == "" && !all {
-				return refuse("add --all if that is meant", "%q is the beginning of all keys, and the store would be empty", args[0])
+				return problem.Refuse("add --all if that is meant", "%q is the beginning of all keys, and the store would be empty", args[0])
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -322,7 +322,7 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 				if uncounted == nil {
 					question += fmt.Sprintf(" (%s at present)", units.Plural(keys, "key"))
 				}
-				if err := agree(cmd, !mustConfirm(cmd, yes) || uncounted == nil && keys == 0, question); err != nil {
+				if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes) || uncounted == nil && keys == 0, question); err != nil {
 					return err
 				}
 				meta, err := c.DeleteTree(cmd.Context(), args[0], opts...)
@@ -333,7 +333,7 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 					return err
 				}
 				if uncounted == nil && keys == 0 {
-					return conn.line(cmd, writeReport{OK: true, Index: meta.Index, Absent: true}, "there were no keys under %q", args[0])
+					return conn.Line(cmd, writeReport{OK: true, Index: meta.Index, Absent: true}, "there were no keys under %q", args[0])
 				}
 				return reportWrite(cmd, conn, fmt.Sprintf("deleted all keys under %q", args[0]), args[0], true, meta)
 			}
@@ -354,11 +354,11 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 			return reportWrite(cmd, conn, fmt.Sprintf("deleted %s", args[0]), args[0], ok, meta)
 		},
 	}
-	conn.add(cmd)
-	conn.addReason(cmd)
+	conn.Add(cmd)
+	conn.AddReason(cmd)
 	journaled.add(cmd)
 	cmd.Flags().BoolVar(&recurse, "recurse", false, "delete all keys that start with KEY")
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&all, "all", false, "with --recurse \"\": delete all keys there are")
 	cmd.Flags().Uint64Var(&cas, "cas", 0, "delete it only if its ModifyIndex is this")
 	return cmd
@@ -366,24 +366,24 @@ At a terminal, --recurse shows how many keys it would delete and asks for confir
 
 // reportAbsent reports that there was no key to delete. If keys exist under key + "/", it suggests
 // --recurse.
-func reportAbsent(cmd *cobra.Command, conn connectFlags, c *client.Client, key string, meta client.Meta) error {
+func reportAbsent(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, key string, meta client.Meta) error {
 	report := writeReport{OK: true, Index: meta.Index, Absent: true}
 	folder := strings.TrimSuffix(key, "/") + "/"
 	if keys, _, err := c.Count(cmd.Context(), folder); err == nil && keys > 0 {
-		return conn.line(cmd, report, "there was no key %s; holdfast kv delete --recurse %s deletes the folder", key, folder)
+		return conn.Line(cmd, report, "there was no key %s; holdfast kv delete --recurse %s deletes the folder", key, folder)
 	}
-	return conn.line(cmd, report, "there was no key %s", key)
+	return conn.Line(cmd, report, "there was no key %s", key)
 }
 
 // reportWrite prints the result of a write. A failed condition makes the command fail, so that
 // scripts notice it.
-func reportWrite(cmd *cobra.Command, conn connectFlags, what, key string, ok bool, meta client.Meta) error {
-	if ok || conn.json {
-		if err := conn.line(cmd, writeReport{OK: ok, Index: meta.Index}, "%s at index %d", what, meta.Index); err != nil || ok {
+func reportWrite(cmd *cobra.Command, conn cliutil.Conn, what, key string, ok bool, meta client.Meta) error {
+	if ok || conn.JSON {
+		if err := conn.Line(cmd, writeReport{OK: ok, Index: meta.Index}, "%s at index %d", what, meta.Index); err != nil || ok {
 			return err
 		}
 	}
-	return refuse("read it again for its ModifyIndex", "%s was left as it is at index %d, --cas does not hold: %w", key, meta.Index, errCondition)
+	return problem.Refuse("read it again for its ModifyIndex", "%s was left as it is at index %d, --cas does not hold: %w", key, meta.Index, cliutil.ErrCondition)
 }
 
 // valueOf returns the value that an argument stands for: the argument itself, the contents of a
@@ -393,5 +393,5 @@ func valueOf(cmd *cobra.Command, arg string) ([]byte, error) {
 	if !isFile && arg != "-" {
 		return []byte(arg), nil
 	}
-	return readInput(cmd, path)
+	return cliutil.ReadInput(cmd, path)
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -9,12 +9,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 func newKVExport() *cobra.Command {
 	var (
-		conn    connectFlags
+		conn    cliutil.Conn
 		reads   readFlags
 		output  string
 		format  string
@@ -31,10 +33,10 @@ pipe of that name is written into.
 
 The export fails if the token may not read all of the keys. With --partial it
 contains only those that the token may read.`,
-		Args: exactArgs(0, 1),
+		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if format != "json" && format != "ndjson" {
-				return refuse("give json or ndjson", "--format %q is not known", format)
+				return problem.Refuse("give json or ndjson", "--format %q is not known", format)
 			}
 			opts, err := reads.options(cmd)
 			if err != nil {
@@ -43,20 +45,20 @@ contains only those that the token may read.`,
 			if partial {
 				opts = append(opts, client.Partial())
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
 			toFile := output != "" && output != "-"
-			if conn.json && !toFile {
-				return refuse("drop --json, or name a file with --output", "--json prints a summary where the export goes")
+			if conn.JSON && !toFile {
+				return problem.Refuse("drop --json, or name a file with --output", "--json prints a summary where the export goes")
 			}
-			p := newProgress(cmd.ErrOrStderr())
-			if !toFile && isTerminal(cmd.OutOrStdout()) {
-				p.w = nil // the records on the terminal show the progress
+			p := cliutil.NewProgress(cmd.ErrOrStderr())
+			if !toFile && cliutil.IsTerminal(cmd.OutOrStdout()) {
+				p = cliutil.NewProgress(io.Discard) // the records on the terminal show the progress
 			}
 			var (
-				seen progressState
+				seen cliutil.ProgressState
 				meta client.Meta
 			)
 			write := func(w io.Writer) error {
@@ -65,16 +67,16 @@ contains only those that the token may read.`,
 						if err := each(pair); err != nil {
 							return err
 						}
-						seen.records++
-						seen.bytes += uint64(len(pair.Key) + len(pair.Value))
-						p.show(seen)
+						seen.Records++
+						seen.Bytes += uint64(len(pair.Key) + len(pair.Value))
+						p.Show(seen)
 						return nil
 					}, opts...)
 					return err
 				})
 			}
-			messages, err := writeOutput(cmd, cmp.Or(output, "-"), write)
-			p.clear()
+			messages, err := cliutil.WriteOutput(cmd, cmp.Or(output, "-"), write)
+			p.Clear()
 			if err != nil {
 				return err
 			}
@@ -82,12 +84,12 @@ contains only those that the token may read.`,
 			if !toFile {
 				return nil
 			}
-			report := importReport{Records: seen.records, Bytes: seen.bytes, Index: meta.Index, Seconds: p.elapsed().Seconds()}
-			return conn.lineTo(messages, report, "exported %s (%s) at index %d to %s in %s",
-				units.Plural(seen.records, "record"), units.Bytes(seen.bytes), meta.Index, output, units.Span(p.elapsed()))
+			report := importReport{Records: seen.Records, Bytes: seen.Bytes, Index: meta.Index, Seconds: p.Elapsed().Seconds()}
+			return conn.LineTo(messages, report, "exported %s (%s) at index %d to %s in %s",
+				units.Plural(seen.Records, "record"), units.Bytes(seen.Bytes), meta.Index, output, units.Span(p.Elapsed()))
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	reads.add(cmd)
 	reads.addRev(cmd)
 	cmd.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -35,7 +37,7 @@ const shownValue = 40
 
 func newKVHistory() *cobra.Command {
 	var (
-		conn  connectFlags
+		conn  cliutil.Conn
 		reads readFlags
 		span  client.Span
 	)
@@ -46,16 +48,16 @@ func newKVHistory() *cobra.Command {
 are those of the leader's clock; with --json values are whole. BY is who asked, where that
 is known: with access control, or a --reason. To see the rest of the
 store as it was at one of the changes, give its index to --rev of kv get or kv list.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if span.Limit < 1 {
-				return refuse("give 1 or more", "--limit %d shows nothing", span.Limit)
+				return problem.Refuse("give 1 or more", "--limit %d shows nothing", span.Limit)
 			}
 			opts, err := reads.options(cmd)
 			if err != nil {
 				return err
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -65,7 +67,7 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
 			if err != nil {
-				return refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist, and no change of it is kept: %w", args[0], err)
+				return problem.Refuse("holdfast kv list PREFIX shows what there is", "key %q does not exist, and no change of it is kept: %w", args[0], err)
 			}
 			list := make([]kvChange, len(changes))
 			rows := [][]string{{"INDEX", "TIME", "CHANGE", "FLAGS", "SIZE", "VALUE"}}
@@ -79,10 +81,10 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 					rows[i+1] = append(rows[i+1], authorLine(ch.Author))
 				}
 			}
-			return conn.table(cmd, list, rows)
+			return conn.Table(cmd, list, rows)
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	reads.add(cmd)
 	cmd.Flags().Uint64Var(&span.From, "from", 0, "list only changes from this index on")
 	cmd.Flags().Uint64Var(&span.To, "to", 0, "list only changes up to this index")

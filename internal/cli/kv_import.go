@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -17,6 +17,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -31,11 +33,11 @@ type importReport struct {
 
 func newKVImport() *cobra.Command {
 	var (
-		conn      connectFlags
+		conn      cliutil.Conn
 		journaled journaledFlags
 		prefix    string
 		timeout   time.Duration
-		batch     byteSize = client.DefaultBatchBytes
+		batch     cliutil.ByteSize = client.DefaultBatchBytes
 	)
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
@@ -50,61 +52,61 @@ exports do not ends the import. Records that a lost leader or connection leaves
 unacknowledged are sent again until --timeout has passed without any progress.
 An import that failed can be repeated as a whole: records that are there already
 change nothing.`,
-		Args: exactArgs(0, 1),
+		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
-				return refuse("give a duration such as 60s", "--timeout %v is not a time to wait", timeout)
+				return problem.Refuse("give a duration such as 60s", "--timeout %v is not a time to wait", timeout)
 			}
 			if batch < 1 {
-				return refuse("give a size such as 4MiB", "--batch %v is not a size", batch)
+				return problem.Refuse("give a size such as 4MiB", "--batch %v is not a size", batch)
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
 				return err
 			}
-			in, err := openSource(cmd, cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-"))
+			in, err := cliutil.OpenSource(cmd, cmp.Or(strings.TrimPrefix(strings.Join(args, ""), "@"), "-"))
 			if err != nil {
 				return err
 			}
 			defer func() { _ = in.Close() }()
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
 			counted := &countingReader{r: in}
-			p := newProgress(cmd.ErrOrStderr())
+			p := cliutil.NewProgress(cmd.ErrOrStderr())
 			var last client.ImportResult
-			state := func(waiting string) progressState {
-				return progressState{records: last.Records, bytes: last.Bytes, done: counted.n.Load(), total: in.size, waiting: waiting}
+			state := func(waiting string) cliutil.ProgressState {
+				return cliutil.ProgressState{Records: last.Records, Bytes: last.Bytes, Done: counted.n.Load(), Total: in.Size, Waiting: waiting}
 			}
-			p.show(state(""))
+			p.Show(state(""))
 			done, err := c.Import(cmd.Context(), parsePairs(counted), client.ImportOptions{
 				Prefix:     prefix,
 				BatchBytes: int(batch),
 				WaitFor:    opts,
 				Patience:   timeout,
-				Progress:   func(r client.ImportResult) { last = r; p.show(state("")) },
-				Retrying:   func(err error, _ time.Duration) { p.show(state(err.Error())) },
+				Progress:   func(r client.ImportResult) { last = r; p.Show(state("")) },
+				Retrying:   func(err error, _ time.Duration) { p.Show(state(err.Error())) },
 			})
-			p.clear()
+			p.Clear()
 			if err != nil {
 				return stoppedImport(err, done)
 			}
 			if err := journaled.check(done.Awaited, done.Index); err != nil && done.Records > 0 {
 				return err
 			}
-			report := importReport{Records: done.Records, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.elapsed().Seconds()}
+			report := importReport{Records: done.Records, Bytes: done.Bytes, Index: done.Index, Retries: done.Retries, Seconds: p.Elapsed().Seconds()}
 			retries := ""
 			if done.Retries > 0 {
 				retries = ", with " + units.Plural(done.Retries, "retry")
 			}
-			return conn.line(cmd, report, "imported %s (%s) in %s (%s/s), up to index %d%s",
-				units.Plural(done.Records, "record"), units.Bytes(done.Bytes), units.Span(p.elapsed()),
+			return conn.Line(cmd, report, "imported %s (%s) in %s (%s/s), up to index %d%s",
+				units.Plural(done.Records, "record"), units.Bytes(done.Bytes), units.Span(p.Elapsed()),
 				units.Bytes(uint64(float64(done.Bytes)/max(report.Seconds, 0.001))), done.Index, retries)
 		},
 	}
-	conn.add(cmd)
-	conn.addReason(cmd)
+	conn.Add(cmd)
+	conn.AddReason(cmd)
 	journaled.add(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "put this before every key")
 	cmd.Flags().DurationVar(&timeout, "timeout", client.DefaultImportPatience, "give up after this long without progress")
@@ -122,11 +124,11 @@ func stoppedImport(err error, done client.ImportResult) error {
 	if at := new(client.ImportError); errors.As(err, &at) && at.Unsure > 0 { // sent but not acknowledged
 		there = fmt.Sprintf("%s are imported for certain, and up to %s more may be", units.Count(done.Records), units.Count(at.Unsure))
 	}
-	return refuse(there+"; "+remedyOf(err), "the import stopped at %w", err)
+	return problem.Refuse(there+"; "+remedyOf(err), "the import stopped at %w", err)
 }
 
 func remedyOf(err error) string {
-	if remedy := remedyFor(err); remedy != "" {
+	if remedy := cliutil.Remedy(err); remedy != "" {
 		return remedy + ", and import the file again"
 	}
 	if _, ok := errors.AsType[*formatError](err); ok {
@@ -161,7 +163,7 @@ func (e *formatError) Error() string {
 // memory at a time, and stops at the first error.
 func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 	return func(yield func(client.Pair, error) bool) {
-		in, skipped := decodeText(r)
+		in, skipped := cliutil.DecodeText(r)
 		d := json.NewDecoder(in)
 		fail := func(err error) {
 			at := &formatError{offset: skipped + d.InputOffset()}

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // fakeNode is an HTTP server with an in-memory key-value table. HOLDFAST_HTTP_ADDR points at it
@@ -292,7 +293,7 @@ func TestKVExport_KeepsOldFileOnFailure(t *testing.T) {
 	if err := os.WriteFile(file, []byte("before"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if r := cli(t, "", "kv", "export", "-o", file, "--http-addr", s.URL); r.status != unanswered || !strings.Contains(r.err, "cut off") {
+	if r := cli(t, "", "kv", "export", "-o", file, "--http-addr", s.URL); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "cut off") {
 		t.Errorf("%+v", r)
 	}
 	entries, err := os.ReadDir(dir)
@@ -376,20 +377,20 @@ func TestKVImport_GivesUpAfterTimeout(t *testing.T) {
 
 func TestProgress_Line(t *testing.T) {
 	for want, v := range map[string]struct {
-		t       progressState
+		t       cliutil.ProgressState
 		elapsed time.Duration
 	}{
-		"1 record  5 B": {progressState{records: 1, bytes: 5}, 0},
-		"[############............]  50%  12,345 records  3.0 MiB  1.5 MiB/s  about 2s left": {progressState{records: 12345, bytes: 3 << 20, done: 5, total: 10}, 2 * time.Second},
-		"[########################] 100%  0 records  0 B  0 B/s":                             {progressState{done: 11, total: 10}, time.Second},
-		"2 records  0 B  waiting: No cluster leader":                                         {progressState{records: 2, waiting: "No cluster leader"}, 0},
+		"1 record  5 B": {cliutil.ProgressState{Records: 1, Bytes: 5}, 0},
+		"[############............]  50%  12,345 records  3.0 MiB  1.5 MiB/s  about 2s left": {cliutil.ProgressState{Records: 12345, Bytes: 3 << 20, Done: 5, Total: 10}, 2 * time.Second},
+		"[########################] 100%  0 records  0 B  0 B/s":                             {cliutil.ProgressState{Done: 11, Total: 10}, time.Second},
+		"2 records  0 B  waiting: No cluster leader":                                         {cliutil.ProgressState{Records: 2, Waiting: "No cluster leader"}, 0},
 	} {
-		if got := v.t.line(v.elapsed); got != want {
+		if got := v.t.Line(v.elapsed); got != want {
 			t.Errorf("got  %q\nwant %q", got, want)
 		}
 	}
 	var b strings.Builder
-	newProgress(&b).show(progressState{})
+	cliutil.NewProgress(&b).Show(cliutil.ProgressState{})
 	if b.Len() > 0 {
 		t.Errorf("shown where nobody looks: %q", b.String())
 	}
@@ -536,7 +537,7 @@ func TestExitStatus_DistinguishesFailures(t *testing.T) {
 			t.Errorf("%s: %+v", c.args, r)
 		}
 		r := cli(t, "", append(args, "--json")...)
-		var report errorReport
+		var report cliutil.ErrorReport
 		if err := json.Unmarshal([]byte(r.err), &report); err != nil || r.status != c.status || report.Error.Code != c.code || report.Error.Message == "" {
 			t.Errorf("%s --json: %+v, %v", c.args, r, err)
 		}

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"encoding/json"
@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // kvEvent is one line of kv watch --json.
@@ -22,7 +24,7 @@ type kvEvent struct {
 
 func newKVWatch() *cobra.Command {
 	var (
-		conn  connectFlags
+		conn  cliutil.Conn
 		reads readFlags
 		start client.Start
 	)
@@ -37,28 +39,28 @@ none comes twice. A line's ID, given to --after, resumes behind it.
 When the cluster has been built anew from an archive, put back to a backup, or has another
 home that lacks what was printed, a line on standard error says so, and what there is now
 follows as with --init.`,
-		Args: exactArgs(0, 1),
+		Args: cliutil.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if start.Init && start.From > 0 {
-				return refuse("drop one of them", "--init begins with what there is now and does not go with --from")
+				return problem.Refuse("drop one of them", "--init begins with what there is now and does not go with --from")
 			}
 			opts, err := reads.options(cmd)
 			if err != nil {
 				return err
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
 			// The node never tells the anonymous token that results are filtered. Errors are
 			// ignored here, because the watch reports them too.
-			if token, _ := conn.secret(); token != "" {
+			if token, _ := conn.Secret(); token != "" {
 				if _, meta, _ := c.Count(cmd.Context(), strings.Join(args, ""), client.Stale()); meta.Filtered {
 					fmt.Fprintln(cmd.ErrOrStderr(), "warning: changes of some keys are left out because the token may not read them")
 				}
 			}
 			print := printEvent
-			if conn.json {
+			if conn.JSON {
 				print = printEventJSON
 			}
 			for {
@@ -77,7 +79,7 @@ follows as with --init.`,
 			}
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	reads.addMode(cmd)
 	cmd.Flags().Uint64Var(&start.From, "from", 0, "begin with the changes of this index (default: what comes from now on)")
 	cmd.Flags().BoolVar(&start.Init, "init", false, "begin with all keys there are, then a line that says sync")
@@ -99,7 +101,7 @@ func printEvent(w io.Writer, e client.Event) error {
 	default:
 		line += "  " + e.Record.Key + " = " + excerpt(e.Record.Value)
 	}
-	_, err := fmt.Fprintln(w, strings.TrimRight(printable(line), " "))
+	_, err := fmt.Fprintln(w, strings.TrimRight(cliutil.Printable(line), " "))
 	return err
 }
 

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"os"
@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -16,12 +17,12 @@ func newMan() *cobra.Command {
 		Use:     "man DIR",
 		Short:   "Write a man page for each command",
 		Example: "  holdfast man /usr/local/share/man/man1",
-		Args:    exactArgs(1, 1),
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := os.MkdirAll(args[0], 0o755)
 			if err == nil {
 				helpAsMarkdown(cmd.Root())
-				err = doc.GenManTree(cmd.Root(), &doc.GenManHeader{Source: "Holdfast " + version, Manual: "Holdfast Manual"}, args[0])
+				err = doc.GenManTree(cmd.Root(), &doc.GenManHeader{Source: "Holdfast " + cliutil.Version, Manual: "Holdfast Manual"}, args[0])
 			}
 			if err != nil {
 				return problem.File(args[0], err)

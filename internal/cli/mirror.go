@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -11,6 +11,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newMirror() *cobra.Command {
@@ -31,13 +33,13 @@ the first copy is complete; holdfast jobs shows the lag.
 ` + endpointHelp,
 		Example: `  holdfast mirror east/ --to http://n1:8500,n2:8500,n3:8500 --id east-to-home
   holdfast mirror "" --except east/ --from http://n1:8500,n2:8500,n3:8500 --id from-home --forward`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			here := []command.Endpoint{{Prefix: args[0]}}
 			source := here
 			switch f.spec.Kind, f.spec.To = command.JobMirror, here; {
 			case len(to)+len(from) != 1:
-				return refuse("give either --to or --from, once", "a mirror has one other store")
+				return problem.Refuse("give either --to or --from, once", "a mirror has one other store")
 			case ownerCA != "" && !f.spec.Forward:
 				return rejectGiven(cmd, "without --forward", "owner-ca-file")
 			case len(to) > 0:
@@ -80,14 +82,14 @@ the first copy is complete; holdfast jobs shows the lag.
 func parseOwner(text string) (command.Endpoint, error) {
 	e, err := parseEndpoint(text, "")
 	if err == nil && (e.Local() || namesPrefix(text)) {
-		err = refuse("write it as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
+		err = problem.Refuse("write it as https://a:8501,b:8501", "--owner takes addresses without a prefix, not %q", text)
 	}
 	return e, err
 }
 
 func newMirrors() *cobra.Command {
 	cmd := &cobra.Command{Use: "mirrors", Short: "List the prefixes that other clusters own here"}
-	withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		mirrors, err := c.Mirrors(cmd.Context())
 		if err != nil {
 			return err
@@ -96,7 +98,7 @@ func newMirrors() *cobra.Command {
 		for _, m := range mirrors {
 			rows = append(rows, mirrorRow(&m))
 		}
-		return conn.table(cmd, mirrors, rows)
+		return conn.Table(cmd, mirrors, rows)
 	})
 	return group(cmd, newMirrorsRelease())
 }
@@ -124,11 +126,11 @@ func newMirrorsRelease() *cobra.Command {
 		Short: "Make a mirror's keys this cluster's own, when their owner is lost",
 		Long: `Make the keys of a mirror writable here, as they are, without asking their owner.
 Should the owner come back, its job fails and writes nothing more.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, yesHelp)
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
-		if mustConfirm(cmd, yes) {
+	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		if cliutil.MustConfirm(cmd, yes) {
 			if err := confirmRelease(cmd, c, args[0]); err != nil {
 				return err
 			}
@@ -136,7 +138,7 @@ Should the owner come back, its job fails and writes nothing more.`,
 		if err := c.ReleaseMirror(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		return conn.line(cmd, struct{ OK bool }{true}, "released %s: its keys can be written here", args[0])
+		return conn.Line(cmd, struct{ OK bool }{true}, "released %s: its keys can be written here", args[0])
 	})
 }
 
@@ -149,5 +151,5 @@ func confirmRelease(cmd *cobra.Command, c *client.Client, id string) error {
 	if i < 0 {
 		return command.ErrJobNotFound.With("%q", id)
 	}
-	return agree(cmd, false, printable(fmt.Sprintf("stop the mirror from %v for good and make %q writable as it is", mirrors[i].Owner, mirrors[i].Prefix)))
+	return cliutil.Confirm(cmd, false, cliutil.Printable(fmt.Sprintf("stop the mirror from %v for good and make %q writable as it is", mirrors[i].Owner, mirrors[i].Prefix)))
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newOperator() *cobra.Command {
@@ -31,7 +33,7 @@ func newTransferLeader() *cobra.Command {
 Requests wait meanwhile and do not fail.`,
 	}
 	cmd.Flags().StringVar(&to, "id", "", "ID or name of the voter that is to lead")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if _, err := c.TransferLeader(cmd.Context(), to); err != nil {
 			return err
 		}
@@ -41,7 +43,7 @@ Requests wait meanwhile and do not fail.`,
 		}
 		for _, p := range peers {
 			if p.Leader {
-				return conn.line(cmd, p, "%s leads now", p.Node)
+				return conn.Line(cmd, p, "%s leads now", p.Node)
 			}
 		}
 		return nil
@@ -49,7 +51,7 @@ Requests wait meanwhile and do not fail.`,
 }
 
 func newRemovePeer() *cobra.Command {
-	var conn connectFlags
+	var conn cliutil.Conn
 	var id string
 	cmd := &cobra.Command{
 		Use:   "remove-peer",
@@ -57,12 +59,12 @@ func newRemovePeer() *cobra.Command {
 		Long: `Take a member out of the cluster for good. If it runs it learns of it and ends. It
 cannot come back under its old identity; started with an empty data directory it
 is a new member. For a lost or stolen host, use "holdfast operator lockout add".`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if id == "" {
-				return refuse("list-peers shows the IDs", "--id is missing")
+				return problem.Refuse("list-peers shows the IDs", "--id is missing")
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -78,11 +80,11 @@ is a new member. For a lost or stolen host, use "holdfast operator lockout add".
 			if _, err := c.RemovePeer(cmd.Context(), id); err != nil {
 				return err
 			}
-			return conn.line(cmd, struct{ Removed string }{id}, "removed %s", id)
+			return conn.Line(cmd, struct{ Removed string }{id}, "removed %s", id)
 		},
 	}
 	cmd.Flags().StringVar(&id, "id", "", "ID or name of the member")
-	conn.add(cmd)
+	conn.Add(cmd)
 	return cmd
 }
 
@@ -90,7 +92,7 @@ func newListPeers() *cobra.Command {
 	var stale bool
 	cmd := &cobra.Command{Use: "list-peers", Short: "List the servers of the Raft configuration"}
 	cmd.Flags().BoolVar(&stale, "stale", false, "as the node that is asked has it, which needs no leader")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		var opts []client.ReadOption
 		if stale {
 			opts = append(opts, client.Stale())
@@ -99,7 +101,7 @@ func newListPeers() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, peers, peerRows(peers))
+		return conn.Table(cmd, peers, peerRows(peers))
 	})
 }
 
@@ -124,19 +126,19 @@ func newAutopilot() *cobra.Command {
 }
 
 // errUnhealthy makes the command exit with status 1 after it has printed the table.
-var errUnhealthy = refuse("see which", "not all members are healthy")
+var errUnhealthy = problem.Refuse("see which", "not all members are healthy")
 
 func newAutopilotHealth() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Show how the leader sees the members; exit status 1 when not all are healthy",
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		h, _, err := c.Health(cmd.Context())
 		if err != nil {
 			return err
 		}
-		if err := conn.table(cmd, h, healthRows(h)); err != nil || h.Healthy {
+		if err := conn.Table(cmd, h, healthRows(h)); err != nil || h.Healthy {
 			return err
 		}
 		return errUnhealthy
@@ -156,12 +158,12 @@ func healthRows(h client.Health) [][]string {
 
 func newAutopilotState() *cobra.Command {
 	cmd := &cobra.Command{Use: "state", Short: "Show who votes, who is meant to, and how each does"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		st, _, err := c.AutopilotState(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, st, stateRows(st))
+		return conn.Table(cmd, st, stateRows(st))
 	})
 }
 
@@ -181,7 +183,7 @@ func stateRows(st client.AutopilotState) [][]string {
 
 func newAutopilotGet() *cobra.Command {
 	cmd := &cobra.Command{Use: "get-config", Short: "Show the setting"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
 			return err
@@ -190,8 +192,8 @@ func newAutopilotGet() *cobra.Command {
 	})
 }
 
-func writeAutopilot(cmd *cobra.Command, conn *connectFlags, a client.Autopilot) error {
-	return conn.table(cmd, a, [][]string{
+func writeAutopilot(cmd *cobra.Command, conn *cliutil.Conn, a client.Autopilot) error {
+	return conn.Table(cmd, a, [][]string{
 		{"SETTING", "VALUE"},
 		{"cleanup-dead-servers", fmt.Sprint(a.CleanupDeadServers)},
 		{"dead-server-time", a.DeadServerTime.String()},
@@ -228,7 +230,7 @@ func newAutopilotSet() *cobra.Command {
 	fs.Uint64Var(&requested.MinQuorum, "min-quorum", 0, "clean up voters only while this many are left (0: three)")
 	duration(&requested.ServerStabilizationTime, "server-stabilization-time", "how long a member must have been healthy before it becomes a voter")
 	duration(&requested.VoterCleanupTime, "voter-cleanup-time", "how long a voter or spare has been dead when it is cleaned up")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		a, _, err := c.Autopilot(cmd.Context())
 		if err != nil {
 			return err
@@ -243,7 +245,7 @@ func newAutopilotSet() *cobra.Command {
 			return err
 		}
 		if !ok {
-			return refuse("try again", "somebody else has changed the setting meanwhile")
+			return problem.Refuse("try again", "somebody else has changed the setting meanwhile")
 		}
 		return writeAutopilot(cmd, conn, a)
 	})

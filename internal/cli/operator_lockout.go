@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -10,7 +10,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newLockout() *cobra.Command {
@@ -39,18 +41,18 @@ held the cluster secret, and says what else to do. The lockout is in force even 
 	cmd.Flags().StringVar(&r.Node, "node", "", "name or ID of the node to lock out")
 	cmd.Flags().StringVar(&r.Site, "site", "", "site to lock out; with --node, the site of that node")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "record the lockout even if no member matches, such as after remove-peer; requires --site")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if r.Node == "" && r.Site == "" {
-			return refuse("give --node NAME or --site NAME", "the host or site to lock out is missing")
+			return problem.Refuse("give --node NAME or --site NAME", "the host or site to lock out is missing")
 		}
 		result, _, err := c.LockOut(cmd.Context(), r)
 		if err != nil {
 			return err
 		}
-		if err := conn.line(cmd, result, "%s", describeLockout(result)); err != nil || len(result.Gaps) == 0 {
+		if err := conn.Line(cmd, result, "%s", describeLockout(result)); err != nil || len(result.Gaps) == 0 {
 			return err
 		}
-		return refuse("follow the steps above", "the lockout of %s is recorded, but the host can still get in", result.Name())
+		return problem.Refuse("follow the steps above", "the lockout of %s is recorded, but the host can still get in", result.Name())
 	})
 }
 
@@ -67,14 +69,14 @@ func describeLockout(r command.LockoutResult) string {
 		lines = append(lines, "Action required: "+gap)
 	}
 	for i := range lines {
-		lines[i] = printable(lines[i])
+		lines[i] = cliutil.Printable(lines[i])
 	}
 	return strings.Join(lines, "\n")
 }
 
 func newLockoutList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the lockouts that are in force"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Lockouts(cmd.Context())
 		if err != nil {
 			return err
@@ -83,7 +85,7 @@ func newLockoutList() *cobra.Command {
 		for _, l := range all {
 			rows = append(rows, []string{l.Name(), formatTime(l.Time), strings.Join(l.Removed, ", ")})
 		}
-		return conn.table(cmd, all, rows)
+		return conn.Table(cmd, all, rows)
 	})
 }
 
@@ -94,13 +96,13 @@ func newLockoutLift() *cobra.Command {
 		Long: `Lift a lockout, which makes the certificates and join tokens from before it valid again.
 Removed members stay removed, and must join with an empty data directory. A replacement
 host does not need the lockout to be lifted.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if _, err := c.LiftLockout(cmd.Context(), args[0]); err != nil {
 			return err
 		}
-		return conn.line(cmd, struct{ Lifted string }{args[0]}, "Lifted the lockout of %s.", args[0])
+		return conn.Line(cmd, struct{ Lifted string }{args[0]}, "Lifted the lockout of %s.", args[0])
 	})
 }
 
@@ -111,7 +113,7 @@ func newJoinTokenList() *cobra.Command {
 		Long: `List the join tokens that were created with --register or revoked, and the single-use tokens
 that were used. Other tokens are created without a server, so the cluster does not know them.`,
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.JoinTokens(cmd.Context())
 		if err != nil {
 			return err
@@ -120,7 +122,7 @@ that were used. Other tokens are created without a server, so the cluster does n
 		for _, t := range all {
 			rows = append(rows, []string{t.ID, t.Site, string(t.Role), formatTime(t.Expires), joinTokenState(t)})
 		}
-		if err := conn.table(cmd, all, rows); err != nil || conn.json {
+		if err := conn.Table(cmd, all, rows); err != nil || conn.JSON {
 			return err
 		}
 		_, err = fmt.Fprintln(cmd.ErrOrStderr(), "Valid tokens that were created without --register are not listed.")
@@ -148,9 +150,9 @@ func newJoinTokenRevoke() *cobra.Command {
 		Short: "Revoke a join token",
 		Long: `Revoke a join token, given by the ID that "join-token list" shows or by its full text.
 Nodes that have already joined with it stay members: see "holdfast operator lockout".`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		id := args[0]
 		token, err := pki.ParseToken(id)
 		if err == nil {
@@ -163,6 +165,6 @@ Nodes that have already joined with it stay members: see "holdfast operator lock
 		if err != nil {
 			return err
 		}
-		return conn.line(cmd, struct{ Revoked string }{id}, "Revoked join token %s.", id)
+		return conn.Line(cmd, struct{ Revoked string }{id}, "Revoked join token %s.", id)
 	})
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -35,20 +37,20 @@ Nothing happens before the text that the plan names is given, on a terminal or w
 An old home that still runs goes on, as long as no node of it reaches a node of the
 new one. From then on it takes no writes; what it wrote meanwhile is set aside by
 holdfast rejoin, which brings its nodes back.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&confirm, "confirm", "", "the text that confirms the plan")
 	fs.BoolVar(&force, "force", false, "go on though some voters of the home site are reached, as long as they are no majority")
 	fs.DurationVar(&wait, "wait", time.Minute, "how long to wait until the site is home; 0 does not wait")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) (err error) {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) (err error) {
 		var plan command.PromotionPlan
 		if confirm == "" {
 			if plan, _, err = c.PromoteSite(cmd.Context(), args[0], "", force); err != nil {
 				return err
 			}
-			if conn.json {
-				return writeJSON(cmd.OutOrStdout(), plan)
+			if conn.JSON {
+				return cliutil.WriteJSON(cmd.OutOrStdout(), plan)
 			}
 			if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
 				return err
@@ -65,7 +67,7 @@ holdfast rejoin, which brings its nodes back.`,
 				return err
 			}
 		}
-		return conn.line(cmd, plan, "%s", promoted(&plan, wait > 0))
+		return conn.Line(cmd, plan, "%s", promoted(&plan, wait > 0))
 	})
 }
 
@@ -92,7 +94,7 @@ func printPlan(w io.Writer, p *command.PromotionPlan) error {
 		}
 		rows = append(rows, row)
 	}
-	if err := table(w, rows); err != nil {
+	if err := cliutil.Table(w, rows); err != nil {
 		return err
 	}
 	text := fmt.Sprintf(`
@@ -121,15 +123,15 @@ To do it, confirm with the text %s
 // askConfirmation prompts for the plan's confirmation text. It returns "" if standard input is not
 // a terminal.
 func askConfirmation(cmd *cobra.Command, p *command.PromotionPlan) (string, error) {
-	if !interactive(cmd) {
+	if !cliutil.Interactive(cmd) {
 		return "", nil
 	}
 	if _, err := fmt.Fprint(cmd.OutOrStdout(), "confirm: "); err != nil {
 		return "", err
 	}
-	line, err := bufio.NewReader(endingWith(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
+	line, err := bufio.NewReader(cliutil.CancelableReader(cmd.Context(), cmd.InOrStdin())).ReadString('\n')
 	if line = strings.TrimSpace(line); err == nil && line != p.Confirm {
-		return "", refuse("give the text that the plan names", "not confirmed; nothing was done")
+		return "", problem.Refuse("give the text that the plan names", "not confirmed; nothing was done")
 	}
 	return line, err
 }
@@ -146,7 +148,7 @@ func awaitHome(ctx context.Context, c *client.Client, site string, wait time.Dur
 			}
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
-			return refuse("look at holdfast sites, and at the log of the seed, which goes on with it", "site %s is not home after %v", site, wait)
+			return problem.Refuse("look at holdfast sites, and at the log of the seed, which goes on with it", "site %s is not home after %v", site, wait)
 		}
 	}
 }

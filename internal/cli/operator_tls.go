@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -9,7 +9,10 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newTLS() *cobra.Command {
@@ -18,12 +21,12 @@ func newTLS() *cobra.Command {
 		Short: "Show or set whether nodes need TLS",
 		Long: `Show whether nodes without TLS are refused, or set it. A cluster that goes over to TLS requires it by
 itself once all members have it. To go back, make it optional, and start the nodes without --tls, one by one.`,
-		Args: exactArgs(0, 1),
+		Args: cliutil.Args(0, 1),
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		if len(args) == 1 {
 			if args[0] != command.TLSRequired && args[0] != command.TLSOptional {
-				return refuse("write required or optional", "TLS cannot be %q", args[0])
+				return problem.Refuse("write required or optional", "TLS cannot be %q", args[0])
 			}
 			if _, err := c.RequireTLS(cmd.Context(), args[0] == command.TLSRequired); err != nil {
 				return err
@@ -33,7 +36,7 @@ itself once all members have it. To go back, make it optional, and start the nod
 		if err != nil {
 			return err
 		}
-		return conn.line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", now)
+		return conn.Line(cmd, struct{ Nodes string }{now}, "TLS between nodes is %s", now)
 	})
 }
 
@@ -49,7 +52,7 @@ To replace it, put a new one in the first line of each of these files, above the
 take the old one out once all nodes have a certificate of the new one, and all HTTPS clients
 and mirrors have the new output of "holdfast operator ca".`,
 		Example: `  holdfast operator tls-secret > /etc/holdfast/tls-secret`,
-		Args:    exactArgs(0, 0),
+		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return printSecret(cmd, pki.NewSecret())
 		},
@@ -74,23 +77,23 @@ func printSecret(cmd *cobra.Command, secret string) error {
 type secretFlags struct{ file string }
 
 func (f *secretFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster's secret (else "+secretVariable+")")
+	cmd.Flags().StringVar(&f.file, "tls-secret-file", "", "file with the cluster's secret (else "+agentcmd.SecretVariable+")")
 }
 
 func (f *secretFlags) loadCAs() (pki.Authorities, error) {
-	b := []byte(os.Getenv(secretVariable))
+	b := []byte(os.Getenv(agentcmd.SecretVariable))
 	if f.file != "" {
 		var err error
 		if b, err = os.ReadFile(f.file); err != nil {
-			return nil, refuse("run it on a host of a voter, as a user who may read the file", "the secret cannot be read: %w", err)
+			return nil, problem.Refuse("run it on a host of a voter, as a user who may read the file", "the secret cannot be read: %w", err)
 		}
 	}
 	if len(b) == 0 {
-		return nil, refuse("give --tls-secret-file or "+secretVariable+", on a host of a voter", "the cluster's secret is missing")
+		return nil, problem.Refuse("give --tls-secret-file or "+agentcmd.SecretVariable+", on a host of a voter", "the cluster's secret is missing")
 	}
 	list, err := pki.ParseSecrets(b)
 	if err != nil {
-		return nil, refuse("give the file that the voters are started with", "the secret is not usable: %w", err)
+		return nil, problem.Refuse("give the file that the voters are started with", "the secret is not usable: %w", err)
 	}
 	return list, nil
 }
@@ -99,7 +102,7 @@ func newJoinToken() *cobra.Command {
 	var secret secretFlags
 	var role, site string
 	var ttl time.Duration
-	var conn connectFlags
+	var conn cliutil.Conn
 	var singleUse, register bool
 	var hosts []string
 	cmd := &cobra.Command{
@@ -110,13 +113,13 @@ uses --tls auto. The token names the node's site and role, and identifies the cl
 Creating it needs the secret, and a server only with --register.`,
 		Example: `  holdfast operator join-token --site east --single-use --register --tls-secret-file /etc/holdfast/tls-secret
   HOLDFAST_JOIN_TOKEN=hfjoin_... holdfast agent --tls auto --join 10.0.0.1:8300 --node e1 --data-dir /var/lib/holdfast`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case site == "" || !namePattern.MatchString(site):
-				return refuse("name the site of the new node", "--site %q is not a name", site)
+			case site == "" || !agentcmd.NamePattern.MatchString(site):
+				return problem.Refuse("name the site of the new node", "--site %q is not a name", site)
 			case ttl < time.Minute || ttl > 30*24*time.Hour:
-				return refuse("give 1m to 720h", "--ttl %v is out of range", ttl)
+				return problem.Refuse("give 1m to 720h", "--ttl %v is out of range", ttl)
 			}
 			authorities, err := secret.loadCAs()
 			if err != nil {
@@ -124,14 +127,14 @@ Creating it needs the secret, and a server only with --register.`,
 			}
 			token, err := authorities.SignToken(pki.JoinToken{Role: command.Role(role), Site: site, Expires: time.Now().Add(ttl), SingleUse: singleUse, Hosts: hosts})
 			if err != nil {
-				return refuse("give voter or learner", "%w", err)
+				return problem.Refuse("give voter or learner", "%w", err)
 			}
 			parsed, err := pki.ParseToken(token)
 			if err != nil {
 				return err
 			}
 			if register {
-				c, err := conn.open()
+				c, err := conn.Open()
 				if err != nil {
 					return err
 				}
@@ -140,8 +143,8 @@ Creating it needs the secret, and a server only with --register.`,
 					return err
 				}
 			}
-			if conn.json {
-				return writeJSON(cmd.OutOrStdout(), struct{ ID, Token string }{parsed.ID, token})
+			if conn.JSON {
+				return cliutil.WriteJSON(cmd.OutOrStdout(), struct{ ID, Token string }{parsed.ID, token})
 			}
 			return printSecret(cmd, token)
 		},
@@ -152,7 +155,7 @@ Creating it needs the secret, and a server only with --register.`,
 	cmd.Flags().BoolVar(&singleUse, "single-use", false, "admit only one node with the token")
 	cmd.Flags().BoolVar(&register, "register", false, "record the token at the voter at --http-addr, so that it can be listed")
 	cmd.Flags().StringSliceVar(&hosts, "allow-host", nil, "host names of other sites, such as a shared load balancer, that the node's certificate may have")
-	conn.add(cmd)
+	conn.Add(cmd)
 	cmd.AddCommand(newJoinTokenList(), newJoinTokenRevoke())
 	secret.add(cmd)
 	return cmd
@@ -167,7 +170,7 @@ func newCA() *cobra.Command {
 --ca-file of clients. It needs no server.`,
 		Example: `  holdfast operator ca --tls-secret-file /etc/holdfast/tls-secret > ca.pem
   curl --cacert ca.pem https://10.0.0.1:8501/v1/kv/app/colour?raw`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			authorities, err := secret.loadCAs()
 			if err != nil {

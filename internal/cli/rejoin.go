@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -13,6 +13,9 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
@@ -57,15 +60,15 @@ can then be started as a new member with --role learner:
 
 What was set aside is for people to judge. A value that is still wanted can be set
 again; holdfast kv import takes the lines whose op is put.`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case dir == "":
-				return refuse("name the data directory of the node", "--data-dir is missing")
+				return problem.Refuse("name the data directory of the node", "--data-dir is missing")
 			case join == "":
-				return refuse("give the node port of a member of the new home", "--join is missing")
+				return problem.Refuse("give the node port of a member of the new home", "--join is missing")
 			}
-			if err := checkCertificate(tlsMode, &secure); err != nil {
+			if err := agentcmd.CheckTLSFlags(tlsMode, &secure); err != nil {
 				return err
 			}
 			done, err := store.EmptyRest(dir)
@@ -81,7 +84,7 @@ again; holdfast kv import takes the lines whose op is put.`,
 				return err
 			}
 			if asJSON {
-				return writeJSON(cmd.OutOrStdout(), r)
+				return cliutil.WriteJSON(cmd.OutOrStdout(), r)
 			}
 			_, err = fmt.Fprint(cmd.OutOrStdout(), r.text(dir, join))
 			return err
@@ -91,7 +94,7 @@ again; holdfast kv import takes the lines whose op is put.`,
 	fs.StringVar(&dir, "data-dir", "", "data directory of the node, which must not run")
 	fs.StringVar(&join, "join", "", "node port of a member of the new home")
 	fs.StringVar(&out, "out", "", "file for what the new home never saw (default: set-aside-... in the data directory)")
-	addTLSFlags(fs, &tlsMode, &secure)
+	agentcmd.AddTLSFlags(fs, &tlsMode, &secure)
 	fs.BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
@@ -119,7 +122,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	case err != nil:
 		return r, err
 	case !ok || id.ClusterID == "" || id.LogStore == "":
-		return r, refuse("start the node with --role learner", "%s belongs to no cluster: there is nothing to bring back", path)
+		return r, problem.Refuse("start the node with --role learner", "%s belongs to no cluster: there is nothing to bring back", path)
 	}
 	ctx, cancel := context.WithTimeout(ctx, rejoinLimit)
 	defer cancel()
@@ -130,10 +133,10 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 	defer tr.Close()
 	theirs, epoch, err := node.FindForks(ctx, tr, join, id.ClusterID)
 	if err != nil {
-		return r, refuse("give --join a node of the new home that runs", "%s does not tell where the new home began: %w", join, err)
+		return r, problem.Refuse("give --join a node of the new home that runs", "%s does not tell where the new home began: %w", join, err)
 	}
 	never := func() error {
-		return refuse("start the node as it was; or give --join a node of the new home",
+		return problem.Refuse("start the node as it was; or give --join a node of the new home",
 			"nothing was changed: %s lives in epoch %d, as the data directory does: no other site has become home", join, epoch)
 	}
 	if len(theirs) == 0 {
@@ -193,10 +196,10 @@ func unreplicatedFile(dir, out string, fork command.Fork) (string, error) {
 		return "", err
 	}
 	if rel, err := filepath.Rel(dir, full); err == nil && filepath.IsLocal(rel) && !strings.HasPrefix(rel, store.AsidePrefix) {
-		return "", refuse("give a path outside it", "--out %s lies in the data directory, which is to be emptied", out)
+		return "", problem.Refuse("give a path outside it", "--out %s lies in the data directory, which is to be emptied", out)
 	}
 	if _, err := os.Lstat(out); err == nil {
-		return "", refuse("give another --out", "%s exists already", out)
+		return "", problem.Refuse("give another --out", "%s exists already", out)
 	}
 	return out, nil
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -37,26 +39,26 @@ func newReplicaAction(use, short, long string, order func(*client.Client, contex
 		Short: short,
 		Long:  long,
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
-		if len(conn.addresses) > 1 {
-			return refuse("give the address of the learner with --http-addr", "it is not clear which of %d nodes is meant", len(conn.addresses))
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
+		if len(conn.Addresses) > 1 {
+			return problem.Refuse("give the address of the learner with --http-addr", "it is not clear which of %d nodes is meant", len(conn.Addresses))
 		}
 		s, meta, err := order(c, cmd.Context())
 		if err != nil {
 			return err
 		}
-		return conn.line(cmd, s, "the copy at %s is %s, at revision %d", meta.Address, s.Status, s.Applied)
+		return conn.Line(cmd, s, "the copy at %s is %s, at revision %d", meta.Address, s.Status, s.Applied)
 	})
 }
 
 func newReplicaStatus() *cobra.Command {
 	cmd := &cobra.Command{Use: "status", Short: "Show how the copy of the node that is asked is"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		s, _, err := c.ReplicaStatus(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, s, slices.Concat(
+		return conn.Table(cmd, s, slices.Concat(
 			[][]string{{"Running", fmt.Sprint(s.Running)}}, roleRows(s), replicaRows(s), problemRows(s)))
 	})
 }
@@ -69,12 +71,12 @@ func newReplicas() *cobra.Command {
 heard, what it was sent, and how much of the log that is kept for it is used up.
 Any node may be asked.`,
 	}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		all, _, err := c.Replicas(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, all, replicasRows(all))
+		return conn.Table(cmd, all, replicasRows(all))
 	})
 }
 

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -33,28 +35,28 @@ With --prefix, only the keys under it are restored, by ordinary transactions, an
 keys are kept. To keep what others have written since, use holdfast undo.`,
 		Example: `  holdfast restore --from s3://backups/holdfast --at '2026-03-01 14:05' --dry-run
   holdfast restore --from /srv/journal --prefix app/ --rev 1200`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.files.location == "" {
-				return refuse("give "+locationHelp, "--from is missing")
+				return problem.Refuse("give "+locationHelp, "--from is missing")
 			}
 			var folder *string
 			if cmd.Flags().Changed("prefix") {
 				folder = &prefix
 			}
 			if folder != nil && prefix == "" {
-				return refuse("leave it out to restore everything", "--prefix is empty")
+				return problem.Refuse("leave it out to restore everything", "--prefix is empty")
 			}
-			c, err := f.conn.open()
+			c, err := f.conn.Open()
 			if err = cmp.Or(err, f.when.parse(cmd)); err != nil {
 				return err
 			}
 			return f.withSnapshotFile(cmd, folder, func(a snapshotFile) error {
 				switch {
 				case f.output != "" && folder != nil && a.Keys == 0:
-					return refuse("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
+					return problem.Refuse("check the prefix with holdfast journal print", "no key begins with %q at revision %d", prefix, a.Revision)
 				case f.output != "" && f.dryRun:
-					return f.conn.line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
+					return f.conn.Line(cmd, a, "would save %s at index %d to %s", units.Plural(a.Keys, "key"), a.Revision, f.output)
 				case f.output != "":
 					return f.save(cmd, a, f.output)
 				case folder != nil:
@@ -72,11 +74,11 @@ keys are kept. To keep what others have written since, use holdfast undo.`,
 }
 
 func (f *undoFlags) save(cmd *cobra.Command, a snapshotFile, path string) error {
-	messages, err := writeOutput(cmd, path, func(w io.Writer) error { _, err := io.Copy(w, a.file); return err })
+	messages, err := cliutil.WriteOutput(cmd, path, func(w io.Writer) error { _, err := io.Copy(w, a.file); return err })
 	if err != nil {
 		return err
 	}
-	return f.conn.lineTo(messages, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, path, units.Bytes(uint64(a.file.Size())))
+	return f.conn.LineTo(messages, a, "saved %s at index %d to %s (%s)", units.Plural(a.Keys, "key"), a.Revision, path, units.Bytes(uint64(a.file.Size())))
 }
 
 func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotFile) error {
@@ -89,7 +91,7 @@ func (f *undoFlags) replaceAll(cmd *cobra.Command, c *client.Client, a snapshotF
 	if err != nil {
 		return err
 	}
-	return f.conn.line(cmd, struct {
+	return f.conn.Line(cmd, struct {
 		snapshotFile
 		Index uint64 // the cluster's index after the restore
 	}{a, meta.Index}, "restored %s of index %d, now index %d", units.Plural(a.Keys, "key"), a.Revision, meta.Index)

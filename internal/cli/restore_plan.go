@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
@@ -41,12 +42,12 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 	if err != nil {
 		return err
 	}
-	if f.conn.json {
+	if f.conn.JSON {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum, "Settings": settings, "HistoryDiscarded": true})
 	} else {
-		err = buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+		err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 			for _, s := range settings {
-				fmt.Fprintln(w, printable(fmt.Sprintf("%-8s %s %s", s.Action, s.Kind, s.Name)))
+				fmt.Fprintln(w, cliutil.Printable(fmt.Sprintf("%-8s %s %s", s.Action, s.Kind, s.Name)))
 			}
 			fmt.Fprintf(w, "%s to tokens, policies, roles and settings\n", units.Plural(len(settings), "change"))
 			_, err := fmt.Fprintln(w, historyWarning(cmd.Context(), c))
@@ -56,7 +57,7 @@ func (f *undoFlags) confirmRestore(cmd *cobra.Command, c *client.Client, archive
 	if err != nil || f.dryRun {
 		return err
 	}
-	return agree(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including whatever is written after this list", meta.Address))
+	return cliutil.Confirm(cmd, false, fmt.Sprintf("replace the contents of the cluster at %s, including whatever is written after this list", meta.Address))
 }
 
 // historyWarning describes what a full restore does to history, and whether the restore can be

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -113,7 +115,7 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 	if err != nil || !t.After(end.Time) || end.Span != &r.Spans[len(r.Spans)-1] {
 		return false
 	}
-	c, err := f.conn.open()
+	c, err := f.conn.Open()
 	if err != nil {
 		return false
 	}
@@ -134,13 +136,13 @@ func (f *undoFlags) confirmEnd(ctx context.Context, r *journal.Reader, t time.Ti
 // fromSnapshotFile copies the selected records of a snapshot file, which may be encrypted.
 func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.Writer) (info store.ArchiveInfo, err error) {
 	if f.when.given() || f.files.timeline > 0 {
-		return info, refuse("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
+		return info, problem.Refuse("give the location of a backup or journal, or do not name a point in time", "%s is a snapshot file, which holds a single point in time", f.files.location)
 	}
 	ids, err := journal.ReadIdentities(f.files.identityFile)
 	if err != nil {
-		return info, refuse("check --identity-file", "%w", err)
+		return info, problem.Refuse("check --identity-file", "%w", err)
 	}
-	in, err := openSource(cmd, f.files.location)
+	in, err := cliutil.OpenSource(cmd, f.files.location)
 	if err != nil {
 		return info, err
 	}
@@ -149,7 +151,7 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 	if err != nil {
 		return info, err
 	}
-	err = buffered(to, func(w io.Writer) error {
+	err = cliutil.Buffered(to, func(w io.Writer) error {
 		return store.WriteArchive(cmd.Context(), w, &info, store.Scratch{}, func(fn func(*command.Change) error) (err error) {
 			info, err = store.ReplayArchive(plain, store.Under(prefix, func(c *command.Change) error {
 				if !f.keeps(c.Record.Key) {
@@ -170,11 +172,11 @@ func (f *undoFlags) fromSnapshotFile(cmd *cobra.Command, prefix *string, to io.W
 func withScratchFile(write func(io.Writer) error, use func(*io.SectionReader) error) error {
 	file, err := store.Scratch{}.Create()
 	if err != nil {
-		return refuse("name a directory with space in TMPDIR", "%w", err)
+		return problem.Refuse("name a directory with space in TMPDIR", "%w", err)
 	}
 	defer file.Close()
 	if err := write(file); errors.Is(err, syscall.ENOSPC) {
-		return refuse("name a directory with more space in TMPDIR", "%w", err)
+		return problem.Refuse("name a directory with more space in TMPDIR", "%w", err)
 	} else if err != nil {
 		return withKeyRemedy(err)
 	}

@@ -1,7 +1,6 @@
-package main
+package cli
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -9,10 +8,14 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/cli/doctor"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-func newRoot(run runner) *cobra.Command {
+func newRoot(run agentcmd.Runner) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "holdfast",
 		Short: "A key-value store for one home site and many remote ones",
@@ -29,14 +32,14 @@ HOLDFAST_DATA_DIR, and so on.`,
 		TraverseChildren:   true, // root has flags of its own
 		PersistentPreRunE:  prepareFlags,
 	}
-	new(connectFlags).add(root)
-	root.Version = version // enables --version
-	root.SetFlagErrorFunc(explainFlag)
+	new(cliutil.Conn).Add(root)
+	root.Version = cliutil.Version // enables --version
+	root.SetFlagErrorFunc(cliutil.ExplainFlag)
 	return group(root,
-		newACL(), newAgent(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), newDoctor(), newExport(),
+		newACL(), agentcmd.NewCommand(run), newBackup(), newBench(), newCheck(), newCompare(), newDev(), doctor.NewCommand(), newExport(),
 		newImport(), newJobs(), newJournal(), newJournals(), newKV(), newLock(), newMan(), newMirror(), newMirrors(),
 		newOperator(), newRejoin(), newReplica(), newReplicas(), newRestore(), newSend(), newSession(), newSites(),
-		newSnapshot(), newStatus(), newSupportBundle(), newTxn(), newUndo(), newVersion())
+		newSnapshot(), newStatus(), doctor.NewSupportBundleCommand(), newTxn(), newUndo(), newVersion())
 }
 
 // prepareFlags runs before every command. It fills in flags from the root command's flags, the
@@ -54,7 +57,7 @@ func prepareFlags(cmd *cobra.Command, _ []string) error {
 	if err := rejectEmptyFlags(cmd); err != nil {
 		return err
 	}
-	if err := applySettings(cmd); err != nil {
+	if err := cliutil.ApplySettings(cmd); err != nil {
 		return err
 	}
 	warnAboutZone(cmd)
@@ -85,7 +88,7 @@ func inherit(cmd *cobra.Command) error {
 		switch {
 		case first != nil || !f.Changed:
 		case own == nil:
-			first = refuse("leave it away", "%s has no flag --%s", cmd.CommandPath(), f.Name)
+			first = problem.Refuse("leave it away", "%s has no flag --%s", cmd.CommandPath(), f.Name)
 		case !own.Changed:
 			if list, ok := f.Value.(pflag.SliceValue); ok {
 				own.Changed = true
@@ -143,7 +146,7 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 	words, other := synonyms[got]
 	for _, name := range append([]string{got}, words...) {
 		if c := commandNamed(cmd, name); c != nil {
-			return refuse("write: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)
+			return problem.Refuse("write: "+c.UseLine(), "%s has no command %q", cmd.CommandPath(), got)
 		}
 	}
 	var known []string
@@ -153,62 +156,8 @@ func wrongSubcommand(cmd *cobra.Command, got string) error {
 			known = append(known, c.Name())
 		}
 	}
-	return refuse(didYouMean(got, known, "", fmt.Sprintf("%s --help lists what there is", cmd.CommandPath())),
+	return problem.Refuse(cliutil.DidYouMean(got, known, "", fmt.Sprintf("%s --help lists what there is", cmd.CommandPath())),
 		"%s has no command %q", cmd.CommandPath(), got)
-}
-
-// Args returns a validator that accepts from least to most positional arguments.
-func exactArgs(least, most int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		switch {
-		case len(args) < least:
-			return refuse("write: "+cmd.UseLine(), "%s needs %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
-		case len(args) > most:
-			return refuse("write: "+cmd.UseLine(), "%s takes %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
-		}
-		return nil
-	}
-}
-
-func arguments(least, most int) string {
-	s := fmt.Sprint(most, " arguments")
-	switch {
-	case most == 0:
-		s = "no argument"
-	case most == 1:
-		s = "1 argument"
-	}
-	if least < most && least > 0 {
-		s = fmt.Sprintf("%d to %s", least, s)
-	}
-	return s
-}
-
-// ExplainFlag converts an error from pflag to an error with a cause and a remedy.
-func explainFlag(cmd *cobra.Command, err error) error {
-	help := cmd.CommandPath() + " --help lists them"
-	if strings.Contains(cmd.Use, " ") {
-		help += "; write -- before arguments that begin with a dash"
-	}
-	var (
-		unknown *pflag.NotExistError
-		invalid *pflag.InvalidValueError
-		missing *pflag.ValueRequiredError
-	)
-	switch {
-	case errors.As(err, &unknown):
-		name := unknown.GetSpecifiedName()
-		if len(name) == 1 {
-			return refuse(help, "%s has no flag -%s", cmd.CommandPath(), name)
-		}
-		return refuse(didYouMean(name, flagNames(cmd), "--", help), "%s has no flag --%s", cmd.CommandPath(), name)
-	case errors.As(err, &invalid):
-		return badValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), invalid.Unwrap())
-	case errors.As(err, &missing):
-		return refuse("give one", "--%s has no value", missing.GetFlag().Name)
-	default:
-		return refuse(help, "%v", err)
-	}
 }
 
 // longWithOneDash rejects a long flag with a single dash. For example, pflag would parse -output as
@@ -225,48 +174,22 @@ func longWithOneDash(root *cobra.Command, args []string) error {
 		name, ok := strings.CutPrefix(arg, "-")
 		name, _, _ = strings.Cut(name, "=")
 		if ok && len(name) > 1 && (cmd.Flags().Lookup(name) != nil || root.Flags().Lookup(name) != nil) {
-			return refuse("write --"+name, "%s has no flag -%s", cmd.CommandPath(), name)
+			return problem.Refuse("write --"+name, "%s has no flag -%s", cmd.CommandPath(), name)
 		}
 	}
 	return nil
 }
 
-func flagNames(cmd *cobra.Command) []string {
-	var names []string
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden {
-			names = append(names, f.Name)
-		}
-	})
-	return names
-}
-
-// badValue returns an error that describes the values that f accepts. source names the flag,
-// environment variable or configuration key that had the invalid value.
-func badValue(source, value string, f *pflag.Flag, err error) error {
-	what := map[string]string{
-		"int":      "a whole number",
-		"uint64":   "a whole number from 0 to 18446744073709551615",
-		"float64":  "a number",
-		"bool":     "true or false",
-		"duration": "a duration such as 5s or 2m30s",
-	}[f.Value.Type()]
-	if what == "" {
-		what = err.Error()
-	}
-	return refuse("give "+strings.TrimPrefix(what, "it must be "), "%s=%q is not understood", source, value)
-}
-
 // withClient adds the connection flags to cmd, and makes it call run with an open client. It
 // returns cmd.
-func withClient(cmd *cobra.Command, run func(conn *connectFlags, c *client.Client, args []string) error) *cobra.Command {
+func withClient(cmd *cobra.Command, run func(conn *cliutil.Conn, c *client.Client, args []string) error) *cobra.Command {
 	if cmd.Args == nil {
-		cmd.Args = exactArgs(0, 0)
+		cmd.Args = cliutil.Args(0, 0)
 	}
-	var conn connectFlags
-	conn.add(cmd)
+	var conn cliutil.Conn
+	conn.Add(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		c, err := conn.open()
+		c, err := conn.Open()
 		if err != nil {
 			return err
 		}

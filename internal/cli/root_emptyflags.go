@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"slices"
@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // rejectEmptyFlags rejects a flag that is on the command line with an empty value, if running without the flag would
@@ -13,7 +15,7 @@ import (
 func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if err == nil && f.Changed && isEmpty(f) && needsValue(cmd, f.Name) {
-			err = refuse("give it a value, or leave it out", "--%s is empty", f.Name)
+			err = problem.Refuse("give it a value, or leave it out", "--%s is empty", f.Name)
 		}
 	})
 	return err

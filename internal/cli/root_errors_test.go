@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // codesIn returns the backquoted error codes in file between the texts from and to.
@@ -41,8 +42,8 @@ func TestExitStatus_MatchesTheManual(t *testing.T) {
 	const cli = "../../docs/CLI.md"
 	status := map[string]int{}
 	for n, codes := range map[int][]string{
-		1:          codesIn(t, cli, "Codes of status 1:", "Codes of status 2:"),
-		unanswered: codesIn(t, cli, "Codes of status 2:", "\n\n"),
+		1:                       codesIn(t, cli, "Codes of status 1:", "Codes of status 2:"),
+		cliutil.ExitUnavailable: codesIn(t, cli, "Codes of status 2:", "\n\n"),
 	} {
 		for _, code := range codes {
 			if status[code] != 0 {
@@ -51,7 +52,7 @@ func TestExitStatus_MatchesTheManual(t *testing.T) {
 			status[code] = n
 		}
 	}
-	known := []string{codeUnreachable, codeInterrupted, codeCondition, codeFailed}
+	known := []string{cliutil.CodeUnreachable, cliutil.CodeInterrupted, cliutil.CodeCondition, cliutil.CodeFailed}
 	source, err := os.ReadFile("../../command/errors.go")
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +70,7 @@ func TestExitStatus_MatchesTheManual(t *testing.T) {
 	}
 	for _, code := range known {
 		want := status[code]
-		if got := exitStatus(&client.Error{Code: code}); got != want {
+		if got := cliutil.ExitStatus(&client.Error{Code: code}); got != want {
 			t.Errorf("%s ends with status %d, and the manual says %d", code, got, want)
 		}
 	}
@@ -88,11 +89,11 @@ func TestExitStatus_IsTwoWithoutDefiniteResponse(t *testing.T) {
 		"a lost write":    command.ErrOutcomeUnknown,
 		"an unheard read": command.ErrTooStale.With("10s"),
 	} {
-		if got := exitStatus(err); got != unanswered {
+		if got := cliutil.ExitStatus(err); got != cliutil.ExitUnavailable {
 			t.Errorf("%s ends with status %d", name, got)
 		}
 	}
-	if got := exitStatus(errors.New("no such file")); got != 1 {
+	if got := cliutil.ExitStatus(errors.New("no such file")); got != 1 {
 		t.Errorf("a failure on this side ends with status %d", got)
 	}
 }
@@ -100,7 +101,7 @@ func TestExitStatus_IsTwoWithoutDefiniteResponse(t *testing.T) {
 // A truncated response is not a definite result, so it has exit status 2.
 func TestKVExport_ExitsWithTwoWhenTruncated(t *testing.T) {
 	serveFixed(t, http.StatusOK, nil, `[{"key":"a","flags":0,"value":""},`)
-	if r := cli(t, "", "kv", "export"); r.status != unanswered || !strings.Contains(r.err, "the export was cut off") {
+	if r := cli(t, "", "kv", "export"); r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "the export was cut off") {
 		t.Errorf("%+v", r)
 	}
 }

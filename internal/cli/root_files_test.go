@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bytes"
@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf16"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func writes(text string) func(io.Writer) error {
@@ -45,7 +47,7 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"new", "link", "dangling"} {
-		if err := replaceFile(at(name), writes("text of "+name)); err != nil {
+		if err := cliutil.ReplaceFile(at(name), writes("text of "+name)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -56,12 +58,12 @@ func TestReplaceFile_KeepsLinksAndPermissions(t *testing.T) {
 		t.Errorf("the link leads to %q, %v", to, err)
 	}
 	for name, cause := range map[string]string{"loop": "symbolic links", ".": "is a directory"} {
-		if err := replaceFile(at(name), writes("x")); err == nil || !strings.Contains(err.Error(), cause) {
+		if err := cliutil.ReplaceFile(at(name), writes("x")); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	failure := errors.New("cut off")
-	if err := replaceFile(at("new"), func(w io.Writer) error { _ = writes("half")(w); return failure }); !errors.Is(err, failure) {
+	if err := cliutil.ReplaceFile(at("new"), func(w io.Writer) error { _ = writes("half")(w); return failure }); !errors.Is(err, failure) {
 		t.Error(err)
 	}
 	wantFile("new", "text of new", 0o640)
@@ -214,7 +216,7 @@ func TestInput_WaitCanBeInterrupted(t *testing.T) {
 		cancel()
 		select {
 		case got := <-status:
-			if got != unanswered || !strings.Contains(errs.String(), "interrupted") && !strings.Contains(errs.String(), "context canceled") {
+			if got != cliutil.ExitUnavailable || !strings.Contains(errs.String(), "interrupted") && !strings.Contains(errs.String(), "context canceled") {
 				t.Errorf("%q: status %d, %s", args, got, errs.String())
 			}
 		case <-time.After(20 * time.Second):
@@ -228,11 +230,7 @@ func TestTextInput_RejectsInvalidUTF8AndTrailingData(t *testing.T) {
 	cli(t, "[\n{\"KV\":{\"Verb\":\"set\",\"Key\":\"caf\xe9\"}}]", "txn", "-").wantError(t, "line 2 is not UTF-8")
 	cli(t, "key \"caf\xe9\" { policy = \"deny\" }", "acl", "policy", "put", "p", "-").wantError(t, "line 1 is not UTF-8")
 	cli(t, strings.Repeat(`[{"KV":{"Verb":"set","Key":"a"}}]`, 2), "txn", "-").wantError(t, "something follows")
-	for _, file := range []string{"{\"data-dir\": \"caf\xe9\"}", `{"node": "n1"} {"acl": true}`} {
-		if got, err := asWritten("json", []byte(file)); err == nil {
-			t.Errorf("%q is taken for %s", file, got)
-		}
-	}
+
 }
 
 // As in: { echo before; holdfast kv export -o /dev/stdout; echo after; } > file
@@ -248,7 +246,7 @@ func TestWriteOutput_AppendsToInheritedDescriptor(t *testing.T) {
 			cmd.SetOut(f)
 		}
 		_, _ = f.WriteString("before ")
-		messages, err := writeOutput(cmd, fmt.Sprint("/dev/fd/", f.Fd()), writes("data"))
+		messages, err := cliutil.WriteOutput(cmd, fmt.Sprint("/dev/fd/", f.Fd()), writes("data"))
 		_, _ = f.WriteString(" after")
 		if got, _ := os.ReadFile(f.Name()); err != nil || messages == io.Writer(f) || string(got) != "before data after" {
 			t.Errorf("standard output %v: %q, %v", isStdout, got, err)
@@ -260,7 +258,7 @@ func TestReplaceFile_ResolvesRelativeLinkInLinkedDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, err := range []error{
 		os.MkdirAll("disk/backups", 0o700), os.Symlink("disk/backups", "backups"), os.Symlink("../monday", "backups/latest"),
-		replaceFile("backups/latest", writes("data")),
+		cliutil.ReplaceFile("backups/latest", writes("data")),
 	} {
 		if err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // commandFlags declares how the flags of one command are checked.
@@ -209,7 +211,7 @@ func TestJournaled_FailsUnlessTheNodeConfirms(t *testing.T) {
 		if last := requests[len(requests)-1]; !strings.Contains(last, "journaled=1%3Aa%2Cb") || !strings.Contains(last, "wait=3s") {
 			t.Errorf("%s sent %s", command, last)
 		}
-		if r.status != unanswered || !strings.Contains(r.err, "committed at index 9, but --journaled 1:a,b is not satisfied") {
+		if r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, "committed at index 9, but --journaled 1:a,b is not satisfied") {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}

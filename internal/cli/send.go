@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -9,14 +9,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // jobFlags are the flags of every command that starts a job.
 type jobFlags struct {
-	conn          connectFlags
+	conn          cliutil.Conn
 	spec          command.JobSpec
 	except        []string
-	rate          byteSize
+	rate          cliutil.ByteSize
 	detach, quiet bool
 	yes, dryRun   bool
 }
@@ -29,10 +31,10 @@ func (f *jobFlags) add(cmd *cobra.Command) {
 
 // addDirect adds the flags that also apply to commands that do the work themselves, without a job.
 func (f *jobFlags) addDirect(cmd *cobra.Command) {
-	f.conn.add(cmd)
-	f.conn.addReason(cmd)
+	f.conn.Add(cmd)
+	f.conn.AddReason(cmd)
 	cmd.PreRunE = dropEmptyJobFlags
-	cmd.Flags().BoolVar(&f.yes, "yes", false, yesHelp)
+	cmd.Flags().BoolVar(&f.yes, "yes", false, cliutil.YesHelp)
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be created, overwritten or deleted, and change nothing")
 	cmd.Flags().StringArrayVar(&f.except, "except", nil, "leave the keys under this `prefix` alone; may be repeated")
 	cmd.Flags().Var(&f.rate, "rate", "bytes per second, such as 10MiB (0: no limit)")
@@ -50,12 +52,12 @@ func (f *jobFlags) addReplace(cmd *cobra.Command) {
 // complete copies the flags into f.spec. The source of the job must already be set.
 func (f *jobFlags) complete() (err error) {
 	if f.dryRun && f.detach {
-		return refuse("leave one of them out", "--dry-run starts no job, so --detach has no effect")
+		return problem.Refuse("leave one of them out", "--dry-run starts no job, so --detach has no effect")
 	}
-	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.reason
+	f.spec.Rate, f.spec.Reason = int64(f.rate), f.conn.Reason
 	for _, prefix := range f.except {
 		if strings.HasSuffix(prefix, "*") { // it would exclude nothing
-			return refuse("leave the star out", "--except takes a prefix, and %q is a pattern", prefix)
+			return problem.Refuse("leave the star out", "--except takes a prefix, and %q is a pattern", prefix)
 		}
 	}
 	f.spec.Except, err = withoutPrefix(f.spec.From.Prefix, "--except", f.except)
@@ -65,7 +67,7 @@ func (f *jobFlags) complete() (err error) {
 // start starts the job on the cluster and prints its progress until it finishes. For a mirror, it
 // returns when the initial copy is complete.
 func (f *jobFlags) start(cmd *cobra.Command) error {
-	c, err := f.conn.open()
+	c, err := f.conn.Open()
 	if err != nil {
 		return err
 	}
@@ -77,11 +79,11 @@ func (f *jobFlags) start(cmd *cobra.Command) error {
 		return err
 	}
 	if f.detach {
-		return f.conn.line(cmd, job, "%s", job.ID)
+		return f.conn.Line(cmd, job, "%s", job.ID)
 	}
 	r := newJobReport(cmd, &f.conn, &job.JobSpec, f.quiet)
 	err = r.follow(c, job.ID, func(j command.Job) bool { return j.State == command.JobFollowing })
-	if job.Kind == command.JobMirror && (err == nil || err == errNo) {
+	if job.Kind == command.JobMirror && (err == nil || err == cliutil.ErrNo) {
 		r.notice("the job %[1]s passes changes on; holdfast jobs switch %[1]s ends that with both sides equal", job.ID)
 	}
 	return err
@@ -111,7 +113,7 @@ in conflict, refused or missing.
 ` + endpointHelp,
 		Example: `  holdfast send app/ --to https://other:8501/new/ --to-token-file token --to-ca-file ca.pem
   holdfast send app/ --to http://east:8500 --to http://west:8500 --mode overwrite --first-rev 1200`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			f.spec.Kind, f.spec.From.Prefix = command.JobSend, args[0]
 			if f.spec.To, err = side.endpoints(args[0], to...); err != nil {
@@ -150,27 +152,27 @@ in conflict, refused or missing.
 }
 
 func readKeyList(cmd *cobra.Command, path, prefix string) ([]string, error) {
-	in, err := openSource(cmd, path)
+	in, err := cliutil.OpenSource(cmd, path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = in.Close() }()
-	text, _ := decodeText(in)
+	text, _ := cliutil.DecodeText(in)
 	var keys []string
 	lines := bufio.NewScanner(text)
 	for lines.Scan() {
 		if !utf8.Valid(lines.Bytes()) {
-			return nil, refuse(saveAsUTF8, "%q in --keys is not UTF-8", lines.Text())
+			return nil, problem.Refuse(cliutil.SaveAsUTF8, "%q in --keys is not UTF-8", lines.Text())
 		}
 		if strings.TrimSpace(lines.Text()) != "" {
 			keys = append(keys, lines.Text())
 		}
 	}
 	if err := lines.Err(); err != nil {
-		return nil, fileProblem(path, err)
+		return nil, problem.File(path, err)
 	}
 	if len(keys) == 0 {
-		return nil, refuse("leave --keys out to send all", "%s names no key", path)
+		return nil, problem.Refuse("leave --keys out to send all", "%s names no key", path)
 	}
 	return withoutPrefix(prefix, "--keys", keys)
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"errors"
@@ -8,6 +8,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newSession() *cobra.Command {
@@ -17,19 +19,19 @@ func newSession() *cobra.Command {
 
 func newSessionList() *cobra.Command {
 	var (
-		conn  connectFlags
+		conn  cliutil.Conn
 		reads readFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List all sessions",
-		Args:  exactArgs(0, 0),
+		Args:  cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			opts, err := reads.options(cmd)
 			if err != nil {
 				return err
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -38,10 +40,10 @@ func newSessionList() *cobra.Command {
 				return err
 			}
 			reads.report(cmd.ErrOrStderr(), meta)
-			return conn.table(cmd, sessions, sessionRows(sessions))
+			return conn.Table(cmd, sessions, sessionRows(sessions))
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	reads.add(cmd)
 	return cmd
 }
@@ -69,7 +71,7 @@ type destroyReport struct {
 
 func newSessionDestroy() *cobra.Command {
 	var (
-		conn      connectFlags
+		conn      cliutil.Conn
 		journaled journaledFlags
 	)
 	cmd := &cobra.Command{
@@ -77,16 +79,16 @@ func newSessionDestroy() *cobra.Command {
 		Short: "End a session",
 		Long: `End a session: the keys it holds are released, or deleted if it was made so, and
 cannot be locked for its lock-delay. It is no error if there is no such session.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "" {
-				return refuse("session list shows the IDs", "the ID is empty")
+				return problem.Refuse("session list shows the IDs", "the ID is empty")
 			}
 			opts, err := journaled.options(cmd)
 			if err != nil {
 				return err
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -103,12 +105,12 @@ cannot be locked for its lock-delay. It is no error if there is no such session.
 			existed := !errors.Is(absent, command.ErrSessionNotFound)
 			report := destroyReport{writeReport{OK: true, Index: meta.Index}, existed}
 			if !existed {
-				return conn.line(cmd, report, "there was no session %s; holdfast session list shows those there are", args[0])
+				return conn.Line(cmd, report, "there was no session %s; holdfast session list shows those there are", args[0])
 			}
-			return conn.line(cmd, report, "ended %s at index %d", args[0], meta.Index)
+			return conn.Line(cmd, report, "ended %s at index %d", args[0], meta.Index)
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	journaled.add(cmd)
 	return cmd
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -19,12 +20,12 @@ func newSites() *cobra.Command {
 knows them, also one that is cut off.`,
 	}
 	cmd.AddCommand(newSitesSet(), newSitesUnset(), newSitesPolicies())
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		sites, _, err := c.Sites(cmd.Context())
 		if err != nil {
 			return err
 		}
-		return conn.table(cmd, sites, siteRows(sites))
+		return conn.Table(cmd, sites, siteRows(sites))
 	})
 }
 

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -9,11 +9,13 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 func newSitesSet() *cobra.Command {
 	var (
-		conn   connectFlags
+		conn   cliutil.Conn
 		policy command.SitePolicy
 	)
 	cmd := &cobra.Command{
@@ -27,13 +29,13 @@ A policy with the site's own name wins over patterns, and a longer pattern over 
 one. A restricted site cannot change settings, tokens, jobs or members.`,
 		Example: `  holdfast sites set east --read-only
   holdfast sites set 'shop-*' --write-prefix 'shops/{site}/' --write-prefix locks/`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			policy.Site = args[0]
 			if err := policy.Validate(); err != nil {
-				return refuse("give a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
+				return problem.Refuse("give a site and one of --read-only, --write-prefix and --unrestricted", "%w", err)
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -48,8 +50,8 @@ one. A restricted site cannot change settings, tokens, jobs or members.`,
 			return printSitePolicies(cmd, &conn, c)
 		},
 	}
-	conn.add(cmd)
-	conn.addReason(cmd)
+	conn.Add(cmd)
+	conn.AddReason(cmd)
 	cmd.Flags().BoolVar(&policy.ReadOnly, "read-only", false, "forbid all changes")
 	cmd.Flags().StringArrayVar(&policy.WritePrefixes, "write-prefix", nil, "key prefix that the site may change; {site} stands for its name (repeatable)")
 	cmd.Flags().BoolVar(&policy.Unrestricted, "unrestricted", false, "exempt the site from the patterns that match it")
@@ -57,14 +59,14 @@ one. A restricted site cannot change settings, tokens, jobs or members.`,
 }
 
 func newSitesUnset() *cobra.Command {
-	var conn connectFlags
+	var conn cliutil.Conn
 	cmd := &cobra.Command{
 		Use:     "unset SITE",
 		Short:   "Remove the policy of a site or pattern",
 		Example: "  holdfast sites unset east",
-		Args:    exactArgs(1, 1),
+		Args:    cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -74,25 +76,25 @@ func newSitesUnset() *cobra.Command {
 			return printSitePolicies(cmd, &conn, c)
 		},
 	}
-	conn.add(cmd)
-	conn.addReason(cmd)
+	conn.Add(cmd)
+	conn.AddReason(cmd)
 	return cmd
 }
 
 func newSitesPolicies() *cobra.Command {
 	cmd := &cobra.Command{Use: "policies", Short: "List the site policies, and the sites that each applies to"}
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		return printSitePolicies(cmd, conn, c)
 	})
 }
 
-func printSitePolicies(cmd *cobra.Command, conn *connectFlags, c *client.Client) error {
+func printSitePolicies(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client) error {
 	all, _, err := c.SitePolicies(cmd.Context(), client.Stale())
 	if err != nil {
 		return err
 	}
 	if len(all) == 0 {
-		return conn.line(cmd, all, "no site policies: every site may write everything")
+		return conn.Line(cmd, all, "no site policies: every site may write everything")
 	}
 	sites, _, err := c.Sites(cmd.Context())
 	if err != nil {
@@ -108,5 +110,5 @@ func printSitePolicies(cmd *cobra.Command, conn *connectFlags, c *client.Client)
 		}
 		rows = append(rows, []string{all[i].Site, all[i].Describe(""), cmp.Or(strings.Join(names, ", "), "no site at present")})
 	}
-	return conn.table(cmd, all, rows)
+	return conn.Table(cmd, all, rows)
 }

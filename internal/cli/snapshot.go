@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"bufio"
@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -45,17 +47,17 @@ func newSnapshotSave() *cobra.Command {
 writes go on meanwhile. The file appears, or is replaced, only once it is complete.
 With - the archive goes to standard output, and what is said of it to standard error.
 Exit status: 0 it is, 1 or 2 it is not.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 	}
 	cmd.Flags().BoolVar(&stale, "stale", false, "archive the copy of the node that is asked, whatever its age; needs no leader")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, args []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
 		var opts []client.ReadOption
 		if stale {
 			opts = append(opts, client.Stale())
 		}
 		r := snapshotReport{File: args[0]}
-		p := newProgress(cmd.ErrOrStderr())
-		messages, err := writeOutput(cmd, r.File, func(w io.Writer) error {
+		p := cliutil.NewProgress(cmd.ErrOrStderr())
+		messages, err := cliutil.WriteOutput(cmd, r.File, func(w io.Writer) error {
 			archive, _, err := c.Snapshot(cmd.Context(), opts...)
 			if err != nil {
 				return err
@@ -66,11 +68,11 @@ Exit status: 0 it is, 1 or 2 it is not.`,
 			r.Size = uint64(counted.n.Load())
 			return err
 		})
-		p.clear()
+		p.Clear()
 		if err != nil {
 			return err
 		}
-		return conn.lineTo(messages, r, "saved %s and %s at index %d to %s (%s)",
+		return conn.LineTo(messages, r, "saved %s and %s at index %d to %s (%s)",
 			units.Plural(r.Keys, "key"), units.Plural(r.Sessions, "session"), r.Revision, r.File, units.Bytes(r.Size))
 	})
 }
@@ -78,12 +80,12 @@ Exit status: 0 it is, 1 or 2 it is not.`,
 // progressReader shows the number of bytes that have been read through it.
 type progressReader struct {
 	*countingReader
-	p *progress
+	p *cliutil.Progress
 }
 
 func (r progressReader) Read(b []byte) (int, error) {
 	n, err := r.countingReader.Read(b)
-	r.p.show(progressState{bytes: uint64(r.n.Load())})
+	r.p.Show(cliutil.ProgressState{Bytes: uint64(r.n.Load())})
 	return n, err
 }
 
@@ -104,18 +106,18 @@ the cluster's index continues above both. FILE may be - for standard input.
 
 Exit status: 0 if it is restored, 1 if it was rejected, 2 if no node could do it or the
 outcome is unknown.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, f, err := openSnapshotFile(cmd, args[0])
 			if err != nil {
 				return err
 			}
 			defer func() { _ = f.Close() }()
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
-			if flags.dryRun || mustConfirm(cmd, flags.yes) {
+			if flags.dryRun || cliutil.MustConfirm(cmd, flags.yes) {
 				if err := flags.confirmRestore(cmd, c, io.NewSectionReader(f, 0, int64(r.Size))); err != nil || flags.dryRun {
 					return err
 				}
@@ -126,7 +128,7 @@ outcome is unknown.`,
 				return err
 			}
 			took := time.Since(began)
-			return conn.line(cmd, struct {
+			return conn.Line(cmd, struct {
 				snapshotReport
 				Index   uint64 // the cluster's index after the restore
 				Seconds float64
@@ -134,9 +136,9 @@ outcome is unknown.`,
 				units.Plural(r.Keys, "key"), r.Revision, meta.Index, units.Span(took))
 		},
 	}
-	conn.add(cmd)
+	conn.Add(cmd)
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "list every change, and change nothing")
-	cmd.Flags().BoolVar(&flags.yes, "yes", false, yesHelp)
+	cmd.Flags().BoolVar(&flags.yes, "yes", false, cliutil.YesHelp)
 	return cmd
 }
 
@@ -148,7 +150,7 @@ func newSnapshotInspect() *cobra.Command {
 		Long: `Read a whole archive, verify it, and show what it holds. No cluster is asked. Exit
 status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			return withStatus(exitUncheckable, exactArgs(1, 1)(cmd, args))
+			return cliutil.WithStatus(exitUncheckable, cliutil.Args(1, 1)(cmd, args))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, f, err := openSnapshotFile(cmd, args[0])
@@ -156,13 +158,13 @@ status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
 				return err
 			}
 			if err != nil {
-				return withStatus(exitUncheckable, err)
+				return cliutil.WithStatus(exitUncheckable, err)
 			}
 			_ = f.Close()
 			if asJSON {
-				return withStatus(exitUncheckable, writeJSON(cmd.OutOrStdout(), r))
+				return cliutil.WithStatus(exitUncheckable, cliutil.WriteJSON(cmd.OutOrStdout(), r))
 			}
-			return withStatus(exitUncheckable, table(cmd.OutOrStdout(), [][]string{
+			return cliutil.WithStatus(exitUncheckable, cliutil.Table(cmd.OutOrStdout(), [][]string{
 				{"File", fmt.Sprintf("%s (%s)", r.File, units.Bytes(r.Size))},
 				{"Cluster", r.Cluster},
 				{"Datacenter", r.Datacenter},
@@ -176,7 +178,7 @@ status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return withStatus(exitUncheckable, explainFlag(cmd, err))
+		return cliutil.WithStatus(exitUncheckable, cliutil.ExplainFlag(cmd, err))
 	})
 	return cmd
 }
@@ -184,7 +186,7 @@ status: 0 it can be restored, 1 it cannot, 2 the file could not be read.`,
 // openSnapshotFile opens a snapshot file, or standard input for "-", and verifies all of its
 // contents.
 func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.File, err error) {
-	if f, err = spoolToFile(cmd, path); err != nil {
+	if f, err = cliutil.SpoolToFile(cmd, path); err != nil {
 		return r, nil, err
 	}
 	defer func() {
@@ -194,12 +196,12 @@ func openSnapshotFile(cmd *cobra.Command, path string) (r snapshotReport, f *os.
 	}()
 	info, err := f.Stat()
 	if err != nil {
-		return r, nil, fileProblem(path, err)
+		return r, nil, problem.File(path, err)
 	}
 	r = snapshotReport{File: path, Size: uint64(info.Size())}
 	if r.ArchiveInfo, r.Meta, err = store.CheckArchive(bufio.NewReaderSize(f, 64<<10), ""); err != nil {
 		if _, sealed := journal.Identities(nil).Decrypt(io.NewSectionReader(f, 0, info.Size())); errors.Is(sealed, journal.ErrNoKey) {
-			return r, nil, refuse("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
+			return r, nil, problem.Refuse("use holdfast restore --from FILE --identity-file KEY", "%w", command.ErrArchive.With("%s is encrypted", path))
 		}
 		return r, nil, fmt.Errorf("%s: %w", path, err)
 	}

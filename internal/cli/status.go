@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -49,11 +50,11 @@ whether it may serve: a voter that can get writes committed and read the current
 state, or a learner with a complete replica.`,
 	}
 	cmd.Flags().BoolVar(&ready, "ready", false, "only tell by the exit status whether the node may serve")
-	return withClient(cmd, func(conn *connectFlags, c *client.Client, _ []string) error {
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, _ []string) error {
 		if ready {
 			err := c.Ready(cmd.Context())
-			if codeOf(err) == command.ErrNotReady.Code {
-				err = withStatus(1, err) // "not ready" is a definite result
+			if cliutil.ErrorCode(err) == command.ErrNotReady.Code {
+				err = cliutil.WithStatus(1, err) // "not ready" is a definite result
 			}
 			return err
 		}
@@ -61,15 +62,15 @@ state, or a learner with a complete replica.`,
 		if err != nil {
 			return err
 		}
-		if conn.json {
-			return writeJSON(cmd.OutOrStdout(), r)
+		if conn.JSON {
+			return cliutil.WriteJSON(cmd.OutOrStdout(), r)
 		}
 		return r.print(cmd.OutOrStdout())
 	})
 }
 
 // fetchNodeReport collects the report of the first node that responds.
-func fetchNodeReport(ctx context.Context, c *client.Client, conn connectFlags) (nodeReport, error) {
+func fetchNodeReport(ctx context.Context, c *client.Client, conn cliutil.Conn) (nodeReport, error) {
 	replica, meta, err := c.ReplicaStatus(ctx)
 	if errors.Is(err, command.ErrNotReady) {
 		// A node without a replica cannot authorize tokens, but its readiness endpoint needs none
@@ -80,8 +81,8 @@ func fetchNodeReport(ctx context.Context, c *client.Client, conn connectFlags) (
 		return nodeReport{}, err
 	}
 	// Send all further requests to the same node.
-	conn.addresses = []string{meta.Address}
-	if c, err = conn.open(); err != nil {
+	conn.Addresses = []string{meta.Address}
+	if c, err = conn.Open(); err != nil {
 		return nodeReport{}, err
 	}
 	r := nodeReport{Address: meta.Address, Replica: replica}
@@ -177,7 +178,7 @@ func (r nodeReport) print(w io.Writer) error {
 	if !r.Ready && r.NotReadyBecause == r.Replica.Degraded {
 		r.Replica.Degraded = "" // do not print the reason twice
 	}
-	return table(w, slices.Concat(
+	return cliutil.Table(w, slices.Concat(
 		[][]string{{"Node", fmt.Sprintf("%s at %s (%s)", r.Node, r.Site, r.Address)}},
 		roleRows(r.Replica),
 		[][]string{{"Ready", ready}, {"Leader", leader}, {"Datacenter", r.Datacenter}},

@@ -1,9 +1,8 @@
-package main
+package cli
 
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -11,6 +10,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
@@ -21,11 +22,9 @@ type txnReport struct {
 	Errors  []client.TxnError
 }
 
-var errTxn = errors.New("transaction was not carried out")
-
 func newTxn() *cobra.Command {
 	var (
-		conn      connectFlags
+		conn      cliutil.Conn
 		journaled journaledFlags
 	)
 	cmd := &cobra.Command{
@@ -38,13 +37,13 @@ input, is a JSON array of operations as PUT /v1/txn takes it, with values in bas
    {"KV": {"Verb": "get", "Key": "b"}}]
 
 Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is not known.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts, err := journaled.options(cmd)
 			if err != nil {
 				return err
 			}
-			file, err := readInput(cmd, args[0])
+			file, err := cliutil.ReadInput(cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -52,7 +51,7 @@ Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is 
 			if err != nil {
 				return err
 			}
-			c, err := conn.open()
+			c, err := conn.Open()
 			if err != nil {
 				return err
 			}
@@ -66,8 +65,8 @@ Exit status: 0 it was carried out, 1 it was not, 2 nobody could do it, or it is 
 			return reportTxn(cmd, conn, ops, res, meta)
 		},
 	}
-	conn.add(cmd)
-	conn.addReason(cmd)
+	conn.Add(cmd)
+	conn.AddReason(cmd)
 	journaled.add(cmd)
 	return cmd
 }
@@ -81,43 +80,43 @@ func parseTxn(file []byte) ([]client.TxnOp, error) {
 			Flags, Index       uint64
 		}
 	}
-	text, err := wholeText(file)
+	text, err := cliutil.WholeText(file)
 	if err != nil {
-		return nil, refuse(saveAsUTF8, "the operations cannot be read: %w", err)
+		return nil, problem.Refuse(cliutil.SaveAsUTF8, "the operations cannot be read: %w", err)
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	if err := decodeOnly(d, &wire); err != nil {
-		return nil, refuse("see holdfast txn --help for the form", "the operations cannot be read: %w", err)
+	if err := cliutil.DecodeOnly(d, &wire); err != nil {
+		return nil, problem.Refuse("see holdfast txn --help for the form", "the operations cannot be read: %w", err)
 	}
 	ops := make([]client.TxnOp, len(wire))
 	for i, w := range wire {
 		if w.KV == nil {
-			return nil, refuse("see holdfast txn --help for the form", "operation %d has no KV", i)
+			return nil, problem.Refuse("see holdfast txn --help for the form", "operation %d has no KV", i)
 		}
 		verb, ok := command.VerbNamed(w.KV.Verb)
 		if !ok {
 			known := command.VerbNames()
-			return nil, refuse(didYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the verb %q", i, w.KV.Verb)
+			return nil, problem.Refuse(cliutil.DidYouMean(w.KV.Verb, known, "", "the verbs are "+strings.Join(known, ", ")), "operation %d has the verb %q", i, w.KV.Verb)
 		}
 		ops[i] = client.TxnOp{Verb: verb, Key: w.KV.Key, Value: w.KV.Value, Flags: w.KV.Flags, Index: w.KV.Index, Session: w.KV.Session}
 	}
 	return ops, nil
 }
 
-func reportTxn(cmd *cobra.Command, conn connectFlags, ops []client.TxnOp, res client.TxnResult, meta client.Meta) error {
+func reportTxn(cmd *cobra.Command, conn cliutil.Conn, ops []client.TxnOp, res client.TxnResult, meta client.Meta) error {
 	w := cmd.OutOrStdout()
 	var err error
 	switch {
-	case conn.json:
-		err = writeJSON(w, txnReport{OK: res.OK, Results: entriesOf(res.Records), Errors: res.Errors})
+	case conn.JSON:
+		err = cliutil.WriteJSON(w, txnReport{OK: res.OK, Results: entriesOf(res.Records), Errors: res.Errors})
 	case res.OK:
 		if _, err = fmt.Fprintf(w, "%s carried out at index %d\n", units.Plural(len(ops), "operation"), meta.Index); err == nil && len(res.Records) > 0 {
 			rows := [][]string{{"KEY", "INDEX", "FLAGS", "VALUE"}}
 			for _, r := range res.Records {
 				rows = append(rows, []string{r.Key, fmt.Sprint(r.ModifyRevision), fmt.Sprint(r.Flags), excerpt(r.Value)})
 			}
-			err = table(w, rows)
+			err = cliutil.Table(w, rows)
 		}
 	default:
 		rows := [][]string{{"OPERATION", "VERB", "KEY", "PROBLEM"}}
@@ -128,10 +127,10 @@ func reportTxn(cmd *cobra.Command, conn connectFlags, ops []client.TxnOp, res cl
 			}
 			rows = append(rows, []string{fmt.Sprint(e.OpIndex), verb, key, e.What})
 		}
-		err = table(w, rows)
+		err = cliutil.Table(w, rows)
 	}
 	if err == nil && !res.OK {
-		err = refuse("put right what is listed", "%s cannot be done: %w", units.Plural(len(res.Errors), "operation"), errTxn)
+		err = problem.Refuse("put right what is listed", "%s cannot be done: %w", units.Plural(len(res.Errors), "operation"), cliutil.ErrTxn)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -16,12 +16,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // undoFlags are the flags of undo and restore.
 type undoFlags struct {
-	conn        connectFlags
+	conn        cliutil.Conn
 	files       journalFlags
 	when        pointInTimeFlags
 	journaled   journaledFlags // undo only
@@ -30,8 +32,8 @@ type undoFlags struct {
 }
 
 func (f *undoFlags) add(cmd *cobra.Command, timeFlag string) {
-	f.conn.add(cmd)
-	f.conn.addReason(cmd)
+	f.conn.Add(cmd)
+	f.conn.AddReason(cmd)
 	f.files.addIdentity(cmd)
 	f.when.add(cmd, timeFlag)
 	cmd.Flags().StringVar(&f.files.location, "from", "", "a journal or backup (a directory, or s3://bucket/prefix), or an archive")
@@ -67,7 +69,7 @@ undo was interrupted or --journaled was not satisfied.`,
 		Example: `  holdfast undo app/ --to 14:05
   holdfast undo app/ --author deploy --since '30m ago'
   holdfast undo app/ --first-rev 120 --last-rev 180 --dry-run`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if o.WaitFor, err = f.journaled.options(cmd); err != nil {
 				return err
@@ -75,7 +77,7 @@ undo was interrupted or --journaled was not satisfied.`,
 			if err := f.parseTarget(cmd, &o); err != nil {
 				return err
 			}
-			c, err := f.conn.open()
+			c, err := f.conn.Open()
 			switch {
 			case err != nil:
 				return err
@@ -124,24 +126,24 @@ func (f *undoFlags) undo(cmd *cobra.Command, c *client.Client, prefix string, o 
 	// Without changes, a resumed undo may still have to wait for the journals.
 	carriedOut := !f.dryRun && (sum.Changes() > 0 || len(o.WaitFor) > 0)
 	if carriedOut {
-		if err := agree(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
+		if err := cliutil.Confirm(cmd, f.yes || sum.Changes() == 0, "change "+units.Plural(sum.Changes(), "key")); err != nil {
 			return err
 		}
 		if sum, err = f.applyPlan(cmd, c, prefix, pinned(o, plan), plan, sum); err != nil {
 			return err
 		}
-		if !f.conn.json {
+		if !f.conn.JSON {
 			fmt.Fprintf(cmd.OutOrStdout(), "done: %s as they were, now index %d\n", units.Plural(sum.Changes(), "key"), max(sum.Index, plan.Index))
 		}
 	}
-	if f.conn.json {
+	if f.conn.JSON {
 		err = json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"Plan": plan, "Summary": sum})
 	}
 	if err == nil && carriedOut {
 		err = f.journaled.check(sum.Awaited, max(sum.Index, plan.Index))
 	}
 	if err == nil && !f.dryRun && sum.Conflicts > 0 {
-		err = refuse("undo --force overwrites what is not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
+		err = problem.Refuse("undo --force overwrites what is not locked", "kept %s", units.Plural(sum.Conflicts, "conflict"))
 	}
 	return err
 }
@@ -156,7 +158,7 @@ func checkPrefixExists(cmd *cobra.Command, c *client.Client, prefix string, plan
 	if err != nil || keys > 0 {
 		return err
 	}
-	return refuse("check the prefix with holdfast kv list --separator /", "%w", &command.Error{
+	return problem.Refuse("check the prefix with holdfast kv list --separator /", "%w", &command.Error{
 		Code:    command.ErrKeyNotFound.Code,
 		Message: fmt.Sprintf("no key begins with %q, neither now nor at revision %d", prefix, plan.To.Revision),
 	})
@@ -173,10 +175,10 @@ func pinned(o client.UndoOptions, plan command.UndoPlan) client.UndoOptions {
 }
 
 func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
-	err = buffered(cmd.OutOrStdout(), func(w io.Writer) error {
+	err = cliutil.Buffered(cmd.OutOrStdout(), func(w io.Writer) error {
 		shown, hidden := map[bool]int{}, 0
 		o.DryRun, o.Step = true, func(s command.UndoStep) error {
-			if shown[s.Conflict != ""]++; shown[s.Conflict != ""] > shownSteps && !f.dryRun && !f.conn.json {
+			if shown[s.Conflict != ""]++; shown[s.Conflict != ""] > shownSteps && !f.dryRun && !f.conn.JSON {
 				hidden++
 				return nil
 			}
@@ -189,7 +191,7 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 				printPointInTime(cmd, p.To, p.Source)
 			}
 		}
-		if plan, sum, err = c.Undo(cmd.Context(), prefix, o); err != nil || f.conn.json {
+		if plan, sum, err = c.Undo(cmd.Context(), prefix, o); err != nil || f.conn.JSON {
 			return err
 		}
 		if hidden > 0 {
@@ -203,34 +205,34 @@ func (f *undoFlags) showPlan(cmd *cobra.Command, c *client.Client, prefix string
 
 // applyPlan executes an undo. It makes up to five attempts if the node stops or the leader is lost.
 func (f *undoFlags) applyPlan(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions, plan command.UndoPlan, planned command.UndoSummary) (sum command.UndoSummary, err error) {
-	p := newProgress(cmd.ErrOrStderr())
-	defer p.clear()
-	var far progressState
+	p := cliutil.NewProgress(cmd.ErrOrStderr())
+	defer p.Clear()
+	var far cliutil.ProgressState
 	started := false // set once an attempt may have written
 	o.Step = func(s command.UndoStep) error {
-		far.records, far.done, far.bytes = far.records+1, far.done+1, far.bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
-		if p.show(far); s.Conflict != command.ConflictMeanwhile {
+		far.Records, far.Done, far.Bytes = far.Records+1, far.Done+1, far.Bytes+uint64(cmp.Or(s.Then, &command.UndoValue{}).Size)
+		if p.Show(far); s.Conflict != command.ConflictMeanwhile {
 			return nil
 		}
-		p.clear()
+		p.Clear()
 		return f.printStep(cmd.OutOrStdout(), s)
 	}
 	for range 5 {
-		far = progressState{total: int64(planned.Changes() + planned.Conflicts)}
+		far = cliutil.ProgressState{Total: int64(planned.Changes() + planned.Conflicts)}
 		_, sum, err = c.Undo(cmd.Context(), prefix, o)
-		started = started || far.done > 0 || errors.Is(err, command.ErrOutcomeUnknown)
+		started = started || far.Done > 0 || errors.Is(err, command.ErrOutcomeUnknown)
 		if !errors.Is(err, command.ErrOutcomeUnknown) && !errors.Is(err, command.ErrStopping) && !errors.Is(err, command.ErrNoLeader) {
 			break
 		}
 	}
-	if err == nil || exitStatus(err) != unanswered && !started {
+	if err == nil || cliutil.ExitStatus(err) != cliutil.ExitUnavailable && !started {
 		return sum, err
 	}
 	state := "the undo was interrupted, and may be partly done"
 	if outOfSpace(err) && !started {
 		state = "the undo has changed nothing"
 	}
-	return sum, withStatus(unanswered, refuse(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err))
+	return sum, cliutil.WithStatus(cliutil.ExitUnavailable, problem.Refuse(f.howToContinue(cmd, c, prefix, plan, err), "%s: %w", state, err))
 }
 
 func outOfSpace(err error) bool {
@@ -270,7 +272,7 @@ func (f *undoFlags) howToContinue(cmd *cobra.Command, c *client.Client, prefix s
 }
 
 func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
-	if f.conn.json {
+	if f.conn.JSON {
 		return json.NewEncoder(w).Encode(s)
 	}
 	value := func(v *command.UndoValue) string {
@@ -299,6 +301,6 @@ func (f *undoFlags) printStep(w io.Writer, s command.UndoStep) error {
 	if s.Author != nil {
 		notes = append(notes, "by "+authorLine(s.Author))
 	}
-	_, err := fmt.Fprintln(w, printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
+	_, err := fmt.Fprintln(w, cliutil.Printable(strings.TrimSpace(fmt.Sprintf("%-8s %s  %s -> %s  %s", what, s.Key, value(s.Now), value(s.Then), strings.Join(notes, " ")))))
 	return err
 }

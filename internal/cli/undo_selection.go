@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -13,6 +13,8 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // givenFlags returns those of the named flags that are on the command line, with their dashes.
@@ -34,25 +36,25 @@ func selectsChanges(cmd *cobra.Command) bool {
 func (f *undoFlags) parseTarget(cmd *cobra.Command, o *client.UndoOptions) (err error) {
 	for _, name := range []string{"change", "first-rev", "last-rev", "resume"} {
 		if n, _ := cmd.Flags().GetUint64(name); n == 0 && cmd.Flags().Changed(name) {
-			return refuse("give 1 or more", "--%s 0 is not a revision", name)
+			return problem.Refuse("give 1 or more", "--%s 0 is not a revision", name)
 		}
 	}
 	starts, ends := givenFlags(cmd, "to", "rev", "change", "first-rev", "since"), givenFlags(cmd, "change", "last-rev", "until")
 	switch {
 	case len(starts) > 1:
-		return refuse("remove one of them", "%s and %s both say where the undo starts", starts[0], starts[1])
+		return problem.Refuse("remove one of them", "%s and %s both say where the undo starts", starts[0], starts[1])
 	case len(ends) > 1:
-		return refuse("remove one of them", "%s and %s both say where the range ends", ends[0], ends[1])
+		return problem.Refuse("remove one of them", "%s and %s both say where the range ends", ends[0], ends[1])
 	case len(starts) == 0 && len(ends) > 0 && o.Author == "":
-		return refuse("add --first-rev or --since", "%s needs the start of the range", ends[0])
+		return problem.Refuse("add --first-rev or --since", "%s needs the start of the range", ends[0])
 	case len(starts) == 0 && o.Author == "" && f.files.location == "":
-		return refuse("give --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "no flag says what to undo")
+		return problem.Refuse("give --to with a time "+timeHelp+", or --rev, --change, --first-rev, --since or --author", "no flag says what to undo")
 	case o.LastRevision > 0 && o.LastRevision < o.FirstRevision:
-		return refuse("swap them", "--last-rev is below --first-rev")
+		return problem.Refuse("swap them", "--last-rev is below --first-rev")
 	case f.files.timeline > 0 && f.files.location == "":
-		return refuse("add --from with the location of the backup", "--timeline only applies to --from")
+		return problem.Refuse("add --from with the location of the backup", "--timeline only applies to --from")
 	case f.files.identityFile != "" && f.files.location == "":
-		return refuse("add --from, or set the key on the nodes with holdfast backup set --identity-file", "--identity-file only applies to --from")
+		return problem.Refuse("add --from, or set the key on the nodes with holdfast backup set --identity-file", "--identity-file only applies to --from")
 	}
 	if err := f.when.parse(cmd); err != nil {
 		return err
@@ -73,7 +75,7 @@ func pastTime(cmd *cobra.Command, flag string) (time.Time, error) {
 	switch {
 	case err != nil || t.IsZero():
 	case t.After(time.Now()):
-		err = refuse("check the date, or add the zone", "--%s %s is in the future", flag, formatZoned(t))
+		err = problem.Refuse("check the date, or add the zone", "--%s %s is in the future", flag, formatZoned(t))
 	default:
 		err = printParsedTime(cmd, text, t)
 	}
@@ -96,7 +98,7 @@ func printSelection(cmd *cobra.Command, p command.UndoPlan) {
 // in the range are written to a temporary file and uploaded.
 func (f *undoFlags) undoFromJournal(cmd *cobra.Command, c *client.Client, prefix string, o client.UndoOptions) error {
 	if f.files.isSnapshotFile() {
-		return refuse("give the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
+		return problem.Refuse("give the location of a journal or backup", "%s is a snapshot file, which has no changes to select from", f.files.location)
 	}
 	upload := client.UndoOptions{Author: o.Author, Force: o.Force, Index: o.Index, WaitFor: o.WaitFor}
 	return withScratchFile(func(w io.Writer) (err error) {
@@ -123,7 +125,7 @@ func (f *undoFlags) writeChanges(cmd *cobra.Command, prefix string, o client.Und
 	if cmp.Or(o.Change, o.LastRevision) == 0 && end == start.Span.Last.Revision {
 		fmt.Fprintf(cmd.ErrOrStderr(), "the journal ends at revision %d of %s; later changes are not selected\n", end, formatZoned(start.Span.Last.Time))
 	}
-	return start.Revision + 1, end, buffered(to, func(w io.Writer) error {
+	return start.Revision + 1, end, cliutil.Buffered(to, func(w io.Writer) error {
 		lines := json.NewEncoder(w)
 		_, err := r.Replay(ctx, start, end, &prefix, func(c *command.Change) error { return lines.Encode(command.UndoChangeOf(c)) })
 		return err
@@ -157,10 +159,10 @@ func findRange(ctx context.Context, r *journal.Reader, o client.UndoOptions) (st
 	switch {
 	case err != nil:
 	case start.Span != end.Span:
-		err = refuse(fmt.Sprintf("end the range at revision %d or earlier", start.Span.Last.Revision),
+		err = problem.Refuse(fmt.Sprintf("end the range at revision %d or earlier", start.Span.Last.Revision),
 			"the range crosses a gap in the journal, or a change of timeline")
 	case start.Revision >= end.Revision:
-		err = refuse("check the range with holdfast journal print", "the journal has no revision in the selected range")
+		err = problem.Refuse("check the range with holdfast journal print", "the journal has no revision in the selected range")
 	}
 	return start, end.Revision, err
 }

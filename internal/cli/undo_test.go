@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"io"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 func TestUndo_SelectionIsRejectedByAnOldNode(t *testing.T) {
@@ -49,7 +51,7 @@ func TestUndo_AdvisesResumeOnlyIfItCanWork(t *testing.T) {
 				return true
 			})
 			r := cli(t, "", "undo", "a/", "--rev=1", "--yes")
-			if r.status != unanswered || !strings.Contains(r.err, test.advice) || strings.Contains(r.err, "--resume") != strings.Contains(test.advice, "--resume") {
+			if r.status != cliutil.ExitUnavailable || !strings.Contains(r.err, test.advice) || strings.Contains(r.err, "--resume") != strings.Contains(test.advice, "--resume") {
 				t.Errorf("%+v", r)
 			}
 		})

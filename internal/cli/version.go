@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -6,27 +6,19 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
-
-// version is set when a release is built: -ldflags "-X main.version=1.2.3".
-var version = "0.1.0-dev"
-
-// commit is set when make or the Dockerfile builds; else it is what the compiler has noted.
-var commit string
-
-type versionReport struct {
-	Version, Commit, Go, Platform string
-}
 
 func newVersion() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Show the version of this program",
-		Args:  exactArgs(0, 0),
+		Args:  cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			v := versionReport{Version: version, Commit: commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-			if info, ok := debug.ReadBuildInfo(); ok && commit == "" {
+			v := cliutil.VersionReport{Version: cliutil.Version, Commit: cliutil.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+			if info, ok := debug.ReadBuildInfo(); ok && cliutil.Commit == "" {
 				for _, s := range info.Settings {
 					if s.Key == "vcs.revision" {
 						v.Commit = s.Value
@@ -34,7 +26,7 @@ func newVersion() *cobra.Command {
 				}
 			}
 			if asJSON {
-				return writeJSON(cmd.OutOrStdout(), v)
+				return cliutil.WriteJSON(cmd.OutOrStdout(), v)
 			}
 			from := ""
 			if v.Commit != "" {

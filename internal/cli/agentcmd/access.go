@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"net/netip"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // checkAccess validates the flags that restrict who can connect to the node, and completes a with
@@ -24,7 +25,7 @@ func (f *agentFlags) checkAccess(a *agent.Access) (err error) {
 		a.Clients.Names[i] = strings.ToLower(strings.TrimSpace(name))
 	}
 	if c := &a.Clients; c.Connections < 0 || c.PerAddress < 0 || c.Rate < 0 {
-		return refuse("give 0 for no limit", "a limit of connections or requests is negative")
+		return problem.Refuse("give 0 for no limit", "a limit of connections or requests is negative")
 	}
 	return nil
 }
@@ -38,7 +39,7 @@ func parseRanges(flag string, given []string) (ranges []netip.Prefix, err error)
 		}
 		p, err := http.ParseRange(text)
 		if err != nil {
-			return nil, refuse("give ranges such as 10.0.0.0/8, or addresses", "%s %q is no range of addresses", flag, text)
+			return nil, problem.Refuse("give ranges such as 10.0.0.0/8, or addresses", "%s %q is no range of addresses", flag, text)
 		}
 		ranges = append(ranges, p)
 	}

@@ -1,35 +1,28 @@
-package main
+// Package agentcmd implements "holdfast agent". It turns flags into a validated Config, and runs a
+// node from package agent with the settings that apply to the whole process: garbage collection,
+// timer slack, tracing, systemd notifications and configuration reloads.
+package agentcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"math"
-	"net"
 	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/cli/otlp"
-	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
 // Config is the validated configuration of the agent command.
-type agentConfig struct {
+type Config struct {
 	agent.Config
 	// FaultSwitch is the path of a Unix socket through which a test can cut this node off from the
 	// others; see devcluster.ServeFaultSwitch. It is empty in production. Fault injection is
@@ -69,18 +62,18 @@ const (
 // after twice its TTL, and must be able to survive an election. The remembered results of
 // idempotent writes are part of every node's state.
 const (
-	minSessionTTLMin, maxSessionTTLMin          = time.Second, 24 * time.Hour
-	minOnceRetention, maxOnceRetention          = time.Second, 7 * 24 * time.Hour
-	minOnceBytes, maxOnceBytes         byteSize = 1 << 20, 4 << 30
+	minSessionTTLMin, maxSessionTTLMin                  = time.Second, 24 * time.Hour
+	minOnceRetention, maxOnceRetention                  = time.Second, 7 * 24 * time.Hour
+	minOnceBytes, maxOnceBytes         cliutil.ByteSize = 1 << 20, 4 << 30
 )
 
 // Bounds of the disk health flags. A stall limit below the time that a sync can take on a busy disk
 // would cause needless leadership transfers. The minimum reserve has room for a small log segment,
 // the ballast file and Raft's votes.
 const (
-	minStallLimit                           = 100 * time.Millisecond
-	minSlowLimit                            = time.Millisecond
-	minDiskReserve, maxDiskReserve byteSize = 8 << 20, 1 << 40
+	minStallLimit                                   = 100 * time.Millisecond
+	minSlowLimit                                    = time.Millisecond
+	minDiskReserve, maxDiskReserve cliutil.ByteSize = 8 << 20, 1 << 40
 )
 
 // minHistoryBytes is the minimum of --history-bytes. Below it, a single large write would push out
@@ -93,26 +86,27 @@ const minLogOutage = time.Minute
 
 // agentFlags holds the agent's flag values before validation.
 type agentFlags struct {
-	agentConfig
+	Config
 	role, defaultRead         string
 	aclDefault                string
 	allowClients, allowNodes  []string
 	proxies                   []string
 	tlsMode                   string
 	logLevel, logFormat       string
-	maxValue, maxDataSize     byteSize
-	historyBytes, onceBytes   byteSize
-	logRetention, catchUpRate byteSize
-	wanRate                   byteSize
-	diskReserve               byteSize
+	maxValue, maxDataSize     cliutil.ByteSize
+	historyBytes, onceBytes   cliutil.ByteSize
+	logRetention, catchUpRate cliutil.ByteSize
+	wanRate                   cliutil.ByteSize
+	diskReserve               cliutil.ByteSize
 	withParent, validate      bool
 	config                    string
 }
 
-func newAgent(run runner) *cobra.Command {
+// NewCommand returns the agent command, which passes its validated configuration to run.
+func NewCommand(run Runner) *cobra.Command {
 	f := agentFlags{
-		maxValue: command.DefaultMaxValue, historyBytes: byteSize(node.DefaultHistory.Bytes), logRetention: node.DefaultLogRetention,
-		onceBytes: http.DefaultOnceBytes, diskReserve: byteSize(disk.DefaultLimits.Reserve),
+		maxValue: command.DefaultMaxValue, historyBytes: cliutil.ByteSize(node.DefaultHistory.Bytes), logRetention: node.DefaultLogRetention,
+		onceBytes: http.DefaultOnceBytes, diskReserve: cliutil.ByteSize(disk.DefaultLimits.Reserve),
 	}
 	cmd := &cobra.Command{
 		Use:   "agent --node NAME --site NAME --data-dir DIR [flags]",
@@ -131,7 +125,7 @@ and that over the file.`,
       --bootstrap-expect 3 --join 10.0.0.2:8300,10.0.0.3:8300
   holdfast agent --node e1 --site east --data-dir /var/lib/holdfast \
       --http 10.1.0.1:8500 --raft 10.1.0.1:8300 --join 10.0.0.1:8300`,
-		Args: exactArgs(0, 0),
+		Args: cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := f.check()
 			if err != nil || f.validate {
@@ -139,13 +133,13 @@ and that over the file.`,
 			}
 			ctx := cmd.Context()
 			if cfg.ConfigFile = f.config; cfg.ConfigFile == "" {
-				cfg.ConfigFile = os.Getenv(envName("config"))
+				cfg.ConfigFile = os.Getenv(cliutil.EnvName("config"))
 			}
 			if f.withParent {
 				ctx = cancelOnEOF(ctx, cmd.InOrStdin())
 			}
 			// Status 2 means that no node responded, which does not apply to the agent.
-			return withStatus(1, run(ctx, cfg))
+			return cliutil.WithStatus(1, run(ctx, cfg))
 		},
 	}
 	fs := cmd.Flags()
@@ -160,7 +154,7 @@ and that over the file.`,
 	fs.StringVar(&f.Raft, "raft", "127.0.0.1:8300", "address to listen at for other nodes")
 	fs.StringVar(&f.AdvertiseHTTP, "advertise-http", "", "address clients reach this node at (default: --http, or the host of --advertise-raft)")
 	fs.StringVar(&f.AdvertiseRaft, "advertise-raft", "", "address other nodes reach this node at (default: --raft)")
-	addTLSFlags(fs, &f.tlsMode, &f.TLS)
+	AddTLSFlags(fs, &f.tlsMode, &f.TLS)
 	fs.StringVar(&f.TLS.ClientCAFile, "client-ca", "", "file with the authorities of which clients need a certificate at --https")
 	fs.StringSliceVar(&f.allowClients, "allow-clients", nil, "ranges of addresses that clients may come from, such as 10.0.0.0/8 (default: all)")
 	fs.StringSliceVar(&f.allowNodes, "allow-nodes", nil, "ranges of addresses that other nodes may come from (default: all)")
@@ -215,254 +209,8 @@ and that over the file.`,
 	return cmd
 }
 
-// NamePattern matches valid node, site and datacenter names. Such names are safe to use in fault
-// switch addresses, tables, HTTP headers and file names.
-var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
-
-// check validates the flags and returns the resulting configuration.
-func (f agentFlags) check() (agentConfig, error) {
-	c := f.agentConfig
-	c.Version = version
-	if token, err := pki.ParseToken(c.TLS.JoinToken); err == nil && c.Site == "" {
-		c.Site = token.Site
-	}
-
-	for _, name := range []struct{ flag, value string }{{"node", c.Node}, {"site", c.Site}, {"datacenter", c.Datacenter}} {
-		if name.value == "" {
-			return c, refuse(fmt.Sprintf("give it with --%s or %s", name.flag, envName(name.flag)), "the name of the %s is missing", name.flag)
-		}
-		if !namePattern.MatchString(name.value) {
-			return c, refuse("use up to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit",
-				"--%s %q is not a name", name.flag, name.value)
-		}
-	}
-	c.Role = cmp.Or(command.Role(f.role), command.RoleLearner)
-	if f.role == "" && c.Home {
-		c.Role = command.RoleVoter
-	}
-	switch {
-	case !c.Role.MayVote() && c.Role != command.RoleLearner:
-		return c, refuse("give voter, spare or learner", "--role %q is not known", f.role)
-	case c.Role.MayVote() && !c.Home:
-		return c, refuse(fmt.Sprintf("start it with --role learner, or with --home if %s is the home site", c.Site),
-			"%s would be a %s outside the home site", c.Node, c.Role)
-	}
-
-	if c.DataDir == "" {
-		return c, refuse("give it with --data-dir or "+envName("data-dir"), "the data directory is missing")
-	}
-	abs, err := filepath.Abs(c.DataDir)
-	if err != nil {
-		return c, refuse("give an absolute path", "--data-dir %s cannot be resolved: %w", c.DataDir, err)
-	}
-	c.DataDir = abs
-
-	if err := cmp.Or(c.checkAddresses(), c.checkTLS(f.tlsMode), f.checkAccess(&c.Access)); err != nil {
-		return c, err
-	}
-	if f.aclDefault != "" && !c.ACL.Enabled {
-		return c, refuse("add --acl", "--acl-default says what tokens may do, and nobody asks for them")
-	}
-	if f.aclDefault != "" && f.aclDefault != "deny" && f.aclDefault != "allow" {
-		return c, refuse("give deny or allow", "--acl-default %q is not known", f.aclDefault)
-	}
-	c.ACL.Allow = f.aclDefault == "allow"
-	if c.AuditLog != "" {
-		if c.AuditLog, err = filepath.Abs(c.AuditLog); err != nil {
-			return c, refuse("give an absolute path", "--audit-log %s cannot be resolved: %w", c.AuditLog, err)
-		}
-		if isDir(c.AuditLog) {
-			return c, refuse("name a file in it, such as "+filepath.Join(c.AuditLog, "audit.log"), "--audit-log %s is a directory", c.AuditLog)
-		}
-		if dir := filepath.Dir(c.AuditLog); !isDir(dir) {
-			return c, refuse("make the directory, or name another file", "--audit-log: there is no directory %s", dir)
-		}
-	}
-	switch {
-	case c.BootstrapExpect != 0 && c.BootstrapExpect != 1 && c.BootstrapExpect != 3 && c.BootstrapExpect != 5:
-		return c, refuse("give 1, 3 or 5", "--bootstrap-expect %d is not a number of voters", c.BootstrapExpect)
-	case c.BootstrapExpect > 0 && c.Role != command.RoleVoter:
-		return c, refuse("drop it, or start the node with --home --role voter", "%s is a %s and cannot form a cluster with --bootstrap-expect", c.Node, c.Role)
-	case c.BootstrapExpect == 1 && len(c.Join) > 0:
-		return c, refuse("drop --join to form a cluster of one, or --bootstrap-expect to join one", "%s would join a cluster and form one of its own", c.Node)
-	case c.BootstrapExpect > 1 && len(c.Join) == 0:
-		return c, refuse("give the addresses of the other voters with --join", "%s cannot find the other %d voters of --bootstrap-expect", c.Node, c.BootstrapExpect-1)
-	}
-
-	c.MaxValue, c.MaxDataSize, c.OnceBytes = int(f.maxValue), uint64(f.maxDataSize), int64(f.onceBytes)
-	c.History.Bytes, c.LogRetention, c.Disk.Reserve = uint64(f.historyBytes), uint64(f.logRetention), uint64(f.diskReserve)
-	c.CatchUpRate, c.WANRate = int64(f.catchUpRate), int64(f.wanRate)
-	c.AskLeader = f.defaultRead == "leader"
-	c.LogLevel, c.LogJSON = hclog.LevelFromString(f.logLevel), f.logFormat == "json"
-	err = cmp.Or(
-		oneOf("--log-store", c.LogStore, "wal", "boltdb"),
-		inRange("--raft-multiplier", c.RaftMultiplier, 1, 10),
-		inRange("--leader-priority", c.LeaderPriority, 0, maxLeaderPriority),
-		atLeast("--leader-hold-off", c.LeaderHoldOff, minLeaderHoldOff),
-		inRange("--max-value", f.maxValue, minMaxValue, maxMaxValue),
-		require(c.History.Age >= 0 && f.historyBytes >= minHistoryBytes, fmt.Sprintf("give an age from 0 on and at least %v", byteSize(minHistoryBytes)),
-			"--history-age %v with --history-bytes %v is out of range", c.History.Age, f.historyBytes),
-		oneOf("--default-read", f.defaultRead, "stale", "leader"),
-		inRange("--session-ttl-min", c.SessionTTLMin, minSessionTTLMin, maxSessionTTLMin),
-		inRange("--idempotency-retention", c.OnceRetention, minOnceRetention, maxOnceRetention),
-		inRange("--idempotency-bytes", f.onceBytes, minOnceBytes, maxOnceBytes),
-		atLeast("--log-retention-outage", c.LogOutage, minLogOutage),
-		require(c.ScrubPeriod == 0 || c.ScrubPeriod >= time.Minute, "give 1m or more, or 0 to switch it off", "--scrub-period %v is out of range", c.ScrubPeriod),
-		c.checkDisk(),
-		inRange("--disk-reserve", f.diskReserve, minDiskReserve, maxDiskReserve),
-		c.checkTracing(),
-		require(c.TimerSlack >= 0 && c.TimerSlack <= maxTimerSlack, fmt.Sprintf("give 0 to %v", maxTimerSlack), "--timer-slack %v is out of range", c.TimerSlack),
-		require(c.LogLevel != hclog.NoLevel, "give trace, debug, info, warn or error", "--log-level %q is not known", f.logLevel),
-		oneOf("--log-format", f.logFormat, "text", "json"),
-	)
-	return c, err
-}
-
-// require returns an error with the given remedy and message unless ok is true.
-func require(ok bool, remedy, format string, args ...any) error {
-	if ok {
-		return nil
-	}
-	return refuse(remedy, format, args...)
-}
-
-func inRange[T cmp.Ordered](flag string, value, least, most T) error {
-	return require(least <= value && value <= most, fmt.Sprintf("give %v to %v", least, most), "%s %v is out of range", flag, value)
-}
-
-func atLeast(flag string, value, least time.Duration) error {
-	return require(value >= least, fmt.Sprintf("give %v or more", least), "%s %v is out of range", flag, value)
-}
-
-func oneOf(flag, value string, choices ...string) error {
-	return require(slices.Contains(choices, value), "give "+strings.Join(choices, " or "), "%s %q is not known", flag, value)
-}
-
-// checkDisk validates the disk's time limits and the standby directory. The caller validates
-// --disk-reserve.
-func (c *agentConfig) checkDisk() error {
-	limit := func(flag string, value, least time.Duration) error {
-		return require(value >= least, fmt.Sprintf("give at least %v", least), "%s %v is out of range", flag, value)
-	}
-	err := cmp.Or(
-		limit("--disk-stall-limit", c.Disk.Stall, minStallLimit),
-		limit("--slow-disk-limit", c.Disk.Slow, minSlowLimit),
-		limit("--standby-after", c.StandbyAfter, c.Disk.Stall),
-	)
-	if err != nil || c.StandbyDir == "" {
-		return err
-	}
-	abs, err := filepath.Abs(c.StandbyDir)
-	switch {
-	case err != nil:
-		return refuse("give an absolute path", "--standby-data-dir %s cannot be resolved: %w", c.StandbyDir, err)
-	case abs == c.DataDir:
-		return refuse("give a directory on another disk", "--standby-data-dir and --data-dir are both %s", abs)
-	case len(c.Join) == 0:
-		return refuse("give --join with the addresses of members", "%s could not enter the cluster again from --standby-data-dir", c.Node)
-	}
-	c.StandbyDir = abs
-	return nil
-}
-
-// checkAddresses validates all addresses and sets the defaults of the advertised ones.
-func (c *agentConfig) checkAddresses() error {
-	for _, a := range []struct{ flag, address string }{{"--http", c.HTTP}, {"--https", c.HTTPS}} {
-		if a.address == "" || strings.HasPrefix(a.address, unixScheme) {
-			continue
-		}
-		if err := checkAddress(a.flag, a.address, false); err != nil {
-			return err
-		}
-	}
-	if err := checkAddress("--raft", c.Raft, false); err != nil {
-		return err
-	}
-	switch {
-	case c.HTTP == "" && c.HTTPS == "":
-		return refuse("give --https, or leave --http out", "clients could not reach this node: --http and --https are both empty")
-	case c.HTTP == c.Raft:
-		return refuse("choose another port for one of them", "--http and --raft are both %s", c.HTTP)
-	case c.HTTPS == c.Raft:
-		return refuse("choose another port for one of them", "--https and --raft are both %s", c.HTTPS)
-	case c.HTTPS == c.HTTP:
-		return refuse("choose another port for one of them", "--https and --http are both %s", c.HTTP)
-	}
-	if c.AdvertiseRaft == "" {
-		if anyHost(c.Raft) {
-			return refuse("give the address other nodes reach it at with --advertise-raft", "--raft %s listens at every address and names none", c.Raft)
-		}
-		c.AdvertiseRaft = c.Raft
-	}
-	if c.AdvertiseHTTP == "" {
-		c.AdvertiseHTTP = c.clientAddress()
-	}
-	if err := checkAddress("--advertise-raft", c.AdvertiseRaft, true); err != nil {
-		return err
-	}
-	if address := strings.TrimPrefix(c.AdvertiseHTTP, "https://"); !strings.HasPrefix(address, unixScheme) {
-		if err := checkAddress("--advertise-http", address, true); err != nil {
-			return err
-		}
-	}
-	c.Join = slices.DeleteFunc(c.Join, func(a string) bool { return strings.TrimSpace(a) == "" })
-	for i, a := range c.Join {
-		c.Join[i] = strings.TrimSpace(a)
-		if err := checkAddress("--join", c.Join[i], true); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// UnixScheme is the prefix of a Unix socket address.
-const unixScheme = "unix://"
-
-// ClientAddress returns the address at which clients on other hosts reach the node. It prefers the
-// plain HTTP port to the HTTPS port.
-func (c *agentConfig) clientAddress() string {
-	address, scheme := c.HTTP, ""
-	if address == "" || strings.HasPrefix(address, unixScheme) && c.HTTPS != "" {
-		address, scheme = c.HTTPS, "https://"
-	}
-	if strings.HasPrefix(address, unixScheme) {
-		return address
-	}
-	if anyHost(address) {
-		host, _, _ := net.SplitHostPort(c.AdvertiseRaft)
-		_, port, _ := net.SplitHostPort(address)
-		address = net.JoinHostPort(host, port)
-	}
-	return scheme + address
-}
-
-// checkAddress rejects an address that is not host:port. If dial is set, the address must also name
-// a specific host.
-func checkAddress(flag, address string, dial bool) error {
-	_, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return refuse("give host:port", "%s %q is not an address", flag, address)
-	}
-	switch n, err := strconv.ParseUint(port, 10, 16); {
-	case errors.Is(err, strconv.ErrRange), err == nil && n == 0:
-		return refuse("give a port from 1 to 65535", "%s %q is not an address: port %s is out of range", flag, address, port)
-	case err != nil:
-		return refuse("give a port from 1 to 65535", "%s %q has no usable port", flag, address)
-	}
-	if dial && anyHost(address) {
-		return refuse("give the address that others reach", "%s %q names no host", flag, address)
-	}
-	return nil
-}
-
-// anyHost reports whether a listen address stands for all interfaces.
-func anyHost(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	return host == "" || (ip != nil && ip.IsUnspecified())
-}
-
-var errParentEnded = errors.New("the process that started this one has ended")
+// ErrParentExited is the cause of the shutdown of a node that runs with --with-parent.
+var ErrParentExited = errors.New("the process that started this one has ended")
 
 // cancelOnEOF returns a context that is also cancelled when in reaches EOF. in is a pipe whose
 // write end the parent process holds, so EOF arrives however the parent exits.
@@ -470,54 +218,7 @@ func cancelOnEOF(ctx context.Context, in io.Reader) context.Context {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() { // runs until the parent or this process exits
 		_, _ = io.Copy(io.Discard, in)
-		cancel(errParentEnded)
+		cancel(ErrParentExited)
 	}()
 	return ctx
-}
-
-// ByteSize is a flag value that counts bytes, such as 65536, 64KiB, 64K or 1MiB.
-type byteSize int64
-
-var byteUnits = []struct {
-	name string
-	size byteSize
-}{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"G", 1 << 30}, {"M", 1 << 20}, {"K", 1 << 10}, {"B", 1}}
-
-// String formats the size in the largest unit that divides it evenly.
-func (b *byteSize) String() string { return fmt.Sprint(*b) }
-
-// Format implements fmt.Formatter, so that a value prints like a pointer.
-func (b byteSize) Format(s fmt.State, _ rune) {
-	for _, u := range byteUnits[:3] {
-		if b != 0 && b%u.size == 0 {
-			_, _ = fmt.Fprintf(s, "%d%s", int64(b/u.size), u.name)
-			return
-		}
-	}
-	_, _ = fmt.Fprintf(s, "%d", int64(b))
-}
-
-// Set parses a size.
-func (b *byteSize) Set(text string) error {
-	number, size := strings.TrimSpace(text), byteSize(1)
-	for _, u := range byteUnits {
-		if n, ok := strings.CutSuffix(strings.ToLower(number), strings.ToLower(u.name)); ok {
-			number, size = strings.TrimSpace(n), u.size
-			break
-		}
-	}
-	n, err := strconv.ParseUint(number, 10, 63)
-	if err != nil || n > uint64(math.MaxInt64/size) {
-		return errors.New("it must be a size such as 65536, 512KiB or 1MiB")
-	}
-	*b = byteSize(n) * size
-	return nil
-}
-
-// Type returns the name of the flag's type for help texts.
-func (*byteSize) Type() string { return "size" }
-
-func isDir(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
 }

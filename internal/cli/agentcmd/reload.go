@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -13,12 +13,15 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/spf13/cobra"
+
 	"github.com/holdfast-db/holdfast/internal/agent"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
 // ArgsKey is the context key for the command-line arguments, a []string. WatchConfig parses them
 // again on each reload.
-type argumentsKey struct{}
+type ArgsKey struct{}
 
 // configPeriod is how often the configuration file is checked for changes.
 const configPeriod = time.Second
@@ -26,11 +29,11 @@ const configPeriod = time.Second
 // WatchConfig reloads the configuration when its file changes, and on SIGUSR1 (SIGHUP stops the
 // node). It applies the access rules and the log level. All other settings need a restart. It
 // returns when ctx is cancelled.
-func followSettings(ctx context.Context, cfg agentConfig, live *atomic.Pointer[agent.Access], loggers *agent.Loggers) {
+func WatchConfig(ctx context.Context, cfg Config, live *atomic.Pointer[agent.Access], loggers *agent.Loggers) {
 	log, reload := loggers.Node, make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGUSR1)
 	defer signal.Stop(reload)
-	args, _ := ctx.Value(argumentsKey{}).([]string)
+	args, _ := ctx.Value(ArgsKey{}).([]string)
 	// The zero value forces a first reload, because the file may have changed since startup.
 	var seen fileStamp
 	for {
@@ -47,7 +50,7 @@ func followSettings(ctx context.Context, cfg agentConfig, live *atomic.Pointer[a
 			continue
 		}
 		seen = now
-		next, _, err := readAgentConfig(ctx, args)
+		next, _, err := ReadConfig(ctx, args)
 		if err != nil {
 			log.Warn("the settings have changed and are wrong: those before stay in force", "error", err)
 			continue
@@ -70,8 +73,15 @@ func followSettings(ctx context.Context, cfg agentConfig, live *atomic.Pointer[a
 
 // ReadConfig returns the configuration that a node would get if it were started now with args,
 // which begin with "agent".
-func readAgentConfig(ctx context.Context, args []string) (cfg agentConfig, flags *pflag.FlagSet, err error) {
-	root := newRoot(func(_ context.Context, c agentConfig) error { cfg = c; return nil })
+func ReadConfig(ctx context.Context, args []string) (cfg Config, flags *pflag.FlagSet, err error) {
+	root := &cobra.Command{
+		Use:               "holdfast",
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return cliutil.ApplySettings(cmd) },
+	}
+	root.AddCommand(NewCommand(func(_ context.Context, c Config) error {
+		cfg = c
+		return nil
+	}))
 	root.SetArgs(args)
 	root.SetIn(strings.NewReader(""))
 	root.SetOut(io.Discard)

@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // Run runs a node on this host until ctx is cancelled or the node fails. It is the Runner of the
 // holdfast binary.
-func runAgent(ctx context.Context, cfg agentConfig) error {
+func Run(ctx context.Context, cfg Config) error {
 	limitMemory(ctx, cfg.MaxValue)
 	raiseMaxProcs()
 	var host agent.Host
@@ -43,7 +43,11 @@ func runAgent(ctx context.Context, cfg agentConfig) error {
 		var live atomic.Pointer[agent.Access]
 		live.Store(&cfg.Access)
 		host.Access = live.Load
-		go followSettings(ctx, cfg, &live, host.Loggers)
+		go WatchConfig(ctx, cfg, &live, host.Loggers)
 	}
 	return agent.Run(ctx, cfg.Config, host)
 }
+
+// A Runner runs a node with a validated configuration until ctx is cancelled. It returns nil after
+// a clean shutdown.
+type Runner func(ctx context.Context, cfg Config) error

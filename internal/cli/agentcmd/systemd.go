@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -52,7 +53,7 @@ func (n *notifier) statusLine() string {
 	}
 	s := (*status)()
 	if !s.Ready {
-		return "STATUS=not ready: " + printable(s.NotReadyBecause)
+		return "STATUS=not ready: " + cliutil.Printable(s.NotReadyBecause)
 	}
 	return fmt.Sprintf("STATUS=%s at revision %d; leader: %s", strings.ToLower(s.State), s.Revision, cmp.Or(s.Leader, "none"))
 }

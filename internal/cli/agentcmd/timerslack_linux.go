@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -22,8 +22,8 @@ import (
 // A thread inherits its slack from the thread that creates it, and the runtime creates sysmon
 // before any of our code runs. So the process sets its slack and then executes itself again, once.
 // If that fails, it continues with the slack that it has.
-func withTimerSlack(run runner) runner {
-	return func(ctx context.Context, cfg agentConfig) error {
+func WithTimerSlack(run Runner) Runner {
+	return func(ctx context.Context, cfg Config) error {
 		if ctx.Err() == nil {
 			execWithSlack(uint64(cfg.TimerSlack))
 		}

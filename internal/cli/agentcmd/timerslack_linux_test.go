@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"bufio"
@@ -18,7 +18,14 @@ import (
 // slack of its threads, followed by its process ID.
 const showsSlack = "TEST_SHOWS_SLACK"
 
-func init() { subprocesses[showsSlack] = showSlack }
+func TestMain(m *testing.M) {
+	if slack := os.Getenv(showsSlack); slack == "" {
+		m.Run()
+	} else if err := showSlack(slack); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
 
 func showSlack(slack string) error {
 	d, err := time.ParseDuration(slack)
@@ -30,7 +37,7 @@ func showSlack(slack string) error {
 		go func() { runtime.Gosched(); close(woken) }()
 		<-woken
 	}
-	return withTimerSlack(func(context.Context, agentConfig) error {
+	return WithTimerSlack(func(context.Context, Config) error {
 		// The sysmon thread cannot be identified, but it inherits its slack like the other threads
 		// that started before this code.
 		threads, err := os.ReadDir("/proc/self/task")
@@ -45,7 +52,7 @@ func showSlack(slack string) error {
 		fmt.Println(timerSlack(), os.Getpid())
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		return nil
-	})(context.Background(), agentConfig{TimerSlack: d})
+	})(context.Background(), Config{TimerSlack: d})
 }
 
 func TestWithTimerSlack_AppliesToAllThreads(t *testing.T) {

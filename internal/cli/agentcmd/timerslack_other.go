@@ -1,6 +1,6 @@
 //go:build !linux
 
-package main
+package agentcmd
 
 // WithTimerSlack returns run unchanged, because only Linux has timer slack.
-func withTimerSlack(run runner) runner { return run }
+func WithTimerSlack(run Runner) Runner { return run }

@@ -1,4 +1,4 @@
-package main
+package agentcmd
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/internal/agent"
 	"github.com/holdfast-db/holdfast/internal/cli/otlp"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
 // otlpHeadersVariable names the environment variable with the collector's credentials. There is no
@@ -16,19 +17,19 @@ const otlpHeadersVariable = "OTEL_EXPORTER_OTLP_HEADERS"
 // flushTimeout is how long a stopped node waits for the collector to accept the remaining spans.
 const flushTimeout = 2 * time.Second
 
-func (c *agentConfig) checkTracing() error {
+func (c *Config) checkTracing() error {
 	if c.Tracing.Endpoint == "" {
 		return nil
 	}
 	c.Tracing.Headers = os.Getenv(otlpHeadersVariable)
 	if err := c.Tracing.Check(); err != nil {
-		return refuse("check --otlp-endpoint, such as http://localhost:4318, --trace-ratio and "+otlpHeadersVariable, "traces cannot be sent: %w", err)
+		return problem.Refuse("check --otlp-endpoint, such as http://localhost:4318, --trace-ratio and "+otlpHeadersVariable, "traces cannot be sent: %w", err)
 	}
 	return nil
 }
 
 // startTracing sets host.Tracer. The returned function flushes the remaining spans.
-func startTracing(cfg agentConfig, host *agent.Host) (stop func(), err error) {
+func startTracing(cfg Config, host *agent.Host) (stop func(), err error) {
 	provider, err := otlp.NewProvider(cfg.Tracing, cfg.Node, cfg.Site, cfg.Version, host.Loggers.Node.Named("otlp"))
 	if err != nil {
 		return nil, err

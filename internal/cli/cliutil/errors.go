@@ -1,4 +1,4 @@
-package main
+package cliutil
 
 import (
 	"context"
@@ -16,21 +16,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-var (
-	// refuse returns an error that says what is wrong and what to do about it.
-	refuse = problem.Refuse
-	// fileProblem explains why a file of the user's cannot be used.
-	fileProblem = problem.File
-)
-
 // Explain formats err as one line, with its cause and, if one is known, its remedy.
-func explain(err error) string {
+func Explain(err error) string {
 	line := err.Error()
 	if _, ok := errors.AsType[*problem.Problem](err); !ok { // a Problem's text already includes its remedy
-		if codeOf(err) == codeInterrupted {
+		if ErrorCode(err) == CodeInterrupted {
 			line = "interrupted"
 		}
-		if remedy := remedyFor(err); remedy != "" && !strings.Contains(line, remedy) {
+		if remedy := Remedy(err); remedy != "" && !strings.Contains(line, remedy) {
 			line += "; " + remedy
 		}
 	}
@@ -38,7 +31,7 @@ func explain(err error) string {
 }
 
 // Remedy returns advice for an error from the cluster, or "" if there is none.
-func remedyFor(err error) string {
+func Remedy(err error) string {
 	if e, ok := errors.AsType[*client.UnreachableError](err); ok {
 		return unreachableRemedy(e)
 	}
@@ -88,7 +81,7 @@ type statusError struct {
 func (e *statusError) Unwrap() error { return e.error }
 
 // WithStatus attaches an exit status to err. It returns nil if err is nil.
-func withStatus(status int, err error) error {
+func WithStatus(status int, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -97,13 +90,13 @@ func withStatus(status int, err error) error {
 
 // ExitUnavailable is the exit status when no node could serve the request, or when the outcome of a
 // write is unknown. All other failures, including negative results, have status 1.
-const unanswered = 2
+const ExitUnavailable = 2
 
 // rejectionCodes are the error codes of definite rejections, which any node would repeat. They have
 // exit status 1. All other codes mean that a node cannot serve the request now, or that the outcome
 // of a write is unknown. docs/CLI.md lists both groups.
 var rejectionCodes = map[string]bool{
-	codeCondition: true, codeFailed: true, "invalid_key": true, "acl_disabled": true, "changed": true, "forbidden": true,
+	CodeCondition: true, CodeFailed: true, "invalid_key": true, "acl_disabled": true, "changed": true, "forbidden": true,
 
 	"bad_request": true, "method_not_allowed": true, "no_datacenter": true, "reply_too_large": true,
 	"too_large": true, "unknown_path": true, "unknown_site": true,
@@ -123,56 +116,57 @@ var rejectionCodes = map[string]bool{
 }
 
 // ExitStatus returns the exit status for err.
-func exitStatus(err error) int {
+func ExitStatus(err error) int {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.status
 	}
-	if rejectionCodes[codeOf(err)] {
+	if rejectionCodes[ErrorCode(err)] {
 		return 1
 	}
-	return unanswered
+	return ExitUnavailable
 }
 
 // ErrorReport is the JSON form of a failure. Code is stable across releases.
-type errorReport struct {
+type ErrorReport struct {
 	Error struct{ Code, Message string }
 }
 
-func reportOf(err error) (r errorReport) {
-	r.Error.Code, r.Error.Message = codeOf(err), explain(err)
+// NewErrorReport returns the JSON form of err.
+func NewErrorReport(err error) (r ErrorReport) {
+	r.Error.Code, r.Error.Message = ErrorCode(err), Explain(err)
 	return r
 }
 
 // Error codes for failures that have no code in the HTTP API.
 const (
-	codeUnreachable = "unreachable"
-	codeInterrupted = "interrupted"
-	codeCondition   = "condition_failed"
-	codeFailed      = "failed"
+	CodeUnreachable = "unreachable"
+	CodeInterrupted = "interrupted"
+	CodeCondition   = "condition_failed"
+	CodeFailed      = "failed"
 )
 
 // ErrorCode returns the code of err. For an error from a node, that is the code of the HTTP API.
-func codeOf(err error) string {
+func ErrorCode(err error) string {
 	var named *client.Error
 	var shared *command.Error
 	switch {
-	case errors.Is(err, errCondition), errors.Is(err, errTxn):
-		return codeCondition
+	case errors.Is(err, ErrCondition), errors.Is(err, ErrTxn):
+		return CodeCondition
 	case errors.As(err, new(*client.UnreachableError)):
-		return codeUnreachable
+		return CodeUnreachable
 	case errors.As(err, &named) && named.Code != "":
 		return named.Code
 	case errors.As(err, &shared):
 		return shared.Code
 	case errors.Is(err, context.Canceled):
-		return codeInterrupted
+		return CodeInterrupted
 	}
-	return codeFailed
+	return CodeFailed
 }
 
 // DidYouMean returns the remedy for the unknown name got. It suggests the closest known name,
 // prefixed with before, or returns fallback if none is close.
-func didYouMean(got string, known []string, before, fallback string) string {
+func DidYouMean(got string, known []string, before, fallback string) string {
 	best, distance := "", max(2, len(got)/3)+1
 	for _, k := range known {
 		d := editDistance(strings.ToLower(got), k)
@@ -210,3 +204,13 @@ func editDistance(a, b string) int {
 	}
 	return row[len(b)]
 }
+
+// ErrNo makes a command exit with status 1 without an error message. A command returns it after it
+// has printed a negative result.
+var ErrNo = errors.New("no")
+
+// ErrCondition reports that a check-and-set write found another revision.
+var ErrCondition = errors.New("the key is at another revision")
+
+// ErrTxn reports that a transaction was rolled back.
+var ErrTxn = errors.New("transaction was not carried out")

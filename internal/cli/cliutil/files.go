@@ -1,4 +1,4 @@
-package main
+package cliutil
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/termsafe"
 )
 
@@ -29,21 +30,21 @@ var descriptorPath = regexp.MustCompile(`^/(dev/std(out|err)|(dev|proc/self)/fd/
 // WriteOutput calls write to produce a command's output at path. A regular file is replaced as by
 // ReplaceFile, "-" means standard output, and a device or pipe is written to in place. The returned
 // writer is for status messages: it is standard error if the data went to standard output.
-func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
+func WriteOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (messages io.Writer, err error) {
 	stdout := cmd.OutOrStdout()
 	if path == "-" {
-		return cmd.ErrOrStderr(), buffered(dataOutput(cmd), write)
+		return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
 	}
 	if path == "" {
-		return stdout, refuse("name a file, or - for standard output", "the name of the file is empty")
+		return stdout, problem.Refuse("name a file, or - for standard output", "the name of the file is empty")
 	}
 	there, err := os.Stat(path)
 	if err != nil || there.IsDir() || there.Mode().IsRegular() && !descriptorPath.MatchString(path) {
-		return stdout, replaceFile(path, write)
+		return stdout, ReplaceFile(path, write)
 	}
 	if out, ok := termsafe.Unwrap(stdout).(*os.File); ok {
 		if fi, err := out.Stat(); err == nil && os.SameFile(fi, there) {
-			return cmd.ErrOrStderr(), buffered(dataOutput(cmd), write)
+			return cmd.ErrOrStderr(), Buffered(DataOutput(cmd), write)
 		}
 	}
 	how := os.O_WRONLY
@@ -52,11 +53,11 @@ func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 	}
 	f, err := os.OpenFile(path, how, 0)
 	if err != nil {
-		return stdout, fileProblem(path, err)
+		return stdout, problem.File(path, err)
 	}
-	err = buffered(f, write)
+	err = Buffered(f, write)
 	if cerr := f.Close(); err == nil && cerr != nil {
-		err = fileProblem(path, cerr)
+		err = problem.File(path, cerr)
 	}
 	return stdout, err
 }
@@ -64,22 +65,22 @@ func writeOutput(cmd *cobra.Command, path string, write func(io.Writer) error) (
 // ReplaceFile writes a temporary file next to path, syncs it, and renames it to path. If any step
 // fails, path is unchanged. If path is a symbolic link, its target is replaced. The new file keeps
 // the permissions of the old one.
-func replaceFile(path string, write func(io.Writer) error) (err error) {
+func ReplaceFile(path string, write func(io.Writer) error) (err error) {
 	target, err := followLinks(path)
 	if err != nil {
-		return fileProblem(path, err)
+		return problem.File(path, err)
 	}
 	mode := fs.FileMode(0o666) // reduced by the umask
 	there, err := os.Stat(target)
 	if err == nil {
 		if there.IsDir() {
-			return refuse("name a file in it", "%s is a directory", path)
+			return problem.Refuse("name a file in it", "%s is a directory", path)
 		}
 		mode = there.Mode().Perm()
 	}
 	f, err := createBeside(target, mode)
 	if err != nil {
-		return fileProblem(path, err)
+		return problem.File(path, err)
 	}
 	defer func() {
 		if err != nil {
@@ -87,19 +88,19 @@ func replaceFile(path string, write func(io.Writer) error) (err error) {
 			_ = os.Remove(f.Name())
 		}
 	}()
-	if err := buffered(f, write); err != nil {
+	if err := Buffered(f, write); err != nil {
 		return err
 	}
 	if there != nil {
 		if err := f.Chmod(mode); err != nil {
-			return fileProblem(path, err)
+			return problem.File(path, err)
 		}
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return fileProblem(path, err)
+		return problem.File(path, err)
 	}
 	if err := os.Rename(f.Name(), target); err != nil {
-		return fileProblem(path, err)
+		return problem.File(path, err)
 	}
 	return nil
 }
@@ -137,7 +138,7 @@ func followLinks(path string) (string, error) {
 
 // DecodeText returns a reader that converts r to UTF-8. It handles a byte-order mark, and UTF-16,
 // which PowerShell writes. skipped is the length of a UTF-8 byte-order mark that was dropped.
-func decodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
+func DecodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
 	in := bufio.NewReaderSize(r, 64<<10)
 	head, _ := in.Peek(3)
 	switch {
@@ -154,8 +155,8 @@ func decodeText(r io.Reader) (text *bufio.Reader, skipped int64) {
 
 // WholeText is DecodeText for the contents of a file. It rejects all other encodings, because the
 // JSON decoder would silently replace the invalid characters and so change the names of keys.
-func wholeText(file []byte) ([]byte, error) {
-	in, _ := decodeText(bytes.NewReader(file))
+func WholeText(file []byte) ([]byte, error) {
+	in, _ := DecodeText(bytes.NewReader(file))
 	text, err := io.ReadAll(in)
 	number := 0
 	for line := range bytes.Lines(text) {
@@ -167,11 +168,11 @@ func wholeText(file []byte) ([]byte, error) {
 }
 
 // SaveAsUTF8 is the remedy for an error from WholeText.
-const saveAsUTF8 = "save the file as UTF-8"
+const SaveAsUTF8 = "save the file as UTF-8"
 
 // DecodeOnly decodes one JSON value. It rejects trailing data, which would otherwise be ignored
 // silently.
-func decodeOnly(d *json.Decoder, into any) error {
+func DecodeOnly(d *json.Decoder, into any) error {
 	if err := d.Decode(into); errors.Is(err, io.EOF) {
 		return errors.New("the input is empty")
 	} else if err != nil {
@@ -189,20 +190,21 @@ func utf16Text(r io.Reader, order unicode.Endianness) *bufio.Reader {
 }
 
 // Source is the input of a command, either a file or standard input.
-type source struct {
+type Source struct {
 	io.Reader
 	file *os.File // nil if the input can be read only once
-	size int64    // the size of a regular file, otherwise 0
+	Size int64    // the size of a regular file, otherwise 0
 	end  func() error
 }
 
-func (s *source) Close() error { return s.end() }
+// Close closes the file. It does not close standard input.
+func (s *Source) Close() error { return s.end() }
 
 // OpenSource opens a file, or standard input if path is "-". Opening and reading are interrupted
 // when the command's context is cancelled.
-func openSource(cmd *cobra.Command, path string) (*source, error) {
+func OpenSource(cmd *cobra.Command, path string) (*Source, error) {
 	ctx, in := cmd.Context(), cmd.InOrStdin()
-	s := &source{end: func() error { return nil }}
+	s := &Source{end: func() error { return nil }}
 	f, isFile := in.(*os.File)
 	if path != "-" {
 		var err error
@@ -215,21 +217,21 @@ func openSource(cmd *cobra.Command, path string) (*source, error) {
 		fi, err := f.Stat()
 		switch {
 		case err == nil && fi.IsDir():
-			err = refuse("name a file", "%s is a directory", path)
+			err = problem.Refuse("name a file", "%s is a directory", path)
 		case err == nil && fi.Mode().IsRegular():
-			s.Reader, s.file, s.size = f, f, fi.Size()
+			s.Reader, s.file, s.Size = f, f, fi.Size()
 			return s, nil
 		case err == nil && term.IsTerminal(int(f.Fd())):
 			_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "holdfast reads from the terminal, up to Ctrl-D on a line of its own")
 		case err != nil:
-			err = fileProblem(path, err)
+			err = problem.File(path, err)
 		}
 		if err != nil {
 			_ = s.end()
 			return nil, err
 		}
 	}
-	s.Reader = endingWith(ctx, in)
+	s.Reader = CancelableReader(ctx, in)
 	return s, nil
 }
 
@@ -248,7 +250,7 @@ func openFile(ctx context.Context, path string) (*os.File, error) {
 	select {
 	case o := <-done:
 		if o.err != nil {
-			return nil, fileProblem(path, o.err)
+			return nil, problem.File(path, o.err)
 		}
 		return o.f, nil
 	case <-ctx.Done():
@@ -257,7 +259,7 @@ func openFile(ctx context.Context, path string) (*os.File, error) {
 }
 
 // CancelableReader wraps r, which may block forever, so that reads fail once ctx is cancelled.
-func endingWith(ctx context.Context, r io.Reader) io.Reader {
+func CancelableReader(ctx context.Context, r io.Reader) io.Reader {
 	out, in := io.Pipe()
 	context.AfterFunc(ctx, func() { _ = in.CloseWithError(context.Cause(ctx)) })
 	go func() { // runs until r ends or the process exits
@@ -269,8 +271,8 @@ func endingWith(ctx context.Context, r io.Reader) io.Reader {
 
 // SpoolToFile opens a file, or standard input if path is "-", so that it can be read more than
 // once. Input from a pipe is first copied to a temporary file, which is already unlinked.
-func spoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
-	in, err := openSource(cmd, path)
+func SpoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
+	in, err := OpenSource(cmd, path)
 	if err != nil {
 		return nil, err
 	}
@@ -280,7 +282,7 @@ func spoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 	defer func() { _ = in.Close() }()
 	f, err := os.CreateTemp("", "holdfast-*")
 	if err != nil {
-		return nil, fileProblem(os.TempDir(), err)
+		return nil, problem.File(os.TempDir(), err)
 	}
 	_ = os.Remove(f.Name())
 	if _, err = io.Copy(f, in.Reader); err == nil {
@@ -291,21 +293,21 @@ func spoolToFile(cmd *cobra.Command, path string) (*os.File, error) {
 		if cmd.Context().Err() != nil {
 			return nil, context.Cause(cmd.Context())
 		}
-		return nil, refuse("see that there is space in "+os.TempDir()+", or set TMPDIR", "%s cannot be kept while it is read: %w", path, err)
+		return nil, problem.Refuse("see that there is space in "+os.TempDir()+", or set TMPDIR", "%s cannot be kept while it is read: %w", path, err)
 	}
 	return f, nil
 }
 
 // ReadInput returns the contents of a file, or of standard input if path is "-".
-func readInput(cmd *cobra.Command, path string) ([]byte, error) {
-	in, err := openSource(cmd, path)
+func ReadInput(cmd *cobra.Command, path string) ([]byte, error) {
+	in, err := OpenSource(cmd, path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = in.Close() }()
 	b, err := io.ReadAll(in)
 	if err != nil && cmd.Context().Err() == nil {
-		err = fileProblem(path, err)
+		err = problem.File(path, err)
 	}
 	return b, err
 }

@@ -1,4 +1,4 @@
-package main
+package cliutil
 
 import (
 	"bufio"
@@ -17,7 +17,7 @@ import (
 )
 
 // WriteJSON prints v as indented JSON.
-func writeJSON(w io.Writer, v any) error {
+func WriteJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
@@ -25,12 +25,12 @@ func writeJSON(w io.Writer, v any) error {
 }
 
 // Table prints rows in aligned columns. An empty cell is shown as "-".
-func table(w io.Writer, rows [][]string) error {
+func Table(w io.Writer, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
 		cells := make([]string, len(row))
 		for i, cell := range row {
-			if cells[i] = printable(cell); cell == "" {
+			if cells[i] = Printable(cell); cell == "" {
 				cells[i] = "-"
 			}
 		}
@@ -43,7 +43,7 @@ func table(w io.Writer, rows [][]string) error {
 
 // Printable replaces control characters with '?', so that s stays on one line and cannot control
 // the terminal.
-func printable(s string) string {
+func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if termsafe.IsControl(r) {
 			return '?'
@@ -54,28 +54,28 @@ func printable(s string) string {
 
 // DataOutput returns standard output for keys, values and files, which must reach a pipe or a file
 // byte for byte. On a terminal they are escaped like all other output.
-func dataOutput(cmd *cobra.Command) io.Writer {
+func DataOutput(cmd *cobra.Command) io.Writer {
 	w := cmd.OutOrStdout()
-	if isTerminal(w) {
+	if IsTerminal(w) {
 		return w
 	}
 	return termsafe.Unwrap(w)
 }
 
-// drawStatusLine replaces the current line of the terminal w with text.
-func drawStatusLine(w io.Writer, text string) {
-	_, _ = fmt.Fprintf(termsafe.Unwrap(w), "\r%s\x1b[K", printable(text))
+// DrawStatusLine replaces the current line of the terminal w with text.
+func DrawStatusLine(w io.Writer, text string) {
+	_, _ = fmt.Fprintf(termsafe.Unwrap(w), "\r%s\x1b[K", Printable(text))
 }
 
 // IsTerminal reports whether w writes to a terminal.
-func isTerminal(w io.Writer) bool {
+func IsTerminal(w io.Writer) bool {
 	f, ok := termsafe.Unwrap(w).(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // Buffered calls write with a buffered w, and then flushes the buffer. The flush reports the first
 // write error, so write need not check each one.
-func buffered(w io.Writer, write func(io.Writer) error) error {
+func Buffered(w io.Writer, write func(io.Writer) error) error {
 	b := bufio.NewWriterSize(w, 64<<10)
 	return cmp.Or(write(b), b.Flush())
 }

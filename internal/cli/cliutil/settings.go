@@ -1,4 +1,4 @@
-package main
+package cliutil
 
 import (
 	"bytes"
@@ -17,20 +17,23 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/subosito/gotenv"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-const envPrefix = "HOLDFAST"
+// EnvPrefix, followed by an underscore, begins the environment variable of every setting.
+const EnvPrefix = "HOLDFAST"
 
 // EnvName returns the name of the environment variable for a flag.
-func envName(flag string) string {
-	return envPrefix + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+func EnvName(flag string) string {
+	return EnvPrefix + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 // IsSetting reports whether a flag can also be set in the environment or in the configuration file.
 //
 // Flags that change the meaning of a single request, such as --recurse and --cas, cannot. A
 // leftover variable must not turn a single delete into a recursive one.
-func isSetting(cmd *cobra.Command, f *pflag.Flag) bool {
+func IsSetting(cmd *cobra.Command, f *pflag.Flag) bool {
 	if f.Name == "help" || f.Name == "config" || f.Name == "validate" {
 		return false
 	}
@@ -40,10 +43,10 @@ func isSetting(cmd *cobra.Command, f *pflag.Flag) bool {
 // ApplySettings sets each flag of cmd that is not on the command line from the environment, or else
 // from the configuration file, if cmd has a --config flag. Empty variables and null values count as
 // unset.
-func applySettings(cmd *cobra.Command) (err error) {
+func ApplySettings(cmd *cobra.Command) (err error) {
 	var path string
 	if f := cmd.Flags().Lookup("config"); f != nil {
-		path = cmp.Or(f.Value.String(), os.Getenv(envName("config")))
+		path = cmp.Or(f.Value.String(), os.Getenv(EnvName("config")))
 	}
 	var file map[string]any
 	if path != "" {
@@ -52,11 +55,11 @@ func applySettings(cmd *cobra.Command) (err error) {
 		}
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if err != nil || f.Changed || !isSetting(cmd, f) {
+		if err != nil || f.Changed || !IsSetting(cmd, f) {
 			return
 		}
-		if value := os.Getenv(envName(f.Name)); value != "" {
-			err = setFlag(cmd, f, envName(f.Name), value)
+		if value := os.Getenv(EnvName(f.Name)); value != "" {
+			err = setFlag(cmd, f, EnvName(f.Name), value)
 		} else if value := file[f.Name]; value != nil {
 			err = setFlag(cmd, f, f.Name+" in "+path, value)
 		}
@@ -84,21 +87,21 @@ func decodeDotenv(text []byte, into any) error {
 func readConfigFile(cmd *cobra.Command, path string) (map[string]any, error) {
 	b, err := os.ReadFile(path)
 	if pe, ok := errors.AsType[*os.PathError](err); ok {
-		return nil, refuse("check --config", "configuration file %s cannot be read: %w", path, pe.Err)
+		return nil, problem.Refuse("check --config", "configuration file %s cannot be read: %w", path, pe.Err)
 	}
 	kind := strings.TrimPrefix(strings.ToLower(filepath.Ext(path)), ".")
 	if decoders[kind] == nil {
-		return nil, refuse("name it .yaml, .toml or .json, for what it holds", "the format of configuration file %s is not known", path)
+		return nil, problem.Refuse("name it .yaml, .toml or .json, for what it holds", "the format of configuration file %s is not known", path)
 	}
 	if err == nil {
 		b, err = asWritten(kind, b)
 	}
 	if err != nil {
-		return nil, refuse("correct the file", "configuration file %s is damaged: %w", path, err)
+		return nil, problem.Refuse("correct the file", "configuration file %s is damaged: %w", path, err)
 	}
 	file := map[string]any{}
 	if err := decoders[kind](b, &file); err != nil {
-		return nil, refuse("correct the file", "configuration file %s is damaged: While parsing config: %w", path, err)
+		return nil, problem.Refuse("correct the file", "configuration file %s is damaged: While parsing config: %w", path, err)
 	}
 	for key, value := range file {
 		if lower := strings.ToLower(key); lower != key {
@@ -109,15 +112,15 @@ func readConfigFile(cmd *cobra.Command, path string) (map[string]any, error) {
 
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if isSetting(cmd, f) && !f.Hidden {
+		if IsSetting(cmd, f) && !f.Hidden {
 			known = append(known, f.Name)
 		}
 	})
 	keys := leafKeys("", file)
 	slices.Sort(keys)
 	for _, key := range keys {
-		if f := cmd.Flags().Lookup(key); f == nil || !isSetting(cmd, f) {
-			return nil, refuse(didYouMean(key, known, "", cmd.CommandPath()+" --help lists the flags, and each is a key"),
+		if f := cmd.Flags().Lookup(key); f == nil || !IsSetting(cmd, f) {
+			return nil, problem.Refuse(DidYouMean(key, known, "", cmd.CommandPath()+" --help lists the flags, and each is a key"),
 				"configuration file %s has an unknown key %q", path, key)
 		}
 	}
@@ -141,7 +144,7 @@ func leafKeys(prefix string, m map[string]any) (keys []string) {
 // that they keep their spelling. A site named 0042 or 1e3 is not a number, although YAML parses it
 // as one.
 func asWritten(kind string, file []byte) ([]byte, error) {
-	text, err := wholeText(file)
+	text, err := WholeText(file)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +160,7 @@ func asWritten(kind string, file []byte) ([]byte, error) {
 		d := json.NewDecoder(bytes.NewReader(text))
 		d.UseNumber()
 		var all map[string]any
-		if err := decodeOnly(d, &all); err != nil {
+		if err := DecodeOnly(d, &all); err != nil {
 			return nil, err
 		}
 		for key, value := range all {
@@ -200,10 +203,10 @@ func setFlag(cmd *cobra.Command, f *pflag.Flag, source string, value any) error 
 	}
 	switch value.(type) {
 	case []any, map[string]any:
-		return refuse("give a single value", "%s holds more than one value", source)
+		return problem.Refuse("give a single value", "%s holds more than one value", source)
 	}
 	if _, ok := value.(float64); ok && f.Value.Type() == "string" {
-		return refuse("put it in quotes", "%s is a number, and a name is meant", source)
+		return problem.Refuse("put it in quotes", "%s is a number, and a name is meant", source)
 	}
 	text := fmt.Sprint(value)
 	if f.Value.Type() == "duration" {

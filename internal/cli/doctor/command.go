@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"errors"
@@ -15,32 +15,34 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-db/holdfast/client"
-	"github.com/holdfast-db/holdfast/internal/cli/doctor"
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
 // examination holds everything that the doctor command has collected.
 type examination struct {
-	host     doctor.Host
-	cluster  doctor.Cluster
+	host     Host
+	cluster  Cluster
 	settings *pflag.FlagSet // the local agent's flags; nil without a valid --agent-config
-	findings []doctor.Finding
+	findings []Finding
 }
 
 type doctorFlags struct {
-	connectFlags
+	cliutil.Conn
 	agentConfig string
 	timeout     time.Duration
 }
 
 func (f *doctorFlags) add(cmd *cobra.Command) {
-	f.connectFlags.add(cmd)
+	f.Conn.Add(cmd)
 	cmd.Flags().StringVar(&f.agentConfig, "agent-config", "", "settings file of the node on this host, to check its disk, ports and files too")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long each node may take to respond to one request")
 }
 
-func newDoctor() *cobra.Command {
+// NewCommand returns the doctor command.
+func NewCommand() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
 		Use:   "doctor",
@@ -50,19 +52,19 @@ and backups, and list what is wrong with its remedy, the most urgent first. With
 --agent-config check this host too, whether its node runs or not. Nothing is
 changed. The exit status is 1 when there is more than notes.`,
 		Example: "  holdfast doctor --agent-config /etc/holdfast/holdfast.yaml",
-		Args:    exactArgs(0, 0),
+		Args:    cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			e, err := f.examine(cmd)
 			if err != nil {
 				return err
 			}
-			if f.json {
-				err = writeJSON(cmd.OutOrStdout(), e.findings)
+			if f.JSON {
+				err = cliutil.WriteJSON(cmd.OutOrStdout(), e.findings)
 			} else {
 				_, err = io.WriteString(cmd.OutOrStdout(), e.String())
 			}
 			if err == nil && !e.healthy() {
-				return errNo
+				return cliutil.ErrNo
 			}
 			return err
 		},
@@ -73,26 +75,26 @@ changed. The exit status is 1 when there is more than notes.`,
 
 func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 	if f.timeout <= 0 {
-		return e, refuse("give a duration such as 10s", "--timeout %v leaves no time", f.timeout)
+		return e, problem.Refuse("give a duration such as 10s", "--timeout %v leaves no time", f.timeout)
 	}
-	var local *doctor.Settings
+	var local *Settings
 	if f.agentConfig != "" {
 		if _, err := os.ReadFile(f.agentConfig); err != nil {
 			return e, problem.File(f.agentConfig, err)
 		}
-		cfg, flags, err := readAgentConfig(cmd.Context(), []string{"agent", "--config", f.agentConfig})
+		cfg, flags, err := agentcmd.ReadConfig(cmd.Context(), []string{"agent", "--config", f.agentConfig})
 		if e.host.BadSettings = err != nil; err == nil {
 			e.settings, local = flags, hostSettings(cfg)
 			if !cmd.Flags().Changed("http-addr") {
-				f.addresses = []string{cfg.clientAddress()}
+				f.Addresses = []string{cfg.ClientAddress()}
 			}
 		}
 	}
-	given, err := f.open()
+	given, err := f.Open()
 	if err != nil {
 		return e, err
 	}
-	token, err := f.secret()
+	token, err := f.Secret()
 	if err != nil {
 		return e, err
 	}
@@ -100,13 +102,13 @@ func (f *doctorFlags) examine(cmd *cobra.Command) (e examination, err error) {
 		if err := checkMemberAddress(address, given.Addresses(), token != ""); err != nil {
 			return nil, err
 		}
-		conn := f.connectFlags
-		conn.addresses, conn.dialTimeout = []string{address}, f.timeout
-		return conn.open()
+		conn := f.Conn
+		conn.Addresses, conn.DialTimeout = []string{address}, f.timeout
+		return conn.Open()
 	}
 	e.host.Examine(cmd.Context(), local, f.timeout)
-	e.cluster = doctor.Examine(cmd.Context(), given.Addresses(), dial, f.timeout)
-	e.findings = doctor.Diagnose(e.host, e.cluster)
+	e.cluster = Examine(cmd.Context(), given.Addresses(), dial, f.timeout)
+	e.findings = Diagnose(e.host, e.cluster)
 	return e, cmd.Context().Err()
 }
 
@@ -128,7 +130,7 @@ func checkMemberAddress(address string, given []string, hasToken bool) error {
 
 // isOnThisHost reports whether address is a Unix socket or a loopback address.
 func isOnThisHost(address string) bool {
-	if strings.HasPrefix(address, unixScheme) {
+	if strings.HasPrefix(address, cliutil.UnixScheme) {
 		return true
 	}
 	if !strings.Contains(address, "://") {
@@ -138,23 +140,23 @@ func isOnThisHost(address string) bool {
 	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }
 
-func hostSettings(cfg agentConfig) *doctor.Settings {
-	ports := slices.DeleteFunc([]string{cfg.HTTP, cfg.HTTPS, cfg.Raft}, func(a string) bool { return a == "" || strings.HasPrefix(a, unixScheme) })
-	return &doctor.Settings{
+func hostSettings(cfg agentcmd.Config) *Settings {
+	ports := slices.DeleteFunc([]string{cfg.HTTP, cfg.HTTPS, cfg.Raft}, func(a string) bool { return a == "" || strings.HasPrefix(a, cliutil.UnixScheme) })
+	return &Settings{
 		Node: cfg.Node, DataDir: cfg.DataDir, Listen: ports, Join: cfg.Join,
 		SecretFile: cfg.TLS.SecretFile, CertFile: cfg.TLS.CertFile, KeyFile: cfg.TLS.KeyFile,
 	}
 }
 
 func (e examination) healthy() bool {
-	return len(e.findings) == 0 || e.findings[0].Severity == doctor.Note
+	return len(e.findings) == 0 || e.findings[0].Severity == Note
 }
 
 // String returns the report as text.
 func (e examination) String() string {
 	var b strings.Builder
 	for i, f := range e.findings {
-		fmt.Fprintf(&b, "%2d. %-8s  %s: %s\n%14s%s\n", i+1, f.Severity, printable(f.Where), printable(f.Problem), "-> ", printable(f.Remedy))
+		fmt.Fprintf(&b, "%2d. %-8s  %s: %s\n%14s%s\n", i+1, f.Severity, cliutil.Printable(f.Where), cliutil.Printable(f.Problem), "-> ", cliutil.Printable(f.Remedy))
 	}
 	examined, result := 0, "begin with 1"
 	for _, n := range e.cluster.Nodes {

@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"archive/zip"
@@ -10,9 +10,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/cli/agentcmd"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 )
 
-func newSupportBundle() *cobra.Command {
+// NewSupportBundleCommand returns the support-bundle command.
+func NewSupportBundleCommand() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
 		Use:   "support-bundle FILE",
@@ -22,17 +26,17 @@ func newSupportBundle() *cobra.Command {
 addresses and files. Keys, values and tokens are never asked for, and of the
 settings only those are shown that cannot hold a secret. Logs are left out,
 since they name keys.`,
-		Args: exactArgs(1, 1),
+		Args: cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			e, err := f.examine(cmd)
 			if err != nil {
 				return err
 			}
-			messages, err := writeOutput(cmd, args[0], e.writeBundle)
+			messages, err := cliutil.WriteOutput(cmd, args[0], e.writeBundle)
 			if err != nil {
 				return err
 			}
-			return f.lineTo(messages, map[string]string{"File": args[0]}, "saved %s", args[0])
+			return f.LineTo(messages, map[string]string{"File": args[0]}, "saved %s", args[0])
 		},
 	}
 	f.add(cmd)
@@ -46,14 +50,14 @@ func (e examination) writeBundle(w io.Writer) error {
 	}
 	files := []file{
 		{"doctor.txt", e.String()}, {"cluster.json", e.cluster}, {"host.json", e.host},
-		{"version.json", versionReport{version, commit, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}},
+		{"version.json", cliutil.VersionReport{cliutil.Version, cliutil.Commit, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}},
 	}
 	if e.settings != nil {
 		files = append(files, file{"settings.json", publicSettings(e.settings)})
 	}
 	for i, n := range e.cluster.Nodes {
 		if n.Metrics != "" {
-			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, namePattern.FindString(n.Name)), n.Metrics})
+			files = append(files, file{fmt.Sprintf("metrics/%d-%s.txt", i+1, agentcmd.NamePattern.FindString(n.Name)), n.Metrics})
 		}
 	}
 	archive := zip.NewWriter(w)
@@ -65,7 +69,7 @@ func (e examination) writeBundle(w io.Writer) error {
 		if text, ok := f.content.(string); ok {
 			_, err = io.WriteString(out, text)
 		} else {
-			err = writeJSON(out, f.content)
+			err = cliutil.WriteJSON(out, f.content)
 		}
 		if err != nil {
 			return err

@@ -1,0 +1,136 @@
+package cliutil
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// Args returns a validator that accepts from least to most positional arguments.
+func Args(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		switch {
+		case len(args) < least:
+			return problem.Refuse("write: "+cmd.UseLine(), "%s needs %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
+		case len(args) > most:
+			return problem.Refuse("write: "+cmd.UseLine(), "%s takes %s, got %d", cmd.CommandPath(), arguments(least, most), len(args))
+		}
+		return nil
+	}
+}
+
+func arguments(least, most int) string {
+	s := fmt.Sprint(most, " arguments")
+	switch {
+	case most == 0:
+		s = "no argument"
+	case most == 1:
+		s = "1 argument"
+	}
+	if least < most && least > 0 {
+		s = fmt.Sprintf("%d to %s", least, s)
+	}
+	return s
+}
+
+// ExplainFlag converts an error from pflag to an error with a cause and a remedy.
+func ExplainFlag(cmd *cobra.Command, err error) error {
+	help := cmd.CommandPath() + " --help lists them"
+	if strings.Contains(cmd.Use, " ") {
+		help += "; write -- before arguments that begin with a dash"
+	}
+	var (
+		unknown *pflag.NotExistError
+		invalid *pflag.InvalidValueError
+		missing *pflag.ValueRequiredError
+	)
+	switch {
+	case errors.As(err, &unknown):
+		name := unknown.GetSpecifiedName()
+		if len(name) == 1 {
+			return problem.Refuse(help, "%s has no flag -%s", cmd.CommandPath(), name)
+		}
+		return problem.Refuse(DidYouMean(name, flagNames(cmd), "--", help), "%s has no flag --%s", cmd.CommandPath(), name)
+	case errors.As(err, &invalid):
+		return badValue("--"+invalid.GetFlag().Name, invalid.GetValue(), invalid.GetFlag(), invalid.Unwrap())
+	case errors.As(err, &missing):
+		return problem.Refuse("give one", "--%s has no value", missing.GetFlag().Name)
+	default:
+		return problem.Refuse(help, "%v", err)
+	}
+}
+
+func flagNames(cmd *cobra.Command) []string {
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	})
+	return names
+}
+
+// badValue returns an error that describes the values that f accepts. source names the flag,
+// environment variable or configuration key that had the invalid value.
+func badValue(source, value string, f *pflag.Flag, err error) error {
+	what := map[string]string{
+		"int":      "a whole number",
+		"uint64":   "a whole number from 0 to 18446744073709551615",
+		"float64":  "a number",
+		"bool":     "true or false",
+		"duration": "a duration such as 5s or 2m30s",
+	}[f.Value.Type()]
+	if what == "" {
+		what = err.Error()
+	}
+	return problem.Refuse("give "+strings.TrimPrefix(what, "it must be "), "%s=%q is not understood", source, value)
+}
+
+// ByteSize is a flag value that counts bytes, such as 65536, 64KiB, 64K or 1MiB.
+type ByteSize int64
+
+var byteUnits = []struct {
+	name string
+	size ByteSize
+}{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"G", 1 << 30}, {"M", 1 << 20}, {"K", 1 << 10}, {"B", 1}}
+
+// String formats the size in the largest unit that divides it evenly.
+func (b *ByteSize) String() string { return fmt.Sprint(*b) }
+
+// Format implements fmt.Formatter, so that a value prints like a pointer.
+func (b ByteSize) Format(s fmt.State, _ rune) {
+	for _, u := range byteUnits[:3] {
+		if b != 0 && b%u.size == 0 {
+			_, _ = fmt.Fprintf(s, "%d%s", int64(b/u.size), u.name)
+			return
+		}
+	}
+	_, _ = fmt.Fprintf(s, "%d", int64(b))
+}
+
+// Set parses a size.
+func (b *ByteSize) Set(text string) error {
+	number, size := strings.TrimSpace(text), ByteSize(1)
+	for _, u := range byteUnits {
+		if n, ok := strings.CutSuffix(strings.ToLower(number), strings.ToLower(u.name)); ok {
+			number, size = strings.TrimSpace(n), u.size
+			break
+		}
+	}
+	n, err := strconv.ParseUint(number, 10, 63)
+	if err != nil || n > uint64(math.MaxInt64/size) {
+		return errors.New("it must be a size such as 65536, 512KiB or 1MiB")
+	}
+	*b = ByteSize(n) * size
+	return nil
+}
+
+// Type returns the name of the flag's type for help texts.
+func (*ByteSize) Type() string { return "size" }

@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/util/problem"
+)
+
+// readFlags select the consistency mode and the revision of a read.
+type readFlags struct {
+	stale, consistent bool
+	maxStale          time.Duration
+	minIndex          uint64
+	rev               uint64
+	wait              time.Duration
+	verbose           bool
+}
+
+func (f *readFlags) add(cmd *cobra.Command) {
+	f.addMode(cmd)
+	fs := cmd.Flags()
+	fs.Uint64Var(&f.minIndex, "min-index", 0, "read a state that contains this revision")
+	fs.DurationVar(&f.wait, "wait", 0, "how long the node waits for --min-index or --rev (default 5s)")
+	fs.BoolVarP(&f.verbose, "verbose", "v", false, "say on standard error which node answered and how old the answer may be")
+}
+
+// addMode adds only the consistency flags, for commands that stream instead of reading once.
+func (f *readFlags) addMode(cmd *cobra.Command) {
+	fs := cmd.Flags()
+	fs.BoolVar(&f.stale, "stale", false, "read the copy of the node that is asked, whatever its age")
+	fs.BoolVar(&f.consistent, "consistent", false, "confirm with the leader first, at every node")
+	fs.DurationVar(&f.maxStale, "max-stale", 0, "read a copy at most this old")
+}
+
+// addRev adds --rev, for commands that can also read history.
+func (f *readFlags) addRev(cmd *cobra.Command) {
+	cmd.Flags().Uint64Var(&f.rev, "rev", 0, "read the state exactly as it was at this revision")
+}
+
+func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {
+	bounded := cmd.Flags().Changed("max-stale")
+	switch {
+	case f.consistent && (f.stale || bounded):
+		return nil, problem.Refuse("drop one of them", "--consistent contradicts --stale and --max-stale")
+	case bounded && f.maxStale <= 0:
+		return nil, problem.Refuse("give a duration such as 5s", "--max-stale %v is not a bound", f.maxStale)
+	case f.wait < 0:
+		return nil, problem.Refuse("give a duration such as 5s", "--wait %v is negative", f.wait)
+	case f.rev == 0 && cmd.Flags().Changed("rev"):
+		return nil, problem.Refuse("give 1 or more, or leave --rev out for the newest state", "--rev 0 is not a revision")
+	}
+	// --wait is an upper bound. So 0 means not to wait, and the flag is not an error on a read that
+	// has nothing to wait for.
+	switch waits := cmd.Flags().Changed("min-index") || cmd.Flags().Changed("rev"); {
+	case f.wait == 0 && waits && cmd.Flags().Changed("wait"):
+		f.wait = time.Millisecond // the node treats 0 as its default of 5 s
+	case f.wait > 0 && !waits:
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: --wait only applies to --min-index and --rev; use holdfast kv watch to wait for a change")
+		f.wait = 0
+	}
+	var opts []client.ReadOption
+	switch {
+	case f.consistent:
+		opts = append(opts, client.Consistent())
+	case bounded:
+		opts = append(opts, client.MaxStale(f.maxStale))
+	case f.stale:
+		opts = append(opts, client.Stale())
+	}
+	if f.minIndex > 0 {
+		opts = append(opts, client.MinIndex(f.minIndex, f.wait))
+	}
+	if f.rev > 0 {
+		opts = append(opts, client.AtRevision(f.rev, f.wait))
+	}
+	return opts, nil
+}
+
+// report warns about a filtered response, and with --verbose prints where the response came from and how old it is.
+func (f *readFlags) report(w io.Writer, m client.Meta) {
+	if m.Filtered {
+		_, _ = fmt.Fprintln(w, "warning: some results are left out because the token may not read them")
+	}
+	if f.verbose {
+		_, _ = fmt.Fprintf(w, "index %d, answered by %s at %s (%s) which has applied %d, %s\n", m.Index, m.Node, m.Site, m.Address, m.Applied, age(m))
+	}
+}
+
+// age describes how stale a response may be.
+func age(m client.Meta) string {
+	switch {
+	case m.StalenessKnown:
+		return fmt.Sprintf("at most %v old", m.Staleness)
+	case m.FreshAsOf.IsZero():
+		return "of unknown age"
+	default:
+		return "certified last at " + m.FreshAsOf.Local().Format(time.DateTime)
+	}
+}
