@@ -36,7 +36,7 @@ func (s source) rules() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// manual is the present one with the alerts' pages at its end made anew.
+// manual returns the operations manual with the alert pages at its end regenerated.
 func (s source) manual() ([]byte, error) {
 	b, err := os.ReadFile(manualFile)
 	if err != nil {

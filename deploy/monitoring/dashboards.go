@@ -8,14 +8,16 @@ import (
 )
 
 type dashboard struct {
-	UID, Title    string
-	Variables     []string // labels; one value of the first is chosen, any of the others
+	UID, Title string
+	// Variables are label names. The user selects one value of the first, and any values of the
+	// others.
+	Variables     []string
 	Stats, Graphs []panel
 }
 
 type panel struct{ Title, Unit, Legend, Expr string }
 
-// gridWidth is Grafana's.
+// gridWidth is the number of columns in Grafana's layout grid.
 const gridWidth = 24
 
 var datasource = object{"type": "prometheus", "uid": "${datasource}"}
@@ -49,7 +51,8 @@ func (d dashboard) grafana() ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// variables returns Grafana's, and the label matchers for what they select.
+// variables returns the dashboard's Grafana variables, and the label matchers that apply the user's
+// selection.
 func (d dashboard) variables() (variables []object, selector string) {
 	const onTimeRangeChange = 2
 	variables = []object{{"name": "datasource", "type": "datasource", "query": "prometheus"}}

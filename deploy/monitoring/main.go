@@ -1,5 +1,5 @@
-// Command monitoring makes Prometheus' rules, Grafana's dashboards and the alerts' pages of the manual from source.yaml.
-// `make monitoring` runs it in the repository's root.
+// Command monitoring generates the Prometheus rules, the Grafana dashboards and the manual's alert
+// pages from source.yaml. `make monitoring` runs it in the repository's root.
 package main
 
 import (
@@ -25,7 +25,7 @@ type source struct {
 	Dashboards []dashboard
 }
 
-// object is one of JSON or YAML.
+// object is a JSON or YAML object.
 type object = map[string]any
 
 func main() {
@@ -40,7 +40,7 @@ func main() {
 	}
 }
 
-// generate returns the files as they should be, by name.
+// generate returns the contents of the generated files, by path.
 func generate() (files map[string][]byte, err error) {
 	var s source
 	decoder := yaml.NewDecoder(bytes.NewReader(sourceFile))

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestTheFilesAreWhatTheSourceMakes(t *testing.T) {
+func TestGenerate_MatchesCommittedFiles(t *testing.T) {
 	t.Chdir("../..")
 	files, err := generate()
 	if err != nil {

@@ -16,14 +16,16 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// Access says who may talk to a node. It may change while the node runs: see Host.Access.
+// Access restricts which clients and nodes can connect to a node. It can change while the node
+// runs; see Host.Access.
 type Access struct {
 	Clients http.Access
-	// Nodes are the ranges of addresses that other nodes may come from; empty is all.
+	// Nodes lists the address ranges that other nodes may have. An empty list allows all addresses.
 	Nodes []netip.Prefix
 }
 
-// clientAccess is what the API asks who may talk to it. The host's own names are among those of pages that may write.
+// clientAccess returns the function through which the HTTP API gets the current access rules. It
+// adds this host's names to the names of web pages that may send writes.
 func (r *nodeRun) clientAccess() func() *http.Access {
 	type made struct {
 		of      *Access
@@ -44,24 +46,24 @@ func (r *nodeRun) clientAccess() func() *http.Access {
 	}
 }
 
-// nodeRanges keeps a node to those whose addresses are allowed: nobody else is heard, or reached. Those of the node's
-// own host always are.
+// nodeRanges restricts peer connections, in both directions, to the allowed address ranges. The
+// addresses of the node's own host are always allowed.
 type nodeRanges struct {
 	allowed func() []netip.Prefix
 	host    []netip.Addr
 	log     hclog.Logger
 
 	mu   sync.Mutex
-	said map[netip.Addr]time.Time // guarded by mu: when an address was reported
+	said map[netip.Addr]time.Time // guarded by mu: when each rejected address was last logged
 }
 
-// refusalPeriod is how often the same address is reported.
+// rejectionLogPeriod is the minimum time between two log lines about the same rejected address.
 const refusalPeriod = time.Minute
 
-// errRange says that an address may not be a node's.
+// errRange reports that a peer's address is not allowed.
 var errRange = errors.New("the address is in no range of --allow-nodes")
 
-// admits reports whether a node may be at an address.
+// admits reports whether a peer may have the address remote. It logs rejections.
 func (n *nodeRanges) admits(remote net.Addr) bool {
 	at, err := netip.ParseAddrPort(remote.String())
 	ranges := n.allowed()
@@ -84,7 +86,7 @@ func (n *nodeRanges) admits(remote net.Addr) bool {
 	return false
 }
 
-// dialer reaches only those that are allowed.
+// dialer wraps dial so that it closes connections to addresses that are not allowed.
 func (n *nodeRanges) dialer(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, address)
@@ -96,7 +98,7 @@ func (n *nodeRanges) dialer(dial func(context.Context, string) (net.Conn, error)
 	}
 }
 
-// nodeListener hears only those that are allowed.
+// nodeListener accepts only connections from allowed addresses.
 type nodeListener struct {
 	net.Listener
 	ranges *nodeRanges
@@ -113,11 +115,11 @@ func (l *nodeListener) Accept() (net.Conn, error) {
 	}
 }
 
-// hostAddresses are those of this host.
+// hostAddresses returns the addresses of this host's network interfaces.
 func hostAddresses() (all []netip.Addr) {
 	list, err := net.InterfaceAddrs()
 	if err != nil {
-		return nil // then it is known by loopback only
+		return nil // then only loopback addresses count as local
 	}
 	for _, a := range list {
 		if p, err := netip.ParsePrefix(a.String()); err == nil {
@@ -127,10 +129,11 @@ func hostAddresses() (all []netip.Addr) {
 	return all
 }
 
-// accessPeriod is how often the node looks whether others may talk to it.
+// accessPeriod is how often the node checks whether its access rules have changed.
 const accessPeriod = time.Second
 
-// followRanges ends connections to nodes that are not allowed any more. It ends with the run.
+// enforceNodeRanges closes the connections to peers whose addresses are no longer allowed. It
+// returns when the run ends.
 func (r *nodeRun) followRanges() {
 	last := r.access()
 	for {

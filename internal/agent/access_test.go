@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// endOf is a connection to an address.
+// fakeConn is a connection that only has a remote address.
 type endOf struct {
 	net.Conn
 	address string
@@ -22,7 +22,7 @@ func (c endOf) RemoteAddr() net.Addr {
 }
 func (endOf) Close() error { return nil }
 
-func TestNodesAreKeptToTheirRanges(t *testing.T) {
+func TestNodeRanges_AllowOnlyListedAndLocalAddresses(t *testing.T) {
 	allowed := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	n := &nodeRanges{
 		allowed: func() []netip.Prefix { return allowed }, host: []netip.Addr{netip.MustParseAddr("192.0.2.9")},

@@ -19,18 +19,18 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// ACL says whether requests are judged by their tokens.
+// ACL configures the authorization of requests by their tokens.
 type ACL struct {
 	Enabled bool
-	// Allow gives what no rule is about; else it is refused.
+	// Allow permits requests that no rule matches. Otherwise they are rejected.
 	Allow bool
 }
 
-// resetFile is in a voter's data directory while its operator wants a new first token: who can write there could read
-// all data anyway.
+// resetFile is the file in a voter's data directory with which an operator requests a new bootstrap
+// token. This grants no extra rights, because a user who can write there can already read all data.
 const resetFile = ".acl-reset"
 
-// AllowBootstrap has the voter of a data directory make one new first token.
+// AllowBootstrap lets the voter that owns the data directory dir create one new bootstrap token.
 func AllowBootstrap(dir string) error {
 	id, ok, err := store.Inspect(dir)
 	if err != nil {
@@ -45,7 +45,7 @@ func AllowBootstrap(dir string) error {
 	return nil
 }
 
-// access control of the API; nil without.
+// acl returns the access control settings for the HTTP API, or nil if ACLs are disabled.
 func (r *nodeRun) acl() *http.ACL {
 	cfg := r.cfg
 	if !cfg.ACL.Enabled {
@@ -71,12 +71,15 @@ func (r *nodeRun) acl() *http.ACL {
 	return a
 }
 
-// authorize is node.Config.Authorize. Peers are answered only once the API exists.
+// authorize implements node.Config.Authorize. r.api is set by then, because the node serves peers
+// only after the API has been created.
 func (r *nodeRun) authorize(ctx context.Context, f *command.Forwarded) (*command.Author, error) {
 	return r.api.Authorize(ctx, f)
 }
 
-// requireProofs has a leader with ACLs stop taking remote nodes' word for tokens, once all members forward their secrets.
+// requireProofs makes the cluster require the token's secret with every forwarded request, instead
+// of trusting the forwarding node. It does nothing unless this node is the leader and all members
+// support that.
 func (r *nodeRun) requireProofs() {
 	if r.state.Level() < command.LevelSites || r.node.Status().State != "Leader" {
 		return
@@ -88,11 +91,12 @@ func (r *nodeRun) requireProofs() {
 	}
 }
 
-// tokensPeriod is how often the node looks at the cluster's first token.
+// tokensPeriod is how often the node checks the cluster's ACL bootstrap state.
 const tokensPeriod = 2 * time.Second
 
-// followTokens writes to the log of this node when the first token is made anew, wherever that was, and when others of
-// the cluster ask for tokens and this one does not. It ends with the run.
+// watchACLBootstrap logs a warning when a new bootstrap token is created anywhere in the cluster,
+// and when the cluster has tokens but this node runs without ACLs. It also calls requireProofs
+// while that is needed. It returns when the run ends.
 func (r *nodeRun) followTokens() {
 	for known, looked := uint64(0), false; ; {
 		select {

@@ -60,8 +60,8 @@ func (a *nodeAdmission) currentLockouts() ([]command.Lockout, error) {
 	return lockouts, nil
 }
 
-// CheckNode implements pki.Admission. A node whose state is corrupt needs its peers for the repair, so read errors
-// reject nobody.
+// CheckNode implements pki.Admission. It ignores read errors, because a node whose state is corrupt
+// needs its peers for the repair.
 func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) error {
 	lockouts, _ := a.currentLockouts()
 	for _, l := range lockouts {
@@ -80,7 +80,8 @@ func (a *nodeAdmission) CheckNode(c command.Credential, e command.Enrollment) er
 			removed, _ := v.Barred(e.Predecessor)
 			members, _ := v.Members()
 			if removed && !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == c.Node }) {
-				// Not ErrRemoved, which is final: a node that replaces its predecessor is in this state for a moment.
+				// Do not return ErrRemoved, which is final. A node that replaces its predecessor is
+				// in this state briefly.
 				rejection = command.ErrWrongCertificate.With("the certificate of %s was obtained with that of %s, which was removed", c.Node, e.Predecessor)
 			}
 		}

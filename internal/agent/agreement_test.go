@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestOnlyALeaderWithTLSKeepsItRequired(t *testing.T) {
+func TestNextTLSSetting_StaysRequiredOnlyIfLeaderHasTLS(t *testing.T) {
 	for want, leader := range map[string]*nodeRun{command.TLSMoving: {}, command.TLSRequired: {certificates: &certificates{}}} {
 		if got := leader.nextAgreement(command.TLSRequired); got != want {
 			t.Errorf("the setting becomes %q, want %q", got, want)

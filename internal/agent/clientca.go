@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
-// clientAuthorities verifies client certificates against the last usable contents of the --client-ca file.
+// clientCAs verifies client certificates against the last usable contents of the --client-ca file.
 type clientAuthorities struct {
 	mu      sync.Mutex
 	text    []byte     // guarded by mu
@@ -49,8 +49,9 @@ func (a *clientAuthorities) read(file string, log hclog.Logger) {
 	a.problem = err
 }
 
-// require makes conf demand a client certificate from the CAs in a file. Until ctx ends, it reloads the file and closes
-// connections whose certificate is no longer valid. admit can reject a certificate that is otherwise valid.
+// require makes conf demand a client certificate from the CAs in file. Until ctx is cancelled, it
+// reloads the file and closes connections whose certificate is no longer valid. admit can reject a
+// certificate that is otherwise valid.
 func (a *clientAuthorities) require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) error {
 	a.read(file, log)
 	if trust, err := a.current(); trust == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
-func TestTheAuthoritiesOfClientsFollowTheirFile(t *testing.T) {
+func TestClientCAs_ReloadTheirFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		must := func(err error) {
 			t.Helper()
@@ -36,7 +36,7 @@ func TestTheAuthoritiesOfClientsFollowTheirFile(t *testing.T) {
 		want.AddCert(roots[1])
 		for _, text := range [][]byte{pki.EncodeCertificates(roots[1:]), nil} {
 			must(os.WriteFile(file, text, 0o600))
-			<-time.After(5 * time.Second) // virtual
+			<-time.After(5 * time.Second) // virtual time
 			conf := port
 			if port.GetConfigForClient != nil {
 				conf, err = port.GetConfigForClient(&tls.ClientHelloInfo{})
@@ -46,7 +46,7 @@ func TestTheAuthoritiesOfClientsFollowTheirFile(t *testing.T) {
 				t.Errorf("with a file of %d bytes the second authority is not the one in force", len(text))
 			}
 		}
-		_, err = r.forClients() // as after a failure of the disk
+		_, err = r.forClients() // as in a restart after a disk failure
 		must(err)
 	})
 }

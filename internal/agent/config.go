@@ -9,106 +9,106 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// Config is a complete and consistent description of a node, as far as
-// that can be judged without looking at the disk, the network or the cluster.
+// Config is the complete configuration of a node. The caller must have validated it as far as that
+// is possible without the disk, the network or the cluster.
 type Config struct {
-	// Node is the node's name, unique in the cluster for as long as a member
-	// has it. It is part of the identity made with the data directory: a data
-	// directory of another name is refused.
+	// Node is the node's name, which no other current member may have. The name is stored in the
+	// data directory when that is created, and a directory with another name is rejected.
 	Node string
-	// Site is the place the node stands at, fixed like Node.
+	// Site is the name of the node's site. Like Node, it is fixed for the data directory.
 	Site string
-	// Home says that Site is the home site. Only there can a node vote, and
-	// the cluster refuses a node that errs about it.
+	// Home reports whether Site is the home site. Only nodes there can vote. The cluster rejects a
+	// node for which Home is wrong.
 	Home bool
-	// Role is what the node asks to be. A voter or spare has Home.
+	// Role is the role that the node requests. Voters and spares must have Home set.
 	Role command.Role
-	// DataDir is the absolute path of the data directory. It belongs to one
-	// node for ever and is made at its first start.
+	// DataDir is the absolute path of the data directory. It is created at the first start, and
+	// belongs to this node permanently.
 	DataDir string
 
-	// HTTP, HTTPS and Raft are the addresses to listen at: for clients, plain and encrypted, and for all
-	// traffic between nodes. They differ. One of the first two may be empty, and either may be a socket:
-	// unix:///run/holdfast.sock.
+	// HTTP and HTTPS are the listen addresses for clients, and Raft is the one for all traffic
+	// between nodes. All three must differ. One of HTTP and HTTPS may be empty, and either may be a
+	// Unix socket such as unix:///run/holdfast.sock.
 	HTTP, HTTPS, Raft string
-	// TLS says how connections are encrypted.
+	// TLS configures the encryption of connections.
 	TLS TLS
-	// Access says who may talk to the node.
+	// Access restricts which clients and nodes can connect.
 	Access Access
-	// ACL says whether requests are judged by their tokens.
+	// ACL configures the authorization of requests.
 	ACL ACL
-	// AuditLog, when set, is the absolute path of a file that gets a line for each request that is refused or for
-	// operators.
+	// AuditLog, if set, is the absolute path of a file that gets one line for each rejected request
+	// and each operator request.
 	AuditLog string
-	// AdvertiseHTTP and AdvertiseRaft are the addresses at which clients and
-	// nodes reach this one. They name a host and a port.
+	// AdvertiseHTTP and AdvertiseRaft are the host:port addresses at which clients and other nodes
+	// reach this node.
 	AdvertiseHTTP, AdvertiseRaft string
 
-	// BootstrapExpect is the number of voters that form a new cluster together,
-	// the same on each of them; 0: this node never forms one. Positive only on
-	// voters. It has no effect on a node that has met its cluster.
+	// BootstrapExpect is the number of voters that form a new cluster together. It must be the same
+	// on each of them, and 0 on other roles. A node with 0 never forms a cluster. It has no effect
+	// once the node has joined a cluster.
 	BootstrapExpect int
-	// Join lists node-port addresses of members, tried for ever. Without it a
-	// node can only form a cluster of one, or continue where it was.
+	// Join lists the Raft addresses of members, which the node retries forever. Without any, a node
+	// can only form a one-node cluster or resume an existing membership.
 	Join []string
-	// Datacenter is the cluster's name in the Consul dialect. Requests for
-	// another one are refused.
+	// Datacenter is the cluster's name in the Consul API. Requests for another datacenter are
+	// rejected.
 	Datacenter string
 
-	// LogStore keeps the Raft log: "wal" is several times faster, "boltdb" is
-	// what older tools can read. A change converts the log at the next start.
+	// LogStore selects the storage for the Raft log. "wal" is several times faster, and "boltdb"
+	// can be read by older tools. After a change, the next start converts the log.
 	LogStore string
-	// RaftMultiplier stretches all of Raft's timeouts, 1 to 10. More survives
-	// slower hosts and networks between the voters without needless elections,
-	// and takes that much longer to replace a dead leader.
+	// RaftMultiplier, from 1 to 10, scales all of Raft's timeouts. A higher value avoids needless
+	// elections on slow hosts and networks, but replacing a dead leader takes that much longer.
 	RaftMultiplier int
-	// LeaderPriority, 0 to 100, says how much this voter is to lead rather than others,
-	// and LeaderHoldOff how long such a one must have been fit until this node, as the
-	// leader, hands over to it.
+	// LeaderPriority, from 0 to 100, is this voter's preference for leadership. LeaderHoldOff is
+	// how long a voter with a higher priority must have been healthy before this node, as the
+	// leader, transfers leadership to it.
 	LeaderPriority int
 	LeaderHoldOff  time.Duration
-	// MaxValue is the largest value in bytes that this node accepts from
-	// clients. Larger ones hold up every other write while they are replicated.
+	// MaxValue is the largest value, in bytes, that this node accepts from clients. Large values
+	// delay all other writes while they are replicated.
 	MaxValue int
-	// MaxDataSize is the size of keys and values in bytes from which on this node,
-	// as the leader, refuses puts; 0 is no limit. The same on each voter.
+	// MaxDataSize is the total size of keys and values, in bytes, at or above which this node
+	// rejects puts while it is the leader. 0 means no limit. It should be the same on all voters.
 	MaxDataSize uint64
-	// History is how much history the cluster keeps while this node leads it: the
-	// larger of what age and changes ask for, but no more bytes. The same on each
-	// voter.
+	// History is how much history the cluster keeps while this node is the leader. The cluster
+	// keeps enough to satisfy both Age and Changes, but no more than Bytes. It should be the same
+	// on all voters.
 	History command.Retention
 
-	// AskLeader makes a learner answer reads that name no mode as a voter does.
+	// AskLeader makes a learner handle reads without a consistency mode as a voter does, by
+	// checking with the leader.
 	AskLeader bool
-	// SessionTTLMin is the shortest TTL of a session that this node lets a client
-	// create. The same on each node.
+	// SessionTTLMin is the shortest session TTL that this node accepts from clients. It should be
+	// the same on all nodes.
 	SessionTTLMin time.Duration
-	// OnceRetention and OnceBytes say how long and up to how many bytes the cluster
-	// remembers the results of writes with idempotency keys that this node takes. The
-	// same on each node.
+	// OnceRetention and OnceBytes limit, by time and by total size, how long the cluster remembers
+	// the results of writes with idempotency keys that this node receives. They should be the same
+	// on all nodes.
 	OnceRetention time.Duration
 	OnceBytes     int64
 
-	// LogRetention is about how many bytes of the Raft log are kept, so that a
-	// node that was away catches up by log.
+	// LogRetention is the approximate number of bytes of Raft log that are kept, so that a node
+	// that was offline can catch up from the log.
 	LogRetention uint64
-	// LogOutage is the longest absence that is to be made good from that.
+	// LogOutage is the longest outage after which a node should still be able to catch up from the
+	// log.
 	LogOutage time.Duration
-	// CatchUpRate bounds the bytes per second of all copies this node sends to
-	// others; 0 is no bound.
+	// CatchUpRate limits the bytes per second of all state transfers that this node sends. 0 means
+	// no limit.
 	CatchUpRate int64
-	// WANRate bounds the bytes per second of replication and copies together that
-	// this node sends to each other site; 0 is no bound.
+	// WANRate limits the bytes per second that this node sends to each other site, for replication
+	// and state transfers together. 0 means no limit.
 	WANRate int64
-	// ScrubPeriod is how long the node takes to read all that it stores and look
-	// for damage, again and again; 0: never.
+	// ScrubPeriod is the duration of one pass of the background scan that checks all stored data
+	// for corruption. 0 disables the scan.
 	ScrubPeriod time.Duration
 
-	// Disk says from when on the disk counts as hanging, slow or full.
+	// Disk holds the thresholds at which the disk counts as stalled, slow or full.
 	Disk disk.Limits
-	// StandbyDir, when set, is the absolute path of an empty directory on another disk,
-	// which the node enters as a new member when the disk of DataDir has failed, or has
-	// hung for StandbyAfter. From then on it is the data directory.
+	// StandbyDir, if set, is the absolute path of an empty directory on another disk. When the disk
+	// of DataDir fails, or is stalled for StandbyAfter, the node switches to StandbyDir and joins
+	// as a new member. From then on, StandbyDir is the data directory.
 	StandbyDir   string
 	StandbyAfter time.Duration
 
@@ -116,6 +116,6 @@ type Config struct {
 	// LogJSON writes one JSON object per line instead of text.
 	LogJSON bool
 
-	// Version is this build's.
+	// Version is the version of this binary.
 	Version string
 }

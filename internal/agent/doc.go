@@ -1,15 +1,23 @@
-// Package agent runs a node: it puts store, fsm, transport, node, readreplica and http
-// together, top to bottom, keeps an eye on the disk, and takes it all apart again in the
-// opposite order.
+// Package agent runs a node. It builds the store, fsm, transport, node, readreplica and http
+// components, monitors the disk, and closes the components in reverse order. If the disk fails, it
+// restarts the node in the same process. One such start-to-stop cycle is called a run.
 //
-//	config.go    all that is set about a node
-//	host.go      what it stands on: network, clock, log
-//	run.go       the run of a node, and another one after it where that is asked for
-//	nodeinfo.go  what the transport asks about the node
-//	start.go     the steps that wait for the disk
-//	recovery.go  a disk that fails, and the next start
-//	standby.go   the other disk
-//	renewal.go   a data directory that is outdated, and the new member in its place
-//	metrics.go   figures of the parts for /metrics
-//	repeats.go   warnings that come again and again
+//	config.go     the node's configuration
+//	host.go       its environment: network, clock and log
+//	run.go        the steps of one run, and the restart loop
+//	start.go      startup steps that wait for the disk
+//	nodeinfo.go   the transport's view of the node
+//	apinode.go    the HTTP API's view of the node
+//	recovery.go   disk failures, and restarts after them
+//	standby.go    the switch to the standby directory
+//	outdated.go   the reset of an outdated data directory
+//	listeners.go  the client ports
+//	access.go     address ranges for clients and peers
+//	tls.go        the node's certificate, and the cluster's TLS setting
+//	clientca.go   client certificates
+//	admission.go  lockouts and join tokens
+//	acl.go        ACL bootstrap and the audit log
+//	jobs.go       sends and mirrors
+//	metrics.go    the components' metrics
+//	logfilter.go  suppression of repeated warnings
 package agent

@@ -13,14 +13,16 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// Host is what a node stands on. The zero value is this machine; tests put others in
-// its place.
+// Host is the environment that a node runs in. The zero value is the real machine. Tests set its
+// fields to simulate another.
 type Host struct {
-	// Listen takes a port, for clients and for other nodes; nil is TCP.
+	// Listen opens a port for clients or for other nodes. If it is nil, the node uses TCP or a Unix
+	// socket.
 	Listen func(address string) (net.Listener, error)
-	// Dial reaches the node port of another; nil is TCP.
+	// Dial connects to another node's Raft address. If it is nil, the node uses TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Between, when set, may put something between the node and the network to others.
+	// Between, if set, wraps the functions with which the node listens for and dials its peers. It
+	// is used to inject network faults.
 	Between func(
 		listen func(address string) (net.Listener, error),
 		dial func(ctx context.Context, address string) (net.Conn, error),
@@ -28,19 +30,21 @@ type Host struct {
 		func(address string) (net.Listener, error),
 		func(ctx context.Context, address string) (net.Conn, error),
 	)
-	// Access, when set, is who may talk to the node now, in place of Config.Access.
+	// Access, if set, returns the current access rules, and overrides Config.Access.
 	Access func() *Access
-	// Clock is the clock leases and staleness are judged by; nil is the host's.
+	// Clock is the clock for leases and staleness. If it is nil, the node uses the host's clock.
 	Clock node.Clock
-	// Parts, when set, may put something between the node and its parts.
+	// Parts, if set, can wrap or replace the components that are passed to node.New.
 	Parts func(node.Parts) node.Parts
-	// Log receives the log; nil is standard error.
+	// Log receives the log output. If it is nil, the log goes to standard error.
 	Log io.Writer
-	// Loggers, when set, are those of all runs of the node, so that their level can be changed.
+	// Loggers, if set, are used for all runs of the node, so that the caller can change their
+	// level.
 	Loggers *Loggers
-	// Tracer, when set, records requests and the way of writes.
+	// Tracer, if set, traces requests and the stages of each write.
 	Tracer trace.Tracer
-	// Serving, when set, is called when a run of the node begins to answer, and what it returns when that run stops.
+	// Serving, if set, is called when a run of the node starts serving requests. The function that
+	// it returns is called when that run stops.
 	Serving func(status func() command.NodeStatus) (ended func())
 }
 
@@ -68,23 +72,23 @@ func (h *Host) log() io.Writer {
 	return os.Stderr
 }
 
-// Loggers are those of a node and of its Raft library.
+// Loggers holds the loggers of a node and of hashicorp/raft.
 type Loggers struct{ Node, Raft hclog.Logger }
 
-// NewLoggers makes the loggers of a node.
+// NewLoggers creates the loggers of a node.
 func NewLoggers(cfg Config, host Host) *Loggers {
 	return &Loggers{newLogger(cfg, host, ""), newLogger(cfg, host, "raft")}
 }
 
-// SetLevel changes the level of both, and of all loggers made from them.
+// SetLevel changes the level of both loggers, and of all loggers derived from them.
 func (l *Loggers) SetLevel(level hclog.Level) {
 	l.Node.SetLevel(level)
 	l.Raft.SetLevel(level)
 }
 
-// newLogger returns the node's logger, or that of the Raft library, which says
-// for every heartbeat, and as an error, what the transport says once: that a peer is
-// away or paused. What else it says again and again is shown a few times.
+// newLogger returns the node's logger if part is empty, and otherwise the logger for
+// hashicorp/raft. That logger drops the errors that Raft logs for every heartbeat to an unreachable
+// or paused peer, because the transport reports those once. It also limits other repeated warnings.
 func newLogger(cfg Config, host Host, part string) hclog.Logger {
 	if l := host.Loggers; l != nil && part == "" {
 		return l.Node

@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/transfer/jobs"
 )
 
-// newJobs makes what runs sends and mirrors. The API, which judges their tokens, is there before any runs.
+// newJobs creates the manager that runs sends and mirrors. r.api, which authorizes their tokens, is
+// set before any job runs.
 func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 	return jobs.New(jobs.Config{
 		Node: n, Self: r.info.self, Dir: r.cfg.DataDir, MayRun: r.node.MayRunJobs,
@@ -18,7 +19,8 @@ func (r *nodeRun) newJobs(n jobs.Node) *jobs.Manager {
 	})
 }
 
-// answerJobs serves other members, which are answered only once the jobs are there.
+// handleJobsCall serves the job requests of other members. r.jobs is set by then, because the node
+// serves peers only after the manager has been created.
 func (r *nodeRun) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
 	return r.jobs.Answer(ctx, question)
 }
@@ -53,7 +55,8 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 	}
 }
 
-// journalAcked is node.Config.JournalAcked. Like answerJobs, it is not called before its service exists.
+// journalAcked implements node.Config.JournalAcked. Like handleJobsCall, it is not called before
+// its service exists.
 func (r *nodeRun) journalAcked(ctx context.Context, name string, ack *command.JournalAck) {
 	r.backups.Acknowledged(ctx, name, ack)
 }

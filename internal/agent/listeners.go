@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// cutScheme takes the scheme off an address that has one: unix:///run/holdfast.sock.
+// cutScheme splits an address such as unix:///run/holdfast.sock into its scheme and the rest.
 func cutScheme(address string) (scheme, rest string, ok bool) {
 	scheme, rest, ok = strings.Cut(address, "://")
 	if !ok {
@@ -21,7 +21,8 @@ func cutScheme(address string) (scheme, rest string, ok bool) {
 	return scheme, rest, true
 }
 
-// listenUnix takes a socket. One that nobody listens at any more is left by a process that was killed.
+// listenUnix listens on a Unix socket. It first removes a stale socket that a killed process has
+// left behind.
 func listenUnix(path string) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode()&os.ModeSocket != 0 {
 		if c, err := net.Dial("unix", path); err == nil {
@@ -35,7 +36,7 @@ func listenUnix(path string) (net.Listener, error) {
 	return net.Listen("unix", path)
 }
 
-// tlsListener encrypts what it accepts. The handshake comes with the first byte that is read.
+// tlsListener wraps accepted connections in TLS. The handshake happens on the first read.
 type tlsListener struct {
 	net.Listener
 	conf    *tls.Config
@@ -51,7 +52,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	return &clientConn{tls.Server(raw, l.conf), l.clients}, nil
 }
 
-// clientConn is an encrypted connection whose socket can be looked at.
+// clientConn is a TLS connection from a client that also gives access to its underlying socket.
 type clientConn struct {
 	*tls.Conn
 	clients *clientAuthorities
@@ -96,7 +97,7 @@ func (c *clientConn) SyscallConn() (syscall.RawConn, error) {
 	return nil, syscall.ENOTSUP
 }
 
-// merge is one listener for several.
+// merge returns a listener that accepts connections from all of listeners.
 func merge(listeners []net.Listener) net.Listener {
 	if len(listeners) == 1 {
 		return listeners[0]

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// storeMetrics are the figures of the disk and of what is on it at /metrics.
+// storeMetrics returns the metrics of the disk, the state, the Raft log and state transfers.
 func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *transport.Transport, r *recovery) []http.Metric {
 	stat := func(name, help string, counter bool, value func(store.StateStats) float64) http.Metric {
 		return http.Metric{Name: "holdfast_store_" + name, Help: help, Counter: counter, Value: func() float64 { return value(state.Stats()) }}
@@ -66,7 +66,7 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 	)
 }
 
-// nodeMetrics are the figures of what the node has done at /metrics.
+// nodeMetrics returns the node's event counters as metrics.
 func nodeMetrics(n *node.Node) []http.Metric {
 	count := func(name, help string, value func(node.Counts) uint64) http.Metric {
 		return http.Metric{Name: "holdfast_" + name, Help: help, Counter: true, Value: func() float64 { return float64(value(n.Counts())) }}
@@ -79,7 +79,7 @@ func nodeMetrics(n *node.Node) []http.Metric {
 	}
 }
 
-// metrics are the figures of the node's certificate at /metrics.
+// metrics returns the metrics of the node's certificate. c is nil without TLS.
 func (c *certificates) metrics() []http.Metric {
 	if c == nil {
 		return nil

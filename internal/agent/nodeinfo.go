@@ -12,19 +12,19 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// nodeInfo is what the transport asks about the node. Its parts appear one by one
-// while the node starts.
+// nodeInfo gives the transport information about the node. The transport starts first, so the
+// fields are set one by one during startup, and every method must work without them.
 type nodeInfo struct {
 	identity    store.Identity
 	incarnation string
 	self        command.Member
 	disk        atomic.Pointer[openDisk]
 	node        atomic.Pointer[node.Node]
-	// certificates are nil without TLS, and until there are some.
+	// certificates is nil without TLS, and until the certificates are set up.
 	certificates atomic.Pointer[certificates]
 
 	learning sync.Mutex
-	learned  []command.Fork // guarded by learning: what was heard before there was a node to tell
+	learned  []command.Fork // guarded by learning: forks reported before the node existed
 }
 
 type openDisk struct {
@@ -33,8 +33,8 @@ type openDisk struct {
 	logs  *raftlog.Logs
 }
 
-// Hello introduces the node as it is now. Before its disk is open it only asks,
-// which it says by 0 starts.
+// Hello returns the node's current handshake message. Before the disk is open, Starts is 0, which
+// tells peers that the node only queries them and does not take part yet.
 func (a *nodeInfo) Hello() command.Hello {
 	h := command.Hello{
 		ClusterID: a.identity.ClusterID, Epoch: a.identity.Epoch,
@@ -55,7 +55,7 @@ func (a *nodeInfo) Hello() command.Hello {
 	return h
 }
 
-// Forks are all epochs that this node knows of.
+// Forks returns the starting points of all epochs that this node knows.
 func (a *nodeInfo) Forks() []command.Fork {
 	d := a.disk.Load()
 	if d == nil {
@@ -64,7 +64,7 @@ func (a *nodeInfo) Forks() []command.Fork {
 	return command.AllForks(d.state.Forks(), d.dir.Identity().Forks)
 }
 
-// Newer passes on what a peer knows of later epochs.
+// Newer passes a peer's report of later epochs to the node, or saves it until the node exists.
 func (a *nodeInfo) Newer(forks []command.Fork) {
 	a.learning.Lock()
 	defer a.learning.Unlock()
@@ -75,7 +75,8 @@ func (a *nodeInfo) Newer(forks []command.Fork) {
 	}
 }
 
-// created makes n the node that is asked, and tells it what it missed.
+// setNode makes n the node that serves the transport's calls, and passes it the forks that were
+// reported earlier.
 func (a *nodeInfo) created(n *node.Node) {
 	a.learning.Lock()
 	defer a.learning.Unlock()

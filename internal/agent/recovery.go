@@ -16,48 +16,46 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// A write that failed ends the node's part in Raft, since nobody knows any more what the disk
-// holds. A new start finds out: it reads the disk anew (store.OpenDir) and judges it as after
-// a loss of power. So the node starts again by itself, in the same process, once the disk
-// takes writes; meanwhile it serves stale reads. A disk that fails again soon is given longer
-// each time.
+// After a failed disk write, the contents of the disk are unknown, so the node stops taking part in
+// Raft. A restart finds out what the disk holds: it rereads the disk (store.OpenDir) and validates
+// it as after a power loss. The node therefore restarts itself, in the same process, once the disk
+// accepts writes again. Until then it serves stale reads. If the disk fails again soon, the delay
+// grows each time.
 
 const (
-	// minBackoff is how long a disk that has failed is left alone, at first and between two
-	// looks, and maxBackoff how long at most after it has failed again and again.
+	// minBackoff is the initial delay before a failed disk is probed, and the time between probes.
+	// maxBackoff limits that initial delay after repeated failures.
 	minBackoff = time.Second
 	maxBackoff = time.Minute
-	// failureMemory is how long a disk must have been well for its next failure to count as
-	// the first.
+	// failureMemory is how long a disk must work before its backoff is reset.
 	failureMemory = 10 * time.Minute
-	// probeLimit is how long a look at a disk that has failed may take.
+	// probeLimit is the timeout for probing a failed disk.
 	probeLimit = 5 * time.Second
 )
 
-// recovery remembers, from one run of the node in this process to the next, how its disk has
-// failed. Only the current run uses it, or runAgain between two runs.
+// recovery holds the state that survives from one run of the node to the next in this process,
+// mainly the history of disk failures. Only the current run uses it, or runAgain between runs.
 type recovery struct {
-	// kept returns nil if a majority of the voters has the cluster's data without this node, else
-	// why that is not certain.
+	// dataKept returns nil if a majority of the voters has the cluster's data without this node.
+	// Otherwise it returns the reason why that is not certain.
 	kept func(context.Context, Config) error
 
-	// certificate is the last one that was in force.
+	// certificate is the certificate that the node used last.
 	certificate atomic.Pointer[pki.Credentials]
-	// clientCA outlives a run too: its file may be unusable at the next start.
+	// clientCA also outlives a run, because its file may be unusable at the next start.
 	clientCA clientAuthorities
 
-	starts   atomic.Uint64 // for the sake of a disk that had failed
+	starts   atomic.Uint64 // number of restarts after a disk failure
 	failedAt time.Time
-	backoff  time.Duration // after the last failure
-	id       string        // of the last run
-	// starting: the last run ended for the sake of another start, and the node has not been
-	// up since.
+	backoff  time.Duration // the delay after the last failure
+	id       string        // the node's ID in the last run
+	// starting is true from the end of a run that asked for a restart until the node is up again.
 	starting bool
-	problem  error // of the last start, which is tried again after backoff; nil if it succeeded
-	proofs   int   // how many times in turn kept returned nil
+	problem  error // why the last start failed and is retried after backoff, or nil
+	proofs   int   // consecutive times that dataKept returned nil
 }
 
-// failed notes a failure and returns how long the disk is left alone.
+// failed records a disk failure, and returns how long to wait before using the disk again.
 func (r *recovery) failed(now time.Time) time.Duration {
 	r.backoff = min(2*r.backoff, maxBackoff)
 	if r.backoff == 0 || now.Sub(r.failedAt) > failureMemory {
@@ -67,8 +65,8 @@ func (r *recovery) failed(now time.Time) time.Duration {
 	return r.backoff
 }
 
-// nextStart says with what configuration a node whose run ended with err is to be started again
-// in this process, if it is.
+// nextStart reports whether to restart the node in this process after a run has ended with err, and
+// returns the configuration to use.
 func (r *recovery) nextStart(ctx context.Context, cfg Config, err error) (next Config, again bool) {
 	r.problem = nil
 	var restart *node.Restart
@@ -89,9 +87,9 @@ func (r *recovery) nextStart(ctx context.Context, cfg Config, err error) (next C
 	return cfg, false
 }
 
-// mayAbandonData reports whether the node may leave its data behind, which it does only when a
-// majority of the voters has had theirs at some looks in turn: storage that fails for one
-// often fails for all, a moment later. err is what came of this look.
+// mayAbandonData takes the latest result of dataKept, and reports whether the node may abandon its
+// data. It requires several consecutive successes, because shared storage that fails for one voter
+// often fails for the others a moment later.
 func (r *recovery) mayAbandonData(err error) bool {
 	if err != nil {
 		r.proofs = 0
@@ -101,8 +99,8 @@ func (r *recovery) mayAbandonData(err error) bool {
 	return r.proofs >= abandonProofs
 }
 
-// checkIdentity refuses another identity than the last run had, where that is to go on: the storage
-// may be away, and an empty directory in its place.
+// checkIdentity rejects a restart with an ID other than that of the last run. That happens if the
+// volume has been unmounted, leaving an empty directory in its place.
 func (r *recovery) checkIdentity(cfg Config, id string) error {
 	if r.starting && id != r.id {
 		return stepFailed{fmt.Errorf("%s does not hold the data of this node", cfg.DataDir)}
@@ -111,15 +109,16 @@ func (r *recovery) checkIdentity(cfg Config, id string) error {
 	return nil
 }
 
-// nodeUp notes that the node runs.
+// nodeUp records that the node has started.
 func (r *recovery) nodeUp() { r.starting, r.proofs = false, 0 }
 
-// mayRecover reports whether a start that failed with err may succeed later without anybody's help.
+// mayRecover reports whether a start that failed with err may succeed later without an operator's
+// help.
 func mayRecover(err error) bool {
 	return err != nil && !errors.Is(err, command.ErrDamaged) && !command.Permanent(err)
 }
 
-// withRestartHint adds to the failure of a disk that the node starts again by itself, if it does.
+// withRestartHint adds a note to a disk error if the node will restart by itself.
 func withRestartHint(err error) error {
 	if !mayRecover(err) {
 		return err
@@ -127,22 +126,23 @@ func withRestartHint(err error) error {
 	return fmt.Errorf("%w (the node starts again by itself once its disk takes writes)", err)
 }
 
-// diskMonitor looks after the disk of one run.
+// diskMonitor watches the disk during one run.
 type diskMonitor struct {
 	cfg      Config
 	dir      *store.Dir
 	node     *node.Node
 	log      hclog.Logger
 	recovery *recovery
-	kept     func(context.Context) error // as that of recovery
+	kept     func(context.Context) error // see recovery.dataKept
 
-	probing chan error // of a look that is under way, nil else
-	hangs   time.Time  // since when
-	warned  bool       // that the standby directory is not entered
+	probing chan error // result of the probe in progress, or nil
+	hangs   time.Time  // zero unless the disk is stalled
+	warned  bool       // it has logged that it cannot switch to the standby directory
 }
 
-// watch tells the node when its disk has failed, and decides what then becomes of the run. It
-// returns with ctx, or with the error that ends the run.
+// watch reports a disk failure to the node on failed, and then either restarts the node when the
+// disk recovers, or gives up on the disk. It returns a *diskLost to end the run and switch to the
+// standby directory, and nil when ctx is cancelled.
 func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 	tick := time.NewTicker(diskLook)
 	defer tick.Stop()
@@ -155,7 +155,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 		case <-ctx.Done():
 			return nil
 		case failure = <-failures:
-			failures = nil // it is closed now
+			failures = nil // the channel is closed now
 			backoff := k.recovery.failed(time.Now())
 			look = time.After(backoff)
 			k.log.Error("the disk has failed", "error", failure, "looked at again in", backoff, "starts again by itself", mayRecover(failure))
@@ -177,11 +177,12 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 	}
 }
 
-// again starts the node again if its disk is well.
+// restartIfHealthy probes the disk, and restarts the node if the probe succeeds. It reports whether
+// it did.
 func (k *diskMonitor) again(ctx context.Context) bool {
 	if k.probing == nil {
 		k.probing = make(chan error, 1)
-		go func(done chan<- error) { done <- k.dir.Well() }(k.probing) // ends with the disk's answer
+		go func(done chan<- error) { done <- k.dir.Well() }(k.probing) // runs until the disk responds
 	}
 	select {
 	case err := <-k.probing:
@@ -200,7 +201,8 @@ func (k *diskMonitor) again(ctx context.Context) bool {
 	return true
 }
 
-// hung reports whether the disk has hung for so long that the other one is to be entered.
+// hung reports whether the disk has been stalled for long enough to switch to the standby
+// directory.
 func (k *diskMonitor) hung(d command.Disk, now time.Time) bool {
 	switch {
 	case !k.cfg.hasStandby() || d.State != command.DiskStalled:
@@ -208,13 +210,13 @@ func (k *diskMonitor) hung(d command.Disk, now time.Time) bool {
 	case k.hangs.IsZero():
 		k.hangs = now
 	case now.Sub(k.hangs) > k.cfg.StandbyAfter:
-		k.hangs = now.Add(minBackoff - k.cfg.StandbyAfter) // when this is asked again
+		k.hangs = now.Add(minBackoff - k.cfg.StandbyAfter) // return true again after minBackoff
 		return true
 	}
 	return false
 }
 
-// mayAbandonData is recovery.mayAbandonData for a node that runs.
+// mayAbandonData calls dataKept, and passes the result to recovery.mayAbandonData.
 func (k *diskMonitor) mayAbandonData(ctx context.Context) bool {
 	err := k.kept(ctx)
 	if err != nil && !k.warned {

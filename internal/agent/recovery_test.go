@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// A disk that fails again soon is left alone for longer each time, up to a limit; one that was
-// well for long is as good as new.
-func TestTriesOfAFailingDiskGetRarer(t *testing.T) {
+// The delay doubles, up to a limit, while the disk keeps failing. It is reset after the disk has
+// worked for a long time.
+func TestRecovery_BacksOffWhileDiskKeepsFailing(t *testing.T) {
 	r, now := &recovery{}, time.Unix(1, 0)
 	for _, want := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
 		now = now.Add(5 * time.Minute)
@@ -25,9 +25,9 @@ func TestTriesOfAFailingDiskGetRarer(t *testing.T) {
 	}
 }
 
-// A node that ran, and ended for the sake of another start, tries to start until it can, unless
-// waiting does not help; and never from a directory that is not its own.
-func TestAStartAfterARunIsTriedAgain(t *testing.T) {
+// After a run has asked for a restart, failed starts are retried unless the error is permanent. The
+// node never restarts from a directory with another identity.
+func TestRecovery_RetriesFailedRestart(t *testing.T) {
 	r := &recovery{}
 	if err := r.checkIdentity(Config{}, "me"); err != nil {
 		t.Fatal(err)

@@ -12,16 +12,17 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// A node whose data directory is outdated (command.Outdated) enters the cluster anew, as one
-// does that has lost its disk: under another identity, which has promised nothing yet, and
-// with a copy of the data before it votes.
+// A node whose data directory is outdated (see command.Outdated) joins the cluster again like a
+// node that has lost its disk. It gets a new identity, which has cast no votes and acknowledged no
+// entries, and receives a state transfer before it votes.
 
-// renewalPause is between two looks whether the node may be renewed.
+// resetPause is the time between two checks of whether the data directory may be reset.
 const renewalPause = time.Second
 
-// renew empties the outdated data directory of old. It waits until a majority of the voters has
-// the cluster's data without this node: whoever of them lacks what was acknowledged is behind
-// one that has it then, and what is here is needed by nobody. done is false when ctx has ended.
+// resetOutdated empties the outdated data directory of old. It first waits until a majority of the
+// voters has the cluster's data without this node. Then any of them that lacks an acknowledged
+// write is behind another that has it, so no node needs the data here. resetOutdated returns false
+// if the context is cancelled first.
 func (s *start) renew(old store.Identity, cfg node.Config, t node.Transport) (done bool) {
 	why := old.Outdated.Err()
 	for told := ""; s.ctx.Err() == nil; {
@@ -47,7 +48,7 @@ func (s *start) renew(old store.Identity, cfg node.Config, t node.Transport) (do
 	return false
 }
 
-// discard sets aside what the cluster does not have, and empties the directory.
+// discard saves any changes that the cluster lacks to a file, and then empties the data directory.
 func (s *start) discard(old store.Identity, cfg node.Config, t node.Transport) error {
 	dir, err := store.OpenDir(s.cfg.DataDir, old, s.log)
 	if err != nil {
@@ -62,7 +63,8 @@ func (s *start) discard(old store.Identity, cfg node.Config, t node.Transport) e
 	return errors.Join(err, dir.Close())
 }
 
-// setAside writes what only this state has to a file in the data directory.
+// saveUnreplicated writes the changes that only this node's state has to a file in the data
+// directory.
 func (s *start) setAside(state *store.State, cfg node.Config, t node.Transport) error {
 	problem := errors.New("no --join address is given")
 	for _, addr := range cfg.Join {
@@ -85,8 +87,9 @@ func (s *start) setAside(state *store.State, cfg node.Config, t node.Transport) 
 	return problem
 }
 
-// WithWholeState opens the state, applies all of the log to it, and closes it again
-// after use. Whatever is in the log may have been acknowledged.
+// WithReplayedState opens the state, applies the whole Raft log to it, calls use, and closes the
+// state. Even entries that are not known to be committed are applied, because any of them may have
+// been acknowledged.
 func WithWholeState(dir *store.Dir, id store.Identity, use func(*store.State) error) (err error) {
 	logs, err := dir.OpenLogs(id.LogStore)
 	if err != nil {

@@ -8,13 +8,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// repeats leaves warnings out of the log that come again and again, word for word: a
-// follower whose disk is full is asked a hundred times a second to append, and Raft
-// logs each refusal, there and on the leader.
+// repeatFilter drops warnings that repeat word for word. For example, a follower with a full disk
+// rejects a hundred appends per second, and Raft logs each rejection on both the follower and the
+// leader.
 type repeats struct {
 	mu    sync.Mutex
-	began time.Time      // of the period
-	seen  map[string]int // in this period
+	began time.Time      // start of the current period
+	seen  map[string]int // count of each line in the current period
 }
 
 // The same warning is shown at most repeatsShown times in each repeatsPeriod.
@@ -23,7 +23,7 @@ const (
 	repeatsShown  = 3
 )
 
-// exclude is for hclog.LoggerOptions.
+// exclude implements hclog.LoggerOptions.Exclude.
 func (r *repeats) exclude(level hclog.Level, msg string, args ...any) bool {
 	if level < hclog.Warn {
 		return false

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestAWarningThatRepeatsDoesNotFillTheLog(t *testing.T) {
+func TestRepeatFilter_LimitsIdenticalWarnings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: &out, Exclude: new(repeats).exclude}).Named("raft")

@@ -30,18 +30,18 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// preflightPatience is how long a node that was let in before waits at its start
-// for the cluster to say that it still is.
+// preflightTimeout is how long an existing member waits at startup for the cluster to confirm its
+// membership.
 const preflightPatience = 250 * time.Millisecond
 
-// How long an orderly stop gives each of its steps.
+// Timeouts for the steps of a clean shutdown.
 const (
 	transferLimit = 3 * time.Second
 	requestsLimit = 5 * time.Second
 )
 
-// Run runs a node on a host until ctx ends or it can go on no longer, and starts it
-// again in this process where that is what the node needs.
+// Run runs a node on host until ctx is cancelled or the node fails for good. It restarts the node
+// in this process when necessary, such as after a disk failure.
 func Run(ctx context.Context, cfg Config, host Host) error {
 	begun := &start{ctx: ctx, cfg: cfg, log: newLogger(cfg, host, "")}
 	if err := begun.step("look at the standby directory", func() (err error) { cfg, err = onStandby(cfg, host); return err }); err != nil {
@@ -52,8 +52,8 @@ func Run(ctx context.Context, cfg Config, host Host) error {
 	return runAgain(ctx, cfg, host, r, runNode)
 }
 
-// runAgain runs a node, and again in the same process for as long as it ends for the
-// sake of another start, each time with the configuration that is right by then.
+// runAgain calls run repeatedly, for as long as r.nextStart asks for a restart, each time with the
+// configuration that nextStart returns.
 func runAgain(ctx context.Context, cfg Config, host Host, r *recovery, run func(context.Context, Config, Host, *recovery) error) error {
 	log := newLogger(cfg, host, "")
 	for {
@@ -70,10 +70,10 @@ func runAgain(ctx context.Context, cfg Config, host Host, r *recovery, run func(
 	}
 }
 
-// runNode builds a node from its parts, runs it until ctx ends or the node does, for
-// a reason of its own or because the cluster refuses it for good, and takes it apart
-// again: ports, transport and disk are given back on return. Until the cluster has
-// been asked, it only looks: a node that may not start leaves no trace on disk.
+// runNode performs one run. It builds a node from its components, and serves until ctx is
+// cancelled, the node fails, or the cluster rejects it permanently. The ports, the transport and
+// the disk are released on return. It writes nothing before it has asked the cluster for admission,
+// so a rejected node leaves no trace on disk.
 func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -89,7 +89,7 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 		r.listenForNodes,
 		r.renewOutdated,
 		r.askAdmission,
-		// From here on things are written.
+		// The following steps write to the disk.
 		r.openDir,
 		r.openLogs,
 		r.openState,
@@ -107,10 +107,10 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 	return r.err
 }
 
-// errStopped ends a start during which the node was told to stop.
+// errStopped aborts startup when the node is asked to stop.
 var errStopped = errors.New("stopped")
 
-// nodeRun is one run of a node: what its steps have made for those that follow.
+// nodeRun holds the state of one run. Each startup step sets fields that later steps use.
 type nodeRun struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -120,16 +120,16 @@ type nodeRun struct {
 	recovery *recovery
 	info     *nodeInfo
 
-	err     error    // the first one, which the run ends with
-	closers []func() // of the parts, in the order in which they were made
+	err     error    // the first error, which the run returns
+	closers []func() // in the order in which the components were created
 
 	clients   *http.StandIn
 	start     *start
-	outdated  store.Identity // of a data directory that is to be renewed, if Outdated says so
-	promoted  bool           // the identity says that the site has become home, and so do the flags
+	outdated  store.Identity // the stored identity; reset if its Outdated is set
+	promoted  bool           // both the identity and the flags say that the site is now home
 	ranges    *nodeRanges
-	unguarded atomic.Bool // the cluster has tokens, and this node does not ask for them
-	// certificates are nil without TLS.
+	unguarded atomic.Bool // the cluster has tokens, but this node runs without ACLs
+	// certificates is nil without TLS.
 	certificates *certificates
 	transport    *transport.Transport
 	nodeConfig   node.Config
@@ -138,23 +138,23 @@ type nodeRun struct {
 	disk         *disk.Disk
 	logs         *raftlog.Logs
 	state        *store.State
-	failed       chan error // tells the node that its disk has failed
+	failed       chan error // reports disk failures to the node
 	node         *node.Node
 	replica      *readreplica.Replica
 	backups      *backup.Service
 	jobs         *jobs.Manager
 	api          *http.Server
-	monitoring   sync.WaitGroup // the goroutine of the disk monitor
+	monitoring   sync.WaitGroup // background goroutines of this run
 }
 
-// close closes a part, whose error counts if it is the first.
+// close closes a component, and records its error if the run has none yet.
 func (r *nodeRun) close(what string, close func() error) {
 	if err := closeUnlessHung(r.disk, r.log, what, close); r.err == nil {
 		r.err = err
 	}
 }
 
-// closeParts closes what was made, the last first, and returns the error of the run.
+// closeParts closes all components in reverse order of creation, and returns the run's error.
 func (r *nodeRun) closeParts() error {
 	for len(r.closers) > 0 {
 		last := len(r.closers) - 1
@@ -194,14 +194,15 @@ func (r *nodeRun) listenForClients() error {
 	return nil
 }
 
-// identify finds out who the node is.
+// identify loads or creates the node's identity.
 func (r *nodeRun) identify() error {
 	a := r.info
 	if err := r.start.step("look at the data directory", func() (err error) { a.identity, err = identify(r.cfg); return err }); err != nil {
 		return err
 	}
 	r.outdated = a.identity
-	if r.outdated.Outdated != nil { // as a stranger it asks whether it may be renewed
+	// Use a new identity to ask the cluster whether the directory may be reset.
+	if r.outdated.Outdated != nil {
 		a.identity, r.cfg.BootstrapExpect, r.recovery.starting = store.NewIdentity(r.cfg.Node, r.cfg.Site), 0, false
 	}
 	if err := r.recovery.checkIdentity(r.cfg, a.identity.ID); err != nil {
@@ -224,7 +225,8 @@ func (r *nodeRun) listenForNodes() (err error) {
 	return nil
 }
 
-// renewOutdated has a node whose data directory is outdated enter the cluster anew.
+// resetIfOutdated builds the node's configuration. If the data directory is outdated, it also
+// resets the directory, so that the node joins as a new member.
 func (r *nodeRun) renewOutdated() error {
 	cfg := r.cfg
 	r.nodeConfig = node.Config{
@@ -241,13 +243,12 @@ func (r *nodeRun) renewOutdated() error {
 	return nil
 }
 
-// askAdmission asks the cluster, if it is there, whether it would have this node. One that was
-// let in before waits only as long as an answer takes that comes at all: its readers need no
-// cluster.
+// runPreflight asks the cluster, if it is reachable, whether it would admit this node. An existing
+// member waits only briefly for the result, because it can serve stale reads without the cluster.
 func (r *nodeRun) askAdmission() error {
 	id := r.info.identity
 	r.admission = newAdmission(func() error {
-		if id.Promotion != nil { // the seed of a new home asks nobody
+		if id.Promotion != nil { // the first node of a new home site has no cluster to ask
 			return nil
 		}
 		return node.Preflight(r.ctx, r.nodeConfig, id.ClusterID, r.transport)
@@ -271,7 +272,7 @@ func (r *nodeRun) openDir() error {
 	r.disk = r.dir.Disk()
 	r.closers = append(r.closers, func() { r.close("the data directory", r.dir.Close) })
 	if r.promoted && id.Promotion == nil {
-		return r.dir.ForgetPromoted() // the flags say so now
+		return r.dir.ForgetPromoted() // the flags now reflect the promotion
 	}
 	return nil
 }
@@ -284,8 +285,8 @@ func (r *nodeRun) openLogs() error {
 	return nil
 }
 
-// openState opens the state. A node that is no member by its own state, or serves another
-// datacenter, waits for the cluster's answer now.
+// openState opens the state. If the state does not list this node as a member with its current
+// settings, or names another datacenter, openState waits for the preflight result.
 func (r *nodeRun) openState() (err error) {
 	findCopy := func() error {
 		return node.FindCopy(r.ctx, r.nodeConfig, r.info.identity.ClusterID, r.transport)
@@ -304,7 +305,8 @@ func (r *nodeRun) openState() (err error) {
 	return nil
 }
 
-// newNode makes the node, and what answers reads and clients for it.
+// newNode creates the node, and the read replica, backup service, job manager and HTTP API on top
+// of it.
 func (r *nodeRun) newNode() error {
 	parts := node.Parts{
 		State: stateParts{r.state}, FSM: fsm.New(r.state, func(err error) { r.failed <- withRestartHint(err) }),
@@ -315,7 +317,7 @@ func (r *nodeRun) newNode() error {
 		parts = r.host.Parts(parts)
 	}
 	n, err := node.New(r.ctx, r.nodeConfig, parts)
-	if err == nil && r.disk.Err() != nil { // Raft starts all the same
+	if err == nil && r.disk.Err() != nil { // Raft starts even if the disk has failed
 		err = r.disk.Err()
 		_ = closeUnlessHung(r.disk, r.log, "Raft", n.Stop)
 	}
@@ -324,7 +326,7 @@ func (r *nodeRun) newNode() error {
 	}
 	r.node = n
 	r.info.created(n)
-	go func() { // ends with the cluster's answer
+	go func() { // runs until the preflight finishes
 		if err := r.admission.await(); err != nil {
 			n.Fail(err, true)
 		}
@@ -342,7 +344,8 @@ func (r *nodeRun) newNode() error {
 	return nil
 }
 
-// serve serves peers first, then the reading side, then clients, until the node is to stop.
+// serve starts serving peers, then starts the read replica, and then serves clients. It returns
+// when the node has to stop.
 func (r *nodeRun) serve() {
 	r.transport.Serve(r.node)
 	r.node.Start()
@@ -376,8 +379,8 @@ func (r *nodeRun) serve() {
 	}
 }
 
-// stop hands leadership over while requests still find the way to the next leader, finishes
-// them, then leaves Raft. The disk is closed after that, by closeParts.
+// stop transfers leadership while requests can still be forwarded to the next leader, waits for
+// those requests, and then stops Raft. closeParts closes the disk afterwards.
 func (r *nodeRun) stop() {
 	bounded, cancel := context.WithTimeout(context.Background(), transferLimit)
 	if err := r.node.Leave(bounded); err != nil {
@@ -386,7 +389,8 @@ func (r *nodeRun) stop() {
 	cancel()
 	limit := requestsLimit
 	if r.node.Failure() != nil {
-		limit = closeLimit // what still waits here for a leader finds one sooner after the next start
+		// Requests that wait for a leader here will find one sooner after the restart.
+		limit = closeLimit
 	}
 	bounded, cancel = context.WithTimeout(context.Background(), limit)
 	if err := r.api.Shutdown(bounded); err != nil {
@@ -399,13 +403,13 @@ func (r *nodeRun) stop() {
 	r.monitoring.Wait()
 }
 
-// admission is the cluster's answer to the question whether it would have this node.
+// preflight is a pending check of whether the cluster would admit this node.
 type admission struct {
 	answered chan struct{}
-	refusal  error // nil if it would; final once answered is closed
+	refusal  error // nil if the node is admitted; valid once done is closed
 }
 
-// newAdmission asks for an answer.
+// startPreflight runs ask in the background.
 func newAdmission(ask func() error) *admission {
 	a := &admission{answered: make(chan struct{})}
 	go func() {
@@ -415,13 +419,13 @@ func newAdmission(ask func() error) *admission {
 	return a
 }
 
-// await returns the answer once it is there.
+// await waits for the result.
 func (a *admission) await() error {
 	<-a.answered
 	return a.refusal
 }
 
-// within returns the answer if it comes in time, else nil.
+// within waits up to limit for the result, and returns nil if it does not arrive.
 func (a *admission) within(limit time.Duration) error {
 	select {
 	case <-a.answered:
@@ -431,12 +435,13 @@ func (a *admission) within(limit time.Duration) error {
 	}
 }
 
-// openState opens the state. One that is damaged is set aside and an empty one
-// opened, when its contents can be had again: from the log, if that still holds
-// everything, else by a copy of another member. The node takes it before it takes
-// part again, and its log, its votes and its identity are whole, so it has
-// forgotten nothing that it acknowledged. findCopy says whether a member can be
-// asked.
+// openState opens the state file. If the file is corrupt but its contents can be recovered,
+// openState moves it aside and opens an empty one. The contents come from the Raft log if that is
+// complete, and otherwise by state transfer from another member. findCopy returns nil if such a
+// member is reachable.
+//
+// This is safe because the node recovers the contents before it takes part again, and because its
+// log, votes and identity are intact. So it forgets nothing that it has acknowledged.
 func openState(cfg Config, begun *start, dir *store.Dir, logs *raftlog.Logs, findCopy func() error) (*store.State, error) {
 	log := begun.log
 	sc := store.StateConfig{Dir: dir.Path(), ScrubPeriod: cfg.ScrubPeriod, PresentFirst: cfg.Role == command.RoleLearner, Disk: dir.Disk(), Log: log.Named("store")}
@@ -479,7 +484,7 @@ func openState(cfg Config, begun *start, dir *store.Dir, logs *raftlog.Logs, fin
 	return state, nil
 }
 
-// stateParts and identityParts give the store's parts the shape node asks for.
+// stateParts and identityParts adapt the store's types to the interfaces of package node.
 type stateParts struct{ *store.State }
 
 func (s stateParts) ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error) {
@@ -499,9 +504,9 @@ func (i identityParts) Forks() []command.Fork         { return i.Identity().Fork
 
 func (i identityParts) Paused() bool { return i.Identity().Paused }
 
-// identify finds out who the node is from its data directory, or makes a new
-// identity for an empty one. Nothing is written, but that a renewal which was cut short is
-// completed.
+// identify reads the node's identity from its data directory, or creates a new identity if the
+// directory is empty. It writes nothing, except to complete an interrupted reset of an outdated
+// directory.
 func identify(cfg Config) (store.Identity, error) {
 	if err := store.EmptyOutdated(cfg.DataDir); err != nil {
 		return store.Identity{}, err
@@ -522,7 +527,7 @@ func identify(cfg Config) (store.Identity, error) {
 	return id, nil
 }
 
-// selfOf is the member that a node is.
+// selfOf returns the member record for a node with this configuration and ID.
 func selfOf(cfg Config, id string) command.Member {
 	return command.Member{
 		ID: id, Name: cfg.Node, Site: cfg.Site, Role: cfg.Role,
@@ -530,7 +535,7 @@ func selfOf(cfg Config, id string) command.Member {
 	}
 }
 
-// openTransport takes the node port.
+// openTransport starts listening at the Raft address.
 func (r *nodeRun) openTransport() (*transport.Transport, error) {
 	cfg := r.cfg
 	listen, dial := r.peerNetwork()

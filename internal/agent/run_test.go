@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// A run that ends for the sake of another start is followed by one, any other is not.
-func TestANodeIsStartedAgainOnlyWhenItAsksForIt(t *testing.T) {
+// A run is followed by another only if it asks for a restart.
+func TestRunAgain_RestartsOnlyOnRequest(t *testing.T) {
 	broken := errors.New("broken")
 	for _, c := range []struct {
 		name string

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-db/holdfast/readreplica"
 )
 
-// served is a node as the API asks it: what reads, or is about the copy, goes to the reading
-// side.
+// apiNode is the node as the HTTP API sees it. It routes reads and requests about the replica to
+// the read replica.
 type served struct {
 	*node.Node
 	replica      *readreplica.Replica

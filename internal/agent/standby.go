@@ -21,17 +21,17 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// diskLost is the error with which a run ends whose disk has failed, or hangs for
-// too long, when the node has another one to go on with.
+// diskLost ends a run whose disk has failed or is stalled for too long, if the node has a standby
+// directory.
 type diskLost struct{ why error }
 
 func (e *diskLost) Error() string { return "the disk of the data directory is lost: " + e.why.Error() }
 
 func (e *diskLost) Unwrap() error { return e.why }
 
-// onStandby is the configuration to start with: of a node that has gone over to its
-// standby directory before, with that as the data directory. What the other directory
-// holds is of a member that the cluster has replaced.
+// selectDataDir returns the configuration to start with. If the node has already switched to its
+// standby directory, that directory becomes DataDir. The original directory then belongs to a
+// member that the cluster has replaced.
 func onStandby(cfg Config, host Host) (Config, error) {
 	if cfg.StandbyDir == "" {
 		return cfg, nil
@@ -49,21 +49,22 @@ func onStandby(cfg Config, host Host) (Config, error) {
 	return cfg, nil
 }
 
-// hasStandby reports whether there is a disk to go on with.
+// hasStandby reports whether the node has a standby directory that is not in use yet.
 func (c *Config) hasStandby() bool { return c.StandbyDir != "" && c.DataDir != c.StandbyDir }
 
 const (
-	// diskLook is how often it is looked whether a disk is down.
+	// diskPollPeriod is how often the disk's health is checked.
 	diskLook = 200 * time.Millisecond
-	// closeLimit is how long each part may take to close whose disk is down.
+	// closeLimit is the timeout for closing each component after the disk has failed.
 	closeLimit = time.Second
-	// abandonProofs is how many times in turn a majority of the voters must have shown that it
-	// has its data before a node leaves its own.
+	// abandonConfirmations is how many consecutive times a majority of the voters must confirm that
+	// it has its data before this node abandons its own.
 	abandonProofs = 2
 )
 
-// dataKeptElsewhere is why the cluster may not have the data of a node that cannot start, nil if
-// it has. The node asks as a stranger: who it is is on the disk.
+// dataKeptElsewhere returns the recovery.dataKept function for a node that cannot start. The
+// function queries the voters under a temporary identity, because the real one is on the failed
+// disk.
 func dataKeptElsewhere(host Host, rec *recovery) func(context.Context, Config) error {
 	return func(ctx context.Context, cfg Config) error {
 		ctx, cancel := context.WithCancel(ctx)
@@ -78,8 +79,8 @@ func dataKeptElsewhere(host Host, rec *recovery) func(context.Context, Config) e
 	}
 }
 
-// OpenStranger takes a node port for who only asks members something, under an identity that belongs to no cluster. ctx
-// ends when the port is closed.
+// OpenNonMember opens a transport for querying members, under an identity that belongs to no
+// cluster. The caller must cancel ctx when it closes the transport.
 func OpenStranger(ctx context.Context, cfg Config, id store.Identity) (*transport.Transport, error) {
 	return openStranger(ctx, cfg, Host{Log: io.Discard}, &recovery{}, id)
 }
@@ -93,13 +94,13 @@ func openStranger(ctx context.Context, cfg Config, host Host, rec *recovery, id 
 	return r.openTransport()
 }
 
-// diskBroken reports whether an error, of a start, is one that a disk gives which has
-// failed.
+// diskBroken reports whether a startup error indicates a failed disk.
 func diskBroken(err error) bool {
 	return slices.ContainsFunc([]error{syscall.EIO, syscall.EROFS, syscall.ENODEV, syscall.ENXIO}, func(of error) bool { return errors.Is(err, of) })
 }
 
-// startFailed is the error of a start that the disk made fail.
+// startFailed explains a startup error by the disk's failure, if it has failed. Otherwise it
+// returns err.
 func startFailed(d *disk.Disk, cfg Config, err error) error {
 	failure := d.Err()
 	if failure == nil {
@@ -112,8 +113,8 @@ func startFailed(d *disk.Disk, cfg Config, err error) error {
 	return stepFailed{problem.Refuse(remedy, "the disk of %s fails: %w", cfg.DataDir, failure)}
 }
 
-// closeUnlessHung closes a part of the node. While the disk is down, the part is left behind
-// after a while: what hangs there ends with the process, or the disk.
+// closeUnlessHung closes a component. While the disk is down, it gives up after closeLimit, and
+// leaves the call blocked until the disk responds or the process exits.
 func closeUnlessHung(disk *disk.Disk, log hclog.Logger, what string, close func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- close() }()
@@ -124,7 +125,7 @@ func closeUnlessHung(disk *disk.Disk, log hclog.Logger, what string, close func(
 		select {
 		case err := <-done:
 			if disk != nil && disk.Err() != nil {
-				return nil // it says again what the disk has said
+				return nil // err would only repeat the disk's failure
 			}
 			return err
 		case <-tick.C:

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-func TestANodeGoesOverToItsStandbyOnlyWhenItsDiskIsLost(t *testing.T) {
+func TestNextStart_SwitchesToStandbyOnlyIfDiskIsLost(t *testing.T) {
 	cfg := Config{DataDir: "/a", StandbyDir: "/b", BootstrapExpect: 3}
 	for _, c := range []struct {
 		err         error
@@ -40,9 +40,9 @@ func TestANodeGoesOverToItsStandbyOnlyWhenItsDiskIsLost(t *testing.T) {
 	}
 }
 
-// Storage that is away for all voters comes back: a node that cannot start leaves its data
-// only when a majority has its own, twice in turn, and tries to start until then.
-func TestANodeLeavesItsDataOnlyWhileAMajorityKeepsIt(t *testing.T) {
+// Shared storage can fail for all voters and come back. So a node that cannot start abandons its
+// data only after a majority has confirmed its own twice in a row. Until then it retries.
+func TestNextStart_AbandonsDataOnlyIfMajorityHasIt(t *testing.T) {
 	var kept error
 	r := &recovery{kept: func(context.Context, Config) error { return kept }}
 	cfg := Config{DataDir: "/a", StandbyDir: "/b"}
@@ -60,8 +60,8 @@ func TestANodeLeavesItsDataOnlyWhileAMajorityKeepsIt(t *testing.T) {
 	}
 }
 
-// What the standby directory holds decides at each start, not what the other one does.
-func TestAStandbyDirectoryThatWasUsedStaysTheDataDirectory(t *testing.T) {
+// The contents of the standby directory alone decide which directory is used at each start.
+func TestSelectDataDir_KeepsUsedStandby(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Node: "n1", DataDir: filepath.Join(dir, "a"), StandbyDir: filepath.Join(dir, "b"), BootstrapExpect: 3}
 	make := func(path string) {
@@ -81,7 +81,7 @@ func TestAStandbyDirectoryThatWasUsedStaysTheDataDirectory(t *testing.T) {
 	if got, err := onStandby(cfg, Host{}); err != nil || got.DataDir != cfg.StandbyDir || got.BootstrapExpect != 0 {
 		t.Errorf("after: %s, %v", got.DataDir, err)
 	}
-	// A directory that cannot be told to be empty may hold who this node is now.
+	// A standby directory that is not provably empty may hold the node's current identity.
 	if err := syscall.Unlink(filepath.Join(cfg.StandbyDir, "identity.json")); err != nil {
 		t.Fatal(err)
 	}

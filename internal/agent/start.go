@@ -13,24 +13,26 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// start runs the steps of a node's start that wait for the disk. It reports a step that takes too
-// long in the log and to clients.
+// startup runs the startup steps that wait for the disk. If a step takes too long, it reports that
+// in the log and to clients.
 type start struct {
 	ctx     context.Context
 	cfg     Config
 	log     hclog.Logger
-	clients *http.StandIn // nil before there is a port
+	clients *http.StandIn // nil until the client port is open
 }
 
-// stepFailed is the error of a step. Another start may succeed.
+// stepFailed wraps the error of a startup step. A later start may succeed.
 type stepFailed struct{ error }
 
 func (e stepFailed) Unwrap() error { return e.error }
 
-// stepStalls is how many times disk.Limits.Stall a step may take, which is many calls.
+// stepStalls is the multiple of disk.Limits.Stall after which a step counts as stalled. A step
+// makes many disk calls.
 const stepStalls = 5
 
-// step runs do, which waits for the disk. It returns when ctx ends, even while do hangs.
+// step runs do, which waits for the disk. Once the step counts as stalled, step returns when the
+// context is cancelled, even if do still blocks.
 func (s *start) step(what string, do func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -68,7 +70,8 @@ func (s *start) step(what string, do func() error) error {
 	}
 }
 
-// backOff waits before a start that has failed is tried again. It is false when ctx ended first.
+// backOff waits before a failed start is retried. It returns false if the context is cancelled
+// first.
 func (s *start) backOff(r *recovery) bool {
 	if r.problem == nil {
 		return true

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// free is an address of this machine that nobody uses.
+// freeAddress returns an unused loopback address.
 func free(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -27,7 +27,7 @@ func free(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// lines is a log that a test reads.
+// logBuffer collects log output for a test to search.
 type lines struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -45,7 +45,8 @@ func (l *lines) has(text string) bool {
 	return strings.Contains(l.text.String(), text)
 }
 
-// alone runs a node that is a cluster of its own on a disk, and returns what asks it.
+// startSingleNode runs a one-node cluster on the given file system, and returns a function that
+// sends requests to it.
 func alone(t *testing.T, on *faultfs.FS, log io.Writer) (ask func(method, path string) (status int, answer string)) {
 	cfg := Config{
 		Node: "a", Site: "home", Home: true, Role: command.RoleVoter, DataDir: on.Path() + "/data", HTTP: free(t), Raft: free(t), BootstrapExpect: 1,
@@ -88,9 +89,9 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) {
 	}
 }
 
-// A disk that hangs before the data directory is open is said in the log and to clients, and
-// the node starts when it answers.
-func TestADiskThatHangsAtAStartIsSaid(t *testing.T) {
+// If the disk hangs before the data directory is open, the node says so in the log and to clients.
+// It starts when the disk responds.
+func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
 	disk := faultfs.Mount(t)
 	disk.Fail(faultfs.Fault{At: 1, Forever: true, Hang: true})
 	log := &lines{}
@@ -109,8 +110,8 @@ func TestADiskThatHangsAtAStartIsSaid(t *testing.T) {
 	within(t, 10*time.Second, "it is ready", func() bool { status, _ := ask("GET", "/readyz"); return status == nethttp.StatusOK })
 }
 
-// A disk that fails for a moment costs a moment.
-func TestANodeWhoseDiskFailedComesBackByItself(t *testing.T) {
+// A brief disk failure causes only a brief outage.
+func TestRun_RestartsAfterDiskFailure(t *testing.T) {
 	disk := faultfs.Mount(t)
 	ask := alone(t, disk, io.Discard)
 	write := func() bool { status, _ := ask("PUT", "/v1/kv/k"); return status == nethttp.StatusOK }

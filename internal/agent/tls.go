@@ -23,52 +23,57 @@ import (
 	"github.com/holdfast-db/holdfast/transport"
 )
 
-// TLSMode says where a node's certificates come from.
+// TLSMode selects the source of a node's certificate.
 type TLSMode string
 
-// The modes.
+// The TLS modes. With TLSAuto the cluster issues its own certificates, and with TLSFiles the
+// operator provides them.
 const (
 	TLSOff   TLSMode = "off"
 	TLSAuto  TLSMode = "auto"
 	TLSFiles TLSMode = "files"
 )
 
-// TLS says how the connections of a node are encrypted.
+// TLS configures the encryption of a node's connections.
 type TLS struct {
-	Mode TLSMode // empty: TLSOff
-	// Secret or SecretFile has the cluster's secrets, one a line, with TLSAuto. A node without gets its certificate
-	// from one that has them, the first time for JoinToken.
+	Mode TLSMode // empty means TLSOff
+	// With TLSAuto, Secret or SecretFile holds the cluster's secrets, one per line. A node without
+	// them gets its certificate from a node that has them, and authenticates its first request with
+	// JoinToken.
 	Secret, SecretFile string
 	JoinToken          string
 	// CertFile, KeyFile and CAFile are read with TLSFiles.
 	CertFile, KeyFile, CAFile string
-	// ClientCAFile, when set, has the authorities that clients of the encrypted port need a certificate of.
+	// ClientCAFile, if set, holds the CAs from which clients of the HTTPS port must have a
+	// certificate.
 	ClientCAFile string
 }
 
-// on reports whether the node has a certificate.
+// on reports whether TLS is enabled.
 func (t *TLS) on() bool { return t.Mode == TLSAuto || t.Mode == TLSFiles }
 
-// certificates are a node's own, and what its cluster has agreed on about TLS.
+// certificates holds a node's own certificate, and its view of the cluster's TLS setting.
 type certificates struct {
 	keeper    *pki.Keeper
-	net       atomic.Pointer[tlsnet.Network] // nil before there is one
+	net       atomic.Pointer[tlsnet.Network] // nil until the transport is opened
 	log       hclog.Logger
 	info      *nodeInfo
 	clients   *clientAuthorities
 	admission *nodeAdmission
-	changed   chan struct{} // holds one word when there are new ones
-	// born: the node has met its cluster with TLS, so that it never was without.
+	changed   chan struct{} // signaled when the certificates change; capacity 1
+	// joinedWithTLS is true if the node belonged to no cluster at the start of this run, and so has
+	// never been a member without TLS.
 	born bool
-	// required: nodes without TLS are refused. marker is there on disk since.
+	// required is true if peers without TLS are rejected. The file at the path marker exists while
+	// it is true.
 	required atomic.Bool
 	marker   string
 }
 
-// enrolPause is between two rounds of asking for a first certificate.
+// enrollPause is the time between attempts to get the first certificate.
 const enrolPause = time.Second
 
-// certify gets the node's certificate.
+// obtainCertificate loads or requests the node's certificate, and starts its renewal.
 func (r *nodeRun) certify() error {
 	cfg := r.cfg.TLS
 	if !cfg.on() {
@@ -103,7 +108,8 @@ func (r *nodeRun) certify() error {
 			return problem.Refuse(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
 		}
 		if !c.born && !c.required.Load() {
-			// Its cluster, which may have no TLS yet, goes on with the node meanwhile.
+			// The node is already a member of a cluster that may not use TLS yet, so it can
+			// continue without a certificate for now.
 			r.log.Warn("no certificate yet: the node goes on without", "because", err)
 			break
 		}
@@ -126,7 +132,7 @@ func (r *nodeRun) certify() error {
 	return nil
 }
 
-// certificateRemedy is what to do for a node that gets none.
+// certificateRemedy returns advice for a node that cannot get a certificate.
 func certificateRemedy(cfg *TLS) string {
 	switch {
 	case cfg.Mode == TLSFiles:
@@ -137,7 +143,7 @@ func certificateRemedy(cfg *TLS) string {
 	return "make a token with holdfast operator join-token, and give it with --join-token"
 }
 
-// tell has agree look at once.
+// notifyChanged wakes syncTLSSetting.
 func (c *certificates) tell() {
 	select {
 	case c.changed <- struct{}{}:
@@ -145,10 +151,10 @@ func (c *certificates) tell() {
 	}
 }
 
-// there reports whether the node has a certificate.
+// present reports whether the node has a certificate. c may be nil.
 func (c *certificates) there() bool { return c != nil && c.keeper.Current() != nil }
 
-// authorities are the fingerprints of those that are trusted now.
+// caFingerprints returns the fingerprints of the CAs that are currently trusted.
 func (c *certificates) authorities() []string {
 	if c == nil {
 		return nil
@@ -156,7 +162,7 @@ func (c *certificates) authorities() []string {
 	return c.keeper.State().Authorities
 }
 
-// hostNames are those by which clients and nodes know the node.
+// hostNames returns the names and IP addresses by which clients and other nodes know this node.
 func hostNames(cfg Config) []string {
 	names := append([]string{"localhost", "127.0.0.1", "::1", cfg.Node}, cfg.Access.Clients.Names...)
 	if name, err := os.Hostname(); err == nil {
@@ -176,7 +182,7 @@ func hostNames(cfg Config) []string {
 	return slices.Compact(names)
 }
 
-// members are those of the node's state; none before it is open.
+// members returns the members in the node's state, or nil if the state is not open yet.
 func (r *nodeRun) members() []command.Member {
 	if d := r.info.disk.Load(); d != nil {
 		return d.state.Members()
@@ -184,7 +190,8 @@ func (r *nodeRun) members() []command.Member {
 	return nil
 }
 
-// memberAddresses are where a certificate may be had: those of voters, of other members, then those given.
+// memberAddresses returns the addresses at which to request a certificate: those of the other
+// members, followed by Config.Join.
 func (r *nodeRun) memberAddresses() []string {
 	var addresses []string
 	for _, m := range r.members() {
@@ -200,7 +207,8 @@ func (r *nodeRun) memberAddresses() []string {
 	return addresses
 }
 
-// peerNetwork is how the node listens for others and dials them: encrypted if it has a certificate.
+// peerNetwork returns the functions with which the node listens for and dials its peers. They
+// enforce the allowed address ranges, and add TLS if it is enabled.
 func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), func(ctx context.Context, address string) (net.Conn, error)) {
 	r.ranges = &nodeRanges{allowed: func() []netip.Prefix { return r.access().Nodes }, host: hostAddresses(), log: r.log, said: map[netip.Addr]time.Time{}}
 	dial := r.ranges.dialer(r.host.dial)
@@ -223,7 +231,7 @@ func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), fun
 	return listen, dial
 }
 
-// access says who may talk to the node now.
+// access returns the current access rules.
 func (r *nodeRun) access() *Access {
 	if r.host.Access != nil {
 		return r.host.Access()
@@ -231,7 +239,8 @@ func (r *nodeRun) access() *Access {
 	return &r.cfg.Access
 }
 
-// mayVote is node.Config.MayVote.
+// mayVote returns the function for node.Config.MayVote, which fails if the node has a learner's
+// certificate.
 func (c *certificates) mayVote(name string) func() error {
 	if c == nil {
 		return nil
@@ -244,8 +253,8 @@ func (c *certificates) mayVote(name string) func() error {
 	}
 }
 
-// plainAllowed says whether nodes without TLS may talk to this one: while a cluster that was begun without goes
-// over to it.
+// plainAllowed reports whether peers without TLS are accepted. They are accepted while TLS is
+// optional, and while a cluster that started without TLS migrates to it.
 func (c *certificates) plainAllowed() bool {
 	switch agreed, _ := c.info.agreedTLS(); agreed {
 	case command.TLSRequired:
@@ -256,7 +265,8 @@ func (c *certificates) plainAllowed() bool {
 	return !c.born && !c.required.Load()
 }
 
-// agreedTLS is the cluster's setting and its revision; empty while there is none or it is not known.
+// tlsSetting returns the cluster's TLS setting and its revision. The setting is empty if it is
+// unset or unknown.
 func (a *nodeInfo) agreedTLS() (string, uint64) {
 	d := a.disk.Load()
 	if d == nil {
@@ -274,7 +284,7 @@ func (a *nodeInfo) agreedTLS() (string, uint64) {
 	return string(value), at
 }
 
-// state is how the certificate does, and who is refused for want of one.
+// state returns the status of the certificate, and the peers that were rejected for lacking one.
 func (c *certificates) state() command.TLSState {
 	s := c.keeper.State()
 	if _, err := c.clients.current(); err != nil && s.Problem == "" {
@@ -286,11 +296,12 @@ func (c *certificates) state() command.TLSState {
 	return s
 }
 
-// agreePeriod is how often a leader looks whether all members have TLS by now.
+// tlsSyncPeriod is how often syncTLSSetting runs.
 const agreePeriod = 2 * time.Second
 
-// agree keeps the setting in mind over a start, and has the leader keep it up to what the members have. It ends with
-// the run.
+// syncTLSSetting applies the cluster's TLS setting to this node. It closes connections that are no
+// longer acceptable, and records the setting on disk for the next start. On the leader, it also
+// updates the setting according to which members have TLS. It returns when the run ends.
 func (r *nodeRun) agree() {
 	c := r.certificates
 	had, authorities := c.there(), c.authorities()
@@ -312,8 +323,8 @@ func (r *nodeRun) agree() {
 				r.transport.Drop(func(end transport.End) bool { return !end.Encrypted })
 			}
 			if now := c.authorities(); !slices.Equal(now, authorities) {
-				// Only at a handshake does a node without the secret hear of the change, and is one refused whose
-				// authority was taken out.
+				// Force new handshakes. Only in a handshake does a node without the secret learn of
+				// the new CAs, or get rejected because its CA was removed.
 				if len(authorities) > 0 && !slices.ContainsFunc(authorities, func(a string) bool { return slices.Contains(now, a) }) {
 					r.node.NoteSecretReplaced()
 				}
@@ -339,8 +350,9 @@ func (r *nodeRun) agree() {
 	}
 }
 
-// nextAgreement is what the setting is to become. TLS is required once all members have it. Where an operator has made
-// it optional, it stays so until the first of them is without: from then on the cluster may move to TLS again.
+// nextTLSSetting returns the value that the cluster's TLS setting should have. TLS becomes required
+// once all members have it. If an operator has made it optional, it stays so until the first member
+// runs without TLS. From then on, the cluster can migrate to TLS again.
 func (r *nodeRun) nextAgreement(agreed string) string {
 	switch agreed {
 	case "", command.TLSMoving:
@@ -348,7 +360,9 @@ func (r *nodeRun) nextAgreement(agreed string) string {
 			return command.TLSRequired
 		}
 	case command.TLSRequired:
-		if r.certificates == nil { // it leads a majority without TLS, which the first node to get TLS again would refuse
+		// This node leads a majority without TLS, which the first node to enable TLS again would
+		// otherwise reject.
+		if r.certificates == nil {
 			return command.TLSMoving
 		}
 	case command.TLSOptional:
@@ -359,7 +373,7 @@ func (r *nodeRun) nextAgreement(agreed string) string {
 	return agreed
 }
 
-// someonePlain reports whether this node has a connection to a member without a certificate.
+// anyPeerPlain reports whether any connected peer lacks a certificate.
 func (r *nodeRun) someonePlain() bool {
 	for _, p := range r.transport.Peers() {
 		if p.Connected && !p.Encrypted {
@@ -377,15 +391,15 @@ func (c *certificates) remember(required bool) error {
 		}
 		return nil
 	}
-	// Not the data directory itself: one that is missing is away, and must find its place free.
+	// Do not create the data directory itself. If it is missing, it has been moved away, and its
+	// path must stay free for its return.
 	if err := os.Mkdir(filepath.Dir(c.marker), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
 	return os.WriteFile(c.marker, nil, 0o600)
 }
 
-// allEncrypted reports whether this node, as the leader, has a connection to each member, and all of them have
-// certificates.
+// allEncrypted reports whether this node has an encrypted connection to every other member.
 func (r *nodeRun) allEncrypted() bool {
 	peers := r.transport.Peers()
 	for _, m := range r.state.Members() {
@@ -396,7 +410,8 @@ func (r *nodeRun) allEncrypted() bool {
 	return true
 }
 
-// forClients is the configuration of the encrypted port, until there is a certificate.
+// clientTLSConfig returns the TLS configuration of the HTTPS port. Handshakes fail until the node
+// has a certificate.
 func (r *nodeRun) forClients() (*tls.Config, error) {
 	conf := &tls.Config{
 		MinVersion: tls.VersionTLS12,

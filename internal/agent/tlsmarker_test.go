@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestADataDirectoryThatIsAwayIsNotMadeAnewForTLS(t *testing.T) {
+func TestSetRequired_DoesNotRecreateMissingDataDirectory(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	c := &certificates{marker: filepath.Join(data, ".tls", "required")}
 	if err := c.remember(true); !errors.Is(err, os.ErrNotExist) {

@@ -1,6 +1,7 @@
-// Command kubecheck checks manifests on standard input against the API types of Kubernetes, cert-manager and the
-// Prometheus operator, as strictly as kubectl --validate=strict: it refuses unknown kinds, unknown and repeated fields,
-// values of another type, and names and labels that the API server would refuse. It needs no cluster.
+// Command kubecheck validates manifests on standard input against the API types of Kubernetes,
+// cert-manager and the Prometheus operator. Like kubectl --validate=strict, it rejects unknown
+// kinds, unknown and duplicate fields, values of the wrong type, and names and labels that the API
+// server would reject. It needs no cluster.
 package main
 
 import (

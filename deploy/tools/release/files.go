@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// file is all that a package says of one, but for the time.
+// file is an entry of a package or image. It has no time, because all entries get the release date.
 type file struct {
 	name    string
 	mode    fs.FileMode
@@ -23,7 +23,7 @@ type file struct {
 
 type files []file
 
-// add puts the files that match a pattern into a folder.
+// add adds the files that match pattern, under the directory folder.
 func (all *files) add(folder, pattern string) error {
 	matches, _ := filepath.Glob(pattern)
 	if len(matches) == 0 {

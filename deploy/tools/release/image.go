@@ -19,8 +19,9 @@ import (
 
 const nonRoot = 65532
 
-// publicAuthorities are Mozilla's in PEM, for S3 and other servers. They come from a module, since those of the machine
-// would make each machine's image another. One that is trusted only in part is left out: PEM cannot say so.
+// publicCAs returns Mozilla's root certificates in PEM, for connections to S3 and other servers.
+// They come from a Go module, because the build machine's own would make the image unreproducible.
+// Roots with constraints are omitted, since PEM cannot express those.
 func publicAuthorities() (all []byte) {
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {
@@ -30,7 +31,8 @@ func publicAuthorities() (all []byte) {
 	return all
 }
 
-// writeImage writes what the Dockerfile describes, for `docker load`. Docker itself would put the time of the build in.
+// writeImage writes the image that the Dockerfile describes, in the format of `docker load`. It
+// does not use Docker, which would embed the build time.
 func (r *release) writeImage(to, goarch string, program []byte) error {
 	content, err := files{
 		{name: "bin", mode: fs.ModeDir | 0o755},

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-func TestTheImageHasAuthoritiesWhereGoLooksForThem(t *testing.T) {
+func TestWriteImage_IncludesPublicCAs(t *testing.T) {
 	r, path := release{version: "1.0.0"}, filepath.Join(t.TempDir(), "image.tar")
 	if err := r.writeImage(path, "amd64", nil); err != nil {
 		t.Fatal(err)

@@ -1,7 +1,7 @@
-// Command release makes all that a release consists of; `make packages` runs it in the repository's root.
+// Command release builds all release artifacts. `make packages` runs it in the repository's root.
 //
-// The same sources, version of Go and SOURCE_DATE_EPOCH give the same bytes: no path, user, umask or clock of the
-// machine gets into them.
+// The build is reproducible. The same sources, Go version and SOURCE_DATE_EPOCH give the same
+// bytes, whatever the machine's paths, user, umask and clock.
 package main
 
 import (
@@ -82,7 +82,8 @@ func (r *release) compile(goos, goarch string) (program string, err error) {
 	return program, err
 }
 
-// commonFiles are those beside the program, which writes some of them itself.
+// commonFiles returns the files that every package ships with the binary. It runs the binary to
+// generate the completions and man pages.
 func (r *release) commonFiles() (all files, err error) {
 	program, err := r.compile(runtime.GOOS, runtime.GOARCH)
 	if err != nil {
@@ -135,7 +136,8 @@ func (r *release) makeFor(goos, goarch string, common files) error {
 	return r.writeImage(r.result(name+".image.tar"), goarch, program)
 }
 
-// packageVersion is a version as dpkg and rpm order it: 1.2.0-rc.1 before 1.2.0, git's 1.2.0-3-gabc after it.
+// packageVersion converts a version so that dpkg and rpm order it correctly: 1.2.0-rc.1 before
+// 1.2.0, and Git's 1.2.0-3-gabc after it.
 func packageVersion(version string) string {
 	number, rest, _ := strings.Cut(version, "-")
 	switch rest = strings.ReplaceAll(rest, "-", "."); {
@@ -147,7 +149,7 @@ func packageVersion(version string) string {
 	return number + "~" + rest
 }
 
-// result is the path for a file of the release.
+// result registers an artifact for the checksum file, and returns its path.
 func (r *release) result(name string) string {
 	r.made = append(r.made, name)
 	return filepath.Join(r.out, name)

@@ -13,7 +13,7 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// writeSBOM lists, in CycloneDX, the modules that the linker has put into a program.
+// writeSBOM writes a CycloneDX list of the modules that are linked into program.
 func (r *release) writeSBOM(to string, program []byte) error {
 	info, err := buildinfo.Read(bytes.NewReader(program))
 	if err != nil {

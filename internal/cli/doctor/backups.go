@@ -11,20 +11,24 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// maxCheckAge leaves the nightly trial restore two hours.
+// maxCheckAge is the longest expected time between trial restores. It allows the nightly run two
+// hours.
 const maxCheckAge = 26 * time.Hour
 
-// Backups is what the leader knows of them, without places and the texts of problems, which may name keys.
+// Backups is the leader's view of the backup and the journals. It omits locations and problem
+// texts, which may contain key names.
 type Backups struct {
-	// Unexamined is why it did not say.
+	// Unexamined is the reason why the information could not be fetched.
 	Unexamined string `json:",omitempty"`
-	// Set: the cluster has a backup of its own. The next three are of its last trial restore.
+	// Set reports whether the cluster's own backup is configured. Checked, Failed and Restored
+	// describe its last trial restore.
 	Set              bool
 	Checked          time.Time
 	Failed, Restored bool
-	// Journals are the states of all, by name.
+	// Journals maps the name of each journal to its state.
 	Journals map[string]string
-	// Coverage is what can be restored. Losses are the intervals that no longer can, and that nobody has acknowledged.
+	// Coverage lists the intervals that can be restored. Losses lists the intervals that no longer
+	// can be, and that no operator has acknowledged.
 	Coverage command.Coverage `json:",omitempty"`
 	Losses   []command.Loss   `json:",omitempty"`
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// From where on a figure is a finding; as in the alerts, where there is one.
+// Thresholds for findings. They match those of the alerting rules, where a rule exists.
 const (
 	maxClockOffset     = 5 * time.Second
 	maxStaleness       = 30 * time.Second
 	minCertificateLife = 7 * 24 * time.Hour
 	minFreeBytes       = 1 << 30
 	minOpenFiles       = 8192
-	maxOpenFilesUsed   = 0.6 // clients are refused from three quarters on
+	maxOpenFilesUsed   = 0.6 // a node rejects clients at 0.75
 	minAddressSpace    = 128 << 30
 )
 
@@ -87,7 +87,7 @@ func (n Node) diagnose(r reporter) {
 	if n.Replica.Unguarded {
 		r.add(Critical, "access", "start it with --acl", "the cluster has tokens, and this node lets everybody in")
 	}
-	if n.Replica.Refused != "" && n.Replica.Status != "level" { // a newcomer refuses the leader for a moment
+	if n.Replica.Refused != "" && n.Replica.Status != "level" { // a new node briefly rejects the leader
 		r.add(Critical, "members", "read its log", "another node refuses it: %s", n.Replica.Refused)
 	}
 	if tls := n.Replica.TLS; tls != nil {

@@ -1,5 +1,7 @@
-// Package doctor looks at a host and a cluster, and says what to mend first. It gathers facts (Examine, Host.Examine),
-// and judges them apart from that (Diagnose), so that each judgement is tested without the trouble it is about.
+// Package doctor implements "holdfast doctor" and "holdfast support-bundle". It inspects a host and
+// a cluster, and lists their problems in order of urgency. Collecting facts (Examine and
+// Host.Examine) is separate from evaluating them (Diagnose), so that each diagnosis can be tested
+// without causing the real problem.
 package doctor
 
 import (
@@ -8,23 +10,23 @@ import (
 	"slices"
 )
 
-// Severity says how soon a finding wants attention.
+// Severity is the urgency of a finding.
 type Severity string
 
-// The severities.
+// The severities, most urgent first.
 const (
 	Critical Severity = "critical" // requests fail, or data is in danger
-	Warning  Severity = "warning"  // it will come to that
-	Note     Severity = "note"     // it may be meant, or could not be checked
+	Warning  Severity = "warning"  // likely to become critical
+	Note     Severity = "note"     // may be intended, or could not be checked
 )
 
 var severities = []Severity{Critical, Warning, Note}
 
-// Checks are what is looked at, causes before their effects: a disk that has failed explains a lost majority, and that a
-// copy which lags.
+// Checks lists the categories of findings, with causes before their effects. For example, a failed
+// disk explains a lost quorum, which explains a lagging replica.
 var Checks = []string{"settings", "disks", "certificates", "ports", "links", "limits", "clocks", "members", "quorum", "copies", "lag", "access", "versions", "backups", "jobs"}
 
-// Finding is one thing to mend.
+// Finding is one problem, with its remedy.
 type Finding struct {
 	Severity Severity
 	Check    string // one of Checks
@@ -33,7 +35,7 @@ type Finding struct {
 	Remedy   string
 }
 
-// Diagnose lists what is wrong, the most urgent first.
+// Diagnose returns the findings, most urgent first.
 func Diagnose(h Host, c Cluster) []Finding {
 	all := []Finding{}
 	h.diagnose(reporter{&all, "host"}, c)
@@ -47,7 +49,7 @@ func Diagnose(h Host, c Cluster) []Finding {
 	return all
 }
 
-// reporter collects the findings about one place.
+// reporter collects the findings about one node, the host or the cluster.
 type reporter struct {
 	all   *[]Finding
 	where string

@@ -15,39 +15,41 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Cluster is what the nodes have said. It holds no key, value or secret.
+// Cluster holds the information collected from the nodes. It contains no keys, values or secrets.
 type Cluster struct {
-	Sites   []command.Site // as the leader has them, if it answered
+	Sites   []command.Site // the leader's view, if the leader responded
 	Nodes   []Node
 	Backups Backups
 	Jobs    Jobs
 }
 
-// Node is what one node has said.
+// Node holds the information collected from one node.
 type Node struct {
 	Address, Name, ClusterID string
-	// Unexamined is why it said nothing, or not all.
+	// Unexamined is the reason why some or all of the information is missing.
 	Unexamined string `json:",omitempty"`
-	// NotReady is why it may not serve.
+	// NotReady is the reason why the node is not ready to serve.
 	NotReady string `json:",omitempty"`
 	Replica  command.ReplicaStatus
-	// ClockOffset is how far its clock is ahead of this host's, at least.
+	// ClockOffset is how far the node's clock is provably ahead of this host's. It is negative if
+	// the clock is behind.
 	ClockOffset time.Duration
-	// Metrics are as it sent them.
+	// Metrics is the node's unparsed response to /metrics.
 	Metrics string `json:"-"`
 
-	gauges map[string]float64 // those without labels
+	gauges map[string]float64 // the gauges without labels
 	sites  []command.Site
 }
 
-// Dial makes a client for one address.
+// Dial returns a client for one address.
 type Dial func(address string) (*client.Client, error)
 
-// nodesAtOnce bounds the connections to a large cluster.
+// nodesAtOnce limits the number of nodes that are queried concurrently.
 const nodesAtOnce = 64
 
-// Examine asks the nodes at the addresses, and then the other members that those know. Each has so long for each response,
-// so that a node at the end of a long link can be examined too.
+// Examine queries the nodes at addresses, and then all other members that those nodes know. timeout
+// applies to each response separately, so that a node behind a high-latency link can be examined
+// too.
 func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Duration) (c Cluster) {
 	askAll := func(nodes []Node) {
 		var g errgroup.Group
@@ -60,7 +62,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 				return nil
 			})
 		}
-		_ = g.Wait() // each has kept its error
+		_ = g.Wait() // errors are stored in the nodes
 		for _, n := range nodes {
 			if n.sites != nil && (c.Sites == nil || n.Replica.Mode == "leader") {
 				c.Sites = n.sites
@@ -81,7 +83,7 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	askAll(others)
 	c.Backups.Unexamined = "no leader is known"
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return hasLeader(n.sites) }); i >= 0 {
-		const requests = 4 // about as many as the two make
+		const requests = 4 // roughly the number that the two fetches make
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		c.Backups = Backups{}
@@ -106,7 +108,8 @@ func (c Cluster) servers() (all []command.Server) {
 	return all
 }
 
-// ask begins with what a node answers even when it cannot start.
+// fetch collects the node's information. It starts with the requests that a node serves even if it
+// cannot start.
 func (n *Node) ask(ctx context.Context, dial Dial, timeout time.Duration) error {
 	c, err := dial(n.Address)
 	if err != nil {
@@ -127,7 +130,7 @@ func (n *Node) ask(ctx context.Context, dial Dial, timeout time.Duration) error 
 	if n.Replica, _, err = c.ReplicaStatus(next()); err != nil {
 		return err
 	}
-	for i, d := range n.Replica.Damaged { // the rest names keys
+	for i, d := range n.Replica.Damaged { // the other fields name keys
 		n.Replica.Damaged[i] = command.Damage{Table: d.Table, Found: d.Found}
 	}
 	if err := n.scrape(next(), c); err != nil {
@@ -137,7 +140,7 @@ func (n *Node) ask(ctx context.Context, dial Dial, timeout time.Duration) error 
 	if err != nil {
 		return err
 	}
-	if n.Name != "" && n.Name != self.Config.NodeName { // as when each advertises its loopback address
+	if n.Name != "" && n.Name != self.Config.NodeName { // such as when all nodes advertise a loopback address
 		*n = Node{Name: n.Name, Address: n.Address}
 		return errors.New(self.Config.NodeName + " answers at its address")
 	}
@@ -164,7 +167,8 @@ func (n *Node) scrape(ctx context.Context, c *client.Client) (err error) {
 		}
 	}
 	if seconds, ok := n.gauges["holdfast_time_seconds"]; ok {
-		// It read its clock between the two moments, so a slow line is not taken for a wrong clock.
+		// The node read its clock between sent and received. Count only an offset outside that
+		// interval, so that a slow link is not mistaken for a wrong clock.
 		its := time.UnixMilli(int64(seconds * 1000))
 		n.ClockOffset = max(its.Sub(received), 0) + min(its.Sub(sent), 0)
 	}

@@ -19,32 +19,34 @@ import (
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
-// Settings are those of the node that runs on this host, or is to.
+// Settings holds the relevant settings of the node on this host, which need not be running.
 type Settings struct {
 	Node, DataDir                 string
 	Listen, Join                  []string // TCP addresses
 	SecretFile, CertFile, KeyFile string
 }
 
-// Host is what was found on this machine. The zero value has nothing wrong.
+// Host holds the information collected about this machine. The zero value has no problems.
 type Host struct {
 	Node string
-	// BadSettings: a node would not start with its settings. Why not is left out, since that may quote a secret.
+	// BadSettings reports that a node would not start with its settings. The reason is omitted,
+	// because it may quote a secret.
 	BadSettings    bool
-	Unsynchronized bool // the clock
+	Unsynchronized bool // the clock is not synchronized
 	OpenFiles      uint64
 
-	// Of the disk of the data directory: FileSystem is named only if it is unfit.
+	// FileSystem, DiskError and FreeBytes describe the disk of the data directory. FileSystem is
+	// set only if it is unsuitable.
 	FileSystem, DiskError string
 	FreeBytes             uint64
 
 	InUse, CannotListen, CannotReach []string
-	// Exposed are files with secrets that everybody may read.
+	// Exposed lists the files with secrets that all users can read.
 	Exposed, CredentialErrors []string
 	CertificateExpires        time.Time
 }
 
-// Examine looks at this host; without settings, only at its clock. It writes nothing.
+// Examine inspects this host. If s is nil, it checks only the clock. It writes nothing.
 func (h *Host) Examine(ctx context.Context, s *Settings, timeout time.Duration) {
 	h.Unsynchronized = clockUnsynchronized()
 	if s == nil {
@@ -63,7 +65,7 @@ func (h *Host) Examine(ctx context.Context, s *Settings, timeout time.Duration) 
 func (h *Host) examineDisk(dir string) {
 	free, err := disk.Free(dir)
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir): // the node will make it
+	case errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir): // the node will create it
 		h.examineDisk(filepath.Dir(dir))
 	case err != nil:
 		h.DiskError = err.Error()
@@ -86,14 +88,15 @@ func (h *Host) examineCredentials(s *Settings) {
 		return
 	}
 	if pair, err := tls.LoadX509KeyPair(s.CertFile, s.KeyFile); err != nil {
-		key, _ := os.ReadFile(s.KeyFile) // err already says if it cannot be read
+		key, _ := os.ReadFile(s.KeyFile) // err already covers an unreadable file
 		h.CredentialErrors = append(h.CredentialErrors, cmp.Or(command.CheckKeyUnencrypted(key), err).Error())
 	} else {
 		h.CertificateExpires = pair.Leaf.NotAfter
 	}
 }
 
-// examinePorts holds the free ports while it dials: the node may name itself in Join.
+// examinePorts checks the listen and join addresses. It keeps the free ports open while it dials,
+// because Join may include the node's own address.
 func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Duration) {
 	for _, address := range s.Listen {
 		switch l, err := net.Listen("tcp", address); {
@@ -147,7 +150,8 @@ func (h Host) diagnose(r reporter, c Cluster) {
 		r.add(Warning, "ports", "start that node, open the firewall, or correct join", "%s", failure)
 	}
 	if h.Node == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Name == h.Node && n.Unexamined == "" }) {
-		return // a node that runs has the ports, and knows the rest better
+		// A running node holds the ports itself, and its own report covers the remaining checks.
+		return
 	}
 	for _, address := range h.InUse {
 		r.add(Critical, "ports", "stop what listens there, unless it is the node, or choose another port", "%s is in use, and %s has not answered", address, h.Node)

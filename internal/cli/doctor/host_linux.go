@@ -7,7 +7,8 @@ func clockUnsynchronized() bool {
 	return err == nil && state == unix.TIME_ERROR
 }
 
-// unfitFileSystem names that of a directory if it forgets what was synced, or cannot be trusted with locks.
+// unsuitableFileSystem returns the name of the file system of dir if that loses synced data or has
+// unreliable locks. Otherwise it returns "".
 func unfitFileSystem(dir string) string {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil {

@@ -2,7 +2,7 @@
 
 package doctor
 
-// Only Linux is asked for these.
+// These checks are implemented only for Linux.
 
 func clockUnsynchronized() bool     { return false }
 func unfitFileSystem(string) string { return "" }

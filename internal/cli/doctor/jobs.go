@@ -7,19 +7,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Jobs are those between clusters, without their prefixes and the texts of problems, which name keys.
+// Jobs describes the cluster's sends, mirrors and comparisons. It omits their prefixes and problem
+// texts, which contain key names.
 type Jobs struct {
-	// Unexamined is why the leader did not list them.
+	// Unexamined is the reason why the jobs could not be listed.
 	Unexamined string `json:",omitempty"`
 	All        []Job
 }
 
-// Job is how one of them does.
+// Job is the status of one job.
 type Job struct {
 	ID    string
 	Kind  command.JobKind
 	State command.JobState
-	// Troubled is set if the job reports a problem, such as refused keys or a stall.
+	// Troubled is set if the job reports a problem, such as rejected keys or a stall.
 	Troubled bool `json:",omitempty"`
 	// LagSeconds is how far a mirror's target is behind.
 	LagSeconds float64 `json:",omitempty"`

@@ -8,13 +8,15 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// message is one of OTLP's in JSON: ids are hexadecimal, enums numbers, and 64-bit integers strings.
+// message is an OTLP message in the JSON encoding, in which IDs are hexadecimal, enums are numbers,
+// and 64-bit integers are strings.
 type message map[string]any
 
-// statusError is STATUS_CODE_ERROR, which the SDK numbers otherwise.
+// statusError is OTLP's STATUS_CODE_ERROR. The SDK uses a different number for it.
 const statusError = 2
 
-// encodeRequest makes an ExportTraceServiceRequest of the spans of one tracer. Ours have neither events nor links.
+// encodeRequest builds an ExportTraceServiceRequest from the spans of one tracer. It omits events
+// and links, which Holdfast's spans do not have.
 func encodeRequest(spans []sdk.ReadOnlySpan) message {
 	encoded := make([]message, len(spans))
 	for i, s := range spans {
@@ -38,7 +40,7 @@ func encodeRequest(spans []sdk.ReadOnlySpan) message {
 	}}}
 }
 
-// encodeAttributes knows what ours are: integers and strings.
+// encodeAttributes encodes integer and string attributes, the only types that Holdfast uses.
 func encodeAttributes(attributes []attribute.KeyValue) []message {
 	encoded := make([]message, len(attributes))
 	for i, a := range attributes {

@@ -1,6 +1,8 @@
-// Package otlp sends spans to an OpenTelemetry collector, by OTLP over HTTP in its JSON encoding.
+// Package otlp sends spans to an OpenTelemetry collector, using OTLP over HTTP with the JSON
+// encoding.
 //
-// OpenTelemetry's SDK samples and batches them. Its own exporters would bring gRPC into the program, also the one for HTTP.
+// The OpenTelemetry SDK samples and batches the spans. Its own exporters are not used, because even
+// the one for HTTP would link gRPC into the binary.
 package otlp
 
 import (
@@ -20,17 +22,20 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// Config says where spans go, and which.
+// Config selects the collector and the sampling ratio.
 type Config struct {
-	// Endpoint is the collector's URL; without a path, /v1/traces there.
+	// Endpoint is the collector's URL. The path defaults to /v1/traces.
 	Endpoint string
-	// Headers go with each export, written as in OTEL_EXPORTER_OTLP_HEADERS: name=value,name=value.
+	// Headers are sent with each export. The format is that of OTEL_EXPORTER_OTLP_HEADERS:
+	// name=value,name=value.
 	Headers string
-	// Ratio is the part of the requests that is traced, of those whose client has not decided.
+	// Ratio is the fraction of requests to trace, among the requests whose client has made no
+	// sampling decision.
 	Ratio float64
 }
 
-// Check says what is wrong with the configuration. It does not quote it, since it may hold credentials.
+// Check validates the configuration. Its error does not quote the endpoint or the headers, which
+// may contain credentials.
 func (c Config) Check() error {
 	_, err := c.exporter(nil)
 	return err
@@ -58,7 +63,8 @@ func (c Config) exporter(log hclog.Logger) (*exporter, error) {
 	return e, nil
 }
 
-// NewProvider makes the tracers of a node. Spans that the collector does not take are dropped: no request waits for it.
+// NewProvider returns the tracer provider of a node. Spans that the collector does not accept are
+// dropped, so no request waits for the collector.
 func NewProvider(c Config, node, site, version string, log hclog.Logger) (*sdk.TracerProvider, error) {
 	e, err := c.exporter(log)
 	if err != nil {
@@ -74,7 +80,8 @@ func NewProvider(c Config, node, site, version string, log hclog.Logger) (*sdk.T
 	return sdk.NewTracerProvider(sdk.WithBatcher(e), sdk.WithResource(who), sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(c.Ratio)))), nil
 }
 
-// client follows no redirect: it would take the headers' credentials elsewhere, and a login page would pass for the collector.
+// client does not follow redirects. A redirect would send the credentials in the headers elsewhere,
+// and a login page would look like a successful export.
 var client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 
 // exporter implements sdk.SpanExporter, whose calls never overlap.
@@ -85,7 +92,8 @@ type exporter struct {
 	failing bool
 }
 
-// ExportSpans logs when exports begin and cease to fail. The SDK would print each error, and not in the log's format.
+// ExportSpans logs when exports start and stop failing. It returns no error, because the SDK would
+// print each one outside the log's format.
 func (e *exporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 	if len(spans) == 0 {
 		return nil
@@ -114,10 +122,10 @@ func (e *exporter) post(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 	req.Header = e.header
 	res, err := client.Do(req)
 	if err != nil {
-		return errors.Unwrap(err) // a url.Error, which would quote credentials in the endpoint
+		return errors.Unwrap(err) // drop the url.Error, which would quote the endpoint's credentials
 	}
 	defer res.Body.Close()
-	_, _ = io.CopyN(io.Discard, res.Body, 64<<10) // so that the connection is used again
+	_, _ = io.CopyN(io.Discard, res.Body, 64<<10) // so that the connection is reused
 	if res.StatusCode/100 != 2 {
 		return fmt.Errorf("it answers %s", res.Status)
 	}

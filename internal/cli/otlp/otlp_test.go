@@ -26,7 +26,7 @@ func exportOne(t *testing.T, c Config) string {
 	return log.String()
 }
 
-func TestARedirectIsLoggedAndNotFollowed(t *testing.T) {
+func TestExporter_LogsRedirectWithoutFollowingIt(t *testing.T) {
 	login := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		t.Errorf("another server got the key %q", r.Header.Get("Api-Key"))
 	}))
@@ -38,7 +38,7 @@ func TestARedirectIsLoggedAndNotFollowed(t *testing.T) {
 	}
 }
 
-func TestTheLogHasNoCredentialsOfTheEndpoint(t *testing.T) {
+func TestExporter_KeepsCredentialsOutOfTheLog(t *testing.T) {
 	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer collector.Close()
 	log := exportOne(t, Config{Endpoint: "http://private@" + collector.Listener.Addr().String() + "?key=private"})

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// TokenFile has the secret of a token that may do everything.
+// TokenFile returns the path of the file that holds the management token's secret.
 func (c Config) TokenFile() string { return filepath.Join(c.Dir, "acl-token") }
 
-// prepareToken returns that secret, and draws it if there is none.
+// prepareToken returns the management token's secret, and generates it if there is none.
 func (c Config) prepareToken() (string, error) {
 	b, err := os.ReadFile(c.TokenFile())
 	if errors.Is(err, os.ErrNotExist) {
@@ -32,17 +32,18 @@ func (c Config) prepareToken() (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// bootstrapPause is between two tries to make the first token.
+// bootstrapPause is the time between attempts to bootstrap ACLs.
 const bootstrapPause = 100 * time.Millisecond
 
-// makeToken has the cluster take the token as its first, once there is a leader. It ends with that, or with the cluster.
+// bootstrapACL registers c.token as the cluster's first token, retrying until there is a leader or
+// the cluster is closed.
 func (c *Cluster) makeToken(n Node) {
 	for c.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(c.ctx, lookTimeout)
 		_, _, err := c.clients[n.Name].BootstrapACL(ctx, c.token)
 		cancel()
 		var refused *client.Error
-		if err == nil || errors.As(err, &refused) && refused.Code == "forbidden" { // it has one, from an earlier run
+		if err == nil || errors.As(err, &refused) && refused.Code == "forbidden" { // already bootstrapped in an earlier run
 			return
 		}
 		select {

@@ -17,56 +17,56 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// How patient a cluster is.
+// Timeouts and polling intervals.
 const (
 	// readyWait is how long AwaitReady waits for all nodes.
 	readyWait = 30 * time.Second
-	// lookEvery is the time between two looks at a node, lookTimeout how long
-	// one may take.
+	// pollPeriod is the time between two status requests to a node, and pollTimeout is the timeout
+	// of each.
 	lookEvery   = 250 * time.Millisecond
 	lookTimeout = time.Second
-	// stopWait is how long nodes may take to stop before they are killed: the
-	// leader, and before it all others together.
+	// stopWait is how long nodes have to stop before they are killed. It applies once to all
+	// followers and learners together, and then again to the leader.
 	stopWait = 10 * time.Second
-	// upWait is how long an order to start a node waits until it listens.
+	// upWait is how long StartNode waits for the node to respond.
 	upWait = 15 * time.Second
 )
 
-// Cluster runs five nodes. It starts them, reports what becomes of them, does what it is told,
-// also at its control socket, and stops them. It restarts nothing by itself: a node that ended is
-// something to see.
+// Cluster supervises five node processes. It starts them, reports their events, executes actions
+// such as Cut and Kill, which can also arrive on its control socket, and stops them. It never
+// restarts a node by itself, so that the user can see the effect of an exit.
 //
-// Its goroutines: one per node that looks at it; one per process that waits for it; those of the
-// control server; the spawner.
+// A Cluster runs one goroutine per node to poll it, one per process to wait for it, the goroutines
+// of the control server, and the spawner.
 type Cluster struct {
 	cfg     Config
 	nodes   []Node
-	claim   *os.File // the locked file that makes the directory ours
+	claim   *os.File // the locked file that reserves the directory
 	control *controlServer
 	spawn   *spawner
-	clients map[string]*client.Client // by node
+	clients map[string]*client.Client // by node name
 
-	ctx     context.Context // ends when Close begins: orders give up waiting
+	ctx     context.Context // cancelled when Close begins, so that actions stop waiting
 	cancel  context.CancelFunc
 	looking sync.WaitGroup
-	token   string // that may do everything; empty without access control
+	token   string // the management token; empty without ACLs
 
-	// orders lets one order, or the shutdown, run at a time. It is taken
-	// before mu.
+	// actions serializes actions and the shutdown. It must be locked before mu.
 	orders sync.Mutex
 
-	mu       sync.Mutex // guards all below, and the calls of cfg.News
+	mu       sync.Mutex // guards the fields below, and calls of cfg.OnEvent
 	procs    map[string]*process
-	ordered  map[string]bool // nodes whose process was killed by an order
-	cut      map[string]bool // sites
+	ordered  map[string]bool // nodes that were stopped by Kill
+	cut      map[string]bool // by site name
 	watch    *watcher
 	stopping bool
-	// failed gets the first process that ends before all were ready.
+	// failed receives a description of the first process that exits before all nodes are ready.
 	failed  chan string
-	started bool // all were ready, or the wait for that is over
+	started bool // AwaitReady has returned
 }
 
-// Open takes the directory for a cluster, and listens for orders there. No node runs yet.
+// Open reserves the cluster's directory, and starts serving the control socket in it. It starts no
+// nodes.
 func Open(cfg Config) (*Cluster, error) {
 	dir, err := absDir(cfg.Dir)
 	if err != nil {
@@ -115,7 +115,7 @@ func Open(cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// release gives back what Open has taken, but for the control socket.
+// release frees everything that Open has acquired, except the control socket.
 func (c *Cluster) release() {
 	c.cancel()
 	c.spawn.close()
@@ -125,7 +125,7 @@ func (c *Cluster) release() {
 	_ = c.claim.Close()
 }
 
-// Close stops all nodes, and gives the directory back.
+// Close stops all nodes and releases the directory.
 func (c *Cluster) Close() error {
 	c.cancel()
 	err := c.stop()
@@ -135,10 +135,10 @@ func (c *Cluster) Close() error {
 	return err
 }
 
-// Dir is the absolute path of the cluster's directory.
+// Dir returns the absolute path of the cluster's directory.
 func (c *Cluster) Dir() string { return c.cfg.Dir }
 
-// TokenFile has the secret of a token that may do everything; empty without access control.
+// TokenFile returns the path of the file with the management token's secret, or "" without ACLs.
 func (c *Cluster) TokenFile() string {
 	if !c.cfg.ACL {
 		return ""
@@ -146,7 +146,7 @@ func (c *Cluster) TokenFile() string {
 	return c.cfg.TokenFile()
 }
 
-// AuthorityFile has the authority of the nodes' certificates; empty without TLS.
+// CAFile returns the path of the file with the CA of the nodes' certificates, or "" without TLS.
 func (c *Cluster) AuthorityFile() string {
 	if !c.cfg.TLS {
 		return ""
@@ -154,7 +154,8 @@ func (c *Cluster) AuthorityFile() string {
 	return c.cfg.AuthorityFile()
 }
 
-// Start starts all nodes, with new logs. Some may run when it fails: Close stops them.
+// Start starts all nodes with empty log files. If it fails, some nodes may be running, and Close
+// stops them.
 func (c *Cluster) Start() error {
 	c.orders.Lock()
 	defer c.orders.Unlock()
@@ -176,7 +177,7 @@ func (c *Cluster) Start() error {
 	return nil
 }
 
-// start runs the process of n. orders is held.
+// start starts the process of n. The caller must hold c.actions.
 func (c *Cluster) start(n Node) error {
 	c.mu.Lock()
 	tokens := c.cutTokens()
@@ -194,7 +195,7 @@ func (c *Cluster) start(n Node) error {
 	return nil
 }
 
-// ended takes note of the end of a process.
+// exited records that the process of n has exited.
 func (c *Cluster) ended(n Node, p *process) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -212,8 +213,9 @@ func (c *Cluster) ended(n Node, p *process) {
 	c.newsLocked("%s (pid %d) %s; holdfast dev start %s brings it back", n.Name, p.pid, p.end(), n.Name)
 }
 
-// AwaitReady returns when all nodes may serve and have found a leader, or when ctx ends. If that
-// takes too long, it returns an error for each node that is not ready. If a node has ended, it fails.
+// AwaitReady waits until all nodes are ready and have found a leader, or until ctx is cancelled.
+// After readyWait, it returns an error in unready for each node that is not ready. It fails if a
+// node exits.
 func (c *Cluster) AwaitReady(ctx context.Context) (unready []error, err error) {
 	defer func() {
 		c.mu.Lock()
@@ -235,7 +237,7 @@ func (c *Cluster) AwaitReady(ctx context.Context) (unready []error, err error) {
 		}
 		select {
 		case how := <-c.failed:
-			if strings.Contains(how, "; ") { // it named a remedy itself
+			if strings.Contains(how, "; ") { // the node's message already has a remedy
 				return nil, errors.New(how)
 			}
 			return nil, problem.Refuse("see the logs in "+c.cfg.Dir, "%s", how)
@@ -254,7 +256,7 @@ func (c *Cluster) allReady() bool {
 	return c.watch.allReady()
 }
 
-// look looks at n until Close, and reports what is new.
+// poll requests the status of n periodically until Close, and reports changes.
 func (c *Cluster) look(n Node) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
@@ -282,7 +284,7 @@ func (c *Cluster) look(n Node) {
 	}
 }
 
-// handleRequest does what a request of the control socket says.
+// handleRequest executes a request from the control socket.
 func (c *Cluster) handleRequest(r request) (answer reply, err error) {
 	switch r.Do {
 	case "status":
@@ -301,7 +303,8 @@ func (c *Cluster) handleRequest(r request) (answer reply, err error) {
 	return answer, err
 }
 
-// beginOrder takes orders for an order, which gives it back. A cluster that stops takes none.
+// beginAction locks c.actions, which the caller must unlock. If the cluster is stopping, it returns
+// an error and does not hold the lock.
 func (c *Cluster) beginOrder() error {
 	c.orders.Lock()
 	c.mu.Lock()
@@ -313,8 +316,8 @@ func (c *Cluster) beginOrder() error {
 	return nil
 }
 
-// Cut cuts a site off from the others: all traffic between them stops, silently. Like all orders
-// it returns a sentence that says what was done.
+// Cut isolates a site from the others by silently dropping all traffic between them. Like all
+// actions, it returns a sentence that describes what it did.
 func (c *Cluster) Cut(site string) (string, error) { return c.setCut(site, true) }
 
 // Heal undoes Cut.
@@ -371,8 +374,8 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 	return text, nil
 }
 
-// tellSwitch sets the fault switch of a node that runs. One that has just been
-// started may not listen yet.
+// updateSwitch sets the fault switch of a running node. It retries for a while, because a node that
+// has just started may not be listening yet.
 func (c *Cluster) tellSwitch(n Node, p *process, tokens []string) error {
 	deadline := time.Now().Add(5 * time.Second)
 	for {
@@ -393,7 +396,8 @@ func (c *Cluster) tellSwitch(n Node, p *process, tokens []string) error {
 	}
 }
 
-// cutTokens is the order all fault switches are given. mu is held.
+// cutTokens returns the sites that are cut off, in the form that fault switches take. The caller
+// must hold c.mu.
 func (c *Cluster) cutTokens() []string {
 	tokens := []string{}
 	for site, cut := range c.cut {
@@ -405,7 +409,8 @@ func (c *Cluster) cutTokens() []string {
 	return tokens
 }
 
-// writeInitialCut writes what n is cut off from at its next start. orders is held.
+// writeInitialCut writes the fault switch setting for the next start of n. The caller must hold
+// c.actions.
 func (c *Cluster) writeInitialCut(n Node, tokens []string) error {
 	b, err := json.Marshal(switchOrder{Cut: tokens})
 	if err != nil {
@@ -435,7 +440,7 @@ func (c *Cluster) find(name string) (Node, *process, error) {
 	return Node{}, nil, problem.Refuse("give one of "+strings.Join(names, ", "), "there is no node %q", name)
 }
 
-// Kill ends a node's process at once (SIGKILL).
+// Kill sends SIGKILL to a node's process, and waits for it to exit.
 func (c *Cluster) Kill(name string) (string, error) {
 	if err := c.beginOrder(); err != nil {
 		return "", err
@@ -458,7 +463,8 @@ func (c *Cluster) Kill(name string) (string, error) {
 	return fmt.Sprintf("%s (pid %d) is killed", n.Name, p.pid), nil
 }
 
-// StartNode starts a node that has ended, with the data it had, and returns once it answers.
+// StartNode restarts a node that has exited, with its existing data, and returns once the node
+// responds.
 func (c *Cluster) StartNode(name string) (string, error) {
 	if err := c.beginOrder(); err != nil {
 		return "", err
@@ -481,7 +487,7 @@ func (c *Cluster) StartNode(name string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, upWait)
 	defer cancel()
 	for {
-		// It is up when it answers, also if the answer is that it is not ready.
+		// Any response means that the node is up, even "not ready".
 		var nowhere *client.UnreachableError
 		if err := c.clients[n.Name].Ready(ctx); err == nil || (ctx.Err() == nil && !errors.As(err, &nowhere)) {
 			text := fmt.Sprintf("%s runs again (pid %d)", n.Name, p.pid)
@@ -498,9 +504,8 @@ func (c *Cluster) StartNode(name string) (string, error) {
 	}
 }
 
-// stop ends all processes: learners and followers first, the leader last, so
-// that no election is held on the way down. What is left after stopWait is
-// killed.
+// stop stops all processes. It stops the leader last, so that the shutdown causes no election. A
+// process that is still running after stopWait is killed.
 func (c *Cluster) stop() error {
 	c.orders.Lock()
 	defer c.orders.Unlock()
@@ -544,7 +549,7 @@ func (c *Cluster) stop() error {
 	return errors.Join(errs...)
 }
 
-// Nodes lists the nodes and what has become of them.
+// Nodes returns the current state of each node.
 func (c *Cluster) Nodes() []NodeState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -569,7 +574,7 @@ func (c *Cluster) Nodes() []NodeState {
 	return nodes
 }
 
-// news tells what has happened to the nodes.
+// announce reports an event to cfg.OnEvent.
 func (c *Cluster) news(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -21,7 +21,7 @@ import (
 type Node struct {
 	Name, Site string
 	Role       command.Role
-	HTTP, Raft string // addresses
+	HTTP, Raft string // listen addresses
 	HTTPS      string // empty without TLS
 }
 
@@ -30,24 +30,24 @@ type Config struct {
 	// Dir holds the nodes' data and logs. It may be relative; its absolute path must be
 	// short enough for the sockets in it.
 	Dir string
-	// HTTPPort and RaftPort are the first of five ports in a row, for clients and for traffic
-	// between nodes.
+	// HTTPPort and RaftPort are each the first of five consecutive ports, for clients and for
+	// traffic between nodes.
 	HTTPPort, RaftPort int
-	// HTTPPortChosen and RaftPortChosen say that somebody asked for these very ports. Others
-	// give way to those of the directory's last run.
+	// HTTPPortChosen and RaftPortChosen report whether the user has asked for these ports
+	// explicitly. Otherwise the ports of the directory's last run take precedence.
 	HTTPPortChosen, RaftPortChosen bool
-	// LogStore and LogLevel are given to each node.
+	// LogStore and LogLevel are passed to each node.
 	LogStore, LogLevel string
 	// TLS encrypts the connections of all nodes.
 	TLS bool
-	// ACL has requests judged by their tokens. The first one is in TokenFile.
+	// ACL enables authorization by tokens. The management token is in TokenFile.
 	ACL    bool
-	tokens map[string]string // with which learners enter, by site
-	// Binary is the program whose command "agent" runs a node, Env its environment.
+	tokens map[string]string // the learners' join tokens, by site
+	// Binary is the executable whose "agent" command runs a node, and Env is its environment.
 	Binary string
 	Env    []string
-	// News is told what happens to the nodes, in a sentence without a full stop. It is called
-	// for one at a time, and must not call the cluster.
+	// OnEvent is called with a description of each event, as a sentence without a period. Calls
+	// never overlap. OnEvent must not call the Cluster.
 	News func(sentence string)
 }
 
@@ -71,10 +71,10 @@ func (c Config) Nodes() []Node {
 	return nodes
 }
 
-// httpsOffset is from a node's port for clients to that for those who speak TLS.
+// httpsOffset is the distance from a node's HTTP port to its HTTPS port.
 const httpsOffset = 100
 
-// AgentArgs is the command line of a node.
+// AgentArgs returns the command-line arguments of a node.
 func (c Config) AgentArgs(n Node) []string {
 	args := []string{
 		"agent", "--node", n.Name, "--site", n.Site, "--role", string(n.Role),
@@ -109,11 +109,12 @@ func (c Config) AgentArgs(n Node) []string {
 func (c Config) faultSocket(n Node) string { return filepath.Join(c.Dir, n.Name+".sock") }
 func (c Config) log(n Node) string         { return filepath.Join(c.Dir, n.Name+".log") }
 
-// maxSocketPath is what all systems accept as the path of a unix socket, less
-// the longest name we put in the directory.
+// maxSocketPath is the maximum length of the cluster directory's path. It is the longest Unix
+// socket path that all systems accept, minus the longest socket name in the directory.
 const maxSocketPath = 103 - len("/control.sock")
 
-// absDir is the absolute path of a cluster's directory.
+// absDir returns the absolute path of a cluster's directory. It rejects a path that is too long for
+// sockets.
 func absDir(dir string) (string, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
@@ -125,8 +126,8 @@ func absDir(dir string) (string, error) {
 	return abs, nil
 }
 
-// recordFile marks a directory as a cluster's. It remembers the cluster's ports, which the
-// data in the directory refers to, and is locked while the cluster runs.
+// recordFile marks a directory as a dev cluster's. It stores the cluster's ports, which the nodes'
+// data refers to, and is locked while the cluster runs.
 const recordFile = "dev.json"
 
 type record struct {
@@ -134,8 +135,8 @@ type record struct {
 	RaftPort int `json:"raft_port"`
 }
 
-// claimDir makes sure that the cluster can run, and takes its directory until the returned file
-// is closed or the process ends. Nothing is changed on disk if the cluster cannot run.
+// claimDir checks that the cluster can run, and locks its directory until the returned file is
+// closed or the process exits. It changes nothing on disk if the cluster cannot run.
 func (c *Config) claimDir() (claim *os.File, err error) {
 	path := filepath.Join(c.Dir, recordFile)
 	defer func() {
@@ -179,7 +180,7 @@ func (c *Config) claimDir() (claim *os.File, err error) {
 	return claim, c.writeRecord(claim)
 }
 
-// checkEmpty refuses a directory that holds anything. There may be none.
+// checkEmpty rejects a directory that is not empty. A missing directory is accepted.
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	switch {
@@ -207,14 +208,15 @@ func (c *Config) writeRecord(f *os.File) error {
 	return nil
 }
 
-// takePorts takes the ports of the directory's last run where nobody chose others.
+// takePorts uses the ports of the directory's last run, unless the user has chosen others. It
+// rejects a change of the Raft ports.
 func (c *Config) takePorts(f *os.File) error {
 	var last record
 	b, err := io.ReadAll(f)
 	if err != nil {
 		return problem.File(f.Name(), err)
 	}
-	if len(b) == 0 { // a first run that was cut short
+	if len(b) == 0 { // the first run was interrupted
 		return nil
 	}
 	if err := json.Unmarshal(b, &last); err != nil {
@@ -233,7 +235,7 @@ func (c *Config) takePorts(f *os.File) error {
 	return nil
 }
 
-// checkPorts refuses ports that are out of range or in use.
+// checkPorts rejects ports that are out of range or in use.
 func (c *Config) checkPorts() error {
 	nodes := c.Nodes()
 	last := len(nodes) - 1
@@ -274,7 +276,7 @@ func (c *Config) checkPorts() error {
 	return nil
 }
 
-// lockFile refuses when another process has the lock.
+// lockFile locks f, and fails if another process holds the lock.
 func lockFile(f *os.File, dir string) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {

@@ -14,21 +14,21 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// request is what another process asks of the cluster: one JSON line, answered by one.
+// request is a message to the control socket. Each request and each reply is one line of JSON.
 type request struct {
 	Do   string `json:"do"` // cut, heal, kill, start, status
 	What string `json:"what,omitempty"`
 }
 
-// reply is the answer.
+// reply is the response to a request.
 type reply struct {
 	Text   string      `json:"text,omitempty"`
 	Nodes  []NodeState `json:"nodes,omitempty"`
-	Cause  string      `json:"cause,omitempty"` // set on refusal
+	Cause  string      `json:"cause,omitempty"` // set if the request failed
 	Remedy string      `json:"remedy,omitempty"`
 }
 
-// NodeState is a node and what has become of it.
+// NodeState describes a node and its process.
 type NodeState struct {
 	Name  string
 	Site  string
@@ -37,18 +37,18 @@ type NodeState struct {
 	URL   string
 	HTTP  string
 	Raft  string
-	PID   int // 0 when it does not run
+	PID   int // 0 if the node is not running
 	Cut   bool
 	Log   string
 }
 
 func controlSocket(dir string) string { return filepath.Join(dir, "control.sock") }
 
-// replyTimeout is more than any order takes.
+// replyTimeout is longer than any action takes.
 const replyTimeout = time.Minute
 
-// Order has the cluster that another process runs in dir do something: cut or heal a site, kill
-// or start a node. It returns a sentence that says what was done.
+// Do sends an action to the cluster that another process runs in dir. do is "cut" or "heal" with a
+// site, or "kill" or "start" with a node. Do returns a sentence that describes what was done.
 func Order(dir, do, what string) (string, error) {
 	r, err := ask(dir, request{Do: do, What: what})
 	return r.Text, err
@@ -60,7 +60,7 @@ func Nodes(dir string) ([]NodeState, error) {
 	return r.Nodes, err
 }
 
-// ask sends one request to the cluster in dir.
+// call sends one request to the cluster in dir.
 func ask(dir string, r request) (reply, error) {
 	abs, err := absDir(dir)
 	if err != nil {
@@ -87,13 +87,13 @@ func ask(dir string, r request) (reply, error) {
 	return answer, nil
 }
 
-// controlServer answers requests at the control socket.
+// controlServer serves the control socket.
 type controlServer struct {
 	l       net.Listener
 	running sync.WaitGroup
 }
 
-// serveControl answers every request with what do returns, until close.
+// serveControl listens at path, and passes each request to do until the server is closed.
 func serveControl(path string, do func(request) (reply, error)) (*controlServer, error) {
 	if err := removeDeadSocket(path); err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func serveControl(path string, do func(request) (reply, error)) (*controlServer,
 
 func answerControl(c net.Conn, do func(request) (reply, error)) {
 	defer func() { _ = c.Close() }()
-	// A request comes at once; how long its answer takes is for do to bound.
+	// The client sends its request at once. The handler is responsible for limiting its own time.
 	if c.SetReadDeadline(time.Now().Add(2*time.Second)) != nil {
 		return
 	}
@@ -136,7 +136,7 @@ func answerControl(c net.Conn, do func(request) (reply, error)) {
 	_ = json.NewEncoder(c).Encode(answer)
 }
 
-// close returns when all requests are answered.
+// close stops listening, and waits for the requests in progress.
 func (s *controlServer) close() {
 	_ = s.l.Close()
 	s.running.Wait()

@@ -1,8 +1,9 @@
-// Package devcluster runs a cluster of three sites on this machine, to try things on: five
-// nodes, each a process of its own, that can be cut off, killed and started again.
+// Package devcluster runs a three-site cluster on this machine for experiments. Its five nodes are
+// separate processes that can be cut off, killed and restarted.
 //
-// Open takes the cluster's directory, Start starts the nodes, Close stops them. Meanwhile
-// other processes reach the cluster through a socket in its directory: see Order and Nodes.
+// Open reserves the cluster's directory, Start starts the nodes, and Close stops them. In between,
+// other processes control the cluster through a socket in its directory; see Do and Nodes.
 //
-// A node takes orders, too: its fault switch says which others it is cut off from.
+// Each node also serves a socket, its fault switch, which sets the sites and nodes that it is cut
+// off from; see ServeFaultSwitch.
 package devcluster

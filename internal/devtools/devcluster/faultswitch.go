@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// switchOrder is the one thing a fault switch can be told: whom to be cut off
-// from, as tokens of cutnet.Switch: "east" cuts a site, "node:n1" a node. It
-// replaces what was said before; an empty list heals everything.
+// switchRequest is the only request that a fault switch accepts. It lists what to cut off, as
+// tokens of cutnet.Switch: "east" is a site, and "node:n1" is a node. It replaces the previous
+// list, so an empty list heals all cuts.
 type switchOrder struct {
 	Cut []string `json:"cut"`
 }
@@ -26,18 +26,16 @@ type switchAnswer struct {
 	Error string `json:"error,omitempty"`
 }
 
-// initialCut is the file beside the socket that holds the order in force when
-// a node starts, so that one which is cut off stays so from its first packet.
-// Whoever works the switch writes it; the node only reads it.
+// initialCut returns the path of the file that holds the request to apply at startup, so that a
+// node that is cut off stays so from its first packet. The supervisor writes the file, and the node
+// only reads it.
 func initialCut(socket string) string { return socket + ".cut" }
 
-// ServeFaultSwitch listens at a unix socket for orders, one JSON object per
-// line, each answered by one line, and passes them to setCut, one at a time.
-// It has called setCut with the initial order, if there is one, when it
-// returns: the transport is to be served only after that.
+// ServeFaultSwitch listens on a Unix socket for requests, and passes them to setCut one at a time.
+// Each request and each response is one line of JSON. If there is an initial request,
+// ServeFaultSwitch applies it before it returns, so the transport should be served only afterwards.
 //
-// Close ends the connections, removes the socket, and returns when no call of
-// setCut runs any more.
+// Close closes the connections, removes the socket, and waits for any call of setCut to return.
 func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
 	if err := removeDeadSocket(path); err != nil {
 		return nil, err
@@ -47,8 +45,8 @@ func ServeFaultSwitch(path string, setCut func([]string)) (io.Closer, error) {
 		return nil, problem.Refuse("choose another --fault-switch", "fault switch %s cannot be served: %w", path, err)
 	}
 	s := &faultSwitch{l: l, setCut: setCut, conns: map[net.Conn]struct{}{}}
-	// The file is read after the socket is there: an order given from now on
-	// either is in the file already, or comes through the socket.
+	// Read the file after the socket exists. Then any request is either in the file already, or
+	// arrives through the socket.
 	switch b, err := os.ReadFile(initialCut(path)); {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
@@ -68,7 +66,7 @@ type faultSwitch struct {
 	l       net.Listener
 	running sync.WaitGroup // accept and one goroutine per connection
 
-	mu     sync.Mutex // guards all below and the calls of setCut
+	mu     sync.Mutex // guards the fields below, and calls of setCut
 	setCut func([]string)
 	conns  map[net.Conn]struct{}
 	closed bool
@@ -136,8 +134,8 @@ func (s *faultSwitch) Close() error {
 	return err
 }
 
-// removeDeadSocket removes what a killed process left at the path, and refuses
-// if something lives there.
+// removeDeadSocket removes a socket that a killed process has left at path. It fails if the socket
+// is in use, or if path is not a socket.
 func removeDeadSocket(path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -156,7 +154,7 @@ func removeDeadSocket(path string) error {
 	return os.Remove(path)
 }
 
-// setFaultSwitch sends one order to the fault switch at path.
+// setFaultSwitch sends one request to the fault switch at path.
 func setFaultSwitch(path string, cut []string) error {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestTheFaultSwitchObeysLines(t *testing.T) {
+func TestFaultSwitch_AppliesRequests(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s.sock")
 	var orders []string
 	s, err := ServeFaultSwitch(path, func(tokens []string) { orders = append(orders, strings.Join(tokens, "+")) })
@@ -48,7 +48,7 @@ func TestTheFaultSwitchObeysLines(t *testing.T) {
 	}
 }
 
-func TestTheFaultSwitchBeginsWithTheInitialOrder(t *testing.T) {
+func TestFaultSwitch_AppliesInitialCut(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s.sock")
 	if err := os.WriteFile(initialCut(path), []byte(`{"cut":["west"]}`), 0o600); err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func TestTheFaultSwitchBeginsWithTheInitialOrder(t *testing.T) {
 	}
 }
 
-func TestTheFaultSwitchReplacesADeadSocketOnly(t *testing.T) {
+func TestFaultSwitch_ReplacesOnlyDeadSocket(t *testing.T) {
 	dir := t.TempDir()
 	dead := filepath.Join(dir, "dead.sock")
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: dead, Net: "unix"})

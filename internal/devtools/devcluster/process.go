@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// spawner starts processes, all from one operating system thread that lives as
-// long as the spawner: Linux takes the death of the thread that started a
-// child for the death of its parent.
+// spawner starts all processes from one OS thread that lives as long as the spawner. Linux sends
+// the parent-death signal when the thread that started a child exits, not when the process does.
 type spawner struct {
 	work chan func()
 	done chan struct{}
@@ -33,24 +32,24 @@ func newSpawner() *spawner {
 	return s
 }
 
-// close ends the thread. All children have ended before.
+// close releases the thread. All children must have exited.
 func (s *spawner) close() {
 	close(s.work)
 	<-s.done
 }
 
-// process is one run of a child.
+// process is one run of a child process.
 type process struct {
 	pid   int
 	cmd   *exec.Cmd
-	stdin io.Closer // its other end is the child's sign that we live
+	stdin io.Closer // the child stops when this pipe is closed
 	log   string
-	done  chan struct{} // closed when the process has ended
-	err   error         // of Wait, once done is closed
+	done  chan struct{} // closed when the process has exited
+	err   error         // result of Wait; valid once done is closed
 }
 
-// spawn starts binary with its output appended to the file log. ended is called
-// on a goroutine of its own after the process ended.
+// spawn starts binary, and appends its output to the file log. It calls ended on a separate
+// goroutine after the process has exited.
 func (s *spawner) spawn(binary string, args, env []string, log string, ended func(*process)) (*process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
@@ -71,7 +70,7 @@ func (s *spawner) spawn(binary string, args, env []string, log string, ended fun
 		return nil, problem.Refuse("check the program file", "%s cannot be started: %w", binary, err)
 	}
 	p := &process{pid: cmd.Process.Pid, cmd: cmd, stdin: stdin, log: log, done: make(chan struct{})}
-	go func() { // ends with the process
+	go func() { // runs until the process exits
 		p.err = cmd.Wait()
 		close(p.done)
 		ended(p)
@@ -88,7 +87,7 @@ func (p *process) running() bool {
 	}
 }
 
-// signal sends a signal; a process that has ended already is no error.
+// signal sends a signal. It is not an error if the process has already exited.
 func (p *process) signal(sig os.Signal) error {
 	if err := p.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -96,7 +95,7 @@ func (p *process) signal(sig os.Signal) error {
 	return nil
 }
 
-// end says how the process ended, with its last words if it failed by itself.
+// describeExit describes how the process exited, including its error message if it printed one.
 func (p *process) end() string {
 	var exit *exec.ExitError
 	switch {
@@ -115,8 +114,8 @@ func (p *process) end() string {
 	}
 }
 
-// lastWords finds the line with which an agent reported its failure: the last
-// one of its log that has our form.
+// lastError returns the error with which an agent exited, which is the last line of its log that
+// starts with "holdfast: ".
 func lastWords(log string) string {
 	f, err := os.Open(log)
 	if err != nil {

@@ -4,7 +4,6 @@ package devcluster
 
 import "syscall"
 
-// childAttributes put a child in a process group of its own, so that Ctrl-C
-// reaches only this process. That a child ends with this process is left to
-// its standard input: see --with-parent.
+// childAttributes puts a child in its own process group, so that Ctrl-C reaches only this process.
+// The child detects this process's exit by EOF on its standard input; see --with-parent.
 func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -11,13 +11,14 @@ import (
 
 func (c Config) secretFile() string { return filepath.Join(c.Dir, "tls-secret") }
 
-// AuthorityFile has the authority of the nodes' certificates, for clients.
+// CAFile returns the path of the file with the CA of the nodes' certificates, for use by clients.
 func (c Config) AuthorityFile() string { return filepath.Join(c.Dir, "ca.pem") }
 
-// tokenLife is how long learners may enter with the token that they are started with.
+// tokenLife is the lifetime of the learners' join tokens.
 const tokenLife = 24 * time.Hour
 
-// prepareTLS makes the cluster's secret, if there is none, and what follows from it.
+// prepareTLS generates the cluster secret if there is none, and derives the CA file and the join
+// tokens from it.
 func (c *Config) prepareTLS() error {
 	secret, err := os.ReadFile(c.secretFile())
 	if os.IsNotExist(err) {

@@ -8,40 +8,40 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/units"
 )
 
-// observation is one look at a node.
+// observation is the result of one status request to a node.
 type observation struct {
-	// err is why it did not answer; nil when it did.
+	// err is nil if the node responded.
 	err    error
 	status command.ReplicaStatus
 }
 
-// patience is how many looks in a row a node may leave unanswered before that
-// is news.
+// maxFailedPolls is the number of consecutive failed polls after which a node is reported as
+// unresponsive.
 const patience = 4
 
-// contactPatience is how many looks a node that was just started may take to
-// find a leader before that is news.
+// maxCutOffPolls is the number of polls after which a newly started learner is reported as having
+// no contact with a leader.
 const contactPatience = 8
 
-// watcher turns looks at the nodes into news: what a person would want to be
-// told. It is not safe for concurrent use.
+// watcher turns the polled status of the nodes into events for the user. It is not safe for
+// concurrent use.
 type watcher struct {
-	leader   string    // node that leads as far as we have seen, "" when none
-	former   string    // node that led last
+	leader   string    // the current leader, or "" if none is known
+	former   string    // the most recent leader
 	leftAt   time.Time // when leader became ""
 	nodes    map[string]*watched
 	siteOf   map[string]string
 	announce func(format string, args ...any)
 }
 
-// watched is what the last looks at a node have shown.
+// watched summarizes the recent polls of one node.
 type watched struct {
 	observation
 	unanswered int
-	silent     bool // its silence has been announced
-	hadContact bool // its process has had contact to a leader
-	looks      int  // in a row that showed it cut off
-	cutOff     bool // that has been announced, and it has not been level since
+	silent     bool // it has been reported as unresponsive
+	hadContact bool // its process has had contact with a leader
+	looks      int  // consecutive polls that showed it cut off
+	cutOff     bool // it has been reported as cut off, and has not caught up since
 }
 
 func newWatcher(layout []Node, announce func(string, ...any)) *watcher {
@@ -53,7 +53,7 @@ func newWatcher(layout []Node, announce func(string, ...any)) *watcher {
 	return w
 }
 
-// observe takes one look at a running node into account.
+// observe processes one poll of a running node.
 func (w *watcher) observe(node string, s observation, now time.Time) {
 	n := w.nodes[node]
 	before := n.observation
@@ -92,7 +92,7 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 	}
 }
 
-// observeCopy takes the condition of a learner's copy into account.
+// observeReplica processes the replica status of a learner.
 func (w *watcher) observeCopy(node string, n *watched, is string, lastBefore command.CatchUp) {
 	site := w.siteOf[node]
 	switch is {
@@ -120,7 +120,7 @@ func (w *watcher) observeCopy(node string, n *watched, is string, lastBefore com
 	}
 }
 
-// caughtUp says how a copy got level, if it is news.
+// caughtUp describes how a replica caught up, or returns "" if there was no new catch-up.
 func caughtUp(now, before command.CatchUp) string {
 	if now.Kind == "" || now == before {
 		return ""
@@ -128,7 +128,7 @@ func caughtUp(now, before command.CatchUp) string {
 	return fmt.Sprintf(", by %s: %s, %s", now.Kind, units.Plural(now.Records, "record"), units.Bytes(now.Bytes))
 }
 
-// ended forgets a node whose process has ended.
+// exited resets the state of a node whose process has exited.
 func (w *watcher) ended(node string, now time.Time) {
 	w.nodes[node] = &watched{}
 	w.leaderLost(node, now)
@@ -152,7 +152,7 @@ func (w *watcher) leaderLost(node string, now time.Time) {
 	}
 }
 
-// allReady reports whether every node has been seen with contact to a leader.
+// allReady reports whether every node has been seen in contact with a leader.
 func (w *watcher) allReady() bool {
 	for _, n := range w.nodes {
 		if s := n.status.Status; !n.status.Running || s == "starting" || s == "cut-off" {
@@ -162,7 +162,7 @@ func (w *watcher) allReady() bool {
 	return w.leader != ""
 }
 
-// state is a node's part and condition in a word or two.
+// state describes a node's role or condition in a few words.
 func (w *watcher) state(node string) string {
 	switch n := w.nodes[node]; {
 	case n.silent:

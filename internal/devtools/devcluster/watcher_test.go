@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-func TestTheWatcherTellsWhatIsNews(t *testing.T) {
+func TestWatcher_ReportsEvents(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	see := func(mode, status string) observation {
 		return observation{status: command.ReplicaStatus{Running: true, Mode: mode, Status: status}}
