@@ -53,12 +53,12 @@ type nodeRanges struct {
 	host    []netip.Addr
 	log     hclog.Logger
 
-	mu   sync.Mutex
-	said map[netip.Addr]time.Time // guarded by mu: when each rejected address was last logged
+	mu       sync.Mutex
+	loggedAt map[netip.Addr]time.Time // guarded by mu: when each rejected address was last logged
 }
 
 // rejectionLogPeriod is the minimum time between two log lines about the same rejected address.
-const refusalPeriod = time.Minute
+const rejectionLogPeriod = time.Minute
 
 // errRange reports that a peer's address is not allowed.
 var errRange = errors.New("the address is in no range of --allow-nodes")
@@ -76,11 +76,11 @@ func (n *nodeRanges) admits(remote net.Addr) bool {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.said) > 1000 {
-		clear(n.said)
+	if len(n.loggedAt) > 1000 {
+		clear(n.loggedAt)
 	}
-	if time.Since(n.said[address]) > refusalPeriod {
-		n.said[address] = time.Now()
+	if time.Since(n.loggedAt[address]) > rejectionLogPeriod {
+		n.loggedAt[address] = time.Now()
 		n.log.Warn("connection refused: "+errRange.Error(), "address", address)
 	}
 	return false
@@ -134,7 +134,7 @@ const accessPeriod = time.Second
 
 // enforceNodeRanges closes the connections to peers whose addresses are no longer allowed. It
 // returns when the run ends.
-func (r *nodeRun) followRanges() {
+func (r *nodeRun) enforceNodeRanges() {
 	last := r.access()
 	for {
 		select {

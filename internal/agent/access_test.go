@@ -12,23 +12,23 @@ import (
 )
 
 // fakeConn is a connection that only has a remote address.
-type endOf struct {
+type fakeConn struct {
 	net.Conn
 	address string
 }
 
-func (c endOf) RemoteAddr() net.Addr {
+func (c fakeConn) RemoteAddr() net.Addr {
 	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.address))
 }
-func (endOf) Close() error { return nil }
+func (fakeConn) Close() error { return nil }
 
 func TestNodeRanges_AllowOnlyListedAndLocalAddresses(t *testing.T) {
 	allowed := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	n := &nodeRanges{
 		allowed: func() []netip.Prefix { return allowed }, host: []netip.Addr{netip.MustParseAddr("192.0.2.9")},
-		log: hclog.NewNullLogger(), said: map[netip.Addr]time.Time{},
+		log: hclog.NewNullLogger(), loggedAt: map[netip.Addr]time.Time{},
 	}
-	dial := n.dialer(func(_ context.Context, address string) (net.Conn, error) { return endOf{nil, address}, nil })
+	dial := n.dialer(func(_ context.Context, address string) (net.Conn, error) { return fakeConn{nil, address}, nil })
 	for address, may := range map[string]bool{"10.1.2.3:1": true, "[::ffff:10.1.2.3]:1": true, "192.0.2.1:1": false, "192.0.2.9:1": true, "127.0.0.1:1": true, "[fd00::1]:1": false} {
 		if _, err := dial(t.Context(), address); (err == nil) != may || err != nil && !errors.Is(err, errRange) {
 			t.Errorf("%s: %v", address, err)

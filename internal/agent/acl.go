@@ -97,7 +97,7 @@ const tokensPeriod = 2 * time.Second
 // watchACLBootstrap logs a warning when a new bootstrap token is created anywhere in the cluster,
 // and when the cluster has tokens but this node runs without ACLs. It also calls requireProofs
 // while that is needed. It returns when the run ends.
-func (r *nodeRun) followTokens() {
+func (r *nodeRun) watchACLBootstrap() {
 	for known, looked := uint64(0), false; ; {
 		select {
 		case <-time.After(tokensPeriod):

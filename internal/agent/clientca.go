@@ -16,7 +16,7 @@ import (
 )
 
 // clientCAs verifies client certificates against the last usable contents of the --client-ca file.
-type clientAuthorities struct {
+type clientCAs struct {
 	mu      sync.Mutex
 	text    []byte     // guarded by mu
 	trust   *pki.Trust // guarded by mu; nil before the file was usable
@@ -26,13 +26,13 @@ type clientAuthorities struct {
 	open       sync.Map   // net.Conn to *pki.Peer, for the connections whose certificate was accepted
 }
 
-func (a *clientAuthorities) current() (*pki.Trust, error) {
+func (a *clientCAs) current() (*pki.Trust, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.trust, a.problem
 }
 
-func (a *clientAuthorities) read(file string, log hclog.Logger) {
+func (a *clientCAs) read(file string, log hclog.Logger) {
 	text, err := pki.ReadText(file)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -52,7 +52,7 @@ func (a *clientAuthorities) read(file string, log hclog.Logger) {
 // require makes conf demand a client certificate from the CAs in file. Until ctx is cancelled, it
 // reloads the file and closes connections whose certificate is no longer valid. admit can reject a
 // certificate that is otherwise valid.
-func (a *clientAuthorities) require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) error {
+func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, admit func(*x509.Certificate) error, log hclog.Logger) error {
 	a.read(file, log)
 	if trust, err := a.current(); trust == nil {
 		return err
@@ -88,7 +88,7 @@ func (a *clientAuthorities) require(ctx context.Context, conf *tls.Config, file 
 }
 
 // recheck closes the connections that fail check.
-func (a *clientAuthorities) recheck(check func(*pki.Peer) error, log hclog.Logger) {
+func (a *clientCAs) recheck(check func(*pki.Peer) error, log hclog.Logger) {
 	a.rechecking.Lock()
 	defer a.rechecking.Unlock()
 	a.open.Range(func(key, peer any) bool {

@@ -26,11 +26,11 @@ func TestClientCAs_ReloadTheirFile(t *testing.T) {
 		must(err)
 		roots, file := authorities.Roots(), filepath.Join(t.TempDir(), "ca.pem")
 		r := &nodeRun{ctx: t.Context(), cfg: Config{TLS: TLS{ClientCAFile: file}}, log: hclog.NewNullLogger(), recovery: &recovery{}}
-		if _, err := r.forClients(); err == nil {
+		if _, err := r.clientTLSConfig(); err == nil {
 			t.Error("the port opens without the file")
 		}
 		must(os.WriteFile(file, pki.EncodeCertificates(roots[:1]), 0o600))
-		port, err := r.forClients()
+		port, err := r.clientTLSConfig()
 		must(err)
 		want := x509.NewCertPool()
 		want.AddCert(roots[1])
@@ -46,7 +46,7 @@ func TestClientCAs_ReloadTheirFile(t *testing.T) {
 				t.Errorf("with a file of %d bytes the second authority is not the one in force", len(text))
 			}
 		}
-		_, err = r.forClients() // as in a restart after a disk failure
+		_, err = r.clientTLSConfig() // as in a restart after a disk failure
 		must(err)
 	})
 }

@@ -101,7 +101,7 @@ func newLogger(cfg Config, host Host, part string) hclog.Logger {
 		o.Exclude = hclog.ExcludeFuncs{
 			hclog.ExcludeByPrefix("failed to heartbeat to").Exclude,
 			hclog.ExcludeByPrefix("failed to pipeline appendEntries").Exclude,
-			new(repeats).exclude,
+			new(repeatFilter).exclude,
 		}.Exclude
 	}
 	return hclog.New(o)

@@ -40,7 +40,7 @@ func listenUnix(path string) (net.Listener, error) {
 type tlsListener struct {
 	net.Listener
 	conf    *tls.Config
-	clients *clientAuthorities
+	clients *clientCAs
 }
 
 // Accept implements net.Listener.
@@ -55,7 +55,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 // clientConn is a TLS connection from a client that also gives access to its underlying socket.
 type clientConn struct {
 	*tls.Conn
-	clients *clientAuthorities
+	clients *clientCAs
 }
 
 // plainRequestResponse is sent to a client that speaks plain HTTP to the HTTPS port.

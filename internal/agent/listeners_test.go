@@ -53,7 +53,7 @@ func TestClientConn_ClosesWhenTheCertificateBecomesInvalid(t *testing.T) {
 				}
 			}
 			write(bundle)
-			var clients clientAuthorities
+			var clients clientCAs
 			conf := &tls.Config{Certificates: []tls.Certificate{ca}, SessionTicketsDisabled: true}
 			if err := clients.require(t.Context(), conf, file, func(*x509.Certificate) error { return nil }, hclog.NewNullLogger()); err != nil {
 				t.Fatal(err)
@@ -91,7 +91,7 @@ func TestClientConn_ExplainsPlainHTTP(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	go func() {
-		_, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, &tls.Config{}), &clientAuthorities{}})
+		_, _ = io.Copy(io.Discard, &clientConn{tls.Server(far, &tls.Config{}), &clientCAs{}})
 		_ = far.Close()
 	}()
 	go func() { _, _ = io.WriteString(near, "GET / HTTP/1.1\r\nHost: n1\r\n\r\n") }()

@@ -38,7 +38,7 @@ type openDisk struct {
 func (a *nodeInfo) Hello() command.Hello {
 	h := command.Hello{
 		ClusterID: a.identity.ClusterID, Epoch: a.identity.Epoch,
-		ID: a.self.ID, Name: a.self.Name, Site: a.self.Site, RaftAddr: a.self.RaftAddr, Incarnation: a.incarnation, TLS: a.certificates.Load().there(),
+		ID: a.self.ID, Name: a.self.Name, Site: a.self.Site, RaftAddr: a.self.RaftAddr, Incarnation: a.incarnation, TLS: a.certificates.Load().present(),
 	}
 	d := a.disk.Load()
 	if d == nil {
@@ -77,7 +77,7 @@ func (a *nodeInfo) Newer(forks []command.Fork) {
 
 // setNode makes n the node that serves the transport's calls, and passes it the forks that were
 // reported earlier.
-func (a *nodeInfo) created(n *node.Node) {
+func (a *nodeInfo) setNode(n *node.Node) {
 	a.learning.Lock()
 	defer a.learning.Unlock()
 	a.node.Store(n)

@@ -38,21 +38,21 @@ const (
 type recovery struct {
 	// dataKept returns nil if a majority of the voters has the cluster's data without this node.
 	// Otherwise it returns the reason why that is not certain.
-	kept func(context.Context, Config) error
+	dataKept func(context.Context, Config) error
 
 	// certificate is the certificate that the node used last.
 	certificate atomic.Pointer[pki.Credentials]
 	// clientCA also outlives a run, because its file may be unusable at the next start.
-	clientCA clientAuthorities
+	clientCA clientCAs
 
 	starts   atomic.Uint64 // number of restarts after a disk failure
 	failedAt time.Time
 	backoff  time.Duration // the delay after the last failure
 	id       string        // the node's ID in the last run
 	// starting is true from the end of a run that asked for a restart until the node is up again.
-	starting bool
-	problem  error // why the last start failed and is retried after backoff, or nil
-	proofs   int   // consecutive times that dataKept returned nil
+	starting      bool
+	problem       error // why the last start failed and is retried after backoff, or nil
+	confirmations int   // consecutive times that dataKept returned nil
 }
 
 // failed records a disk failure, and returns how long to wait before using the disk again.
@@ -75,7 +75,7 @@ func (r *recovery) nextStart(ctx context.Context, cfg Config, err error) (next C
 	case errors.As(err, &restart):
 		r.starting = true
 		return cfg, true
-	case errors.As(err, &lost), cfg.hasStandby() && diskBroken(err) && r.mayAbandonData(r.kept(ctx, cfg)):
+	case errors.As(err, &lost), cfg.hasStandby() && diskBroken(err) && r.mayAbandonData(r.dataKept(ctx, cfg)):
 		cfg.DataDir, cfg.BootstrapExpect = cfg.StandbyDir, 0
 		r.starting = false
 		return cfg, true
@@ -92,11 +92,11 @@ func (r *recovery) nextStart(ctx context.Context, cfg Config, err error) (next C
 // often fails for the others a moment later.
 func (r *recovery) mayAbandonData(err error) bool {
 	if err != nil {
-		r.proofs = 0
+		r.confirmations = 0
 		return false
 	}
-	r.proofs++
-	return r.proofs >= abandonProofs
+	r.confirmations++
+	return r.confirmations >= abandonConfirmations
 }
 
 // checkIdentity rejects a restart with an ID other than that of the last run. That happens if the
@@ -110,7 +110,7 @@ func (r *recovery) checkIdentity(cfg Config, id string) error {
 }
 
 // nodeUp records that the node has started.
-func (r *recovery) nodeUp() { r.starting, r.proofs = false, 0 }
+func (r *recovery) nodeUp() { r.starting, r.confirmations = false, 0 }
 
 // mayRecover reports whether a start that failed with err may succeed later without an operator's
 // help.
@@ -133,18 +133,18 @@ type diskMonitor struct {
 	node     *node.Node
 	log      hclog.Logger
 	recovery *recovery
-	kept     func(context.Context) error // see recovery.dataKept
+	dataKept func(context.Context) error // see recovery.dataKept
 
-	probing chan error // result of the probe in progress, or nil
-	hangs   time.Time  // zero unless the disk is stalled
-	warned  bool       // it has logged that it cannot switch to the standby directory
+	probing      chan error // result of the probe in progress, or nil
+	stalledSince time.Time  // zero unless the disk is stalled
+	warned       bool       // it has logged that it cannot switch to the standby directory
 }
 
 // watch reports a disk failure to the node on failed, and then either restarts the node when the
 // disk recovers, or gives up on the disk. It returns a *diskLost to end the run and switch to the
 // standby directory, and nil when ctx is cancelled.
 func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
-	tick := time.NewTicker(diskLook)
+	tick := time.NewTicker(diskPollPeriod)
 	defer tick.Stop()
 	watched := k.dir.Disk()
 	failures := watched.Failed()
@@ -161,7 +161,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 			k.log.Error("the disk has failed", "error", failure, "looked at again in", backoff, "starts again by itself", mayRecover(failure))
 			failed <- withRestartHint(failure)
 		case <-look:
-			if mayRecover(failure) && k.again(ctx) {
+			if mayRecover(failure) && k.restartIfHealthy(ctx) {
 				<-ctx.Done()
 				return nil
 			}
@@ -179,7 +179,7 @@ func (k *diskMonitor) watch(ctx context.Context, failed chan<- error) error {
 
 // restartIfHealthy probes the disk, and restarts the node if the probe succeeds. It reports whether
 // it did.
-func (k *diskMonitor) again(ctx context.Context) bool {
+func (k *diskMonitor) restartIfHealthy(ctx context.Context) bool {
 	if k.probing == nil {
 		k.probing = make(chan error, 1)
 		go func(done chan<- error) { done <- k.dir.Well() }(k.probing) // runs until the disk responds
@@ -206,11 +206,11 @@ func (k *diskMonitor) again(ctx context.Context) bool {
 func (k *diskMonitor) hung(d command.Disk, now time.Time) bool {
 	switch {
 	case !k.cfg.hasStandby() || d.State != command.DiskStalled:
-		k.hangs = time.Time{}
-	case k.hangs.IsZero():
-		k.hangs = now
-	case now.Sub(k.hangs) > k.cfg.StandbyAfter:
-		k.hangs = now.Add(minBackoff - k.cfg.StandbyAfter) // return true again after minBackoff
+		k.stalledSince = time.Time{}
+	case k.stalledSince.IsZero():
+		k.stalledSince = now
+	case now.Sub(k.stalledSince) > k.cfg.StandbyAfter:
+		k.stalledSince = now.Add(minBackoff - k.cfg.StandbyAfter) // return true again after minBackoff
 		return true
 	}
 	return false
@@ -218,7 +218,7 @@ func (k *diskMonitor) hung(d command.Disk, now time.Time) bool {
 
 // mayAbandonData calls dataKept, and passes the result to recovery.mayAbandonData.
 func (k *diskMonitor) mayAbandonData(ctx context.Context) bool {
-	err := k.kept(ctx)
+	err := k.dataKept(ctx)
 	if err != nil && !k.warned {
 		k.warned = true
 		k.log.Warn("the standby directory is not entered, since this node's data may be needed", "error", err)

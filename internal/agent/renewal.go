@@ -17,15 +17,15 @@ import (
 // entries, and receives a state transfer before it votes.
 
 // resetPause is the time between two checks of whether the data directory may be reset.
-const renewalPause = time.Second
+const resetPause = time.Second
 
 // resetOutdated empties the outdated data directory of old. It first waits until a majority of the
 // voters has the cluster's data without this node. Then any of them that lacks an acknowledged
 // write is behind another that has it, so no node needs the data here. resetOutdated returns false
 // if the context is cancelled first.
-func (s *start) renew(old store.Identity, cfg node.Config, t node.Transport) (done bool) {
+func (s *startup) resetOutdated(old store.Identity, cfg node.Config, t node.Transport) (done bool) {
 	why := old.Outdated.Err()
-	for told := ""; s.ctx.Err() == nil; {
+	for logged := ""; s.ctx.Err() == nil; {
 		err := node.DataKept(s.ctx, cfg, t)
 		if err == nil {
 			err = s.discard(old, cfg, t)
@@ -34,14 +34,14 @@ func (s *start) renew(old store.Identity, cfg node.Config, t node.Transport) (do
 			s.log.Warn("this node enters the cluster as a new member", "former", old.ID, "because", why)
 			return true
 		}
-		if text := err.Error(); text != told && s.ctx.Err() == nil {
-			told = text
+		if text := err.Error(); text != logged && s.ctx.Err() == nil {
+			logged = text
 			s.log.Error("this node takes part again, by itself and with a new copy, once most voters run without it; "+
 				"if the disks of all voters were put back, see \"All disks were put back\" in the manual", "because", why, "still", text)
 		}
 		s.clients.Say(command.Disk{}, fmt.Sprintf("%v (the node waits for most voters, to take a new copy; see \"All disks were put back\" in the manual if there are none)", why))
 		select {
-		case <-time.After(renewalPause):
+		case <-time.After(resetPause):
 		case <-s.ctx.Done():
 		}
 	}
@@ -49,13 +49,13 @@ func (s *start) renew(old store.Identity, cfg node.Config, t node.Transport) (do
 }
 
 // discard saves any changes that the cluster lacks to a file, and then empties the data directory.
-func (s *start) discard(old store.Identity, cfg node.Config, t node.Transport) error {
+func (s *startup) discard(old store.Identity, cfg node.Config, t node.Transport) error {
 	dir, err := store.OpenDir(s.cfg.DataDir, old, s.log)
 	if err != nil {
 		return err
 	}
 	if old.Outdated.Ahead {
-		err = WithWholeState(dir, old, func(state *store.State) error { return s.setAside(state, cfg, t) })
+		err = WithReplayedState(dir, old, func(state *store.State) error { return s.saveUnreplicated(state, cfg, t) })
 	}
 	if err == nil {
 		err = dir.Empty()
@@ -65,7 +65,7 @@ func (s *start) discard(old store.Identity, cfg node.Config, t node.Transport) e
 
 // saveUnreplicated writes the changes that only this node's state has to a file in the data
 // directory.
-func (s *start) setAside(state *store.State, cfg node.Config, t node.Transport) error {
+func (s *startup) saveUnreplicated(state *store.State, cfg node.Config, t node.Transport) error {
 	problem := errors.New("no --join address is given")
 	for _, addr := range cfg.Join {
 		if addr == cfg.Self.RaftAddr {
@@ -90,7 +90,7 @@ func (s *start) setAside(state *store.State, cfg node.Config, t node.Transport) 
 // WithReplayedState opens the state, applies the whole Raft log to it, calls use, and closes the
 // state. Even entries that are not known to be committed are applied, because any of them may have
 // been acknowledged.
-func WithWholeState(dir *store.Dir, id store.Identity, use func(*store.State) error) (err error) {
+func WithReplayedState(dir *store.Dir, id store.Identity, use func(*store.State) error) (err error) {
 	logs, err := dir.OpenLogs(id.LogStore)
 	if err != nil {
 		return err

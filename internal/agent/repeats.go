@@ -11,7 +11,7 @@ import (
 // repeatFilter drops warnings that repeat word for word. For example, a follower with a full disk
 // rejects a hundred appends per second, and Raft logs each rejection on both the follower and the
 // leader.
-type repeats struct {
+type repeatFilter struct {
 	mu    sync.Mutex
 	began time.Time      // start of the current period
 	seen  map[string]int // count of each line in the current period
@@ -24,7 +24,7 @@ const (
 )
 
 // exclude implements hclog.LoggerOptions.Exclude.
-func (r *repeats) exclude(level hclog.Level, msg string, args ...any) bool {
+func (r *repeatFilter) exclude(level hclog.Level, msg string, args ...any) bool {
 	if level < hclog.Warn {
 		return false
 	}

@@ -14,7 +14,7 @@ import (
 func TestRepeatFilter_LimitsIdenticalWarnings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		log := hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: &out, Exclude: new(repeats).exclude}).Named("raft")
+		log := hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: &out, Exclude: new(repeatFilter).exclude}).Named("raft")
 		for range 2000 { // for 20 s
 			log.Error("failed to append to logs", "error", errors.New("no space"))
 			time.Sleep(10 * time.Millisecond)

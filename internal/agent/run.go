@@ -32,7 +32,7 @@ import (
 
 // preflightTimeout is how long an existing member waits at startup for the cluster to confirm its
 // membership.
-const preflightPatience = 250 * time.Millisecond
+const preflightTimeout = 250 * time.Millisecond
 
 // Timeouts for the steps of a clean shutdown.
 const (
@@ -43,12 +43,12 @@ const (
 // Run runs a node on host until ctx is cancelled or the node fails for good. It restarts the node
 // in this process when necessary, such as after a disk failure.
 func Run(ctx context.Context, cfg Config, host Host) error {
-	begun := &start{ctx: ctx, cfg: cfg, log: newLogger(cfg, host, "")}
-	if err := begun.step("look at the standby directory", func() (err error) { cfg, err = onStandby(cfg, host); return err }); err != nil {
+	steps := &startup{ctx: ctx, cfg: cfg, log: newLogger(cfg, host, "")}
+	if err := steps.step("look at the standby directory", func() (err error) { cfg, err = selectDataDir(cfg, host); return err }); err != nil {
 		return err
 	}
 	r := &recovery{}
-	r.kept = dataKeptElsewhere(host, r)
+	r.dataKept = dataKeptElsewhere(host, r)
 	return runAgain(ctx, cfg, host, r, runNode)
 }
 
@@ -85,10 +85,10 @@ func runNode(ctx context.Context, cfg Config, host Host, rec *recovery) (err err
 	for _, step := range []func() error{
 		r.listenForClients,
 		r.identify,
-		r.certify,
+		r.obtainCertificate,
 		r.listenForNodes,
-		r.renewOutdated,
-		r.askAdmission,
+		r.resetIfOutdated,
+		r.runPreflight,
 		// The following steps write to the disk.
 		r.openDir,
 		r.openLogs,
@@ -124,7 +124,7 @@ type nodeRun struct {
 	closers []func() // in the order in which the components were created
 
 	clients   *http.StandIn
-	start     *start
+	startup   *startup
 	outdated  store.Identity // the stored identity; reset if its Outdated is set
 	promoted  bool           // both the identity and the flags say that the site is now home
 	ranges    *nodeRanges
@@ -133,7 +133,7 @@ type nodeRun struct {
 	certificates *certificates
 	transport    *transport.Transport
 	nodeConfig   node.Config
-	admission    *admission
+	preflight    *preflight
 	dir          *store.Dir
 	disk         *disk.Disk
 	logs         *raftlog.Logs
@@ -144,7 +144,7 @@ type nodeRun struct {
 	backups      *backup.Service
 	jobs         *jobs.Manager
 	api          *http.Server
-	monitoring   sync.WaitGroup // background goroutines of this run
+	background   sync.WaitGroup // background goroutines of this run
 }
 
 // close closes a component, and records its error if the run has none yet.
@@ -175,7 +175,7 @@ func (r *nodeRun) listenForClients() error {
 		listeners = append(listeners, l)
 	}
 	if r.cfg.HTTPS != "" {
-		conf, err := r.forClients()
+		conf, err := r.clientTLSConfig()
 		if err != nil {
 			return problem.Refuse("check --client-ca", "clients cannot be checked: %w", err)
 		}
@@ -187,8 +187,8 @@ func (r *nodeRun) listenForClients() error {
 	}
 	r.clients = http.NewStandIn(merge(listeners))
 	r.closers = append(r.closers, func() { _ = r.clients.Close() })
-	r.start = &start{ctx: r.ctx, cfg: r.cfg, log: r.log, clients: r.clients}
-	if !r.start.backOff(r.recovery) {
+	r.startup = &startup{ctx: r.ctx, cfg: r.cfg, log: r.log, clients: r.clients}
+	if !r.startup.backOff(r.recovery) {
 		return errStopped
 	}
 	return nil
@@ -197,7 +197,7 @@ func (r *nodeRun) listenForClients() error {
 // identify loads or creates the node's identity.
 func (r *nodeRun) identify() error {
 	a := r.info
-	if err := r.start.step("look at the data directory", func() (err error) { a.identity, err = identify(r.cfg); return err }); err != nil {
+	if err := r.startup.step("look at the data directory", func() (err error) { a.identity, err = identify(r.cfg); return err }); err != nil {
 		return err
 	}
 	r.outdated = a.identity
@@ -227,17 +227,17 @@ func (r *nodeRun) listenForNodes() (err error) {
 
 // resetIfOutdated builds the node's configuration. If the data directory is outdated, it also
 // resets the directory, so that the node joins as a new member.
-func (r *nodeRun) renewOutdated() error {
+func (r *nodeRun) resetIfOutdated() error {
 	cfg := r.cfg
 	r.nodeConfig = node.Config{
 		Self: r.info.self, Home: cfg.Home, BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Datacenter: cfg.Datacenter,
 		Incarnation: r.info.incarnation, Heartbeat: time.Duration(cfg.RaftMultiplier) * node.DefaultHeartbeat,
 		LeaderPriority: cfg.LeaderPriority, LeaderHoldOff: cfg.LeaderHoldOff,
 		LogRetention: cfg.LogRetention, LogOutage: cfg.LogOutage, History: cfg.History, MaxData: cfg.MaxDataSize, AskLeader: cfg.AskLeader,
-		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Jobs: r.answerJobs, JournalAcked: r.journalAcked,
+		OwnCA: cfg.TLS.Mode == TLSAuto, MayVote: r.certificates.mayVote(r.cfg.Node), Authorize: r.authorize, Jobs: r.handleJobsCall, JournalAcked: r.journalAcked,
 		Tracer: r.host.Tracer, Clock: r.host.Clock, Log: r.log, RaftLog: newLogger(cfg, r.host, "raft"),
 	}
-	if r.outdated.Outdated != nil && !r.start.renew(r.outdated, r.nodeConfig, r.transport) {
+	if r.outdated.Outdated != nil && !r.startup.resetOutdated(r.outdated, r.nodeConfig, r.transport) {
 		return errStopped
 	}
 	return nil
@@ -245,23 +245,23 @@ func (r *nodeRun) renewOutdated() error {
 
 // runPreflight asks the cluster, if it is reachable, whether it would admit this node. An existing
 // member waits only briefly for the result, because it can serve stale reads without the cluster.
-func (r *nodeRun) askAdmission() error {
+func (r *nodeRun) runPreflight() error {
 	id := r.info.identity
-	r.admission = newAdmission(func() error {
+	r.preflight = startPreflight(func() error {
 		if id.Promotion != nil { // the first node of a new home site has no cluster to ask
 			return nil
 		}
 		return node.Preflight(r.ctx, r.nodeConfig, id.ClusterID, r.transport)
 	})
 	if id.ClusterID != "" && id.Epoch != 0 {
-		return r.admission.within(preflightPatience)
+		return r.preflight.within(preflightTimeout)
 	}
-	return r.admission.await()
+	return r.preflight.await()
 }
 
 func (r *nodeRun) openDir() error {
 	id := r.info.identity
-	if err := r.start.step("open the data directory", func() (err error) {
+	if err := r.startup.step("open the data directory", func() (err error) {
 		if r.dir, err = store.OpenDir(r.cfg.DataDir, id, r.log); err == nil {
 			r.dir.Guard(r.cfg.Disk)
 		}
@@ -278,7 +278,7 @@ func (r *nodeRun) openDir() error {
 }
 
 func (r *nodeRun) openLogs() error {
-	if err := r.start.step("open the Raft log", func() (err error) { r.logs, err = r.dir.OpenLogs(r.cfg.LogStore); return err }); err != nil {
+	if err := r.startup.step("open the Raft log", func() (err error) { r.logs, err = r.dir.OpenLogs(r.cfg.LogStore); return err }); err != nil {
 		return err
 	}
 	r.closers = append(r.closers, func() { r.close("the log", r.logs.Close) })
@@ -291,13 +291,13 @@ func (r *nodeRun) openState() (err error) {
 	findCopy := func() error {
 		return node.FindCopy(r.ctx, r.nodeConfig, r.info.identity.ClusterID, r.transport)
 	}
-	if r.state, err = openState(r.cfg, r.start, r.dir, r.logs, findCopy); err != nil {
+	if r.state, err = openState(r.cfg, r.startup, r.dir, r.logs, findCopy); err != nil {
 		return err
 	}
 	r.closers = append(r.closers, func() { r.close("the state", r.state.Close) })
 	r.logs.Stored(r.state.Durable)
 	if !slices.Contains(r.state.Members(), r.info.self) || r.state.Head().Cluster.Datacenter != r.cfg.Datacenter {
-		if err := r.admission.await(); err != nil {
+		if err := r.preflight.await(); err != nil {
 			return err
 		}
 	}
@@ -325,15 +325,15 @@ func (r *nodeRun) newNode() error {
 		return startFailed(r.disk, r.cfg, err)
 	}
 	r.node = n
-	r.info.created(n)
+	r.info.setNode(n)
 	go func() { // runs until the preflight finishes
-		if err := r.admission.await(); err != nil {
+		if err := r.preflight.await(); err != nil {
 			n.Fail(err, true)
 		}
 	}()
 	cfg := r.cfg
 	r.replica = readreplica.New(readreplica.Config{AskLeader: cfg.AskLeader, Log: r.log.Named("replica")}, n)
-	front := served{n, r.replica, r.certificates, &r.unguarded}
+	front := apiNode{n, r.replica, r.certificates, &r.unguarded}
 	r.backups = backup.New(front, r.state, n.Clock().Wall, r.log.Named("backup"))
 	r.jobs = r.newJobs(front)
 	r.api = http.New(http.Config{
@@ -351,18 +351,18 @@ func (r *nodeRun) serve() {
 	r.node.Start()
 	r.replica.Start()
 	r.recovery.nodeUp()
-	r.monitoring.Go(r.agree)
-	r.monitoring.Go(func() { r.backups.Run(r.ctx) })
-	r.monitoring.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
-	r.monitoring.Go(r.followRanges)
-	r.monitoring.Go(r.followTokens)
-	r.monitoring.Go(func() { r.jobs.Run(r.ctx) })
+	r.background.Go(r.syncTLSSetting)
+	r.background.Go(func() { r.backups.Run(r.ctx) })
+	r.background.Go(func() { r.node.RecordLag(r.ctx, func() int64 { return r.replica.ReplicaStatus().Staleness }) })
+	r.background.Go(r.enforceNodeRanges)
+	r.background.Go(r.watchACLBootstrap)
+	r.background.Go(func() { r.jobs.Run(r.ctx) })
 	monitor := &diskMonitor{
 		cfg: r.cfg, dir: r.dir, node: r.node, log: r.log, recovery: r.recovery,
-		kept: func(ctx context.Context) error { return node.DataKept(ctx, r.nodeConfig, r.transport) },
+		dataKept: func(ctx context.Context) error { return node.DataKept(ctx, r.nodeConfig, r.transport) },
 	}
 	diskLost, served := make(chan error, 1), make(chan error, 1)
-	r.monitoring.Go(func() { diskLost <- monitor.watch(r.ctx, r.failed) })
+	r.background.Go(func() { diskLost <- monitor.watch(r.ctx, r.failed) })
 	go func() { served <- r.api.Serve(r.clients.Leave()) }()
 	r.log.Info("node is up", "id", r.info.self.ID, "site", r.cfg.Site, "role", r.cfg.Role, "http", r.cfg.AdvertiseHTTP, "raft", r.cfg.AdvertiseRaft, "version", r.cfg.Version)
 	if r.host.Serving != nil {
@@ -400,36 +400,36 @@ func (r *nodeRun) stop() {
 	r.close("the reading side", func() error { r.replica.Stop(); return nil })
 	r.close("Raft", r.node.Stop)
 	r.cancel()
-	r.monitoring.Wait()
+	r.background.Wait()
 }
 
 // preflight is a pending check of whether the cluster would admit this node.
-type admission struct {
-	answered chan struct{}
-	refusal  error // nil if the node is admitted; valid once done is closed
+type preflight struct {
+	done      chan struct{}
+	rejection error // nil if the node is admitted; valid once done is closed
 }
 
 // startPreflight runs ask in the background.
-func newAdmission(ask func() error) *admission {
-	a := &admission{answered: make(chan struct{})}
+func startPreflight(ask func() error) *preflight {
+	a := &preflight{done: make(chan struct{})}
 	go func() {
-		a.refusal = ask()
-		close(a.answered)
+		a.rejection = ask()
+		close(a.done)
 	}()
 	return a
 }
 
 // await waits for the result.
-func (a *admission) await() error {
-	<-a.answered
-	return a.refusal
+func (a *preflight) await() error {
+	<-a.done
+	return a.rejection
 }
 
 // within waits up to limit for the result, and returns nil if it does not arrive.
-func (a *admission) within(limit time.Duration) error {
+func (a *preflight) within(limit time.Duration) error {
 	select {
-	case <-a.answered:
-		return a.refusal
+	case <-a.done:
+		return a.rejection
 	case <-time.After(limit):
 		return nil
 	}
@@ -442,11 +442,11 @@ func (a *admission) within(limit time.Duration) error {
 //
 // This is safe because the node recovers the contents before it takes part again, and because its
 // log, votes and identity are intact. So it forgets nothing that it has acknowledged.
-func openState(cfg Config, begun *start, dir *store.Dir, logs *raftlog.Logs, findCopy func() error) (*store.State, error) {
-	log := begun.log
+func openState(cfg Config, steps *startup, dir *store.Dir, logs *raftlog.Logs, findCopy func() error) (*store.State, error) {
+	log := steps.log
 	sc := store.StateConfig{Dir: dir.Path(), ScrubPeriod: cfg.ScrubPeriod, PresentFirst: cfg.Role == command.RoleLearner, Disk: dir.Disk(), Log: log.Named("store")}
 	open := func() (state *store.State, err error) {
-		err = begun.step("open the state", func() (err error) { state, err = store.OpenState(sc); return err })
+		err = steps.step("open the state", func() (err error) { state, err = store.OpenState(sc); return err })
 		return state, err
 	}
 	state, err := open()

@@ -11,18 +11,18 @@ import (
 
 // apiNode is the node as the HTTP API sees it. It routes reads and requests about the replica to
 // the read replica.
-type served struct {
+type apiNode struct {
 	*node.Node
 	replica      *readreplica.Replica
 	certificates *certificates // nil without TLS
 	unguarded    *atomic.Bool
 }
 
-func (s served) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
+func (s apiNode) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	return s.replica.Read(ctx, o, fn)
 }
 
-func (s served) ReplicaStatus() command.ReplicaStatus {
+func (s apiNode) ReplicaStatus() command.ReplicaStatus {
 	status := s.replica.ReplicaStatus()
 	status.Refused, status.Unguarded = s.RefusedBecause(), s.unguarded.Load()
 	if s.certificates != nil {
@@ -32,4 +32,4 @@ func (s served) ReplicaStatus() command.ReplicaStatus {
 	return status
 }
 
-func (s served) Resume(ctx context.Context) error { return s.replica.Resume(ctx) }
+func (s apiNode) Resume(ctx context.Context) error { return s.replica.Resume(ctx) }

@@ -32,7 +32,7 @@ func (e *diskLost) Unwrap() error { return e.why }
 // selectDataDir returns the configuration to start with. If the node has already switched to its
 // standby directory, that directory becomes DataDir. The original directory then belongs to a
 // member that the cluster has replaced.
-func onStandby(cfg Config, host Host) (Config, error) {
+func selectDataDir(cfg Config, host Host) (Config, error) {
 	if cfg.StandbyDir == "" {
 		return cfg, nil
 	}
@@ -54,12 +54,12 @@ func (c *Config) hasStandby() bool { return c.StandbyDir != "" && c.DataDir != c
 
 const (
 	// diskPollPeriod is how often the disk's health is checked.
-	diskLook = 200 * time.Millisecond
+	diskPollPeriod = 200 * time.Millisecond
 	// closeLimit is the timeout for closing each component after the disk has failed.
 	closeLimit = time.Second
 	// abandonConfirmations is how many consecutive times a majority of the voters must confirm that
 	// it has its data before this node abandons its own.
-	abandonProofs = 2
+	abandonConfirmations = 2
 )
 
 // dataKeptElsewhere returns the recovery.dataKept function for a node that cannot start. The
@@ -70,7 +70,7 @@ func dataKeptElsewhere(host Host, rec *recovery) func(context.Context, Config) e
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		id := store.NewIdentity(cfg.Node, cfg.Site)
-		tr, err := openStranger(ctx, cfg, host, rec, id)
+		tr, err := openNonMember(ctx, cfg, host, rec, id)
 		if err != nil {
 			return err
 		}
@@ -81,14 +81,14 @@ func dataKeptElsewhere(host Host, rec *recovery) func(context.Context, Config) e
 
 // OpenNonMember opens a transport for querying members, under an identity that belongs to no
 // cluster. The caller must cancel ctx when it closes the transport.
-func OpenStranger(ctx context.Context, cfg Config, id store.Identity) (*transport.Transport, error) {
-	return openStranger(ctx, cfg, Host{Log: io.Discard}, &recovery{}, id)
+func OpenNonMember(ctx context.Context, cfg Config, id store.Identity) (*transport.Transport, error) {
+	return openNonMember(ctx, cfg, Host{Log: io.Discard}, &recovery{}, id)
 }
 
-func openStranger(ctx context.Context, cfg Config, host Host, rec *recovery, id store.Identity) (*transport.Transport, error) {
+func openNonMember(ctx context.Context, cfg Config, host Host, rec *recovery, id store.Identity) (*transport.Transport, error) {
 	a := &nodeInfo{identity: id, incarnation: rand.Text(), self: selfOf(cfg, id.ID)}
 	r := &nodeRun{ctx: ctx, cfg: cfg, host: host, log: newLogger(cfg, host, ""), info: a, recovery: rec}
-	if err := r.certify(); err != nil {
+	if err := r.obtainCertificate(); err != nil {
 		return nil, err
 	}
 	return r.openTransport()
@@ -119,7 +119,7 @@ func closeUnlessHung(disk *disk.Disk, log hclog.Logger, what string, close func(
 	done := make(chan error, 1)
 	go func() { done <- close() }()
 	began := time.Now()
-	tick := time.NewTicker(diskLook)
+	tick := time.NewTicker(diskPollPeriod)
 	defer tick.Stop()
 	for {
 		select {

@@ -28,7 +28,7 @@ func TestNextStart_SwitchesToStandbyOnlyIfDiskIsLost(t *testing.T) {
 		{command.ErrNameInUse, false, false},
 		{nil, false, false},
 	} {
-		r := &recovery{kept: func(context.Context, Config) error { return nil }, proofs: abandonProofs - 1}
+		r := &recovery{dataKept: func(context.Context, Config) error { return nil }, confirmations: abandonConfirmations - 1}
 		next, again := r.nextStart(t.Context(), cfg, c.err)
 		if over := next.DataDir == "/b" && next.BootstrapExpect == 0; again != c.again || over != c.over {
 			t.Errorf("%v: again %v, in %s, forming a cluster of %d", c.err, again, next.DataDir, next.BootstrapExpect)
@@ -44,7 +44,7 @@ func TestNextStart_SwitchesToStandbyOnlyIfDiskIsLost(t *testing.T) {
 // data only after a majority has confirmed its own twice in a row. Until then it retries.
 func TestNextStart_AbandonsDataOnlyIfMajorityHasIt(t *testing.T) {
 	var kept error
-	r := &recovery{kept: func(context.Context, Config) error { return kept }}
+	r := &recovery{dataKept: func(context.Context, Config) error { return kept }}
 	cfg := Config{DataDir: "/a", StandbyDir: "/b"}
 	for i, c := range []struct {
 		kept error
@@ -74,11 +74,11 @@ func TestSelectDataDir_KeepsUsedStandby(t *testing.T) {
 		}
 	}
 	make(cfg.DataDir)
-	if got, err := onStandby(cfg, Host{}); err != nil || got.DataDir != cfg.DataDir || got.BootstrapExpect != 3 {
+	if got, err := selectDataDir(cfg, Host{}); err != nil || got.DataDir != cfg.DataDir || got.BootstrapExpect != 3 {
 		t.Errorf("before: %s, %v", got.DataDir, err)
 	}
 	make(cfg.StandbyDir)
-	if got, err := onStandby(cfg, Host{}); err != nil || got.DataDir != cfg.StandbyDir || got.BootstrapExpect != 0 {
+	if got, err := selectDataDir(cfg, Host{}); err != nil || got.DataDir != cfg.StandbyDir || got.BootstrapExpect != 0 {
 		t.Errorf("after: %s, %v", got.DataDir, err)
 	}
 	// A standby directory that is not provably empty may hold the node's current identity.
@@ -88,7 +88,7 @@ func TestSelectDataDir_KeepsUsedStandby(t *testing.T) {
 	if err := syscall.Mkdir(filepath.Join(cfg.StandbyDir, "log"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := onStandby(cfg, Host{}); err == nil {
+	if got, err := selectDataDir(cfg, Host{}); err == nil {
 		t.Errorf("a standby directory of which a part is there: the node starts in %s", got.DataDir)
 	}
 }

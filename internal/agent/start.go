@@ -15,7 +15,7 @@ import (
 
 // startup runs the startup steps that wait for the disk. If a step takes too long, it reports that
 // in the log and to clients.
-type start struct {
+type startup struct {
 	ctx     context.Context
 	cfg     Config
 	log     hclog.Logger
@@ -33,7 +33,7 @@ const stepStalls = 5
 
 // step runs do, which waits for the disk. Once the step counts as stalled, step returns when the
 // context is cancelled, even if do still blocks.
-func (s *start) step(what string, do func() error) error {
+func (s *startup) step(what string, do func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		err := do()
@@ -51,7 +51,7 @@ func (s *start) step(what string, do func() error) error {
 	case <-late.C:
 	}
 	s.log.Error("the disk hangs: the node cannot start", "call", what, "since", time.Since(began).Round(time.Millisecond))
-	tick := time.NewTicker(diskLook)
+	tick := time.NewTicker(diskPollPeriod)
 	defer tick.Stop()
 	for {
 		took := time.Since(began)
@@ -72,7 +72,7 @@ func (s *start) step(what string, do func() error) error {
 
 // backOff waits before a failed start is retried. It returns false if the context is cancelled
 // first.
-func (s *start) backOff(r *recovery) bool {
+func (s *startup) backOff(r *recovery) bool {
 	if r.problem == nil {
 		return true
 	}

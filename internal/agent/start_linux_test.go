@@ -17,7 +17,7 @@ import (
 )
 
 // freeAddress returns an unused loopback address.
-func free(t *testing.T) string {
+func freeAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -28,18 +28,18 @@ func free(t *testing.T) string {
 }
 
 // logBuffer collects log output for a test to search.
-type lines struct {
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *lines) has(text string) bool {
+func (l *logBuffer) has(text string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Contains(l.text.String(), text)
@@ -47,9 +47,9 @@ func (l *lines) has(text string) bool {
 
 // startSingleNode runs a one-node cluster on the given file system, and returns a function that
 // sends requests to it.
-func alone(t *testing.T, on *faultfs.FS, log io.Writer) (ask func(method, path string) (status int, answer string)) {
+func startSingleNode(t *testing.T, on *faultfs.FS, log io.Writer) (ask func(method, path string) (status int, answer string)) {
 	cfg := Config{
-		Node: "a", Site: "home", Home: true, Role: command.RoleVoter, DataDir: on.Path() + "/data", HTTP: free(t), Raft: free(t), BootstrapExpect: 1,
+		Node: "a", Site: "home", Home: true, Role: command.RoleVoter, DataDir: on.Path() + "/data", HTTP: freeAddress(t), Raft: freeAddress(t), BootstrapExpect: 1,
 		Datacenter: "dc1", LogStore: raftlog.WAL, RaftMultiplier: 1, MaxValue: 1 << 20, LogRetention: 64 << 20,
 		Disk: disk.Limits{Stall: 100 * time.Millisecond, Slow: time.Second, Reserve: 16 << 20}, Version: "test",
 	}
@@ -94,8 +94,8 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) {
 func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
 	disk := faultfs.Mount(t)
 	disk.Fail(faultfs.Fault{At: 1, Forever: true, Hang: true})
-	log := &lines{}
-	ask := alone(t, disk, log)
+	log := &logBuffer{}
+	ask := startSingleNode(t, disk, log)
 	within(t, 5*time.Second, "clients are told", func() bool {
 		status, why := ask("GET", "/readyz")
 		return status == nethttp.StatusServiceUnavailable && strings.Contains(why, "the disk hangs: to open the data directory takes")
@@ -113,7 +113,7 @@ func TestRun_ReportsStalledDiskAtStartup(t *testing.T) {
 // A brief disk failure causes only a brief outage.
 func TestRun_RestartsAfterDiskFailure(t *testing.T) {
 	disk := faultfs.Mount(t)
-	ask := alone(t, disk, io.Discard)
+	ask := startSingleNode(t, disk, io.Discard)
 	write := func() bool { status, _ := ask("PUT", "/v1/kv/k"); return status == nethttp.StatusOK }
 	within(t, 10*time.Second, "a first write", write)
 	disk.Fail(faultfs.Fault{At: disk.Ops() + 1, Only: faultfs.Fsync})

@@ -58,12 +58,12 @@ type certificates struct {
 	net       atomic.Pointer[tlsnet.Network] // nil until the transport is opened
 	log       hclog.Logger
 	info      *nodeInfo
-	clients   *clientAuthorities
+	clients   *clientCAs
 	admission *nodeAdmission
 	changed   chan struct{} // signaled when the certificates change; capacity 1
 	// joinedWithTLS is true if the node belonged to no cluster at the start of this run, and so has
 	// never been a member without TLS.
-	born bool
+	joinedWithTLS bool
 	// required is true if peers without TLS are rejected. The file at the path marker exists while
 	// it is true.
 	required atomic.Bool
@@ -71,23 +71,23 @@ type certificates struct {
 }
 
 // enrollPause is the time between attempts to get the first certificate.
-const enrolPause = time.Second
+const enrollPause = time.Second
 
 // obtainCertificate loads or requests the node's certificate, and starts its renewal.
-func (r *nodeRun) certify() error {
+func (r *nodeRun) obtainCertificate() error {
 	cfg := r.cfg.TLS
 	if !cfg.on() {
 		return nil
 	}
 	dir := filepath.Join(r.cfg.DataDir, store.CertificatesName)
-	c := &certificates{changed: make(chan struct{}, 1), log: r.log.Named("tls"), info: r.info, born: r.info.identity.ClusterID == "", marker: filepath.Join(dir, "required")}
+	c := &certificates{changed: make(chan struct{}, 1), log: r.log.Named("tls"), info: r.info, joinedWithTLS: r.info.identity.ClusterID == "", marker: filepath.Join(dir, "required")}
 	c.clients, c.admission = &r.recovery.clientCA, &nodeAdmission{info: r.info}
 	_, err := os.Stat(c.marker)
 	c.required.Store(err == nil)
 	keep := pki.Config{
 		ID: r.info.self.ID, Name: r.cfg.Node, Site: r.cfg.Site, Role: r.cfg.Role, Hosts: hostNames(r.cfg), ServesHTTPS: r.cfg.HTTPS != "",
 		Secret: cfg.Secret, SecretFile: cfg.SecretFile, Token: cfg.JoinToken, KeptFile: filepath.Join(dir, "node.pem"),
-		Cluster: r.members, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.tell, Log: c.log,
+		Cluster: r.members, Members: r.memberAddresses, Dial: r.host.dial, Last: &r.recovery.certificate, Changed: c.notifyChanged, Log: c.log,
 	}
 	if cfg.Mode == TLSFiles {
 		keep.CertFile, keep.KeyFile, keep.CAFile = cfg.CertFile, cfg.KeyFile, cfg.CAFile
@@ -96,7 +96,7 @@ func (r *nodeRun) certify() error {
 	if info, err := os.Stat(cfg.SecretFile); err == nil && pki.SecretExposed(info) {
 		c.log.Warn("others on this host may read the cluster's secret: make the file yours alone, with chmod 600", "file", cfg.SecretFile)
 	}
-	for said := ""; ; {
+	for logged := ""; ; {
 		err := c.keeper.Begin(r.ctx)
 		if err == nil {
 			break
@@ -107,28 +107,28 @@ func (r *nodeRun) certify() error {
 		if cfg.Mode == TLSFiles || cfg.Secret != "" || cfg.SecretFile != "" || pki.Refused(err) {
 			return problem.Refuse(certificateRemedy(&cfg), "%s has no certificate: %w", r.cfg.Node, err)
 		}
-		if !c.born && !c.required.Load() {
+		if !c.joinedWithTLS && !c.required.Load() {
 			// The node is already a member of a cluster that may not use TLS yet, so it can
 			// continue without a certificate for now.
 			r.log.Warn("no certificate yet: the node goes on without", "because", err)
 			break
 		}
-		if text := err.Error(); text != said {
-			said = text
+		if text := err.Error(); text != logged {
+			logged = text
 			r.log.Warn("no certificate yet: asking again", "because", err)
 			if r.clients != nil {
 				r.clients.Say(command.Disk{}, "the node waits for its certificate: "+text)
 			}
 		}
 		select {
-		case <-time.After(enrolPause):
+		case <-time.After(enrollPause):
 		case <-r.ctx.Done():
 			return errStopped
 		}
 	}
 	r.certificates = c
 	r.info.certificates.Store(c)
-	r.monitoring.Go(func() { c.keeper.Run(r.ctx) })
+	r.background.Go(func() { c.keeper.Run(r.ctx) })
 	return nil
 }
 
@@ -144,7 +144,7 @@ func certificateRemedy(cfg *TLS) string {
 }
 
 // notifyChanged wakes syncTLSSetting.
-func (c *certificates) tell() {
+func (c *certificates) notifyChanged() {
 	select {
 	case c.changed <- struct{}{}:
 	default:
@@ -152,10 +152,10 @@ func (c *certificates) tell() {
 }
 
 // present reports whether the node has a certificate. c may be nil.
-func (c *certificates) there() bool { return c != nil && c.keeper.Current() != nil }
+func (c *certificates) present() bool { return c != nil && c.keeper.Current() != nil }
 
 // caFingerprints returns the fingerprints of the CAs that are currently trusted.
-func (c *certificates) authorities() []string {
+func (c *certificates) caFingerprints() []string {
 	if c == nil {
 		return nil
 	}
@@ -210,7 +210,7 @@ func (r *nodeRun) memberAddresses() []string {
 // peerNetwork returns the functions with which the node listens for and dials its peers. They
 // enforce the allowed address ranges, and add TLS if it is enabled.
 func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), func(ctx context.Context, address string) (net.Conn, error)) {
-	r.ranges = &nodeRanges{allowed: func() []netip.Prefix { return r.access().Nodes }, host: hostAddresses(), log: r.log, said: map[netip.Addr]time.Time{}}
+	r.ranges = &nodeRanges{allowed: func() []netip.Prefix { return r.access().Nodes }, host: hostAddresses(), log: r.log, loggedAt: map[netip.Addr]time.Time{}}
 	dial := r.ranges.dialer(r.host.dial)
 	listen := func(address string) (net.Listener, error) {
 		l, err := r.host.listen(address)
@@ -222,7 +222,7 @@ func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), fun
 	if c := r.certificates; c != nil {
 		secure := tlsnet.New(tlsnet.Config{Keeper: c.keeper, Listener: listen, Dialer: dial, Plain: c.plainAllowed, Admission: c.admission, Log: c.log})
 		c.net.Store(secure)
-		r.monitoring.Go(func() { everyRecheck(r.ctx, secure.Recheck) })
+		r.background.Go(func() { everyRecheck(r.ctx, secure.Recheck) })
 		listen, dial = secure.Listen, secure.Dial
 	}
 	if r.host.Between != nil {
@@ -246,7 +246,7 @@ func (c *certificates) mayVote(name string) func() error {
 		return nil
 	}
 	return func() error {
-		if c.there() && !c.keeper.Current().Name.Credential().Votes {
+		if c.present() && !c.keeper.Current().Name.Credential().Votes {
 			return command.ErrLearnersCertificate(name)
 		}
 		return nil
@@ -256,18 +256,18 @@ func (c *certificates) mayVote(name string) func() error {
 // plainAllowed reports whether peers without TLS are accepted. They are accepted while TLS is
 // optional, and while a cluster that started without TLS migrates to it.
 func (c *certificates) plainAllowed() bool {
-	switch agreed, _ := c.info.agreedTLS(); agreed {
+	switch setting, _ := c.info.tlsSetting(); setting {
 	case command.TLSRequired:
 		return false
 	case command.TLSOptional, command.TLSMoving:
 		return true
 	}
-	return !c.born && !c.required.Load()
+	return !c.joinedWithTLS && !c.required.Load()
 }
 
 // tlsSetting returns the cluster's TLS setting and its revision. The setting is empty if it is
 // unset or unknown.
-func (a *nodeInfo) agreedTLS() (string, uint64) {
+func (a *nodeInfo) tlsSetting() (string, uint64) {
 	d := a.disk.Load()
 	if d == nil {
 		return "", 0
@@ -297,32 +297,32 @@ func (c *certificates) state() command.TLSState {
 }
 
 // tlsSyncPeriod is how often syncTLSSetting runs.
-const agreePeriod = 2 * time.Second
+const tlsSyncPeriod = 2 * time.Second
 
 // syncTLSSetting applies the cluster's TLS setting to this node. It closes connections that are no
 // longer acceptable, and records the setting on disk for the next start. On the leader, it also
 // updates the setting according to which members have TLS. It returns when the run ends.
-func (r *nodeRun) agree() {
+func (r *nodeRun) syncTLSSetting() {
 	c := r.certificates
-	had, authorities := c.there(), c.authorities()
+	had, authorities := c.present(), c.caFingerprints()
 	var changed <-chan struct{}
 	if c != nil {
 		changed = c.changed
 	}
 	for {
 		select {
-		case <-time.After(agreePeriod):
+		case <-time.After(tlsSyncPeriod):
 		case <-changed:
 		case <-r.ctx.Done():
 			return
 		}
-		agreed, at := r.info.agreedTLS()
+		setting, at := r.info.tlsSetting()
 		if c != nil {
-			if has := c.there(); !c.plainAllowed() || has && !had {
+			if has := c.present(); !c.plainAllowed() || has && !had {
 				had = has
 				r.transport.Drop(func(end transport.End) bool { return !end.Encrypted })
 			}
-			if now := c.authorities(); !slices.Equal(now, authorities) {
+			if now := c.caFingerprints(); !slices.Equal(now, authorities) {
 				// Force new handshakes. Only in a handshake does a node without the secret learn of
 				// the new CAs, or get rejected because its CA was removed.
 				if len(authorities) > 0 && !slices.ContainsFunc(authorities, func(a string) bool { return slices.Contains(now, a) }) {
@@ -331,16 +331,16 @@ func (r *nodeRun) agree() {
 				authorities = now
 				r.transport.Drop(func(end transport.End) bool { return end.Encrypted })
 			}
-			if required := agreed == command.TLSRequired; agreed != "" && required != c.required.Load() {
-				if err := c.remember(required); err != nil {
+			if required := setting == command.TLSRequired; setting != "" && required != c.required.Load() {
+				if err := c.setRequired(required); err != nil {
 					c.log.Warn("cannot note whether nodes need TLS", "error", err)
 					continue
 				}
 				c.log.Info("nodes without TLS", "refused", required)
 			}
 		}
-		if next := r.nextAgreement(agreed); next != agreed && r.node.Status().State == "Leader" {
-			ctx, cancel := context.WithTimeout(r.ctx, agreePeriod)
+		if next := r.nextTLSSetting(setting); next != setting && r.node.Status().State == "Leader" {
+			ctx, cancel := context.WithTimeout(r.ctx, tlsSyncPeriod)
 			_, err := r.node.Propose(ctx, &command.SettingPut{Name: command.SettingTLS, Value: []byte(next), CAS: true, Index: at})
 			cancel()
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
@@ -353,10 +353,10 @@ func (r *nodeRun) agree() {
 // nextTLSSetting returns the value that the cluster's TLS setting should have. TLS becomes required
 // once all members have it. If an operator has made it optional, it stays so until the first member
 // runs without TLS. From then on, the cluster can migrate to TLS again.
-func (r *nodeRun) nextAgreement(agreed string) string {
-	switch agreed {
+func (r *nodeRun) nextTLSSetting(setting string) string {
+	switch setting {
 	case "", command.TLSMoving:
-		if r.certificates.there() && r.allEncrypted() {
+		if r.certificates.present() && r.allEncrypted() {
 			return command.TLSRequired
 		}
 	case command.TLSRequired:
@@ -366,15 +366,15 @@ func (r *nodeRun) nextAgreement(agreed string) string {
 			return command.TLSMoving
 		}
 	case command.TLSOptional:
-		if !r.certificates.there() || r.someonePlain() {
+		if !r.certificates.present() || r.anyPeerPlain() {
 			return command.TLSMoving
 		}
 	}
-	return agreed
+	return setting
 }
 
 // anyPeerPlain reports whether any connected peer lacks a certificate.
-func (r *nodeRun) someonePlain() bool {
+func (r *nodeRun) anyPeerPlain() bool {
 	for _, p := range r.transport.Peers() {
 		if p.Connected && !p.Encrypted {
 			return true
@@ -383,7 +383,7 @@ func (r *nodeRun) someonePlain() bool {
 	return false
 }
 
-func (c *certificates) remember(required bool) error {
+func (c *certificates) setRequired(required bool) error {
 	defer c.required.Store(required)
 	if !required {
 		if err := os.Remove(c.marker); !errors.Is(err, os.ErrNotExist) {
@@ -412,13 +412,13 @@ func (r *nodeRun) allEncrypted() bool {
 
 // clientTLSConfig returns the TLS configuration of the HTTPS port. Handshakes fail until the node
 // has a certificate.
-func (r *nodeRun) forClients() (*tls.Config, error) {
+func (r *nodeRun) clientTLSConfig() (*tls.Config, error) {
 	conf := &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			c := r.info.certificates.Load()
-			if !c.there() {
+			if !c.present() {
 				return nil, errors.New("the node has no certificate yet")
 			}
 			return &c.keeper.Current().Certificate, nil

@@ -75,7 +75,7 @@ func devAction(dir *string, do, what, short, long string) *cobra.Command {
 		Long:  long,
 		Args:  cliutil.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			done, err := devcluster.Order(*dir, do, args[0])
+			done, err := devcluster.Do(*dir, do, args[0])
 			if err != nil {
 				return err
 			}
@@ -153,7 +153,7 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	for _, err := range unready {
 		out.event(cliutil.Explain(err))
 	}
-	if ca := cluster.AuthorityFile(); ca != "" {
+	if ca := cluster.CAFile(); ca != "" {
 		out.print("Nodes speak TLS. For clients: curl --cacert %s https://127.0.0.1:%d/v1/kv/?keys\n", ca, cfg.HTTPPort+100)
 	}
 	if file := cluster.TokenFile(); file != "" {

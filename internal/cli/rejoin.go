@@ -147,7 +147,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 		return r, err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
-	err = agent.WithWholeState(dir, id, func(state *store.State) error {
+	err = agent.WithReplayedState(dir, id, func(state *store.State) error {
 		fork, parted := command.Parting(command.AllForks(state.Forks(), id.Forks), theirs, id.Epoch)
 		if !parted {
 			return never()
@@ -177,7 +177,7 @@ func rejoin(ctx context.Context, path, join, out string, secure agent.TLS) (r re
 // openNonMemberTransport opens a transport with which to query members, without claiming membership
 // of any cluster. It uses the node's certificate if there is one.
 func openNonMemberTransport(ctx context.Context, path, join string, id store.Identity, secure agent.TLS) (*transport.Transport, error) {
-	return agent.OpenStranger(ctx, agent.Config{
+	return agent.OpenNonMember(ctx, agent.Config{
 		Node: id.Name, Site: id.Site, DataDir: path, Role: command.RoleLearner, Raft: "127.0.0.1:0", Join: []string{join}, TLS: secure,
 	}, store.Identity{ID: id.ID, Name: id.Name, Site: id.Site})
 }

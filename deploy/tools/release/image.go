@@ -22,7 +22,7 @@ const nonRoot = 65532
 // publicCAs returns Mozilla's root certificates in PEM, for connections to S3 and other servers.
 // They come from a Go module, because the build machine's own would make the image unreproducible.
 // Roots with constraints are omitted, since PEM cannot express those.
-func publicAuthorities() (all []byte) {
+func publicCAs() (all []byte) {
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {
 			all = append(all, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
@@ -42,7 +42,7 @@ func (r *release) writeImage(to, goarch string, program []byte) error {
 		{name: "etc", mode: fs.ModeDir | 0o755},
 		{name: "etc/ssl", mode: fs.ModeDir | 0o755},
 		{name: "etc/ssl/certs", mode: fs.ModeDir | 0o755},
-		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: publicAuthorities()},
+		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: publicCAs()},
 	}.tarGzip("", r.date)
 	if err != nil {
 		return err

@@ -33,7 +33,7 @@ type Backups struct {
 	Losses   []command.Loss   `json:",omitempty"`
 }
 
-func (b *Backups) ask(ctx context.Context, dial Dial, address string) error {
+func (b *Backups) fetch(ctx context.Context, dial Dial, address string) error {
 	c, err := dial(address)
 	if err != nil {
 		return err

@@ -97,7 +97,7 @@ func (n Node) diagnose(r reporter) {
 		}
 	}
 	n.diagnoseDisk(r)
-	n.diagnoseCopy(r)
+	n.diagnoseReplica(r)
 	n.diagnoseLimits(r)
 }
 
@@ -128,7 +128,7 @@ func (n Node) diagnoseDisk(r reporter) {
 	}
 }
 
-func (n Node) diagnoseCopy(r reporter) {
+func (n Node) diagnoseReplica(r reporter) {
 	switch s, age := n.Replica, time.Duration(n.Replica.Staleness)*time.Millisecond; {
 	case s.Diverged > 0:
 		r.add(Critical, "copies", "it takes a new copy by itself; keep its log and report it", "its copy differs from the leader's since revision %d", s.Diverged)

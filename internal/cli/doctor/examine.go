@@ -51,12 +51,12 @@ const nodesAtOnce = 64
 // applies to each response separately, so that a node behind a high-latency link can be examined
 // too.
 func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Duration) (c Cluster) {
-	askAll := func(nodes []Node) {
+	fetchAll := func(nodes []Node) {
 		var g errgroup.Group
 		g.SetLimit(nodesAtOnce)
 		for i := range nodes {
 			g.Go(func() error {
-				if err := nodes[i].ask(ctx, dial, timeout); err != nil {
+				if err := nodes[i].fetch(ctx, dial, timeout); err != nil {
 					nodes[i].Unexamined = err.Error()
 				}
 				return nil
@@ -74,23 +74,23 @@ func Examine(ctx context.Context, addresses []string, dial Dial, timeout time.Du
 	for _, address := range addresses {
 		given = append(given, Node{Address: address})
 	}
-	askAll(given)
+	fetchAll(given)
 	for _, s := range c.servers() {
 		if !slices.ContainsFunc(given, func(n Node) bool { return n.Name == s.Name || n.Address == s.HTTP }) {
 			others = append(others, Node{Address: s.HTTP, Name: s.Name})
 		}
 	}
-	askAll(others)
+	fetchAll(others)
 	c.Backups.Unexamined = "no leader is known"
 	if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return hasLeader(n.sites) }); i >= 0 {
 		const requests = 4 // roughly the number that the two fetches make
 		ctx, cancel := context.WithTimeout(ctx, requests*timeout)
 		defer cancel()
 		c.Backups = Backups{}
-		if err := c.Backups.ask(ctx, dial, c.Nodes[i].Address); err != nil {
+		if err := c.Backups.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 			c.Backups.Unexamined = err.Error()
 		}
-		if err := c.Jobs.ask(ctx, dial, c.Nodes[i].Address); err != nil {
+		if err := c.Jobs.fetch(ctx, dial, c.Nodes[i].Address); err != nil {
 			c.Jobs.Unexamined = err.Error()
 		}
 	}
@@ -110,7 +110,7 @@ func (c Cluster) servers() (all []command.Server) {
 
 // fetch collects the node's information. It starts with the requests that a node serves even if it
 // cannot start.
-func (n *Node) ask(ctx context.Context, dial Dial, timeout time.Duration) error {
+func (n *Node) fetch(ctx context.Context, dial Dial, timeout time.Duration) error {
 	c, err := dial(n.Address)
 	if err != nil {
 		return err

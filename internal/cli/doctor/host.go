@@ -70,7 +70,7 @@ func (h *Host) examineDisk(dir string) {
 	case err != nil:
 		h.DiskError = err.Error()
 	default:
-		h.FreeBytes, h.FileSystem = free, unfitFileSystem(dir)
+		h.FreeBytes, h.FileSystem = free, unsuitableFileSystem(dir)
 	}
 }
 
@@ -108,10 +108,10 @@ func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Durat
 			defer l.Close()
 		}
 	}
-	var dialling sync.WaitGroup
+	var dialing sync.WaitGroup
 	failures := make([]string, len(s.Join))
 	for i, address := range s.Join {
-		dialling.Go(func() {
+		dialing.Go(func() {
 			if conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", address); err != nil {
 				failures[i] = err.Error()
 			} else {
@@ -119,7 +119,7 @@ func (h *Host) examinePorts(ctx context.Context, s *Settings, timeout time.Durat
 			}
 		})
 	}
-	dialling.Wait()
+	dialing.Wait()
 	h.CannotReach = slices.DeleteFunc(failures, func(f string) bool { return f == "" })
 }
 

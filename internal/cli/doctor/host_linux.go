@@ -9,7 +9,7 @@ func clockUnsynchronized() bool {
 
 // unsuitableFileSystem returns the name of the file system of dir if that loses synced data or has
 // unreliable locks. Otherwise it returns "".
-func unfitFileSystem(dir string) string {
+func unsuitableFileSystem(dir string) string {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil {
 		return ""

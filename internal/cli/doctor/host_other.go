@@ -5,4 +5,4 @@ package doctor
 // These checks are implemented only for Linux.
 
 func clockUnsynchronized() bool     { return false }
-func unfitFileSystem(string) string { return "" }
+func unsuitableFileSystem(string) string { return "" }

@@ -29,7 +29,7 @@ type Job struct {
 // mirrorLagLimit is the lag above which a mirror is reported. The alerting rules use the same limit.
 const mirrorLagLimit = 5 * time.Minute
 
-func (j *Jobs) ask(ctx context.Context, dial Dial, address string) error {
+func (j *Jobs) fetch(ctx context.Context, dial Dial, address string) error {
 	c, err := dial(address)
 	if err != nil {
 		return err

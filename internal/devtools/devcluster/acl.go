@@ -37,9 +37,9 @@ const bootstrapPause = 100 * time.Millisecond
 
 // bootstrapACL registers c.token as the cluster's first token, retrying until there is a leader or
 // the cluster is closed.
-func (c *Cluster) makeToken(n Node) {
+func (c *Cluster) bootstrapACL(n Node) {
 	for c.ctx.Err() == nil {
-		ctx, cancel := context.WithTimeout(c.ctx, lookTimeout)
+		ctx, cancel := context.WithTimeout(c.ctx, pollTimeout)
 		_, _, err := c.clients[n.Name].BootstrapACL(ctx, c.token)
 		cancel()
 		var refused *client.Error

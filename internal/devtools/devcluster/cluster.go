@@ -23,8 +23,8 @@ const (
 	readyWait = 30 * time.Second
 	// pollPeriod is the time between two status requests to a node, and pollTimeout is the timeout
 	// of each.
-	lookEvery   = 250 * time.Millisecond
-	lookTimeout = time.Second
+	pollPeriod  = 250 * time.Millisecond
+	pollTimeout = time.Second
 	// stopWait is how long nodes have to stop before they are killed. It applies once to all
 	// followers and learners together, and then again to the leader.
 	stopWait = 10 * time.Second
@@ -48,15 +48,15 @@ type Cluster struct {
 
 	ctx     context.Context // cancelled when Close begins, so that actions stop waiting
 	cancel  context.CancelFunc
-	looking sync.WaitGroup
+	polling sync.WaitGroup
 	token   string // the management token; empty without ACLs
 
 	// actions serializes actions and the shutdown. It must be locked before mu.
-	orders sync.Mutex
+	actions sync.Mutex
 
 	mu       sync.Mutex // guards the fields below, and calls of cfg.OnEvent
 	procs    map[string]*process
-	ordered  map[string]bool // nodes that were stopped by Kill
+	killed   map[string]bool // nodes that were stopped by Kill
 	cut      map[string]bool // by site name
 	watch    *watcher
 	stopping bool
@@ -93,15 +93,15 @@ func Open(cfg Config) (*Cluster, error) {
 	c := &Cluster{
 		token: token, cfg: cfg, nodes: cfg.Nodes(), claim: claim,
 		clients: map[string]*client.Client{},
-		procs:   map[string]*process{}, ordered: map[string]bool{},
+		procs:   map[string]*process{}, killed: map[string]bool{},
 		cut:    map[string]bool{},
 		failed: make(chan string, 1),
 	}
-	c.watch = newWatcher(c.nodes, c.newsLocked)
+	c.watch = newWatcher(c.nodes, c.announceLocked)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.spawn = newSpawner()
 	for _, n := range c.nodes {
-		toNode, err := client.New(client.Config{Addresses: []string{n.HTTP}, Token: token, Timeout: lookTimeout})
+		toNode, err := client.New(client.Config{Addresses: []string{n.HTTP}, Token: token, Timeout: pollTimeout})
 		if err != nil {
 			c.release()
 			return nil, err
@@ -129,7 +129,7 @@ func (c *Cluster) release() {
 func (c *Cluster) Close() error {
 	c.cancel()
 	err := c.stop()
-	c.looking.Wait()
+	c.polling.Wait()
 	c.control.close()
 	c.release()
 	return err
@@ -147,18 +147,18 @@ func (c *Cluster) TokenFile() string {
 }
 
 // CAFile returns the path of the file with the CA of the nodes' certificates, or "" without TLS.
-func (c *Cluster) AuthorityFile() string {
+func (c *Cluster) CAFile() string {
 	if !c.cfg.TLS {
 		return ""
 	}
-	return c.cfg.AuthorityFile()
+	return c.cfg.CAFile()
 }
 
 // Start starts all nodes with empty log files. If it fails, some nodes may be running, and Close
 // stops them.
 func (c *Cluster) Start() error {
-	c.orders.Lock()
-	defer c.orders.Unlock()
+	c.actions.Lock()
+	defer c.actions.Unlock()
 	for _, n := range c.nodes {
 		log := c.cfg.log(n)
 		if err := os.Remove(log); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -169,10 +169,10 @@ func (c *Cluster) Start() error {
 		}
 	}
 	for _, n := range c.nodes {
-		c.looking.Go(func() { c.look(n) })
+		c.polling.Go(func() { c.poll(n) })
 	}
 	if c.token != "" {
-		c.looking.Go(func() { c.makeToken(c.nodes[0]) })
+		c.polling.Go(func() { c.bootstrapACL(c.nodes[0]) })
 	}
 	return nil
 }
@@ -185,7 +185,7 @@ func (c *Cluster) start(n Node) error {
 	if err := c.writeInitialCut(n, tokens); err != nil {
 		return err
 	}
-	p, err := c.spawn.spawn(c.cfg.Binary, c.cfg.AgentArgs(n), c.cfg.Env, c.cfg.log(n), func(p *process) { c.ended(n, p) })
+	p, err := c.spawn.spawn(c.cfg.Binary, c.cfg.AgentArgs(n), c.cfg.Env, c.cfg.log(n), func(p *process) { c.exited(n, p) })
 	if err != nil {
 		return err
 	}
@@ -196,21 +196,21 @@ func (c *Cluster) start(n Node) error {
 }
 
 // exited records that the process of n has exited.
-func (c *Cluster) ended(n Node, p *process) {
+func (c *Cluster) exited(n Node, p *process) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopping {
 		return
 	}
-	c.watch.ended(n.Name, time.Now())
-	if !c.started && !c.ordered[n.Name] {
+	c.watch.exited(n.Name, time.Now())
+	if !c.started && !c.killed[n.Name] {
 		select {
-		case c.failed <- fmt.Sprintf("%s %s", n.Name, p.end()):
+		case c.failed <- fmt.Sprintf("%s %s", n.Name, p.describeExit()):
 		default:
 		}
 		return
 	}
-	c.newsLocked("%s (pid %d) %s; holdfast dev start %s brings it back", n.Name, p.pid, p.end(), n.Name)
+	c.announceLocked("%s (pid %d) %s; holdfast dev start %s brings it back", n.Name, p.pid, p.describeExit(), n.Name)
 }
 
 // AwaitReady waits until all nodes are ready and have found a leader, or until ctx is cancelled.
@@ -223,7 +223,7 @@ func (c *Cluster) AwaitReady(ctx context.Context) (unready []error, err error) {
 		c.mu.Unlock()
 	}()
 	late := time.After(readyWait)
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollPeriod)
 	defer tick.Stop()
 	for {
 		unready = nil
@@ -257,8 +257,8 @@ func (c *Cluster) allReady() bool {
 }
 
 // poll requests the status of n periodically until Close, and reports changes.
-func (c *Cluster) look(n Node) {
-	tick := time.NewTicker(lookEvery)
+func (c *Cluster) poll(n Node) {
+	tick := time.NewTicker(pollPeriod)
 	defer tick.Stop()
 	for {
 		select {
@@ -285,32 +285,32 @@ func (c *Cluster) look(n Node) {
 }
 
 // handleRequest executes a request from the control socket.
-func (c *Cluster) handleRequest(r request) (answer reply, err error) {
+func (c *Cluster) handleRequest(r request) (response reply, err error) {
 	switch r.Do {
 	case "status":
-		answer.Nodes = c.Nodes()
+		response.Nodes = c.Nodes()
 	case "cut":
-		answer.Text, err = c.Cut(r.What)
+		response.Text, err = c.Cut(r.What)
 	case "heal":
-		answer.Text, err = c.Heal(r.What)
+		response.Text, err = c.Heal(r.What)
 	case "kill":
-		answer.Text, err = c.Kill(r.What)
+		response.Text, err = c.Kill(r.What)
 	case "start":
-		answer.Text, err = c.StartNode(r.What)
+		response.Text, err = c.StartNode(r.What)
 	default:
 		err = problem.Refuse("use the same version of holdfast for both", "the dev cluster does not know %q", r.Do)
 	}
-	return answer, err
+	return response, err
 }
 
 // beginAction locks c.actions, which the caller must unlock. If the cluster is stopping, it returns
 // an error and does not hold the lock.
-func (c *Cluster) beginOrder() error {
-	c.orders.Lock()
+func (c *Cluster) beginAction() error {
+	c.actions.Lock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopping {
-		c.orders.Unlock()
+		c.actions.Unlock()
 		return problem.Refuse("start it again with holdfast dev", "the dev cluster is stopping")
 	}
 	return nil
@@ -324,10 +324,10 @@ func (c *Cluster) Cut(site string) (string, error) { return c.setCut(site, true)
 func (c *Cluster) Heal(site string) (string, error) { return c.setCut(site, false) }
 
 func (c *Cluster) setCut(site string, cut bool) (string, error) {
-	if err := c.beginOrder(); err != nil {
+	if err := c.beginAction(); err != nil {
 		return "", err
 	}
-	defer c.orders.Unlock()
+	defer c.actions.Unlock()
 	var sites []string
 	for _, n := range c.nodes {
 		if !slices.Contains(sites, n.Site) {
@@ -347,17 +347,17 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 	}
 	c.mu.Unlock()
 
-	var untold []string
+	var failed []string
 	for _, n := range c.nodes {
 		if err := c.writeInitialCut(n, tokens); err != nil {
 			return "", err
 		}
-		if err := c.tellSwitch(n, procs[n.Name], tokens); err != nil {
-			untold = append(untold, fmt.Sprintf("%s (%v)", n.Name, err))
+		if err := c.updateSwitch(n, procs[n.Name], tokens); err != nil {
+			failed = append(failed, fmt.Sprintf("%s (%v)", n.Name, err))
 		}
 	}
-	if len(untold) > 0 {
-		return "", problem.Refuse("repeat it, or kill and start the node", "not every node could be told: %s", strings.Join(untold, ", "))
+	if len(failed) > 0 {
+		return "", problem.Refuse("repeat it, or kill and start the node", "not every node could be told: %s", strings.Join(failed, ", "))
 	}
 	text := fmt.Sprintf("%s is cut off from the other sites", site)
 	switch {
@@ -369,14 +369,14 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 		text = fmt.Sprintf("%s was not cut off", site)
 	}
 	if cut != was {
-		c.news("%s", text)
+		c.announce("%s", text)
 	}
 	return text, nil
 }
 
 // updateSwitch sets the fault switch of a running node. It retries for a while, because a node that
 // has just started may not be listening yet.
-func (c *Cluster) tellSwitch(n Node, p *process, tokens []string) error {
+func (c *Cluster) updateSwitch(n Node, p *process, tokens []string) error {
 	deadline := time.Now().Add(5 * time.Second)
 	for {
 		if p == nil || !p.running() {
@@ -412,7 +412,7 @@ func (c *Cluster) cutTokens() []string {
 // writeInitialCut writes the fault switch setting for the next start of n. The caller must hold
 // c.actions.
 func (c *Cluster) writeInitialCut(n Node, tokens []string) error {
-	b, err := json.Marshal(switchOrder{Cut: tokens})
+	b, err := json.Marshal(switchRequest{Cut: tokens})
 	if err != nil {
 		return err
 	}
@@ -442,10 +442,10 @@ func (c *Cluster) find(name string) (Node, *process, error) {
 
 // Kill sends SIGKILL to a node's process, and waits for it to exit.
 func (c *Cluster) Kill(name string) (string, error) {
-	if err := c.beginOrder(); err != nil {
+	if err := c.beginAction(); err != nil {
 		return "", err
 	}
-	defer c.orders.Unlock()
+	defer c.actions.Unlock()
 	n, p, err := c.find(name)
 	if err != nil {
 		return "", err
@@ -454,7 +454,7 @@ func (c *Cluster) Kill(name string) (string, error) {
 		return "", problem.Refuse("start it with holdfast dev start "+n.Name, "%s does not run", n.Name)
 	}
 	c.mu.Lock()
-	c.ordered[n.Name] = true
+	c.killed[n.Name] = true
 	c.mu.Unlock()
 	if err := p.signal(syscall.SIGKILL); err != nil {
 		return "", fmt.Errorf("kill %s (pid %d): %w", n.Name, p.pid, err)
@@ -466,10 +466,10 @@ func (c *Cluster) Kill(name string) (string, error) {
 // StartNode restarts a node that has exited, with its existing data, and returns once the node
 // responds.
 func (c *Cluster) StartNode(name string) (string, error) {
-	if err := c.beginOrder(); err != nil {
+	if err := c.beginAction(); err != nil {
 		return "", err
 	}
-	defer c.orders.Unlock()
+	defer c.actions.Unlock()
 	n, p, err := c.find(name)
 	if err != nil {
 		return "", err
@@ -491,12 +491,12 @@ func (c *Cluster) StartNode(name string) (string, error) {
 		var nowhere *client.UnreachableError
 		if err := c.clients[n.Name].Ready(ctx); err == nil || (ctx.Err() == nil && !errors.As(err, &nowhere)) {
 			text := fmt.Sprintf("%s runs again (pid %d)", n.Name, p.pid)
-			c.news("%s", text)
+			c.announce("%s", text)
 			return text, nil
 		}
 		select {
 		case <-p.done:
-			return "", problem.Refuse("see "+c.cfg.log(n), "%s %s", n.Name, p.end())
+			return "", problem.Refuse("see "+c.cfg.log(n), "%s %s", n.Name, p.describeExit())
 		case <-ctx.Done():
 			return "", problem.Refuse("see "+c.cfg.log(n), "%s (pid %d) runs but does not answer after %v", n.Name, p.pid, upWait)
 		case <-time.After(50 * time.Millisecond):
@@ -507,8 +507,8 @@ func (c *Cluster) StartNode(name string) (string, error) {
 // stop stops all processes. It stops the leader last, so that the shutdown causes no election. A
 // process that is still running after stopWait is killed.
 func (c *Cluster) stop() error {
-	c.orders.Lock()
-	defer c.orders.Unlock()
+	c.actions.Lock()
+	defer c.actions.Unlock()
 	c.mu.Lock()
 	c.stopping = true
 	leader := c.procs[c.watch.leader]
@@ -522,7 +522,7 @@ func (c *Cluster) stop() error {
 
 	var errs []error
 	end := func(ps []*process) {
-		patience, cancel := context.WithTimeout(context.Background(), stopWait)
+		grace, cancel := context.WithTimeout(context.Background(), stopWait)
 		defer cancel()
 		for _, p := range ps {
 			if err := p.signal(syscall.SIGTERM); err != nil {
@@ -532,7 +532,7 @@ func (c *Cluster) stop() error {
 		for _, p := range ps {
 			select {
 			case <-p.done:
-			case <-patience.Done():
+			case <-grace.Done():
 				if err := p.signal(syscall.SIGKILL); err != nil {
 					errs = append(errs, err)
 					continue
@@ -563,7 +563,7 @@ func (c *Cluster) Nodes() []NodeState {
 			if p.running() {
 				v.PID, v.State = p.pid, c.watch.state(n.Name)
 			} else {
-				v.State = strings.TrimPrefix(p.end(), "was ")
+				v.State = strings.TrimPrefix(p.describeExit(), "was ")
 			}
 		}
 		if v.Role == command.RoleVoter && v.State == "level" {
@@ -575,10 +575,12 @@ func (c *Cluster) Nodes() []NodeState {
 }
 
 // announce reports an event to cfg.OnEvent.
-func (c *Cluster) news(format string, args ...any) {
+func (c *Cluster) announce(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.newsLocked(format, args...)
+	c.announceLocked(format, args...)
 }
 
-func (c *Cluster) newsLocked(format string, args ...any) { c.cfg.News(fmt.Sprintf(format, args...)) }
+func (c *Cluster) announceLocked(format string, args ...any) {
+	c.cfg.News(fmt.Sprintf(format, args...))
+}

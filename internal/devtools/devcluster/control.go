@@ -49,19 +49,19 @@ const replyTimeout = time.Minute
 
 // Do sends an action to the cluster that another process runs in dir. do is "cut" or "heal" with a
 // site, or "kill" or "start" with a node. Do returns a sentence that describes what was done.
-func Order(dir, do, what string) (string, error) {
-	r, err := ask(dir, request{Do: do, What: what})
+func Do(dir, do, what string) (string, error) {
+	r, err := call(dir, request{Do: do, What: what})
 	return r.Text, err
 }
 
 // Nodes lists the nodes of the cluster that another process runs in dir.
 func Nodes(dir string) ([]NodeState, error) {
-	r, err := ask(dir, request{Do: "status"})
+	r, err := call(dir, request{Do: "status"})
 	return r.Nodes, err
 }
 
 // call sends one request to the cluster in dir.
-func ask(dir string, r request) (reply, error) {
+func call(dir string, r request) (reply, error) {
 	abs, err := absDir(dir)
 	if err != nil {
 		return reply{}, err
@@ -77,14 +77,14 @@ func ask(dir string, r request) (reply, error) {
 	if err := json.NewEncoder(c).Encode(r); err != nil {
 		return reply{}, fmt.Errorf("ask the dev cluster: %w", err)
 	}
-	var answer reply
-	if err := json.NewDecoder(c).Decode(&answer); err != nil {
+	var response reply
+	if err := json.NewDecoder(c).Decode(&response); err != nil {
 		return reply{}, fmt.Errorf("the dev cluster in %s did not answer: %w", abs, err)
 	}
-	if answer.Cause != "" {
-		return answer, problem.Refuse(answer.Remedy, "%s", answer.Cause)
+	if response.Cause != "" {
+		return response, problem.Refuse(response.Remedy, "%s", response.Cause)
 	}
-	return answer, nil
+	return response, nil
 }
 
 // controlServer serves the control socket.
@@ -109,13 +109,13 @@ func serveControl(path string, do func(request) (reply, error)) (*controlServer,
 			if err != nil {
 				return // closed
 			}
-			s.running.Go(func() { answerControl(c, do) })
+			s.running.Go(func() { serveControlConn(c, do) })
 		}
 	})
 	return s, nil
 }
 
-func answerControl(c net.Conn, do func(request) (reply, error)) {
+func serveControlConn(c net.Conn, do func(request) (reply, error)) {
 	defer func() { _ = c.Close() }()
 	// The client sends its request at once. The handler is responsible for limiting its own time.
 	if c.SetReadDeadline(time.Now().Add(2*time.Second)) != nil {
@@ -125,15 +125,15 @@ func answerControl(c net.Conn, do func(request) (reply, error)) {
 	if json.NewDecoder(bufio.NewReader(c)).Decode(&r) != nil {
 		return
 	}
-	answer, err := do(r)
+	response, err := do(r)
 	if err != nil {
-		answer = reply{Cause: err.Error()}
+		response = reply{Cause: err.Error()}
 		var p *problem.Problem
 		if errors.As(err, &p) {
-			answer.Cause, answer.Remedy = p.Cause, p.Remedy
+			response.Cause, response.Remedy = p.Cause, p.Remedy
 		}
 	}
-	_ = json.NewEncoder(c).Encode(answer)
+	_ = json.NewEncoder(c).Encode(response)
 }
 
 // close stops listening, and waits for the requests in progress.

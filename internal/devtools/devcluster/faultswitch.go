@@ -17,11 +17,11 @@ import (
 // switchRequest is the only request that a fault switch accepts. It lists what to cut off, as
 // tokens of cutnet.Switch: "east" is a site, and "node:n1" is a node. It replaces the previous
 // list, so an empty list heals all cuts.
-type switchOrder struct {
+type switchRequest struct {
 	Cut []string `json:"cut"`
 }
 
-type switchAnswer struct {
+type switchResponse struct {
 	OK    bool   `json:"ok"`
 	Error string `json:"error,omitempty"`
 }
@@ -105,20 +105,20 @@ func (s *faultSwitch) serve(c net.Conn) {
 	}
 }
 
-func (s *faultSwitch) handleRequest(line []byte) switchAnswer {
+func (s *faultSwitch) handleRequest(line []byte) switchResponse {
 	var order struct {
 		Cut *[]string `json:"cut"`
 	}
 	if err := json.Unmarshal(line, &order); err != nil {
-		return switchAnswer{Error: err.Error()}
+		return switchResponse{Error: err.Error()}
 	}
 	if order.Cut == nil {
-		return switchAnswer{Error: `no "cut" in it`}
+		return switchResponse{Error: `no "cut" in it`}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.setCut(*order.Cut)
-	return switchAnswer{OK: true}
+	return switchResponse{OK: true}
 }
 
 // Close implements io.Closer.
@@ -167,10 +167,10 @@ func setFaultSwitch(path string, cut []string) error {
 	if cut == nil {
 		cut = []string{}
 	}
-	if err := json.NewEncoder(c).Encode(switchOrder{Cut: cut}); err != nil {
+	if err := json.NewEncoder(c).Encode(switchRequest{Cut: cut}); err != nil {
 		return err
 	}
-	var a switchAnswer
+	var a switchResponse
 	if err := json.NewDecoder(c).Decode(&a); err != nil {
 		return err
 	}

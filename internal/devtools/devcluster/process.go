@@ -96,7 +96,7 @@ func (p *process) signal(sig os.Signal) error {
 }
 
 // describeExit describes how the process exited, including its error message if it printed one.
-func (p *process) end() string {
+func (p *process) describeExit() string {
 	var exit *exec.ExitError
 	switch {
 	case p.err == nil:
@@ -105,7 +105,7 @@ func (p *process) end() string {
 		if ws, ok := exit.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
 			return "was ended by signal " + ws.Signal().String()
 		}
-		if words := lastWords(p.log); words != "" {
+		if words := lastError(p.log); words != "" {
 			return "ended: " + words
 		}
 		return "ended with " + exit.String()
@@ -116,7 +116,7 @@ func (p *process) end() string {
 
 // lastError returns the error with which an agent exited, which is the last line of its log that
 // starts with "holdfast: ".
-func lastWords(log string) string {
+func lastError(log string) string {
 	f, err := os.Open(log)
 	if err != nil {
 		return ""

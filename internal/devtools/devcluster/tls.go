@@ -12,7 +12,7 @@ import (
 func (c Config) secretFile() string { return filepath.Join(c.Dir, "tls-secret") }
 
 // CAFile returns the path of the file with the CA of the nodes' certificates, for use by clients.
-func (c Config) AuthorityFile() string { return filepath.Join(c.Dir, "ca.pem") }
+func (c Config) CAFile() string { return filepath.Join(c.Dir, "ca.pem") }
 
 // tokenLife is the lifetime of the learners' join tokens.
 const tokenLife = 24 * time.Hour
@@ -32,8 +32,8 @@ func (c *Config) prepareTLS() error {
 	if err != nil {
 		return problem.Refuse("remove the file", "%s is damaged: %w", c.secretFile(), err)
 	}
-	if err := os.WriteFile(c.AuthorityFile(), pki.EncodeCertificates(authorities.Roots()), 0o644); err != nil {
-		return problem.File(c.AuthorityFile(), err)
+	if err := os.WriteFile(c.CAFile(), pki.EncodeCertificates(authorities.Roots()), 0o644); err != nil {
+		return problem.File(c.CAFile(), err)
 	}
 	c.tokens = map[string]string{}
 	for _, n := range c.Nodes() {

@@ -17,11 +17,11 @@ type observation struct {
 
 // maxFailedPolls is the number of consecutive failed polls after which a node is reported as
 // unresponsive.
-const patience = 4
+const maxFailedPolls = 4
 
 // maxCutOffPolls is the number of polls after which a newly started learner is reported as having
 // no contact with a leader.
-const contactPatience = 8
+const maxCutOffPolls = 8
 
 // watcher turns the polled status of the nodes into events for the user. It is not safe for
 // concurrent use.
@@ -37,11 +37,11 @@ type watcher struct {
 // watched summarizes the recent polls of one node.
 type watched struct {
 	observation
-	unanswered int
-	silent     bool // it has been reported as unresponsive
-	hadContact bool // its process has had contact with a leader
-	looks      int  // consecutive polls that showed it cut off
-	cutOff     bool // it has been reported as cut off, and has not caught up since
+	failedPolls int
+	silent      bool // it has been reported as unresponsive
+	hadContact  bool // its process has had contact with a leader
+	cutOffPolls int  // consecutive polls that showed it cut off
+	cutOff      bool // it has been reported as cut off, and has not caught up since
 }
 
 func newWatcher(layout []Node, announce func(string, ...any)) *watcher {
@@ -58,8 +58,8 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 	n := w.nodes[node]
 	before := n.observation
 	if s.err != nil {
-		n.unanswered++
-		if n.unanswered == patience && before.status.Running {
+		n.failedPolls++
+		if n.failedPolls == maxFailedPolls && before.status.Running {
 			n.silent = true
 			w.announce("%s does not answer: %v", node, s.err)
 			w.leaderLost(node, now)
@@ -69,7 +69,7 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 	if n.silent {
 		w.announce("%s answers again", node)
 	}
-	n.observation, n.unanswered, n.silent = s, 0, false
+	n.observation, n.failedPolls, n.silent = s, 0, false
 	n.status.Running = true
 
 	leads, led := s.status.Mode == "leader", before.status.Mode == "leader"
@@ -88,35 +88,35 @@ func (w *watcher) observe(node string, s observation, now time.Time) {
 		w.announce("%s is fenced: another site has become home, and it no longer votes or leads", node)
 	}
 	if s.status.Mode == "learner" {
-		w.observeCopy(node, n, is, before.status.LastCatchUp)
+		w.observeReplica(node, n, is, before.status.LastCatchUp)
 	}
 }
 
 // observeReplica processes the replica status of a learner.
-func (w *watcher) observeCopy(node string, n *watched, is string, lastBefore command.CatchUp) {
+func (w *watcher) observeReplica(node string, n *watched, is string, lastBefore command.CatchUp) {
 	site := w.siteOf[node]
 	switch is {
 	case "cut-off":
-		n.looks++
+		n.cutOffPolls++
 		switch {
 		case n.cutOff:
 		case n.hadContact:
 			w.announce("%s (%s) is cut off, and goes on serving its copy", node, site)
 			n.cutOff = true
-		case n.looks >= contactPatience:
+		case n.cutOffPolls >= maxCutOffPolls:
 			w.announce("%s (%s) starts without contact to a leader, and serves the copy it has", node, site)
 			n.cutOff = true
 		}
 	case "catching-up":
-		if n.cutOff && n.looks > 0 {
+		if n.cutOff && n.cutOffPolls > 0 {
 			w.announce("%s (%s) has contact again, and catches up", node, site)
 		}
-		n.hadContact, n.looks = true, 0
+		n.hadContact, n.cutOffPolls = true, 0
 	case "level":
 		if n.cutOff {
 			w.announce("%s (%s) is level again%s", node, site, caughtUp(n.status.LastCatchUp, lastBefore))
 		}
-		n.hadContact, n.cutOff, n.looks = true, false, 0
+		n.hadContact, n.cutOff, n.cutOffPolls = true, false, 0
 	}
 }
 
@@ -129,7 +129,7 @@ func caughtUp(now, before command.CatchUp) string {
 }
 
 // exited resets the state of a node whose process has exited.
-func (w *watcher) ended(node string, now time.Time) {
+func (w *watcher) exited(node string, now time.Time) {
 	w.nodes[node] = &watched{}
 	w.leaderLost(node, now)
 }
