@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/transport"
 )
 
@@ -136,12 +137,7 @@ const accessPeriod = time.Second
 // returns when the run ends.
 func (r *nodeRun) enforceNodeRanges() {
 	last := r.access()
-	for {
-		select {
-		case <-time.After(accessPeriod):
-		case <-r.ctx.Done():
-			return
-		}
+	for retry.Sleep(r.ctx, accessPeriod) {
 		if now := r.access(); now != last {
 			last = now
 			r.transport.Drop(func(end transport.End) bool { return !r.ranges.admits(end.Address) })

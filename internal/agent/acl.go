@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/http"
 	"github.com/holdfast-db/holdfast/internal/security/acl"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -98,12 +99,8 @@ const tokensPeriod = 2 * time.Second
 // and when the cluster has tokens but this node runs without ACLs. It also calls requireProofs
 // while that is needed. It returns when the run ends.
 func (r *nodeRun) watchACLBootstrap() {
-	for known, looked := uint64(0), false; ; {
-		select {
-		case <-time.After(tokensPeriod):
-		case <-r.ctx.Done():
-			return
-		}
+	known, looked := uint64(0), false
+	for retry.Sleep(r.ctx, tokensPeriod) {
 		view, err := r.state.View()
 		if err != nil {
 			continue

@@ -152,17 +152,3 @@ func (a *nodeAdmission) UseToken(ctx context.Context, t command.JoinTokenRecord)
 
 // recheckPeriod is how often the certificates of open connections are checked again.
 const recheckPeriod = time.Second
-
-// everyRecheck calls check once per recheckPeriod until ctx ends.
-func everyRecheck(ctx context.Context, check func()) {
-	ticker := time.NewTicker(recheckPeriod)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			check()
-		case <-ctx.Done():
-			return
-		}
-	}
-}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // clientCAs verifies client certificates against the last usable contents of the --client-ca file.
@@ -80,7 +81,7 @@ func (a *clientCAs) require(ctx context.Context, conf *tls.Config, file string, 
 		}
 		return now, nil
 	}
-	go everyRecheck(ctx, func() {
+	go retry.Every(ctx, recheckPeriod, func() {
 		a.read(file, log)
 		a.recheck(check, log)
 	})

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel/trace"
@@ -52,7 +53,7 @@ func (h *Host) listen(address string) (net.Listener, error) {
 	if h.Listen != nil {
 		return h.Listen(address)
 	}
-	if scheme, path, _ := cutScheme(address); scheme == "unix" {
+	if path, ok := strings.CutPrefix(address, "unix://"); ok {
 		return listenUnix(path)
 	}
 	return net.Listen("tcp", address)

@@ -1,25 +1,16 @@
 package agent
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 )
-
-// cutScheme splits an address such as unix:///run/holdfast.sock into its scheme and the rest.
-func cutScheme(address string) (scheme, rest string, ok bool) {
-	scheme, rest, ok = strings.Cut(address, "://")
-	if !ok {
-		return "", address, false
-	}
-	return scheme, rest, true
-}
 
 // listenUnix listens on a Unix socket. It first removes a stale socket that a killed process has
 // left behind.
@@ -153,9 +144,7 @@ func (m *merged) Close() (err error) {
 	m.once.Do(func() {
 		close(m.closed)
 		for _, l := range m.listeners {
-			if cerr := l.Close(); err == nil {
-				err = cerr
-			}
+			err = cmp.Or(err, l.Close())
 		}
 	})
 	return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/fsm"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 )
@@ -40,10 +41,7 @@ func (s *startup) resetOutdated(old store.Identity, cfg node.Config, t node.Tran
 				"if the disks of all voters were put back, see \"All disks were put back\" in the manual", "because", why, "still", text)
 		}
 		s.clients.Say(command.Disk{}, fmt.Sprintf("%v (the node waits for most voters, to take a new copy; see \"All disks were put back\" in the manual if there are none)", why))
-		select {
-		case <-time.After(resetPause):
-		case <-s.ctx.Done():
-		}
+		retry.Sleep(s.ctx, resetPause)
 	}
 	return false
 }
@@ -105,10 +103,8 @@ func WithReplayedState(dir *store.Dir, id store.Identity, use func(*store.State)
 	if err != nil {
 		return err
 	}
-	holds := state.Stats().DurableIndex
-	if applied, _ := state.Applied(); applied > holds {
-		holds = applied
-	}
+	applied, _ := state.Applied()
+	holds := max(state.Stats().DurableIndex, applied)
 	if last > holds && first > holds+1 {
 		return fmt.Errorf("the log begins at entry %d and the state ends at %d: %w", first, holds, errIncomplete)
 	}

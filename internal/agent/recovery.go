@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/security/pki"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/store/disk"
@@ -47,6 +48,7 @@ type recovery struct {
 
 	starts   atomic.Uint64 // number of restarts after a disk failure
 	failedAt time.Time
+	delays   retry.Backoff
 	backoff  time.Duration // the delay after the last failure
 	id       string        // the node's ID in the last run
 	// starting is true from the end of a run that asked for a restart until the node is up again.
@@ -57,11 +59,10 @@ type recovery struct {
 
 // failed records a disk failure, and returns how long to wait before using the disk again.
 func (r *recovery) failed(now time.Time) time.Duration {
-	r.backoff = min(2*r.backoff, maxBackoff)
-	if r.backoff == 0 || now.Sub(r.failedAt) > failureMemory {
-		r.backoff = minBackoff
+	if now.Sub(r.failedAt) > failureMemory {
+		r.delays = retry.Backoff{Min: minBackoff, Max: maxBackoff}
 	}
-	r.failedAt = now
+	r.failedAt, r.backoff = now, r.delays.Next()
 	return r.backoff
 }
 
@@ -69,13 +70,11 @@ func (r *recovery) failed(now time.Time) time.Duration {
 // returns the configuration to use.
 func (r *recovery) nextStart(ctx context.Context, cfg Config, err error) (next Config, again bool) {
 	r.problem = nil
-	var restart *node.Restart
-	var lost *diskLost
 	switch {
-	case errors.As(err, &restart):
+	case errors.As(err, new(*node.Restart)):
 		r.starting = true
 		return cfg, true
-	case errors.As(err, &lost), cfg.hasStandby() && diskBroken(err) && r.mayAbandonData(r.dataKept(ctx, cfg)):
+	case errors.As(err, new(*diskLost)), cfg.hasStandby() && diskBroken(err) && r.mayAbandonData(r.dataKept(ctx, cfg)):
 		cfg.DataDir, cfg.BootstrapExpect = cfg.StandbyDir, 0
 		r.starting = false
 		return cfg, true

@@ -156,10 +156,7 @@ func (r *nodeRun) close(what string, close func() error) {
 
 // closeParts closes all components in reverse order of creation, and returns the run's error.
 func (r *nodeRun) closeParts() error {
-	for len(r.closers) > 0 {
-		last := len(r.closers) - 1
-		closePart := r.closers[last]
-		r.closers = r.closers[:last]
+	for _, closePart := range slices.Backward(r.closers) {
 		closePart()
 	}
 	return r.err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/http"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/disk"
 )
 
@@ -78,10 +79,5 @@ func (s *startup) backOff(r *recovery) bool {
 	}
 	s.log.Error("the node cannot start, and tries again by itself", "in", r.backoff, "error", r.problem)
 	s.clients.Say(command.Disk{State: command.DiskFailed}, fmt.Sprintf("%v (the node tries to start again by itself)", r.problem))
-	select {
-	case <-time.After(r.backoff):
-		return true
-	case <-s.ctx.Done():
-		return false
-	}
+	return retry.Sleep(s.ctx, r.backoff)
 }

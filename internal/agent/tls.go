@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 	"github.com/holdfast-db/holdfast/internal/security/tlsnet"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
 	"github.com/holdfast-db/holdfast/transport"
 )
@@ -120,9 +122,7 @@ func (r *nodeRun) obtainCertificate() error {
 				r.clients.Say(command.Disk{}, "the node waits for its certificate: "+text)
 			}
 		}
-		select {
-		case <-time.After(enrollPause):
-		case <-r.ctx.Done():
+		if !retry.Sleep(r.ctx, enrollPause) {
 			return errStopped
 		}
 	}
@@ -169,7 +169,7 @@ func hostNames(cfg Config) []string {
 		names = append(names, name)
 	}
 	for _, address := range []string{cfg.AdvertiseHTTP, cfg.AdvertiseRaft, cfg.HTTPS, cfg.HTTP} {
-		if _, rest, ok := cutScheme(address); ok {
+		if _, rest, ok := strings.Cut(address, "://"); ok {
 			address = rest
 		}
 		if host, _, err := net.SplitHostPort(address); err == nil && host != "" {
@@ -222,7 +222,7 @@ func (r *nodeRun) peerNetwork() (func(address string) (net.Listener, error), fun
 	if c := r.certificates; c != nil {
 		secure := tlsnet.New(tlsnet.Config{Keeper: c.keeper, Listener: listen, Dialer: dial, Plain: c.plainAllowed, Admission: c.admission, Log: c.log})
 		c.net.Store(secure)
-		r.background.Go(func() { everyRecheck(r.ctx, secure.Recheck) })
+		r.background.Go(func() { retry.Every(r.ctx, recheckPeriod, secure.Recheck) })
 		listen, dial = secure.Listen, secure.Dial
 	}
 	if r.host.Between != nil {
@@ -309,13 +309,7 @@ func (r *nodeRun) syncTLSSetting() {
 	if c != nil {
 		changed = c.changed
 	}
-	for {
-		select {
-		case <-time.After(tlsSyncPeriod):
-		case <-changed:
-		case <-r.ctx.Done():
-			return
-		}
+	for retry.SleepOr(r.ctx, tlsSyncPeriod, changed) {
 		setting, at := r.info.tlsSetting()
 		if c != nil {
 			if has := c.present(); !c.plainAllowed() || has && !had {

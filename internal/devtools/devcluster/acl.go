@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // TokenFile returns the path of the file that holds the management token's secret.
@@ -46,9 +47,6 @@ func (c *Cluster) bootstrapACL(n Node) {
 		if err == nil || errors.As(err, &refused) && refused.Code == "forbidden" { // already bootstrapped in an earlier run
 			return
 		}
-		select {
-		case <-time.After(bootstrapPause):
-		case <-c.ctx.Done():
-		}
+		retry.Sleep(c.ctx, bootstrapPause)
 	}
 }

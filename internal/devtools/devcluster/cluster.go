@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Timeouts and polling intervals.
@@ -78,17 +80,15 @@ func Open(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	if cfg.TLS {
-		if err := cfg.prepareTLS(); err != nil {
-			_ = claim.Close()
-			return nil, err
-		}
+		err = cfg.prepareTLS()
 	}
 	token := ""
-	if cfg.ACL {
-		if token, err = cfg.prepareToken(); err != nil {
-			_ = claim.Close()
-			return nil, err
-		}
+	if err == nil && cfg.ACL {
+		token, err = cfg.prepareToken()
+	}
+	if err != nil {
+		_ = claim.Close()
+		return nil, err
 	}
 	c := &Cluster{
 		token: token, cfg: cfg, nodes: cfg.Nodes(), claim: claim,
@@ -258,19 +258,12 @@ func (c *Cluster) allReady() bool {
 
 // poll requests the status of n periodically until Close, and reports changes.
 func (c *Cluster) poll(n Node) {
-	tick := time.NewTicker(pollPeriod)
-	defer tick.Stop()
-	for {
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-tick.C:
-		}
+	retry.Every(c.ctx, pollPeriod, func() {
 		c.mu.Lock()
 		p := c.procs[n.Name]
 		c.mu.Unlock()
 		if p == nil || !p.running() {
-			continue
+			return
 		}
 		status, _, err := c.clients[n.Name].ReplicaStatus(c.ctx)
 		if c.ctx.Err() != nil {
@@ -281,7 +274,7 @@ func (c *Cluster) poll(n Node) {
 			c.watch.observe(n.Name, observation{err: err, status: status}, time.Now())
 		}
 		c.mu.Unlock()
-	}
+	})
 }
 
 // handleRequest executes a request from the control socket.
@@ -341,10 +334,7 @@ func (c *Cluster) setCut(site string, cut bool) (string, error) {
 	was := c.cut[site]
 	c.cut[site] = cut
 	tokens := c.cutTokens()
-	procs := map[string]*process{}
-	for name, p := range c.procs {
-		procs[name] = p
-	}
+	procs := maps.Clone(c.procs)
 	c.mu.Unlock()
 
 	var failed []string

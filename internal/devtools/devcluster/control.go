@@ -128,8 +128,7 @@ func serveControlConn(c net.Conn, do func(request) (reply, error)) {
 	response, err := do(r)
 	if err != nil {
 		response = reply{Cause: err.Error()}
-		var p *problem.Problem
-		if errors.As(err, &p) {
+		if p, ok := errors.AsType[*problem.Problem](err); ok {
 			response.Cause, response.Remedy = p.Cause, p.Remedy
 		}
 	}
