@@ -1,21 +1,22 @@
-# Two ways to the same image:
+# There are two ways to build the image:
 #
 #   docker build -t holdfast .
-#       compiles the sources of this directory; nothing but Docker is needed.
+#       compiles the sources in this directory, and needs only Docker.
 #
 #   docker build --target prebuilt -t holdfast -f Dockerfile bin/image
-#       packs a static Linux binary that exists already. The build context is a
-#       directory with the file `holdfast` and an empty directory `data`; no
-#       other image is needed, so this works without a registry. It has no
-#       public authorities: mount them at /etc/ssl/certs to reach S3 by HTTPS.
+#       packages an existing static Linux binary. The build context must contain the
+#       file `holdfast` and an empty directory `data`. No base image is needed, so
+#       this works without a registry. The image has no public CA certificates, so
+#       mount them at /etc/ssl/certs to reach S3 over HTTPS.
 #
-# Builders without BuildKit run all stages above the target. So `prebuilt` stands before the
-# compiler's stage, and its patterns also find something in the sources, where it is of no use.
+# Builders without BuildKit run every stage before the target. So `prebuilt` comes before the compile stage,
+# and its COPY patterns also match some files in the source tree, which keeps that unused stage from failing
+# in a build from source.
 
 ARG GO_VERSION=1.26
 
-# What both images have in common. There is no shell in them: the binary is the
-# server, the command line (`docker exec NAME holdfast status`) and the health check.
+# Settings that both images share. They have no shell. The one binary is the server, the command line (`docker
+# exec NAME holdfast status`) and the health check.
 FROM scratch AS base
 ENV HOLDFAST_DATA_DIR=/data \
     HOLDFAST_HTTP=0.0.0.0:8500 \
@@ -29,7 +30,7 @@ CMD ["agent"]
 
 FROM base AS prebuilt
 COPY [gh]o[l.]* /bin/
-# A named volume takes the owner of the directory it covers.
+# A named volume inherits the owner of the directory that it is mounted on.
 COPY --chown=65532:65532 d[ao][tc][as] /data
 COPY --chown=65532:65532 d[ao][tc][as] /tmp
 USER 65532:65532
@@ -37,14 +38,14 @@ VOLUME /data
 
 FROM golang:${GO_VERSION} AS build
 WORKDIR /src
-# Modules have a layer of their own, so that editing code does not fetch them again.
+# Download modules in a separate layer, so that editing code does not download them again.
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-# The release, without which the program keeps its own, and the commit.
+# The version and commit to embed. Without VERSION, the binary keeps its default.
 ARG VERSION
 ARG COMMIT
-RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false \
+RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -tags nomsgpack \
         -ldflags "-s -w ${VERSION:+-X main.version=${VERSION}} ${COMMIT:+-X main.commit=${COMMIT}}" -o /out/holdfast ./cmd/holdfast \
     && mkdir /out/data
 

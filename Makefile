@@ -1,35 +1,40 @@
-# The targets people and CI call. They need Go; compose-test also needs Docker.
-# Nothing is installed: tools run through `go run` at a pinned version.
+# Targets for developers and CI. They need Go, and compose-test also needs Docker. Nothing is installed: tools
+# run through `go run` at a pinned version.
 
 SHELL       := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := build
 
-# The release, from the nearest tag; without one the program keeps its own.
+# The version comes from the nearest Git tag. Without a tag, the binary keeps its default.
 VERSION     ?= $(shell git describe --tags --dirty 2>/dev/null | sed 's/^v//')
 COMMIT      ?= $(shell git rev-parse HEAD 2>/dev/null)
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-# Without C, so that the program runs on any Linux.
+# nomsgpack leaves out gin's MessagePack codec, which Holdfast does not use. Every go command here gets the
+# tag, so that builds and tests share compiled packages. The Dockerfile and deploy/tools/release set it too.
+GO_TAGS     := nomsgpack
+export GOFLAGS += -tags=$(GO_TAGS)
+# cgo is off, so that the binary runs on any Linux.
 GO_BUILD    := CGO_ENABLED=0 go build -trimpath -ldflags "$(if $(VERSION),-X main.version=$(VERSION)) $(if $(COMMIT),-X main.commit=$(COMMIT))"
-# Whole clusters are tested alone: they need the processors to themselves. The packages that take
-# longest begin first.
+# The cluster tests are excluded, because they need the CPUs to themselves. The slowest packages are listed
+# first, so that they start first.
 UNIT         = $$(go list ./store ./node ./transport ./... | grep -v -e /cluster-tests$$ -e /cluster-tests/sim$$)
 
-# Tests sync thousands of small files, and wait wherever others use the disk. So they work in
-# memory where the system offers 4 GB of it, unless TMPDIR says otherwise.
+# Tests sync thousands of small files, which is slow on a busy disk. So they use /dev/shm if it has 4 GB free,
+# unless TMPDIR is set.
 IN_MEMORY := $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/ { print $$2 }' /proc/mounts 2>/dev/null | tail -n 1)
 IN_MEMORY := $(if $(IN_MEMORY),$(shell df -Pk $(IN_MEMORY) | awk 'NR == 2 && $$4 > 4000000 { print $$6 }'))
 unit-test sim-test cluster-test race race-quick: export TMPDIR := $(or $(TMPDIR),$(IN_MEMORY),/tmp)
 
-# Tests are compiled as the program is, so that they, the programs that they build and `make build`
-# share compiled packages. lint runs vet; and no result is cached, since most tests draw by chance.
+# Tests use the same build flags as the binary, so that they share compiled packages with `make build` and
+# with the binaries that they build. vet is off because lint runs it. Results are not cached, because most
+# tests are randomized.
 unit-test sim-test cluster-test: export CGO_ENABLED := 0
 unit-test sim-test cluster-test: export GOFLAGS += -trimpath -vet=off -count=1
 
-# Clusters of processes wait for each other half of the time: two for each processor.
+# Tests with real processes are idle half of the time, so run two per CPU.
 WAITERS := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN))))
 
-# Clusters in virtual time: so many, from this seed on (0: ever others).
+# `make sim` runs SEEDS simulated clusters, starting at SEED. A SEED of 0 picks new seeds on every run.
 SEEDS ?= 1000
 SEED  ?= 0
 
@@ -44,8 +49,8 @@ build: ## bin/holdfast
 dev: build ## a three-site cluster on this machine; Ctrl-C ends it
 	bin/holdfast dev
 
-# Clusters of processes wait half of the time, and want the processors at once when they do not. Those
-# in virtual time take what they leave. Tests of packages have real deadlines, and come afterwards.
+# Tests with real processes are idle half of the time, but need the CPUs at once otherwise. The simulation
+# runs beside them at low priority. Unit tests have real deadlines, so they run afterwards.
 test: ## everything but the compose file; within 15 minutes on two cores
 	nice $(MAKE) --no-print-directory sim-test & rest=$$!; \
 	clusters=0; $(MAKE) --no-print-directory cluster-test || clusters=$$?; \
@@ -58,7 +63,7 @@ unit-test: ## the packages' own tests
 
 sim-test: ## some hundred clusters in virtual time, each with other faults
 	go test -timeout 20m ./cluster-tests/sim
-	go test -timeout 20m -overlay "$$(go run ./cluster-tests/plant)" -tags planted -run TestPlanted ./cluster-tests/sim
+	go test -timeout 20m -overlay "$$(go run ./cluster-tests/plant)" -tags $(GO_TAGS),planted -run TestPlanted ./cluster-tests/sim
 
 sim: ## SEEDS clusters in virtual time, from SEED on
 	go test -run '^TestSim' -count 1 -timeout 24h -v ./cluster-tests/sim -seeds $(SEEDS) -seed $(SEED) -length 60s | grep -v -e '^=== ' -e '--- PASS: TestSim/'
@@ -66,7 +71,7 @@ sim: ## SEEDS clusters in virtual time, from SEED on
 cluster-test: ## real processes under kills, cuts and pauses
 	go test -timeout 16m -parallel $(WAITERS) ./cluster-tests
 
-# The web page in Chromium. The tests have a module of their own, and build the program.
+# Tests of the web UI in Chromium. They are a separate module, and build the binary themselves.
 PAGE_TEST = cd cluster-tests/page && CGO_ENABLED=0 TMPDIR=$(or $(TMPDIR),$(IN_MEMORY),/tmp) go test -trimpath -count 1 -timeout 30m
 .PHONY: page-test page-test-all pictures
 page-test: ## everyday work on the web page, in a browser
@@ -128,15 +133,16 @@ migrate-test: bin/peers/etcd ## in from a real etcd and out to it; with Consul t
 bench-security: ## what TLS and tokens cost, as a table
 	go test -run '^TestMeasureSecurity$$' -count 1 -timeout 10m -v ./cluster-tests -measure
 
-bench-leader: peers ## how long no write is acknowledged when the leader goes, beside etcd, rqlite and Consul
+bench-leader: peers ## how long no write is acknowledged when the leader goes, beside etcd and Consul
 	go test -run '^TestMeasureLeader$$' -count 1 -timeout 1h -v ./cluster-tests -measure
 
-# Where results are put for readers; and further flags of what makes them.
+# DOCS names the directory whose PERFORMANCE.md gets the results. The _FLAGS variables pass extra flags to the
+# benchmarks.
 DOCS         ?=
 PEERS_FLAGS  ?=
 GROWTH_FLAGS ?=
 MEASURED      = -measure-out $(CURDIR)/bin $(if $(DOCS),-measure-docs $(abspath $(DOCS)))
-bench-peers: peers ## throughput, latency and processor time beside etcd, rqlite and Consul; DOCS=docs writes them into PERFORMANCE.md
+bench-peers: peers ## throughput, latency and processor time beside etcd and Consul; DOCS=docs writes them into PERFORMANCE.md
 	go test -run '^TestMeasurePeers$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(MEASURED) $(PEERS_FLAGS)
 
 bench-profile: ## where the processors' time goes under those loads; needs perf and root; DOCS=docs writes it into PERFORMANCE.md
@@ -145,20 +151,17 @@ bench-profile: ## where the processors' time goes under those loads; needs perf 
 bench-growth: ## how cost grows with keys, values, connections, learners and watchers, in 15 minutes; DOCS=docs writes it into PERFORMANCE.md
 	go test -run '^TestMeasureGrowth$$' -count 1 -timeout 1h -v ./cluster-tests -measure $(MEASURED) $(GROWTH_FLAGS)
 
-peers: ## bin/peers: etcd and rqlite, built from the Go module proxy; Consul is taken from the PATH
-	@for peer in etcd etcdclient rqlited; do \
+peers: ## bin/peers: etcd, built from the Go module proxy; Consul is taken from the PATH
+	@for peer in etcd etcdclient; do \
 		$(MAKE) --no-print-directory bin/peers/$$peer || echo "$$peer is left out: it cannot be built here"; \
 	done
 
-# Each has a module of its own, so that it is built with the dependencies it was released with.
+# Each peer has its own module file, so that it is built with the dependencies of its release.
 bin/peers/etcd: cluster-tests/peers/etcd.mod cluster-tests/peers/etcd.sum
 	go build -modfile $< -o $@ go.etcd.io/etcd/server/v3
 
 bin/peers/etcdclient: $(wildcard cluster-tests/peers/etcdclient/* internal/devtools/bench/*.go)
 	cd cluster-tests/peers/etcdclient && go build -o $(CURDIR)/$@ .
-
-bin/peers/rqlited: cluster-tests/peers/rqlite.mod cluster-tests/peers/rqlite.sum # SQLite needs a C compiler
-	CGO_ENABLED=1 go build -modfile $< -o $@ github.com/rqlite/rqlite/v8/cmd/rqlited
 
 image-context: ## bin/image: what `docker build --target prebuilt` packs
 	rm -rf bin/image && mkdir -p bin/image/data

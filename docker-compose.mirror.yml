@@ -1,6 +1,6 @@
-# A remote site that must write while it is cut off. Each site is a cluster of its
-# own: the east owns east/, home owns the rest, and each has a mirror of the other's.
-# For brevity each has one voter; docker-compose.yml shows three.
+# An example for a remote site that must accept writes while it is cut off. Each site is a separate cluster.
+# East owns the prefix east/, home owns all other keys, and each mirrors the keys of the other. For brevity,
+# each cluster has one voter; docker-compose.yml shows three.
 #
 #   docker compose -f docker-compose.mirror.yml up -d --build
 #   docker network disconnect holdfast-mirror-wan holdfast-mirror-east
@@ -8,15 +8,15 @@
 #   docker network connect holdfast-mirror-wan holdfast-mirror-east
 #   curl http://127.0.0.1:8510/v1/kv/east/stock?raw                read at home
 #
-# Settings from the environment are as in docker-compose.yml, with the ports in
-# HOLDFAST_PORT_HOME and HOLDFAST_PORT_EAST.
+# The environment variables are the same as in docker-compose.yml, except that HOLDFAST_PORT_HOME and
+# HOLDFAST_PORT_EAST set the ports.
 
 x-image: &image
   image: ${HOLDFAST_IMAGE:-holdfast:local}
   build: .
 
-# These have the east start a job, and end. The east keeps its jobs, so at a later
-# start they say that the job is there already.
+# These containers each start a mirror job on the east cluster, and exit. Jobs are persistent, so on later
+# starts they report that the job already exists.
 x-job: &job
   <<: *image
   environment:

@@ -1,25 +1,24 @@
-# Three sites on one machine: home with three voters, east and west with a
-# learner each. Every site has its own network; `wan` joins them.
+# Three sites on one machine: home has three voters, and east and west have one learner each. Every site has
+# its own network, and the network `wan` connects them.
 #
 #   docker compose up -d --build          (or docker-compose, v1)
 #   curl -X PUT -d hello http://127.0.0.1:8500/v1/kv/greeting      write at home
 #   curl http://127.0.0.1:8503/v1/kv/greeting?raw                  read in the east
 #
-# Cut the east off, and join it again:
+# To cut east off, and to reconnect it:
 #
 #   docker network disconnect holdfast-wan holdfast-e1
 #   docker network connect    holdfast-wan holdfast-e1
 #
-# Nodes are known to each other by container name: Docker resolves it on every
-# network a container is on, also after a reconnect, which drops service names.
+# Nodes address each other by container name. Docker resolves container names on every attached network, even
+# after a reconnect, which drops service names.
 #
-# With all connections between nodes encrypted:
+# To encrypt all connections between nodes:
 #
 #   export HOLDFAST_TLS=auto HOLDFAST_TLS_SECRET=$(openssl rand -hex 32)
 #
-# Settings from the environment: HOLDFAST_IMAGE runs an image that exists
-# already (add --no-build), HOLDFAST_PREFIX names containers and networks,
-# HOLDFAST_PORT_N1 ... HOLDFAST_PORT_W1 move the published ports.
+# Environment variables: HOLDFAST_IMAGE selects an existing image (add --no-build), HOLDFAST_PREFIX sets the
+# prefix of container and network names, and HOLDFAST_PORT_N1 to HOLDFAST_PORT_W1 set the published ports.
 
 x-node: &node
   image: ${HOLDFAST_IMAGE:-holdfast:local}
@@ -28,8 +27,8 @@ x-node: &node
   environment:
     HOLDFAST_TLS: ${HOLDFAST_TLS:-off}
     HOLDFAST_TLS_SECRET: ${HOLDFAST_TLS_SECRET:-}
-  # A leader hands over before it ends; a stop needs this long only when no
-  # other voter is there to take over.
+  # A leader transfers leadership before it exits. Stopping takes this long only if no other voter can take
+  # over.
   stop_grace_period: 20s
   healthcheck:
     test: ["CMD", "/bin/holdfast", "status", "--ready"]

@@ -1,4 +1,4 @@
-# The targets for packages, the chart, monitoring and examples; part of the Makefile.
+# Targets for packages, the Helm chart, monitoring and examples. The Makefile includes this file.
 
 PLATFORMS         ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 DIST              ?= bin/dist

@@ -37,7 +37,7 @@ data:
 
 ---
 # Source: holdfast/templates/services.yaml
-# For clients: the pods that are ready.
+# The service for clients, which selects only ready pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -56,7 +56,8 @@ spec:
 
 ---
 # Source: holdfast/templates/services.yaml
-# For nodes, which must find each other to become ready.
+# The service for nodes. It includes pods that are not ready, because nodes must find each other to become
+# ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -88,7 +89,8 @@ metadata:
 spec:
   serviceName: holdfast-home
   replicas: 3
-  # No voter is ready before a majority runs. Upgrades still go pod by pod.
+  # Start pods in parallel, because no voter is ready until a majority runs. Upgrades still proceed one pod at
+  # a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -103,7 +105,7 @@ spec:
         checksum/settings: b54d9eaa98495f4761123ba14d0d2144033b9cc1fdf91a9f42b5e00afa29bcda
     spec:
       automountServiceAccountToken: false
-      # Their variables would begin with HOLDFAST_, as settings do.
+      # Service link variables would begin with HOLDFAST_, and be mistaken for settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -162,17 +164,19 @@ spec:
             - {name: https, containerPort: 8501}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
-            # Caches of DNS forget a voter's old address before the next one goes. With minReadySeconds,
-            # neither a drain nor, in Kubernetes 1.30, an upgrade of parallel pods would wait.
+            # Give DNS caches time to drop a voter's old address before the next voter stops. minReadySeconds
+            # would not delay a drain, nor, in Kubernetes 1.30, an upgrade of parallel pods.
             initialDelaySeconds: 30
             periodSeconds: 2
             timeoutSeconds: 2
-          # Only the port: a restart does not help a node that waits for a majority, a copy or its disk.
+          # Check only the port, because a restart does not help a node that waits for a quorum, a state
+          # transfer or its disk.
           livenessProbe:
             tcpSocket: {port: http}
             periodSeconds: 10
             failureThreshold: 6
-          # Services stop sending clients. At the SIGTERM that follows, a leader hands over before it ends.
+          # Give services time to stop routing clients here. On the SIGTERM that follows, a leader transfers
+          # leadership before it exits.
           lifecycle:
             preStop:
               sleep: {seconds: 5}

@@ -1,5 +1,6 @@
-# The one source of the rules, the dashboards and the alerts' pages in docs/OPERATIONS.md: `make monitoring` writes them.
-# A job is one cluster, and has "holdfast" in its name. Each alert needs a scene in cluster-tests/alerts_linux_test.go.
+# The source of the alerting rules, the dashboards and the alert pages in docs/OPERATIONS.md, which `make
+# monitoring` generates. Each Prometheus job is one cluster, and has "holdfast" in its name. Each alert needs
+# a scenario in cluster-tests/alerts_linux_test.go.
 
 records:
   - record: job_route:holdfast_http_requests:rate5m
@@ -197,7 +198,8 @@ alerts:
     cause: The other store is away, full or refuses its token, or the line is too thin.
     remedy: Mend what `holdfast jobs` names; [the job](CLUSTERS.md#jobs) goes on by itself.
 
-# In a panel, $here selects what the dashboard's variables do. The legend is the instance unless it says otherwise.
+# In a panel's expression, $here expands to the label matchers for the dashboard's variables. The legend
+# defaults to the instance.
 dashboards:
   - uid: holdfast-cluster
     title: Holdfast cluster

@@ -1,4 +1,5 @@
-# The deb and the rpm. `make packages` sets the variables; STAGE holds what a tarball does.
+# Describes the deb and rpm packages. `make packages` sets the variables. STAGE is a directory with the
+# contents of the tarball.
 name: holdfast
 version: ${VERSION}
 version_schema: none

@@ -1,37 +1,39 @@
-# A release is one site. Its pods, and so its nodes, are called RELEASE-SITE-0 and so on.
+# Each Helm release is one site. Its pods, and therefore its nodes, are named RELEASE-SITE-0 and so on.
 site: home
-# voter at the home site, learner elsewhere.
+# Use voter at the home site, and learner at other sites.
 role: voter
-# Of voters 1, 3 or 5. Before you lower it, remove the last nodes with `holdfast operator remove-peer`.
+# For voters, use 1, 3 or 5. Before you lower it, remove the last nodes with `holdfast operator remove-peer`.
 replicas: 3
-# Node ports of the voters of a cluster that exists; learners need them. Voters without form a new cluster.
+# The Raft addresses of the voters of an existing cluster. Learners need them. Voters without them form a new
+# cluster.
 join: []
 
 image:
   repository: holdfast
-  # By default the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullSecrets: []
 
-# Nodes dial each other at POD.DOMAIN:8300, by default in the headless service. With sites in several Kubernetes
-# clusters, give each a domain that resolves in all of them.
+# Nodes connect to each other at POD.DOMAIN:8300. The domain defaults to that of the headless service. If the
+# sites are in several Kubernetes clusters, give each site a domain that resolves in all of them.
 advertiseDomain: ""
 clusterDomain: cluster.local
-# A LoadBalancer for the node port of each pod, annotated for external-dns with POD.advertiseDomain.
+# Creates a LoadBalancer for the Raft port of each pod, with an external-dns annotation for
+# POD.advertiseDomain.
 nodeServices:
   enabled: false
-  # Those of your cloud that keep it internal.
+  # Your cloud provider's annotations that keep the load balancer internal.
   annotations: {}
   sourceRanges: []
 
 tls:
-  # auto (the cluster makes its certificates), cert-manager, or none.
+  # auto (the cluster issues its own certificates), cert-manager, or none.
   mode: auto
-  # For auto: your Secret, with the key "secret" for voters and "join-token" for learners.
+  # For auto: the name of your Secret, with the key "secret" for voters and "join-token" for learners.
   secretName: holdfast-tls
-  # For auto: learners take "secret" too, so that their site can become home.
+  # For auto: also give learners the key "secret", so that their site can be promoted to home.
   learnersHaveSecret: false
-  # For cert-manager: an issuer that gives ca.crt, of one authority at all sites.
+  # For cert-manager: an issuer that provides ca.crt. All sites must use the same CA.
   issuerRef: {}
   # For cert-manager: a ConfigMap with the CAs that nodes trust, such as one that trust-manager maintains. Without it each
   # pod trusts only the ca.crt of its own certificate, and a new CA key splits the cluster.
@@ -39,7 +41,7 @@ tls:
     configMapName: ""
     key: ca.crt
 
-# Further flags of `holdfast agent`, such as {acl: true, max-value: 1MiB}. Secrets belong in extraEnv.
+# Additional flags for `holdfast agent`, such as {acl: true, max-value: 1MiB}. Put secrets in extraEnv.
 settings:
   log-format: json
 
@@ -48,7 +50,7 @@ storage:
   className: ""
 resources:
   requests: {cpu: 250m, memory: 512Mi}
-# No two pods share a host. Switch it off to try the chart on a single one.
+# Schedules each pod on a different host. Disable it to try the chart on a single host.
 onePerHost: true
 nodeSelector: {}
 tolerations: []
@@ -59,12 +61,13 @@ extraVolumes: []
 extraVolumeMounts: []
 
 monitoring:
-  # For the Prometheus operator. Rules and dashboards cover all releases: switch them on in one.
+  # Resources for the Prometheus operator. The rules and dashboards cover all releases, so enable them in only
+  # one.
   podMonitor: false
   rules: false
-  # Those by which your Prometheus selects both.
+  # The labels by which your Prometheus selects the monitor and the rules.
   labels: {}
-  # With acl: a Secret whose key "token" may read agents.
+  # With ACLs: the name of a Secret whose key "token" holds a token with read access to agents.
   tokenSecretName: ""
   # A ConfigMap for Grafana's sidecar.
   dashboards: false

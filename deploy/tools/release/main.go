@@ -78,6 +78,7 @@ func run(env []string, program string, args ...string) ([]byte, error) {
 func (r *release) compile(goos, goarch string) (program string, err error) {
 	program = filepath.Join(r.scratch, "holdfast-"+goos+"-"+goarch)
 	_, err = run([]string{"GOOS=" + goos, "GOARCH=" + goarch, "GOFLAGS=", "GOAMD64=v1", "GOARM64=v8.0"}, "go", "build", "-trimpath", "-buildvcs=false",
+		"-tags", "nomsgpack", // see GO_TAGS in the Makefile
 		"-ldflags", "-s -w -X main.version="+r.version+" -X main.commit="+r.commit, "-o", program, "./cmd/holdfast")
 	return program, err
 }

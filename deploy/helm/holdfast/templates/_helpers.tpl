@@ -1,4 +1,4 @@
-{{/* The name has the site in it, since nodes are named after their pods and must differ over all sites. */}}
+{{/* The name includes the site, because nodes are named after their pods and must be unique across all sites. */}}
 {{- define "holdfast.name" -}}
 {{- $name := printf "%s-%s" .Release.Name .Values.site -}}
 {{- if gt (len $name) 52 }}{{ fail "release and site may have 51 characters together" }}{{ end -}}
@@ -14,7 +14,7 @@ app.kubernetes.io/name: holdfast
 app.kubernetes.io/instance: {{ include "holdfast.name" . }}
 {{- end -}}
 
-{{/* All metadata but the name. It ends with the labels, so that more can follow. */}}
+{{/* All metadata except the name. The labels come last, so that the caller can append more. */}}
 {{- define "holdfast.metadata" -}}
 namespace: {{ .Release.Namespace | quote }}
 labels:

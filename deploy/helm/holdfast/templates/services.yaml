@@ -1,5 +1,5 @@
 {{- $name := include "holdfast.name" . -}}
-# For clients: the pods that are ready.
+# The service for clients, which selects only ready pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,8 @@ spec:
     - {name: https, port: 8501}
     {{- end }}
 ---
-# For nodes, which must find each other to become ready.
+# The service for nodes. It includes pods that are not ready, because nodes must find each other to become
+# ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -16,7 +16,8 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
-  # No voter is ready before a majority runs. Upgrades still go pod by pod.
+  # Start pods in parallel, because no voter is ready until a majority runs. Upgrades still proceed one pod at
+  # a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -29,7 +30,7 @@ spec:
         {{- merge (dict "checksum/settings" (toJson .Values.settings | sha256sum)) .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       automountServiceAccountToken: false
-      # Their variables would begin with HOLDFAST_, as settings do.
+      # Service link variables would begin with HOLDFAST_, and be mistaken for settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -118,18 +119,20 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             {{- if and (eq .Values.role "voter") (gt (len $pods) 1) }}
-            # Caches of DNS forget a voter's old address before the next one goes. With minReadySeconds,
-            # neither a drain nor, in Kubernetes 1.30, an upgrade of parallel pods would wait.
+            # Give DNS caches time to drop a voter's old address before the next voter stops. minReadySeconds
+            # would not delay a drain, nor, in Kubernetes 1.30, an upgrade of parallel pods.
             initialDelaySeconds: 30
             {{- end }}
             periodSeconds: 2
             timeoutSeconds: 2
-          # Only the port: a restart does not help a node that waits for a majority, a copy or its disk.
+          # Check only the port, because a restart does not help a node that waits for a quorum, a state
+          # transfer or its disk.
           livenessProbe:
             tcpSocket: {port: http}
             periodSeconds: 10
             failureThreshold: 6
-          # Services stop sending clients. At the SIGTERM that follows, a leader hands over before it ends.
+          # Give services time to stop routing clients here. On the SIGTERM that follows, a leader transfers
+          # leadership before it exits.
           lifecycle:
             preStop:
               sleep: {seconds: 5}
