@@ -124,7 +124,7 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 	}
 	cfg.Env = agentEnv()
 	out := &devOutput{w: cmd.OutOrStdout()}
-	cfg.News = out.event
+	cfg.OnEvent = out.event
 	cluster, err := devcluster.Open(cfg)
 	if err != nil {
 		return err

@@ -230,7 +230,7 @@ func TestDevCluster_RunsThroughItsAPI(t *testing.T) {
 	cluster, err := devcluster.Open(devcluster.Config{
 		Dir: shortDir(t) + "/c", HTTPPort: fivePorts(t), RaftPort: fivePorts(t), LogStore: "wal", LogLevel: "info",
 		Binary: os.Args[0], Env: append(os.Environ(), fakeAgents+"=1"),
-		News: func(sentence string) { _, _ = fmt.Fprintln(news, sentence) },
+		OnEvent: func(sentence string) { _, _ = fmt.Fprintln(news, sentence) },
 	})
 	if err != nil {
 		t.Fatal(err)

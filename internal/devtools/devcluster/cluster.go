@@ -572,5 +572,5 @@ func (c *Cluster) announce(format string, args ...any) {
 }
 
 func (c *Cluster) announceLocked(format string, args ...any) {
-	c.cfg.News(fmt.Sprintf(format, args...))
+	c.cfg.OnEvent(fmt.Sprintf(format, args...))
 }

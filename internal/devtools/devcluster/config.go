@@ -48,7 +48,7 @@ type Config struct {
 	Env    []string
 	// OnEvent is called with a description of each event, as a sentence without a period. Calls
 	// never overlap. OnEvent must not call the Cluster.
-	News func(sentence string)
+	OnEvent func(sentence string)
 }
 
 // Nodes lists the nodes of the cluster.
