@@ -12,62 +12,71 @@ import (
 	"time"
 )
 
-// Anonymous is the accessor of the token that requests without one have.
+// Anonymous is the accessor ID of the anonymous token, which applies to requests that carry no
+// token.
 const Anonymous = "00000000-0000-0000-0000-000000000002"
 
-// Link names a policy or a role. Either field finds it.
+// Link refers to a policy or a role. It is enough to set either ID or Name.
 type Link struct {
 	ID   string `json:",omitempty"`
 	Name string `json:",omitempty"`
 }
 
-// Token is what a secret stands for.
+// Token is an ACL token. It grants the rights of its policies and roles to requests that carry its
+// secret.
 type Token struct {
-	// AccessorID names the token where its secret must not be seen.
+	// AccessorID is the public identifier of the token. Unlike the secret, it is safe to display
+	// and log.
 	AccessorID string `json:",omitempty"`
-	// SecretID is what requests show. It is told once, when the token is made.
+	// SecretID is the secret that authenticates requests (see Config.Token). The server returns it
+	// only once, when it creates the token.
 	SecretID    string `json:",omitempty"`
 	Description string
 	Policies    []Link
 	Roles       []Link
-	// Sites and Addresses, if there are some, are where the token holds: at nodes of these sites, for clients at these
-	// addresses or in these ranges.
+	// Sites, if not empty, restricts the token to nodes at these sites. Addresses, if not empty,
+	// restricts it to clients with these IP addresses or in these CIDR ranges.
 	Sites     []string `json:",omitzero"`
 	Addresses []string `json:",omitzero"`
-	// Root, if there is one, is the folder that the token sees as the whole store, such as team-a/. It stays.
+	// Root, if not empty, is a key prefix such as "team-a/" that the token sees as the whole store.
+	// It cannot be changed after the token is created.
 	Root string `json:",omitempty"`
-	// Certificates are names of client certificates that stand for the token, where the servers ask for such.
+	// Certificates lists the names in TLS client certificates that authenticate as this token. It
+	// applies only to servers that request client certificates.
 	Certificates []string `json:",omitzero"`
-	// ExpirationTTL is for how long a token that is written is to hold, ExpirationTime when it ends.
+	// ExpirationTTL sets the lifetime of the token when it is written. ExpirationTime is the time
+	// at which the token expires, or nil if it does not expire.
 	ExpirationTTL  Duration   `json:",omitzero"`
 	ExpirationTime *time.Time `json:",omitempty"`
 	CreateTime     time.Time  `json:",omitzero"`
 	CreateIndex    uint64     `json:",omitempty"`
 	ModifyIndex    uint64     `json:",omitempty"`
-	// LastUsed is when the token was used last, to the hour, and LastAddress from where; zero when it never was.
+	// LastUsed is the time of the token's last use, accurate to one hour, and LastAddress is the
+	// client's address at that time. Both are zero if the token was never used.
 	LastUsed    time.Time `json:",omitzero"`
 	LastAddress string    `json:",omitempty"`
-	// These do nothing here. They are kept for the tools of Consul that have set them.
+	// The remaining fields have no effect in Holdfast. They are stored for compatibility with
+	// Consul's tools.
 	Local                                                bool            `json:",omitempty"`
 	ServiceIdentities, NodeIdentities, TemplatedPolicies json.RawMessage `json:",omitempty"`
 }
 
-// Policy is a set of rules with a name.
+// Policy is a named set of ACL rules.
 type Policy struct {
 	ID          string `json:",omitempty"`
 	Name        string
 	Description string
-	// Rules are in HCL or JSON, as Consul has them.
+	// Rules holds the rules in Consul's HCL or JSON syntax.
 	Rules string
-	// Datacenters, if there are some, are those in which the rules count.
+	// Datacenters, if not empty, restricts the policy to these datacenters.
 	Datacenters []string `json:",omitempty"`
-	// Warnings name the rules that do nothing here.
+	// Warnings is set by the server. It describes rules that have no effect in Holdfast.
 	Warnings    []string `json:",omitempty"`
 	CreateIndex uint64   `json:",omitempty"`
 	ModifyIndex uint64   `json:",omitempty"`
 }
 
-// Role is a set of policies with a name.
+// Role is a named set of ACL policies that can be attached to tokens.
 type Role struct {
 	ID          string `json:",omitempty"`
 	Name        string
@@ -75,98 +84,115 @@ type Role struct {
 	Policies    []Link
 	CreateIndex uint64 `json:",omitempty"`
 	ModifyIndex uint64 `json:",omitempty"`
-	// These are kept as those of a token are.
+	// These fields have no effect in Holdfast. They are stored for compatibility with Consul's
+	// tools.
 	ServiceIdentities, NodeIdentities, TemplatedPolicies json.RawMessage `json:",omitempty"`
 }
 
-// Permission is a question: whether a token gives access (read, list or write) to a resource, such as key or
-// key_prefix, of a name.
+// Permission describes an operation for [Client.Authorize] to check. Resource is a resource type
+// such as "key" or "key_prefix", Access is "read", "list" or "write", and Segment is the name of
+// the resource, such as the key.
 type Permission struct{ Resource, Access, Segment string }
 
-// Decision is the answer, with the rule that decided.
+// Decision is the result of checking one [Permission]. Allow reports whether the token has the
+// permission, and Why describes the rule that decided.
 type Decision struct {
 	Permission
 	Allow bool
 	Why   string `json:",omitempty"`
 }
 
-// BootstrapACL makes the first token, which may do everything. It can be done once. The token's secret is the one given,
-// a UUID, or is drawn if that is empty.
+// BootstrapACL creates and returns the initial management token, which has all rights. It fails if
+// the cluster is already bootstrapped. secret must be a UUID, or empty to have the server generate
+// one.
 func (c *Client) BootstrapACL(ctx context.Context, secret string) (Token, Meta, error) {
 	return callJSON[Token](ctx, c, putRequest("/v1/acl/bootstrap", ""), struct{ BootstrapSecret string }{secret})
 }
 
-// Tokens lists all tokens.
+// Tokens returns all ACL tokens, without their secrets.
 func (c *Client) Tokens(ctx context.Context, opts ...ReadOption) ([]Token, Meta, error) {
 	return call[[]Token](ctx, c, read(opts).request("/v1/acl/tokens"))
 }
 
-// Token returns the token with an accessor, or with "self" that of the client.
+// Token returns the ACL token with the given accessor ID. The accessor "self" selects the client's
+// own token.
 func (c *Client) Token(ctx context.Context, accessor string, opts ...ReadOption) (Token, Meta, error) {
 	return call[Token](ctx, c, read(opts).request("/v1/acl/token/"+accessor))
 }
 
-// TokenBySecret returns the token that has the given secret. It needs acl = "read". Only a hash of the secret is sent, so
-// the lookup does not count as a use of that token, and it works for a token that is bound to another site or address.
+// TokenBySecret returns the ACL token that has the given secret. It requires acl = "read". Only a
+// hash of the secret is sent, so the lookup does not count as a use of that token, and it works for
+// a token that is restricted to another site or address.
 func (c *Client) TokenBySecret(ctx context.Context, secret string, opts ...ReadOption) (Token, Meta, error) {
 	return c.Token(ctx, fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(secret))), opts...)
 }
 
-// ErrChanged says that what was to be changed is not as the ModifyIndex that was given: somebody else was faster.
+// ErrChanged is returned by [Client.PutToken], [Client.PutPolicy] and [Client.PutRole] if the
+// stored object was modified after the given ModifyIndex.
 var ErrChanged = errors.New("it was changed since it was read")
 
-// PutToken makes a token, or, when it has an AccessorID, changes that one: with a ModifyIndex only if it is as it was
-// then, else ErrChanged.
+// PutToken creates an ACL token if t.AccessorID is empty, and otherwise updates the token with that
+// ID. It returns the stored token, which includes SecretID only if the token is new.
+//
+// If t.ModifyIndex is not zero, the update is a check-and-set: it fails with [ErrChanged] if the
+// token has been modified since that index.
 func (c *Client) PutToken(ctx context.Context, t Token) (Token, Meta, error) {
 	return writeACL(ctx, c, "/v1/acl/token/"+t.AccessorID, t, t.ModifyIndex)
 }
 
-// DeleteToken ends a token.
+// DeleteToken deletes the ACL token with the given accessor ID.
 func (c *Client) DeleteToken(ctx context.Context, accessor string) (Meta, error) {
 	return c.delete(ctx, "/v1/acl/token/"+accessor)
 }
 
-// Policies lists all policies, without their rules.
+// Policies returns all ACL policies, without their rules.
 func (c *Client) Policies(ctx context.Context, opts ...ReadOption) ([]Policy, Meta, error) {
 	return call[[]Policy](ctx, c, read(opts).request("/v1/acl/policies"))
 }
 
-// Policy returns the policy of a name.
+// Policy returns the ACL policy with the given name, including its rules.
 func (c *Client) Policy(ctx context.Context, name string, opts ...ReadOption) (Policy, Meta, error) {
 	return call[Policy](ctx, c, read(opts).request("/v1/acl/policy/name/"+name))
 }
 
-// PutPolicy makes a policy, or, when it has an ID, changes that one, on the condition that PutToken has.
+// PutPolicy creates an ACL policy if p.ID is empty, and otherwise updates the policy with that ID.
+// It returns the stored policy. If p.ModifyIndex is not zero and the policy has been modified since
+// that index, PutPolicy returns [ErrChanged].
 func (c *Client) PutPolicy(ctx context.Context, p Policy) (Policy, Meta, error) {
 	return writeACL(ctx, c, "/v1/acl/policy/"+p.ID, p, p.ModifyIndex)
 }
 
-// DeletePolicy removes the policy of an ID. Tokens that had it go on without.
+// DeletePolicy deletes the ACL policy with the given ID. Tokens that had the policy remain valid,
+// but lose its rules.
 func (c *Client) DeletePolicy(ctx context.Context, id string) (Meta, error) {
 	return c.delete(ctx, "/v1/acl/policy/"+id)
 }
 
-// Roles lists all roles.
+// Roles returns all ACL roles.
 func (c *Client) Roles(ctx context.Context, opts ...ReadOption) ([]Role, Meta, error) {
 	return call[[]Role](ctx, c, read(opts).request("/v1/acl/roles"))
 }
 
-// Role returns the role of a name.
+// Role returns the ACL role with the given name.
 func (c *Client) Role(ctx context.Context, name string, opts ...ReadOption) (Role, Meta, error) {
 	return call[Role](ctx, c, read(opts).request("/v1/acl/role/name/"+name))
 }
 
-// PutRole makes a role, or, when it has an ID, changes that one, on the condition that PutToken has.
+// PutRole creates an ACL role if r.ID is empty, and otherwise updates the role with that ID. It
+// returns the stored role. If r.ModifyIndex is not zero and the role has been modified since that
+// index, PutRole returns [ErrChanged].
 func (c *Client) PutRole(ctx context.Context, r Role) (Role, Meta, error) {
 	return writeACL(ctx, c, "/v1/acl/role/"+r.ID, r, r.ModifyIndex)
 }
 
-// DeleteRole removes the role of an ID. Tokens that had it go on without.
+// DeleteRole deletes the ACL role with the given ID. Tokens that had the role remain valid, but
+// lose its policies.
 func (c *Client) DeleteRole(ctx context.Context, id string) (Meta, error) {
 	return c.delete(ctx, "/v1/acl/role/"+id)
 }
 
-// Authorize says what a token may do: the one with an accessor, or the client's own when that is empty.
+// Authorize checks whether the token with the given accessor ID has each of the permissions, and
+// returns one decision for each. An empty accessor selects the client's own token.
 func (c *Client) Authorize(ctx context.Context, accessor string, permissions ...Permission) ([]Decision, Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/internal/acl/authorize", contentType: "application/json"}
 	r.query.SetNonEmpty("accessor", accessor)
@@ -184,8 +210,10 @@ func writeACL[T any](ctx context.Context, c *Client, path string, v T, modifyInd
 	return stored, meta, err
 }
 
-// EnvironmentToken is the secret in the file that CONSUL_HTTP_TOKEN_FILE names, else that in CONSUL_HTTP_TOKEN, as
-// Consul's tools choose; empty when neither is set.
+// EnvironmentToken returns the ACL token that Consul's environment variables specify, for use as
+// [Config].Token. Like Consul's tools, it prefers the contents of the file named by
+// CONSUL_HTTP_TOKEN_FILE, and falls back to CONSUL_HTTP_TOKEN. It returns "" if neither is set, and
+// an error if the file cannot be read.
 func EnvironmentToken() (string, error) {
 	if path := os.Getenv("CONSUL_HTTP_TOKEN_FILE"); path != "" {
 		text, err := readText(path)

@@ -27,8 +27,9 @@ func numbered(n int) iter.Seq2[Pair, error] {
 	}
 }
 
-// bulkServer records what it was sent. fail, when set, is asked before each
-// record, counted over all requests, and takes over the answer when true.
+// bulkServer is a fake import endpoint that records the keys it receives. If fail is set, it is
+// called before each record with the record count over all requests. When fail returns true, the
+// handler stops and leaves the response to it.
 type bulkServer struct {
 	mu       sync.Mutex
 	received []string // keys acknowledged
@@ -62,7 +63,7 @@ func (b *bulkServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, `{"Done":%d,"Index":%d,"Errors":[]}`+"\n", done, len(b.received))
 }
 
-// wholeInput checks that all of n records arrived, once and in order.
+// wholeInput checks that all n records arrived exactly once and in order.
 func (b *bulkServer) wholeInput(t *testing.T, n int) {
 	t.Helper()
 	b.mu.Lock()
@@ -77,7 +78,7 @@ func (b *bulkServer) wholeInput(t *testing.T, n int) {
 	}
 }
 
-func TestImportSendsBoundedBatches(t *testing.T) {
+func TestImport_SendsBoundedBatches(t *testing.T) {
 	s := &bulkServer{}
 	var steps []uint64
 	got, err := connect(t, serve(t, s.ServeHTTP)).Import(t.Context(), numbered(25), ImportOptions{
@@ -98,7 +99,7 @@ func TestImportSendsBoundedBatches(t *testing.T) {
 	}
 }
 
-func TestImportRepeatsOnlyWhatIsNotAcknowledged(t *testing.T) {
+func TestImport_ResendsOnlyUnacknowledgedRecords(t *testing.T) {
 	for name, fail := range map[string]func(w http.ResponseWriter, done int){
 		"connection lost": func(w http.ResponseWriter, _ int) {
 			_ = http.NewResponseController(w).Flush()
@@ -133,7 +134,7 @@ func TestImportRepeatsOnlyWhatIsNotAcknowledged(t *testing.T) {
 	}
 }
 
-func TestImportGoesToAnotherServerWhenOneDies(t *testing.T) {
+func TestImport_FailsOverWhenAServerDies(t *testing.T) {
 	second := &bulkServer{}
 	c := connect(t, serve(t, hangUp), serve(t, second.ServeHTTP))
 	if _, err := c.Import(t.Context(), numbered(5), ImportOptions{}); err != nil {
@@ -142,7 +143,7 @@ func TestImportGoesToAnotherServerWhenOneDies(t *testing.T) {
 	second.wholeInput(t, 5)
 }
 
-func TestImportStopsAtARecordThatIsRefused(t *testing.T) {
+func TestImport_StopsAtARejectedRecord(t *testing.T) {
 	s := &bulkServer{}
 	s.fail = func(seen int, w http.ResponseWriter, done int) bool {
 		if seen < 8 {
@@ -163,8 +164,8 @@ func TestImportStopsAtARecordThatIsRefused(t *testing.T) {
 	}
 }
 
-// What a server was sent and has not answered for may be there.
-func TestAnImportThatIsInterruptedSaysWhatIsNotKnown(t *testing.T) {
+// Records that were sent but not acknowledged may have been written.
+func TestImport_ReportsUnacknowledgedRecordsWhenInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	s := &bulkServer{}
 	s.fail = func(seen int, w http.ResponseWriter, _ int) bool {
@@ -190,7 +191,7 @@ func TestAnImportThatIsInterruptedSaysWhatIsNotKnown(t *testing.T) {
 	}
 }
 
-func TestImportGivesUpWithoutProgress(t *testing.T) {
+func TestImport_GivesUpWithoutProgress(t *testing.T) {
 	c := connect(t, serve(t, reject(500, "no_leader", "No cluster leader")))
 	begin := time.Now()
 	got, err := c.Import(t.Context(), numbered(3), ImportOptions{Patience: 300 * time.Millisecond})
@@ -202,7 +203,7 @@ func TestImportGivesUpWithoutProgress(t *testing.T) {
 	}
 }
 
-func TestImportKeepsWhatComesBeforeABadRecord(t *testing.T) {
+func TestImport_WritesRecordsBeforeAnInvalidOne(t *testing.T) {
 	s := &bulkServer{}
 	bad := errors.New("value is not base64")
 	got, err := connect(t, serve(t, s.ServeHTTP)).Import(t.Context(), func(yield func(Pair, error) bool) {
@@ -220,7 +221,7 @@ func TestImportKeepsWhatComesBeforeABadRecord(t *testing.T) {
 	}
 }
 
-func TestImportEndsWhenNothingMoves(t *testing.T) {
+func TestImport_FailsWhenStalled(t *testing.T) {
 	c := connect(t, serve(t, func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
@@ -232,7 +233,7 @@ func TestImportEndsWhenNothingMoves(t *testing.T) {
 	}
 }
 
-func TestExportDeliversAllOrFails(t *testing.T) {
+func TestExport_DeliversAllKeysOrFails(t *testing.T) {
 	whole := `[{"key":"a","flags":1,"value":"eA=="},{"key":"b","flags":0,"value":null}]`
 	export := func(t *testing.T, addresses ...string) ([]string, Meta, error) {
 		var keys []string

@@ -9,10 +9,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Op is what a change did.
+// Op is the type of a [Change].
 type Op string
 
-// The operations.
+// The types of change. OpLock means that a session acquired the key's lock, and OpUnlock that the
+// lock was released. Either may also have written the value.
 const (
 	OpPut    Op = "put"
 	OpDelete Op = "delete"
@@ -20,40 +21,42 @@ const (
 	OpUnlock Op = "unlock"
 )
 
-// Change is one change of a key.
+// Change describes one modification of one key.
 type Change struct {
-	// Index is the revision that made it. One revision may change many keys.
+	// Index is the revision of the change. A transaction or a recursive delete changes many keys in
+	// one revision.
 	Index uint64
-	// Op is OpPut or OpDelete in what History returns.
+	// Op is the type of the change. History returns only OpPut and OpDelete.
 	Op Op
-	// Record is what the key became; of a deleted one, only Key and
-	// ModifyRevision are set.
+	// Record is the state of the key after the change. For a delete, only Key and ModifyRevision
+	// are set.
 	Record command.Record
-	// Prev is what the key was before. It is nil when the key did not exist, for
-	// changes of the oldest revision kept, and in what History returns.
+	// Prev is the state of the key before the change. It is nil if the key did not exist, if the
+	// change belongs to the oldest retained revision, and in the results of History.
 	Prev *command.Record
-	// Time is the leader's clock when the change was proposed, for display; zero
-	// when it is no longer known.
+	// Time is the leader's wall-clock time when the change was proposed, or zero if that is no
+	// longer known. Use it for display, and use Index for ordering.
 	Time time.Time
-	// Author is who asked for it; nil when nobody has said it.
+	// Author describes the client that made the change. It is nil if the write had neither an ACL
+	// token nor a reason.
 	Author *command.Author
 }
 
-// Span says which changes are wanted: those with From <= Index <= To, and no
-// more than Limit. Zero sets no bound. An index is never split, so there can be
-// more than Limit.
+// Span selects the changes with From <= Index <= To, up to Limit of them. A field that is zero sets
+// no bound. The changes of one revision are never split, so a result can exceed Limit.
 type Span struct {
 	From, To uint64
 	Limit    int
 }
 
-// maxChangesPerResponse is how many changes a server puts into one reply.
+// maxChangesPerResponse is the largest number of changes that a server returns for one request.
 const maxChangesPerResponse = 10_000
 
-// History returns the changes of a key that are kept, newest first;
-// command.ErrKeyNotFound when it never existed as far as history goes back,
-// which Meta.Oldest tells. The last may be older than that: it is what the key
-// was then.
+// History returns the retained changes of key that lie within span, newest first. Meta.Oldest is
+// the oldest retained revision. The last change in the result may be older than that, in which case
+// it gives the key's state at that revision.
+//
+// History returns [command.ErrKeyNotFound] if the key did not exist at any retained revision.
 func (c *Client) History(ctx context.Context, key string, span Span, opts ...ReadOption) ([]Change, Meta, error) {
 	if strings.HasPrefix(key, "/") {
 		return nil, Meta{}, leadingSlashError("key", key)
@@ -72,14 +75,17 @@ func (c *Client) History(ctx context.Context, key string, span Span, opts ...Rea
 	}
 }
 
-// Changes calls fn for each change of a key under the prefix, in order and
-// index by index, from span.From, which is 1 or more, to what the answering
-// node has. It returns the index at which to go on: behind the last change, or,
-// when fn fails, that of the change it failed for, so that this index comes
-// again as a whole. An error of fn comes back unchanged; command.ErrCompacted
-// says that history does not go back so far, and as an *Error how far it does.
+// Changes calls fn, in revision order, for each change to a key that starts with prefix. It begins
+// at span.From, which must be at least 1, and returns when it reaches the end of span or the
+// responding node's current revision. Use the [Wait] option to wait for the first change, or
+// [Client.Watch] to follow changes indefinitely.
 //
-// Watch follows a prefix.
+// next is the span.From with which a later call should continue. If fn returns an error, Changes
+// returns that error unchanged, and next is the revision of the failed change, so that the later
+// call delivers that whole revision again.
+//
+// If span.From has been compacted, Changes returns an [*Error] that matches [command.ErrCompacted]
+// and whose Oldest field is the oldest retained revision.
 func (c *Client) Changes(ctx context.Context, prefix string, span Span, fn func(Change) error, opts ...ReadOption) (next uint64, meta Meta, err error) {
 	if strings.HasPrefix(prefix, "/") {
 		return span.From, Meta{}, leadingSlashError("prefix", prefix)
@@ -100,12 +106,13 @@ func (c *Client) Changes(ctx context.Context, prefix string, span Span, fn func(
 		if caughtUp || span.consume(len(changes)) || span.To > 0 && span.From > span.To {
 			return span.From, a.meta, nil
 		}
-		// Only the first answer is worth waiting for: there is more already.
+		// Only the first request should block. The node already has the remaining changes.
 		o.query.Del("wait")
 	}
 }
 
-// consume takes n changes off the limit, and reports whether none are left.
+// consume subtracts n from the limit and reports whether the limit is used up. It returns false if
+// the span has no limit.
 func (s *Span) consume(n int) bool {
 	if s.Limit <= 0 {
 		return false
@@ -114,7 +121,7 @@ func (s *Span) consume(n int) bool {
 	return s.Limit == 0
 }
 
-// changes asks for one reply of changes.
+// changes fetches one page of changes.
 func (c *Client) changes(ctx context.Context, path string, span Span, o readOptions) ([]Change, responseInfo, error) {
 	limit := maxChangesPerResponse
 	if span.Limit > 0 {
@@ -135,7 +142,7 @@ func (c *Client) changes(ctx context.Context, path string, span Span, o readOpti
 	return changes, a, nil
 }
 
-// wireChange is a change as the API shows it.
+// wireChange is the JSON form of a Change.
 type wireChange struct {
 	Index uint64
 	Op    Op

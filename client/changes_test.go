@@ -13,10 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// page is one reply of changes: the request it is for, and what it says.
+// page holds an expected request URI and the response to it.
 type page struct{ request, next, body string }
 
-// pages serves replies in their order; the answering state has revision 9.
+// pages returns a client whose server expects the given requests in order. The server reports
+// revision 9.
 func pages(t *testing.T, replies ...page) *Client {
 	t.Helper()
 	t.Cleanup(func() {
@@ -40,7 +41,7 @@ func pages(t *testing.T, replies ...page) *Client {
 	}))
 }
 
-// put is the JSON of a change.
+// put returns the JSON of a put at the given revision.
 func put(index int) string {
 	return fmt.Sprintf(`{"Index":%d,"Op":"put","KV":{"Key":"k","Value":"djE=","CreateIndex":1,"ModifyIndex":%d}}`, index, index)
 }
@@ -53,7 +54,7 @@ func indexes(cs []Change) string {
 	return strings.Join(is, " ")
 }
 
-func TestChangesAreWholeRecords(t *testing.T) {
+func TestChanges_DecodesAllFields(t *testing.T) {
 	c := pages(t, page{"/v1/changes/a/?from=1&limit=10000", "10", `[
 		{"Index":3,"Op":"lock","KV":{"LockIndex":1,"Key":"a/b","Flags":3304740253564472344,"Value":"aGk=","CreateIndex":2,"ModifyIndex":3,"Session":"s"},
 		 "Prev":{"LockIndex":0,"Key":"a/b","Flags":0,"Value":null,"CreateIndex":2,"ModifyIndex":2},"Time":"2026-01-02T03:04:05.5Z"},
@@ -73,7 +74,7 @@ func TestChangesAreWholeRecords(t *testing.T) {
 	}
 }
 
-func TestChangesGoOnUntilTheNodeHasNoMore(t *testing.T) {
+func TestChanges_PagesUntilCaughtUp(t *testing.T) {
 	c := pages(t,
 		page{"/v1/changes/?from=1&limit=10000&wait=1m0s", "4", "[" + put(1) + "," + put(3) + "]"},
 		page{"/v1/changes/?from=4&limit=10000", "7", "[]"},
@@ -86,7 +87,7 @@ func TestChangesGoOnUntilTheNodeHasNoMore(t *testing.T) {
 	}
 }
 
-func TestChangesEndWhereTheyAreToldTo(t *testing.T) {
+func TestChanges_StopsAtToLimitOrCallbackError(t *testing.T) {
 	all := func(Change) error { return nil }
 	c := pages(t,
 		page{"/v1/changes/?from=2&limit=10000&to=5", "4", "[" + put(3) + "]"},
@@ -102,7 +103,7 @@ func TestChangesEndWhereTheyAreToldTo(t *testing.T) {
 	if next, _, err := c.Changes(t.Context(), "", Span{From: 2, Limit: 3}, all); err != nil || next != 6 {
 		t.Errorf("limit: next %d, %v", next, err)
 	}
-	// An index that was not taken in comes again.
+	// If the callback fails, next is the revision that it failed on.
 	c = pages(t, page{"/v1/changes/?from=1&limit=10000", "10", "[" + put(3) + "," + put(5) + "," + put(5) + "]"})
 	enough, seen := errors.New("enough"), 0
 	next, _, err := c.Changes(t.Context(), "", Span{From: 1}, func(Change) error {
@@ -116,7 +117,7 @@ func TestChangesEndWhereTheyAreToldTo(t *testing.T) {
 	}
 }
 
-func TestHistoryIsPutTogetherFromItsReplies(t *testing.T) {
+func TestHistory_CombinesPages(t *testing.T) {
 	c := pages(t,
 		page{"/v1/history/a/b?limit=10000", "5", "[" + put(8) + "," + put(6) + "]"},
 		page{"/v1/history/a/b?limit=10000&to=5", "", "[" + put(5) + "]"},
@@ -138,7 +139,7 @@ func TestHistoryIsPutTogetherFromItsReplies(t *testing.T) {
 	}
 }
 
-func TestCompactedRevisionsTellTheOldest(t *testing.T) {
+func TestError_CompactedReportsOldestRevision(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Holdfast-Oldest", "17")
 		reject(http.StatusGone, "compacted", "revision has been compacted")(w, r)
@@ -158,7 +159,7 @@ func TestCompactedRevisionsTellTheOldest(t *testing.T) {
 	}
 }
 
-func TestKeysOfChangesAreNotRenamed(t *testing.T) {
+func TestHistoryAndChanges_RejectLeadingSlash(t *testing.T) {
 	c := connect(t, closed(t))
 	if _, _, err := c.History(t.Context(), "/k", Span{}); err == nil || strings.Contains(err.Error(), "no server") {
 		t.Errorf("history: %v", err)

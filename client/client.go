@@ -25,65 +25,74 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// DefaultAddress is where a server listens unless told otherwise.
+// DefaultAddress is the default address of a server's HTTP API.
 const DefaultAddress = "127.0.0.1:8500"
 
-// Defaults for Config.
+// Default values of Config.Timeout and Config.DialTimeout.
 const (
 	DefaultTimeout     = 15 * time.Second
 	DefaultDialTimeout = 3 * time.Second
 )
 
-// Config says which servers a Client talks to and how patient it is.
+// Config holds the settings of a [Client]. The zero value connects to [DefaultAddress] without a
+// token. [New] does not read Consul's environment variables; use [Environment] and
+// [EnvironmentToken] for those.
 type Config struct {
-	// Addresses are the servers, as host:port or as URLs (http://, https://, unix:///path/of/a/socket, and
-	// https+unix:// for a socket with TLS), the preferred one first. Empty means DefaultAddress.
+	// Addresses lists the servers in order of preference. Each is host:port, http://host:port,
+	// https://host:port, unix:///path for a Unix socket, or https+unix:///path for a Unix socket
+	// with TLS. If the list is empty, DefaultAddress is used.
 	Addresses []string
-	// TLS is for servers at https addresses: see TLS.Config. Nil trusts the authorities of the system.
+	// TLS configures connections to https addresses. If it is nil, the system's root CAs are used.
+	// TLS.Config builds a configuration from files.
 	TLS *tls.Config
-	// Token travels with every request. Empty sends none.
+	// Token is the secret of the ACL token to send with every request. It may be empty.
 	Token string
-	// Reason is kept in history with whatever the client changes: a ticket, say, in up to
-	// command.MaxReason bytes.
+	// Reason is an optional note, such as a ticket number, that the cluster records in the history
+	// of every key that this client changes. It must be a single line of at most command.MaxReason
+	// bytes.
 	Reason string
-	// Timeout bounds one try of an ordinary request at one server, and the
-	// time a stream may stand still. A server waits up to 7 s for an election
-	// by itself, so a shorter one gives up on requests that would succeed; a
-	// longer one stays longer with a server that hangs. A read's own wait is
-	// added to it.
+	// Timeout limits one attempt of a request at one server, and the time for which a stream may be
+	// stalled. If a request asks the server to wait, as a blocking query does, the wait time is
+	// added. Zero means DefaultTimeout.
+	//
+	// A server holds requests for up to 7 seconds during an election, so a shorter timeout abandons
+	// requests that would succeed. A longer timeout delays failover from a server that hangs.
 	Timeout time.Duration
-	// DialTimeout bounds the making of a connection. It is what an unreachable
-	// server costs before the next one is tried.
+	// DialTimeout limits the time to establish a connection, and therefore the delay that an
+	// unreachable server causes before the next one is tried. Zero means DefaultDialTimeout.
 	DialTimeout time.Duration
-	// HTTP replaces the HTTP client; DialTimeout and TLS have no effect then. It must
-	// not follow redirects of writes, since that turns a PUT into a GET.
+	// HTTP, if not nil, is used for all requests. DialTimeout and TLS are then ignored, and
+	// requests are not multiplexed. The HTTP client must not follow redirects of writes, because
+	// that turns a PUT into a GET.
 	HTTP *http.Client
 }
 
-// Client talks to a cluster. Its methods may be called concurrently.
+// Client is a client of one Holdfast cluster. Create it with [New].
+//
+// A Client is safe for concurrent use by multiple goroutines. It multiplexes concurrent requests
+// over a few connections, so a program should reuse one Client.
 type Client struct {
 	seeds   []server
-	servers atomic.Pointer[[]server] // in the order they are asked in
+	servers atomic.Pointer[[]server] // in failover order
 	token   string
 	reason  string
 	timeout time.Duration
 	http    *http.Client
-	// current is the index of the current server, which the next request asks first.
+	// current is the index in servers of the server that the next request tries first.
 	current atomic.Int64
 	seen    revisionTracker
-	// shared has the connections that requests share; nil when Config.HTTP
-	// says how requests are to travel.
+	// shared holds the multiplexed connections. It is nil if Config.HTTP is set.
 	shared *sharedConns
 }
 
-// server is one address, as given and as the base of its URLs.
+// server holds a server's address as it was configured, and the base URL derived from it.
 type server struct {
 	address string
 	base    url.URL
 }
 
-// New returns a client. It makes no connection; an error means that the
-// configuration is unusable.
+// New returns a client for the given configuration. It does not connect to any server. It returns
+// an error only if an address or cfg.Reason is invalid.
 func New(cfg Config) (*Client, error) {
 	if err := command.CheckReason(cfg.Reason); err != nil {
 		return nil, fmt.Errorf("the reason cannot be sent: %w", err)
@@ -126,13 +135,16 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// socketHost stands for a socket in URLs: its path in hexadecimal digits, and this.
+// socketHost is the suffix of URL host names that denote a Unix socket. The rest of the name is the
+// socket's path in hexadecimal.
 const socketHost = ".unix"
 
-// withTLS comes before socketHost for a socket with TLS. Dialling sees to that, since no certificate has such a name.
+// withTLS precedes socketHost if the socket uses TLS. The dialer performs the handshake, because
+// net/http would verify the certificate against the synthetic host name.
 const withTLS = ".tls"
 
-// dialTo dials sockets by their paths, and all else as it is.
+// dialTo returns a dial function that connects to a Unix socket if the host name ends in
+// socketHost, and passes any other address to d.
 func dialTo(d *net.Dialer, conf *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		if host, _, err := net.SplitHostPort(address); err == nil {
@@ -176,7 +188,8 @@ func parseServer(address string) (server, error) {
 	return server{address: strings.TrimSpace(address), base: url.URL{Scheme: u.Scheme, Host: u.Host}}, nil
 }
 
-// Addresses lists the servers as they were given.
+// Addresses returns the addresses that the client was configured with. [Client.Servers] also
+// includes discovered servers.
 func (c *Client) Addresses() []string { return addresses(c.seeds) }
 
 func addresses(servers []server) []string {
@@ -187,71 +200,79 @@ func addresses(servers []server) []string {
 	return as
 }
 
-// Close drops idle connections. Requests under way go on.
+// Close closes idle connections. It does not interrupt requests in progress, and it does not stop
+// watches or release locks.
 func (c *Client) Close() {
 	c.http.CloseIdleConnections()
 	c.shared.close()
 }
 
-// Meta says where an answer comes from and what it is worth.
+// Meta holds the metadata of a response: the responding node, and the revision and freshness of the
+// result. Fields that do not apply to a request are zero.
 type Meta struct {
-	// Address is the server that answered, as given in Config.
+	// Address is the address of the responding server, as listed by Client.Servers.
 	Address string
-	// Index is a revision: of what was read, or the one a write made, or at
-	// which it was decided when it changed nothing.
+	// Index is the X-Consul-Index of the response. For a read, it is the revision at which the
+	// result last changed; pass it to Block to wait for the next change. For a write, it is the
+	// revision that the write created or, if the write changed nothing, the revision at which it
+	// was evaluated.
 	Index uint64
-	// Applied is the revision of the state that answered: the token to ask for
-	// with MinIndex to never read anything older anywhere.
+	// Applied is the revision of the whole state from which the result was read. Pass it to
+	// MinIndex to ensure that a later read, on any node, does not see an older state.
 	Applied uint64
-	// Oldest is the oldest revision that is kept; 0 in answers that are not
-	// about history.
+	// Oldest is the oldest revision that has not been compacted. It is zero in responses that do
+	// not involve history.
 	Oldest uint64
-	// Node and Site name the answering node.
+	// Node and Site are the name and the site of the responding node.
 	Node, Site string
-	// Staleness bounds the age of the answer; valid only when StalenessKnown.
+	// Staleness is an upper bound on the age of the result. It is valid only if StalenessKnown is
+	// true.
 	Staleness      time.Duration
 	StalenessKnown bool
-	// FreshAsOf is, when the staleness is not known, the last wall-clock
-	// moment at which the state was certified; zero when never.
+	// FreshAsOf is set if StalenessKnown is false. It is the last wall-clock time at which the
+	// node's replica was known to be up to date, or zero if it never was.
 	FreshAsOf time.Time
 	// Filtered reports that results were left out because the token may not read them. As in Consul, it is never set
 	// for a request without a token.
 	Filtered bool
-	// KnownLeader: the answering node knows a leader.
+	// KnownLeader reports whether the responding node knows of a leader.
 	KnownLeader bool
-	// LastContact is the time since the answering node heard from the leader.
+	// LastContact is the time since the responding node last heard from the leader.
 	LastContact time.Duration
-	// AwaitTimeout: a write that was to await a site or journals was done, and they did not
-	// have it in time.
+	// AwaitTimeout reports that a write with the Await or Journaled option was committed, but did
+	// not reach the requested sites or journals in time.
 	AwaitTimeout bool
-	// Behind: a write was done, and the answering node's own copy did not show it in time. A read
-	// there that names no mode waits for it; one with Stale may not show it yet.
+	// Behind reports that a write was committed, but the responding node did not apply it in time.
+	// A default read on that node waits for the write, whereas a Stale read may not see it yet.
 	Behind bool
-	// Journaled names those of the awaited journals that have the write on disk, with commas between.
+	// Journaled is a comma-separated list of the journals, among those named in the Journaled
+	// option, that have the write on disk.
 	Journaled string
 }
 
-// request is what all endpoints have in common.
+// request describes an API request independently of the server and the connection that carry it.
 type request struct {
 	method      string
 	path        string // unescaped
 	query       query
 	body        []byte
-	stream      io.ReadSeeker // sent instead of body; nil when there is none
-	accept      string        // application/json when empty
-	contentType string        // of the body's content; not sent when empty
-	lastEventID string        // the last event the client has; not sent when empty
-	// write: a second try could do it twice, so there is one only if the first
-	// certainly did nothing.
+	stream      io.ReadSeeker // if not nil, sent instead of body
+	accept      string        // Accept header; application/json if empty
+	contentType string        // Content-Type header; omitted if empty
+	lastEventID string        // Last-Event-ID header; omitted if empty
+	// write marks a request that could take effect twice if it were repeated. It fails over only if
+	// the failed attempt certainly had no effect.
 	write bool
-	// reads: the answer shows the state. plain: of whichever age the server gives it.
+	// reads marks a request that reads the store. defaultMode marks a read without a consistency
+	// option, for which the client ensures monotonic reads.
 	reads, defaultMode bool
-	// largeResponse: the answer may be of any size, and would hold up others on a shared connection.
+	// largeResponse marks a request whose response is unbounded. It bypasses the multiplexed
+	// connections, where it would delay other requests.
 	largeResponse bool
-	// idempotencyKey is the idempotency key of a write: with one it may be sent again.
+	// idempotencyKey, if not empty, makes a write safe to repeat.
 	idempotencyKey string
-	wait           time.Duration // that the server was asked to wait
-	acceptStatus   int           // a status from 300 on that is an answer all the same
+	wait           time.Duration // how long the server may hold the request
+	acceptStatus   int           // a status of 300 or above that is not an error
 
 	scope scope
 }
@@ -269,30 +290,30 @@ func putRequest(path string, q query) request {
 	return request{method: http.MethodPut, path: path, query: q, contentType: "application/json", write: true}
 }
 
-// idempotencyHeader is the idempotency key as it is sent. HTTP drops the space around a value and frames do not, while a
-// repeat may go either way.
+// idempotencyHeader returns the idempotency key without surrounding whitespace. Plain HTTP strips
+// the whitespace and multiplexed frames do not, but the key must be identical when a retry uses the
+// other transport.
 func (r *request) idempotencyHeader() string { return strings.TrimSpace(r.idempotencyKey) }
 
-// responseInfo says what a successful reply has beside its body.
+// responseInfo holds the information in the headers of a successful response.
 type responseInfo struct {
 	meta Meta
-	next uint64 // where a list of changes goes on; 0 when it is whole
+	next uint64 // revision at which the next page of changes starts; 0 if there is none
 }
 
-// do sends r to the servers in turn until one of them decides it, and decodes
-// its answer into v. A write with an idempotency key goes round them until its
-// outcome is known or nothing can be reached.
+// do sends r, failing over between servers, and decodes the response body into v. It retries a
+// write with an idempotency key until the outcome is known or no server can be reached.
 func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error) {
 	if r.idempotencyKey == "" {
 		return c.tryAll(ctx, r, v)
 	}
-	var unknown error // of a try that may have happened
+	var unknown error // the error of an earlier attempt that may have taken effect
 	for failed := 0; ; {
 		a, err := c.tryAll(ctx, r, v)
 		switch {
 		case mayHaveHappened(err):
 			if !errors.Is(err, command.ErrOutcomeUnknown) {
-				failed++ // such an error may be permanent, so each server gets one try
+				failed++ // This error may be permanent, so each server gets only one attempt.
 			}
 			if unknown = err; failed >= len(*c.servers.Load()) || !retry.Sleep(ctx, minRetryDelay) {
 				return a, err
@@ -305,13 +326,13 @@ func (c *Client) do(ctx context.Context, r request, v any) (responseInfo, error)
 	}
 }
 
-// decided reports whether the state machine gave the outcome of a write, and so of its earlier tries. Other
-// refusals speak of one try only.
+// decided reports whether err is a result from the state machine, which settles the outcome of all
+// attempts of an idempotent write. Any other rejection applies only to the latest attempt.
 func decided(err error) bool {
 	return err == nil || errors.Is(err, command.ErrKeyReused) || errors.Is(err, command.ErrInvalidSession)
 }
 
-// doMeta is do for answers that have no next.
+// doMeta is like do, but returns only the Meta.
 func (c *Client) doMeta(ctx context.Context, r request, v any) (Meta, error) {
 	a, err := c.do(ctx, r, v)
 	return a.meta, err
@@ -343,7 +364,7 @@ func (c *Client) delete(ctx context.Context, path string) (Meta, error) {
 	return c.doMeta(ctx, request{method: http.MethodDelete, path: path, write: true}, new(bool))
 }
 
-// tryAll sends r to the servers once around.
+// tryAll sends r to each server at most once, and decodes the first successful response into v.
 func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, error) {
 	var got responseInfo
 	err := c.failover(ctx, r, func(s server) (sent bool, err error) {
@@ -361,13 +382,13 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 		}
 		meta := res.meta
 		if err := decode(meta, res.Body, v); err != nil {
-			if meta.fromNode() { // what it has done is not known
+			if meta.fromNode() { // The node may have executed the request.
 				return true, fmt.Errorf("read the answer: %w", err)
 			}
 			return true, foreignError(s, res.Response(), err.Error())
 		}
 		if r.query.Has("journaled") && meta.Journaled == "" {
-			meta.AwaitTimeout = true // also at an older node, which knows of no journals
+			meta.AwaitTimeout = true // Older nodes ignore the parameter and report no timeout.
 		}
 		got = responseInfo{meta: meta, next: res.next}
 		return true, nil
@@ -375,14 +396,14 @@ func (c *Client) tryAll(ctx context.Context, r request, v any) (responseInfo, er
 	return got, err
 }
 
-// sendOnce makes one try. sent reports, with an error, whether the server may have
-// seen the request. A reply with an error status is an *Error. The watchdog,
-// if any, is told as the body goes out.
+// sendOnce makes one attempt over plain HTTP. It returns an *Error if the response has an error
+// status. On failure, sent reports whether the server may have received the request. If dog is not
+// nil, it is reset as the request body is sent.
 func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
 	u := s.base
 	u.Path = r.path
 	u.RawQuery = string(r.query)
-	// A request whose headers did not go out whole cannot have been acted on.
+	// A server cannot have acted on a request whose headers were not written completely.
 	var wrote atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { wrote.Store(true) }})
 	req, err := http.NewRequestWithContext(ctx, r.method, u.String(), nil)
@@ -427,7 +448,7 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 	res, err = c.http.Do(req)
 	if err != nil {
 		if ue, ok := errors.AsType[*url.Error](err); ok {
-			err = ue.Err // the method and URL say nothing the caller does not know
+			err = ue.Err // The caller already knows the method and the URL.
 		}
 		return nil, wrote.Load(), err
 	}
@@ -436,7 +457,8 @@ func (c *Client) sendOnce(ctx context.Context, s server, r request, dog *watchdo
 		_ = res.Body.Close()
 		return nil, true, err
 	}
-	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && !parseMeta(s, res.Header).fromNode() { // nodes send pages to browsers only
+	// Nodes send HTML only to browsers.
+	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && !parseMeta(s, res.Header).fromNode() {
 		err = foreignError(s, res, "a page")
 		_ = res.Body.Close()
 		return nil, true, err

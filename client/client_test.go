@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// serve starts a server that ends with the test.
+// serve starts a server for the duration of the test and returns its URL.
 func serve(t *testing.T, h http.HandlerFunc) string {
 	t.Helper()
 	s := httptest.NewServer(h)
@@ -24,7 +24,7 @@ func serve(t *testing.T, h http.HandlerFunc) string {
 	return s.URL
 }
 
-// closed is an address at which nothing listens.
+// closed returns an address on which nothing listens.
 func closed(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -35,7 +35,7 @@ func closed(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// hangUp ends the connection without an answer.
+// hangUp closes the connection without responding.
 func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
 func reject(status int, code, message string) http.HandlerFunc {
@@ -64,7 +64,7 @@ func connect(t *testing.T, addresses ...string) *Client {
 	return c
 }
 
-func TestGetReturnsTheRecordAndWhatItIsWorth(t *testing.T) {
+func TestGet_ReturnsRecordAndMeta(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != "GET" || r.URL.Path != "/v1/kv/a/b" || r.Header.Get("Accept") != "application/json" {
 			t.Errorf("%s %s, Accept %q", r.Method, r.URL, r.Header.Get("Accept"))
@@ -97,7 +97,7 @@ func TestGetReturnsTheRecordAndWhatItIsWorth(t *testing.T) {
 	}
 }
 
-func TestUnknownStalenessKeepsTheLastCertifiedMoment(t *testing.T) {
+func TestMeta_HasFreshAsOfWhenStalenessIsUnknown(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Consul-Index", "1")
 		w.Header().Set("X-Holdfast-Staleness", "unknown")
@@ -113,7 +113,7 @@ func TestUnknownStalenessKeepsTheLastCertifiedMoment(t *testing.T) {
 	}
 }
 
-func TestAMissingKeyIsToldFromAMissingServer(t *testing.T) {
+func TestGet_DistinguishesMissingKeyFromForeign404(t *testing.T) {
 	missing := connect(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Consul-Index", "4")
 		w.WriteHeader(http.StatusNotFound)
@@ -136,7 +136,7 @@ func TestAMissingKeyIsToldFromAMissingServer(t *testing.T) {
 	}
 }
 
-func TestKeysReachTheServerUnchanged(t *testing.T) {
+func TestPut_SendsKeysUnchanged(t *testing.T) {
 	got := make(chan string, 1)
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		got <- strings.TrimPrefix(r.URL.Path, "/v1/kv/")
@@ -155,7 +155,7 @@ func TestKeysReachTheServerUnchanged(t *testing.T) {
 	}
 }
 
-func TestOptionsBecomeParameters(t *testing.T) {
+func TestOptions_SetQueryParameters(t *testing.T) {
 	queries := make(chan string, 1)
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		queries <- r.URL.RawQuery
@@ -188,7 +188,7 @@ func TestOptionsBecomeParameters(t *testing.T) {
 	}
 }
 
-func TestAFailedConditionIsNoError(t *testing.T) {
+func TestPut_FailedConditionIsNotAnError(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Consul-Index", "12")
 		_, _ = io.WriteString(w, "false")
@@ -199,7 +199,7 @@ func TestAFailedConditionIsNoError(t *testing.T) {
 	}
 }
 
-func TestErrorsMatchTheirSentinels(t *testing.T) {
+func TestError_MatchesSentinels(t *testing.T) {
 	for _, want := range []*command.Error{
 		command.ErrNoLeader, command.ErrOutcomeUnknown, command.ErrTooStale, command.ErrRevisionNotReached,
 		command.ErrCompacted, command.ErrNotReady, command.ErrInvalidSession,
@@ -213,7 +213,7 @@ func TestErrorsMatchTheirSentinels(t *testing.T) {
 	}
 }
 
-func TestPlainTextErrorsKeepTheirText(t *testing.T) {
+func TestError_KeepsPlainTextMessage(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "bad\n gateway", http.StatusBadGateway) }))
 	_, _, err := c.Get(t.Context(), "k")
 	var apiErr *Error
@@ -222,8 +222,8 @@ func TestPlainTextErrorsKeepTheirText(t *testing.T) {
 	}
 }
 
-// What a proxy says in the place of a server is no answer of one.
-func TestAProxyIsNoServer(t *testing.T) {
+// A proxy's error response makes a read fail over, and leaves the outcome of a write unknown.
+func TestFailover_HandlesProxyErrors(t *testing.T) {
 	for _, status := range []int{http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout} {
 		proxy := serve(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html")
@@ -242,7 +242,7 @@ func TestAProxyIsNoServer(t *testing.T) {
 	}
 }
 
-func TestReadsGoOnToTheNextServer(t *testing.T) {
+func TestFailover_ReadsTryTheNextServer(t *testing.T) {
 	var stuck atomic.Int32
 	hang := serve(t, func(_ http.ResponseWriter, r *http.Request) { stuck.Add(1); <-r.Context().Done() })
 	good := serve(t, respondWith(`["k"]`))
@@ -270,7 +270,7 @@ func TestReadsGoOnToTheNextServer(t *testing.T) {
 	}
 }
 
-func TestWritesGoOnOnlyWhenNothingWasWritten(t *testing.T) {
+func TestFailover_RetriesWritesOnlyIfTheyHadNoEffect(t *testing.T) {
 	for name, c := range map[string]struct {
 		first   string
 		goesOn  bool
@@ -297,7 +297,7 @@ func TestWritesGoOnOnlyWhenNothingWasWritten(t *testing.T) {
 	}
 }
 
-func TestEveryUnreachableServerIsNamed(t *testing.T) {
+func TestUnreachableError_ListsEveryServer(t *testing.T) {
 	a, b := closed(t), closed(t)
 	_, _, err := connect(t, a, b).Put(t.Context(), "k", nil)
 	var un *UnreachableError
@@ -306,7 +306,7 @@ func TestEveryUnreachableServerIsNamed(t *testing.T) {
 	}
 }
 
-func TestACancelledCallReturnsTheCallersReason(t *testing.T) {
+func TestGet_ReturnsContextCauseWhenCanceled(t *testing.T) {
 	entered := make(chan struct{})
 	c := connect(t, serve(t, func(_ http.ResponseWriter, r *http.Request) { close(entered); <-r.Context().Done() }))
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -317,7 +317,7 @@ func TestACancelledCallReturnsTheCallersReason(t *testing.T) {
 	}
 }
 
-func TestUnusableAddressesAreRefused(t *testing.T) {
+func TestNew_RejectsInvalidAddresses(t *testing.T) {
 	for _, a := range []string{"", "ftp://h:1", "http://h:1/v1", "http://u:p@h:1", ":8500", "h:1?x", "h:0", "h:65536", "https://h:99999"} {
 		if _, err := New(Config{Addresses: []string{a}}); err == nil {
 			t.Errorf("%q was accepted", a)
@@ -325,7 +325,7 @@ func TestUnusableAddressesAreRefused(t *testing.T) {
 	}
 }
 
-func TestClusterCalls(t *testing.T) {
+func TestClient_DecodesClusterStatus(t *testing.T) {
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, map[string]string{
 			"/v1/sites":          `[{"Name":"home","Home":true,"Servers":[{"ID":"n1-x","Name":"n1","Role":"voter","Lag":{"Entries":3}}]}]`,
@@ -357,13 +357,14 @@ func TestClusterCalls(t *testing.T) {
 	}
 }
 
-func TestAnImpatientCallerLeavesAServerThatHangs(t *testing.T) {
+func TestFailover_SkipsHungServerAfterShortDeadline(t *testing.T) {
 	hangs := serve(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	well := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "true") })
 	c := connect(t, hangs, well)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	for range 2 { // the second is too late from the start, which says nothing of a server
+	// The second call starts with an expired context, which must not count as a server's failure.
+	for range 2 {
 		if _, _, err := c.Put(ctx, "a", nil); err == nil {
 			t.Fatal("a server that hangs has answered")
 		}
@@ -373,7 +374,7 @@ func TestAnImpatientCallerLeavesAServerThatHangs(t *testing.T) {
 	}
 }
 
-func TestANodeOfAnotherPastIsPassedBy(t *testing.T) {
+func TestFailover_SkipsFencedAndAheadNodes(t *testing.T) {
 	well := serve(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "true") })
 	for code, status := range map[string]int{"fenced": 500, "ahead": 503} {
 		old := serve(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -387,7 +388,7 @@ func TestANodeOfAnotherPastIsPassedBy(t *testing.T) {
 	}
 }
 
-func TestAWriteTellsWhatItHasAwaitedInVain(t *testing.T) {
+func TestMeta_ReportsAwaitTimeoutAndBehind(t *testing.T) {
 	for _, await := range []string{"", "behind", "timeout"} {
 		c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-Consul-Index", "7")

@@ -7,15 +7,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Self is what a server says of itself: the part of /v1/agent/self that
-// Holdfast fills.
+// Self describes one server. It holds the subset of Consul's /v1/agent/self response that Holdfast
+// provides.
 type Self struct {
 	Config struct {
 		Datacenter string
 		NodeName   string
 		NodeID     string
 		Server     bool
-		Version    string // of the Consul dialect; Holdfast's own is in Meta
+		Version    string // the emulated Consul version; Holdfast's version is in Meta
 	}
 	Member struct {
 		Name string
@@ -23,47 +23,50 @@ type Self struct {
 		Port int
 		Tags map[string]string
 	}
-	// Stats are named groups of figures, "raft" and "holdfast" among them.
+	// Stats holds statistics by group. The groups include "raft" and "holdfast".
 	Stats map[string]map[string]string
-	// Meta has "holdfast-version", "holdfast-site" and others.
+	// Meta holds node metadata, such as "holdfast-version" and "holdfast-site".
 	Meta map[string]string
 }
 
-// Self asks the server that answers about itself.
+// Self returns the configuration and statistics of the first server that responds.
 func (c *Client) Self(ctx context.Context) (Self, Meta, error) {
 	return call[Self](ctx, c, localRequest("/v1/agent/self"))
 }
 
-// Sites lists the sites and their servers. Every node knows them, also one
-// that is cut off.
+// Sites returns the cluster's sites and their servers. It works on any node, even one that cannot
+// reach the leader.
 func (c *Client) Sites(ctx context.Context) ([]command.Site, Meta, error) {
 	return call[[]command.Site](ctx, c, getRequest("/v1/sites"))
 }
 
-// Leader is the node-port address of the leader, empty when the server that
-// answers knows none.
+// Leader returns the Raft address of the leader, or "" if the responding server knows of no leader.
 func (c *Client) Leader(ctx context.Context) (string, Meta, error) {
 	return call[string](ctx, c, getRequest("/v1/status/leader"))
 }
 
-// Peers lists the node-port addresses of the voters.
+// Peers returns the Raft addresses of the voters.
 func (c *Client) Peers(ctx context.Context) ([]string, Meta, error) {
 	return call[[]string](ctx, c, getRequest("/v1/status/peers"))
 }
 
-// ReplicaStatus asks the server that answers for the state of its copy.
+// ReplicaStatus returns the replication status of the first server that responds.
 func (c *Client) ReplicaStatus(ctx context.Context) (command.ReplicaStatus, Meta, error) {
 	return call[command.ReplicaStatus](ctx, c, localRequest("/v1/replica/status"))
 }
 
-// PauseReplica stops replication to the first server of Config.Addresses, which must be a learner
-// (command.ErrNotLearner). No other server is tried. The learner keeps serving the data it has, also
-// after a restart, until ResumeReplica. Both return the new status of the replica.
+// PauseReplica pauses replication to the first server in [Config].Addresses, and returns that
+// server's new status. No other server is tried. The server must be a learner, or PauseReplica
+// returns [command.ErrNotLearner].
+//
+// The learner keeps serving the data that it has. It stays paused, even across restarts, until
+// [Client.ResumeReplica] is called.
 func (c *Client) PauseReplica(ctx context.Context) (command.ReplicaStatus, Meta, error) {
 	return c.controlReplica(ctx, "pause")
 }
 
-// ResumeReplica resumes replication to the first server of Config.Addresses.
+// ResumeReplica resumes replication to the first server in [Config].Addresses, and returns that
+// server's new status. No other server is tried.
 func (c *Client) ResumeReplica(ctx context.Context) (command.ReplicaStatus, Meta, error) {
 	return c.controlReplica(ctx, "resume")
 }
@@ -72,19 +75,20 @@ func (c *Client) controlReplica(ctx context.Context, action string) (command.Rep
 	return call[command.ReplicaStatus](ctx, c, request{method: http.MethodPut, path: "/v1/replica/" + action, write: true, scope: firstSeed})
 }
 
-// Replicas is how the leader sees each learner; any server may be asked.
+// Replicas returns the status of each learner as the leader sees it. Any server can handle the
+// request.
 func (c *Client) Replicas(ctx context.Context) ([]command.Replica, Meta, error) {
 	return call[[]command.Replica](ctx, c, getRequest("/v1/replicas"))
 }
 
-// Ready reports whether the server that answers may serve. A nil error means
-// yes; an *Error with status 503 says why not.
+// Ready returns nil if the first server that responds is ready to serve requests. If that server is
+// not ready, Ready returns an [*Error] with status 503 that gives the reason.
 func (c *Client) Ready(ctx context.Context) error {
 	_, err := c.doMeta(ctx, localRequest("/readyz"), exactText("ready"))
 	return err
 }
 
-// Metrics returns those of the server that answers, in Prometheus' text format.
+// Metrics returns the metrics of the first server that responds, in the Prometheus text format.
 func (c *Client) Metrics(ctx context.Context) (string, Meta, error) {
 	text, meta, err := call[plainText](ctx, c, localRequest("/metrics"))
 	return string(text), meta, err

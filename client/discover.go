@@ -12,20 +12,21 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// How often servers are looked at again while nothing changes, and how long one may
-// take to say that it is ready.
+// discoverInterval is how often Discover ranks the servers again while the membership is unchanged.
+// readyTimeout limits the readiness check of one server.
 const (
 	discoverInterval = 30 * time.Second
 	readyTimeout     = 2 * time.Second
 )
 
-// Discover keeps the servers this client asks up to date, until ctx ends, whose cause
-// it returns: all servers of the cluster, as /v1/sites lists them and soon after that
-// changes, those that are ready first and the nearest of them, by the time they take
-// to answer, before the others. The servers given to New come last. Run it beside
-// the use of the client:
+// Discover keeps the client's list of servers in sync with the cluster's membership. It blocks
+// until ctx is done and then returns the context's cause, so run it in its own goroutine:
 //
 //	go c.Discover(ctx)
+//
+// Ready servers come first in the list, in order of response time, followed by the other members.
+// Configured addresses that match no member come last. Discover updates the list soon after the
+// membership changes, and otherwise about every 30 seconds. It retries failed requests.
 func (c *Client) Discover(ctx context.Context) error {
 	var index uint64
 	for {
@@ -43,11 +44,12 @@ func (c *Client) Discover(ctx context.Context) error {
 	}
 }
 
-// Servers lists the servers in the order they are asked in: those given to New, or
-// what Discover has found.
+// Servers returns the addresses of the servers in failover order. These are the configured
+// addresses, unless [Client.Discover] has updated the list.
 func (c *Client) Servers() []string { return addresses(*c.servers.Load()) }
 
-// sitesSince is Sites once they are newer than index, or after a while.
+// sitesSince is like Sites, but blocks until the sites change after index or discoverInterval has
+// passed. It does not block if index is zero.
 func (c *Client) sitesSince(ctx context.Context, index uint64) ([]command.Site, Meta, error) {
 	r := getRequest("/v1/sites")
 	if index > 0 {
@@ -57,8 +59,8 @@ func (c *Client) sitesSince(ctx context.Context, index uint64) ([]command.Site, 
 	return call[[]command.Site](ctx, c, r)
 }
 
-// sortByLatency orders the servers of the sites: ready ones by the time they take to
-// say so, then the others.
+// sortByLatency returns the servers of all sites. Ready servers come first, ordered by the latency
+// of their readiness check.
 func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []server {
 	type candidate struct {
 		server
@@ -73,7 +75,7 @@ func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []serv
 		for _, sv := range site.Servers {
 			s, err := parseServer(sv.HTTP)
 			if err != nil {
-				continue // it has told nobody where clients reach it
+				continue // The server advertises no HTTP address.
 			}
 			wg.Go(func() {
 				took := c.readyLatency(ctx, s)
@@ -92,13 +94,12 @@ func (c *Client) sortByLatency(ctx context.Context, sites []command.Site) []serv
 	return servers
 }
 
-// readyLatency is how long a server takes to say that it is ready; far more than any does
-// when it is not.
+// readyLatency returns the latency of a readiness check of s, or one hour if the check fails.
 func (c *Client) readyLatency(ctx context.Context, s server) time.Duration {
 	const never = time.Hour
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	// The second answer counts: the first one pays for the connection.
+	// Measure the second request, because the first includes connection setup.
 	took := never
 	for range 2 {
 		began := time.Now()
@@ -112,7 +113,7 @@ func (c *Client) readyLatency(ctx context.Context, s server) time.Duration {
 	return took
 }
 
-// setServers makes these the servers to ask, and those given to New the last resort.
+// setServers replaces the list of servers. It appends the configured addresses as a last resort.
 func (c *Client) setServers(servers []server) {
 	for _, g := range c.seeds {
 		if !slices.ContainsFunc(servers, func(s server) bool { return s.base == g.base }) {

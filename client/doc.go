@@ -1,21 +1,86 @@
-// Package client is the Go client of Holdfast's HTTP API.
+// Package client is the Go client for Holdfast, a replicated key-value store whose HTTP API is
+// compatible with Consul's KV API.
 //
-// A Client knows one or several servers, and with Discover all of them. It stays
-// with the one that answered last and goes on to the next when that one cannot
-// answer: always for reads, and for writes as long as it is certain that nothing was
-// written. A write whose fate is not known comes back as command.ErrOutcomeUnknown,
-// unless it is safe to repeat: with Once or IdempotencyKey, or as part of Import,
-// whose repetition sets the same values again. Later calls start at the next server in either
-// case. Self, ReplicaStatus, Metrics and Ready describe the first server that responds, and
-// return its errors.
+// Create one [Client] and share it among goroutines:
 //
-// Reads that name no mode go no further back than what the client has written or been shown,
-// whichever server answers them.
+//	c, err := client.New(client.Config{Addresses: []string{"n1:8500", "n2:8500", "n3:8500"}})
+//	if err != nil {
+//		return err
+//	}
+//	defer c.Close()
 //
-// Lock and Campaign are made of sessions; Watch follows changes from server to
-// server.
+//	if _, _, err := c.Put(ctx, "app/color", []byte("green")); err != nil {
+//		return err
+//	}
+//	rec, meta, err := c.Get(ctx, "app/color", client.Consistent())
 //
-// Errors that a server names arrive as *Error and match the sentinels of
-// package command with errors.Is. Every answer comes with a Meta that says
-// which node gave it and how old it may be.
+// The client provides key operations ([Client.Get], [Client.Put], [Client.List], [Client.Delete]),
+// transactions ([Client.Txn]), watches ([Client.Watch]), locks and leader election ([Client.Lock],
+// [Client.Campaign]), bulk transfers ([Client.Import], [Client.Export]), and the ACL, backup and
+// operator APIs. Package [command] defines the records and errors that it shares with the server.
+//
+// # Terms
+//
+// A cluster consists of nodes, also called servers. Voters run at the home site and replicate
+// writes with Raft. Learners are read replicas, usually at remote sites. Every node holds all data
+// and accepts both reads and writes.
+//
+// Each write that changes the store creates a new revision, as in etcd. Consul calls this number
+// the index, and this package uses both words for it. The cluster keeps a history of recent
+// revisions, and compacts older ones.
+//
+// Keys are UTF-8 strings. The client rejects a key or prefix that begins with a slash, because the
+// HTTP API would drop the slash.
+//
+// # Consistency
+//
+// Read options select how fresh a result must be:
+//
+//   - [Consistent] makes the read linearizable.
+//   - [Stale] reads the responding node's replica, however old it is, and works without a leader.
+//   - [MaxStale] limits the age of the result.
+//   - [MinIndex] waits until the node has reached a given revision.
+//   - [AtRevision] reads the state at a past revision.
+//
+// Without any of these options, a voter returns the current state, although it may miss the writes
+// of the last 100 ms just after a leader change. A learner reads its own replica. In both cases the
+// client ensures that the result includes everything that this Client has already written or read,
+// even after it fails over to another node.
+//
+// Most methods also return a [Meta], which identifies the responding node and gives the revision
+// and staleness of the result.
+//
+// # Failover and retries
+//
+// The client sends requests to one server until that server fails, and then moves on to the next.
+// Most calls try each server once before they give up. [Client.Discover] extends the list of
+// servers to the whole cluster.
+//
+// A read fails over whenever another server might succeed. A write fails over only if it certainly
+// had no effect. If a write may have been applied, for example because the connection broke before
+// the response arrived, the method returns [command.ErrOutcomeUnknown] or, rarely, a server-side
+// failure such as [command.ErrPeer]. Pass [Once] or [IdempotencyKey] to let the client retry such a
+// write safely.
+//
+// [Client.Self], [Client.ReplicaStatus], [Client.Metrics] and [Client.Ready] describe the first
+// server that responds, and do not fail over if that server returns an error.
+//
+// # Timeouts and errors
+//
+// Methods block until they have a result or their context is done. [Config].Timeout limits each
+// attempt at one server, so use the context to limit a whole call. When the context is done, a
+// method returns its cause (see [context.Cause]). If a write had already been sent, the error
+// matches both the cause and [command.ErrOutcomeUnknown].
+//
+// An error response from a server is returned as an [*Error], which matches the sentinel errors of
+// package command:
+//
+//	if errors.Is(err, command.ErrKeyNotFound) {
+//		// The key does not exist.
+//	}
+//
+// Besides the errors that its documentation lists, any request can fail with an [*UnreachableError]
+// if no server responds, with [command.ErrForbidden] if the ACL token or a site policy does not
+// allow it, and with [command.ErrNoLeader] if it needs a leader and there is none. A failed
+// condition, such as that of [CAS], is not an error: the method returns false.
 package client

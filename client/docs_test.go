@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The program in docs/API.md compiles as it stands there.
-func TestTheProgramOfTheManualCompiles(t *testing.T) {
+// The Go programs in docs/API.md must compile as written.
+func TestAPIDocs_GoProgramsCompile(t *testing.T) {
 	manual, err := os.ReadFile("../docs/API.md")
 	if err != nil {
 		t.Fatal(err)
@@ -20,7 +20,8 @@ func TestTheProgramOfTheManualCompiles(t *testing.T) {
 	}
 	for _, text := range programs {
 		program, _, _ := strings.Cut(text, "```")
-		// Beside the package, so that its module is this one; no pattern of packages finds it.
+		// The directory must be inside this module. Its leading underscore hides it from patterns
+		// such as ./... .
 		dir, err := os.MkdirTemp(".", "_manual")
 		if err != nil {
 			t.Fatal(err)

@@ -6,8 +6,9 @@ import (
 	"strconv"
 )
 
-// parseEntry reads a list of one entry as nodes write it. What is written otherwise is left to
-// encoding/json, which takes several times as long.
+// parseEntry is a fast path for decoding a JSON array with one entry in the exact format that nodes
+// produce. For any other input it returns false, and the caller falls back to encoding/json, which
+// is several times slower.
 func parseEntry(b []byte) (e entry, ok bool) {
 	p := entryParser{left: b}
 	p.literal(`[{"LockIndex":`)
@@ -35,7 +36,7 @@ func parseEntry(b []byte) (e entry, ok bool) {
 	return e, !p.failed && len(p.left) == 0
 }
 
-// entryParser takes an entry apart. Once something is not as expected, it has failed.
+// entryParser consumes the tokens of an entry. It sets failed at the first unexpected input.
 type entryParser struct {
 	left   []byte
 	failed bool
@@ -63,7 +64,8 @@ func (p *entryParser) number() uint64 {
 	return v
 }
 
-// text takes what stands before the next quote, if it has no escapes.
+// text consumes a string up to and including its closing quote. It fails if the string contains an
+// escape.
 func (p *entryParser) text() []byte {
 	n := bytes.IndexByte(p.left, '"')
 	if p.failed || n < 0 || bytes.IndexByte(p.left[:n], '\\') >= 0 {

@@ -12,77 +12,85 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Error is a refusal or failure with a name, mostly one a server gave it.
-// errors.Is matches it with the sentinel of package command that has its Code.
+// Error describes a failed request. It usually holds a server's error response, but the client also
+// uses it for invalid keys and interrupted responses.
+//
+// [errors.Is] matches an Error with the sentinel error in package [command] that has the same code.
+// Use [errors.As] to read the details.
 type Error struct {
-	Address string // of the server; empty when none was asked
-	Status  int    // HTTP status; 0 when there was no answer
-	Code    string // stable; empty when what answered was not Holdfast
+	Address string // the server's address; empty if no request was sent
+	Status  int    // the HTTP status; 0 if there was no response
+	Code    string // a stable error code; empty if the response was not from Holdfast
 	Message string
-	Hint    string // what to do about it; may be empty
-	// Applied is, with command.ErrRevisionNotReached, the revision that was
-	// reached.
+	Hint    string // advice on how to fix the problem; may be empty
+	// Applied is the revision that the server had reached, if the error is
+	// command.ErrRevisionNotReached.
 	Applied uint64
-	// Oldest is, with command.ErrCompacted, the oldest revision that is kept.
+	// Oldest is the oldest retained revision, if the error is command.ErrCompacted.
 	Oldest uint64
-	// Rebuilt: with command.ErrCompacted, the place is of another past than the cluster
-	// has now, whose indexes may be lower.
+	// Rebuilt is set, together with command.ErrCompacted, if a watch cannot resume because its
+	// position is not part of the cluster's history. This happens after the cluster was rebuilt,
+	// was rolled back to a backup, or promoted another home site. Revisions may now be lower than
+	// before.
 	Rebuilt bool
 
 	sentinel error
-	// foreign is set when what answered is no node of Holdfast. It has done nothing.
+	// foreign is set if the response came from a server other than Holdfast, so the request had no
+	// effect.
 	foreign bool
-	// notFound is set when a 404 says that there is no such key.
+	// notFound holds the metadata of a 404 response for a missing key, and is nil otherwise.
 	notFound *Meta
 }
 
-// Error gives the server's message.
+// Error returns e.Message.
 func (e *Error) Error() string { return e.Message }
 
-// Unwrap gives the sentinel, if the code is one of package command.
+// Unwrap returns the sentinel error in package command for e.Code, or nil if there is none. For an
+// interrupted request, the result also matches the underlying cause.
 func (e *Error) Unwrap() error { return e.sentinel }
 
-// fromProxy reports whether a proxy answered in the place of a server. It may have passed the
-// request on, unless it does not know the method.
+// fromProxy reports whether the error looks like a proxy's response, in which case the request may
+// have been forwarded to a node. Status 501 is excluded, because it means that the method was not
+// understood.
 func (e *Error) fromProxy() bool {
 	return e.Code == "" && e.Status >= http.StatusInternalServerError && e.Status != http.StatusNotImplemented
 }
 
-// throttled reports whether a proxy or an older node rejected the request for its rate or its
-// slowness, without an error code.
+// throttled reports whether a proxy or an older node responded with 429 or 408 and no error code.
 func (e *Error) throttled() bool {
 	return e.Code == "" && (e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout)
 }
 
-// temporary reports whether the status allows that the same request succeeds later.
+// temporary reports whether the HTTP status indicates that a retry may succeed.
 func (e *Error) temporary() bool {
 	return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests || e.Status == http.StatusRequestTimeout
 }
 
-// UnreachableError: no server could be reached, none answered a read, or what
-// answered is no node of Holdfast. Nothing was written.
+// UnreachableError is returned when no Holdfast node responded to a request: each server could not
+// be reached, did not respond to a read, or turned out not to be Holdfast. The request had no
+// effect. Tries holds the error of each server.
 type UnreachableError struct{ Tries []Try }
 
-// Try is one server and why it did not answer.
+// Try records a failed attempt to reach one server.
 type Try struct {
 	Address string
 	Err     error
 }
 
-// Error lists every server with its reason.
+// Error lists each server and the reason why it failed.
 func (e *UnreachableError) Error() string {
 	var each []string
 	for _, t := range e.Tries {
 		reason := t.Err
 		if op, ok := errors.AsType[*net.OpError](reason); ok && op.Op == "dial" {
-			reason = op.Err // without the address once more
+			reason = op.Err // Avoid repeating the address.
 		}
 		each = append(each, fmt.Sprintf("%s (%v)", t.Address, reason))
 	}
 	return "no node of Holdfast answers: " + strings.Join(each, ", ")
 }
 
-// Unwrap gives the reasons.
+// Unwrap returns the errors of the individual attempts.
 func (e *UnreachableError) Unwrap() []error {
 	var errs []error
 	for _, t := range e.Tries {
@@ -91,7 +99,8 @@ func (e *UnreachableError) Unwrap() []error {
 	return errs
 }
 
-// notFoundMeta is the Meta of an answer that there is no such key; nil when err is no such answer.
+// notFoundMeta returns the metadata of the response if err is a 404 for a missing key, and nil
+// otherwise.
 func notFoundMeta(err error) *Meta {
 	if apiErr, ok := errors.AsType[*Error](err); ok {
 		return apiErr.notFound
@@ -113,20 +122,21 @@ func unexpectedEOF(err error) error {
 	return err
 }
 
-// maxErrorBody is far above any error a server sends.
+// maxErrorBody limits how much of an error response is read. Nodes send far less.
 const maxErrorBody = 64 << 10
 
-// codeTooLarge is the code of what exceeds a limit.
+// codeTooLarge is the error code for a request that exceeds a size limit.
 const codeTooLarge = "too_large"
 
 // codeCutOff is the code of a response that ended early.
 const codeCutOff = "cut_off"
 
-// codeLetters are those of the codes of errors. Other servers have JSON errors, too.
+// codeLetters holds the characters of Holdfast's error codes. It helps to tell them from the JSON
+// errors of other servers.
 const codeLetters = "abcdefghijklmnopqrstuvwxyz_"
 
-// readError makes an *Error of a reply with an error status: from its JSON
-// form, or from the plain text that proxies and other servers send.
+// readError converts a response with an error status to an *Error. It accepts Holdfast's JSON
+// errors and the plain text that proxies and other servers send.
 func readError(s server, res *http.Response) error {
 	b, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorBody))
 	var wire struct{ Error, Message, Hint string }
@@ -138,7 +148,9 @@ func readError(s server, res *http.Response) error {
 		wire.Message = res.Status
 	}
 	if wire.Error == "" && res.StatusCode == http.StatusRequestHeaderFieldsTooLarge {
-		wire.Error = codeTooLarge // a node says so before it knows what is accepted
+		// A node sends this status before it has parsed the Accept header, so there is no JSON
+		// code.
+		wire.Error = codeTooLarge
 	}
 	meta := parseMeta(s, res.Header)
 	e := &Error{
@@ -157,7 +169,7 @@ func readError(s server, res *http.Response) error {
 	return e
 }
 
-// sentinelOf finds the error of package command with this code, or nil.
+// sentinelOf returns the sentinel error in package command that has the given code, or nil.
 func sentinelOf(code string) error {
 	if code == "" {
 		return nil
@@ -172,7 +184,8 @@ func sentinelOf(code string) error {
 	return nil
 }
 
-// leadingSlashError refuses what would reach another key. No server is asked.
+// leadingSlashError returns the error for a key or prefix that begins with a slash. The server
+// would drop the slash and access a different key.
 func leadingSlashError(what, key string) error {
 	return &Error{
 		Code:    "invalid_key",
@@ -181,7 +194,7 @@ func leadingSlashError(what, key string) error {
 	}
 }
 
-// cutOffError is the error of an answer of which only a part has come.
+// cutOffError returns the error for a response stream that ended early.
 func cutOffError(s server, what string, cause error) error {
 	return &Error{
 		Address: s.address, Code: codeCutOff, Message: fmt.Sprintf("the %s was cut off: %v", what, cause), Hint: "ask again",
@@ -189,7 +202,7 @@ func cutOffError(s server, what string, cause error) error {
 	}
 }
 
-// outcomeUnknownError is the error of a write that was sent and not answered.
+// outcomeUnknownError returns the error for a write that was sent but got no response.
 func outcomeUnknownError(s server, cause error) error {
 	return &Error{
 		Address:  s.address,
@@ -200,7 +213,7 @@ func outcomeUnknownError(s server, cause error) error {
 	}
 }
 
-// lostResponse matches both the sentinel and what ended the connection.
+// lostResponse wraps both a sentinel error and the error that interrupted the request.
 type lostResponse struct{ sentinel, cause error }
 
 func (l lostResponse) Error() string   { return l.cause.Error() }

@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// The examples run against a real node, which is a cluster of its own.
+// The examples run against a real single-node cluster.
 
 var exampleAddress string
 
 func TestMain(m *testing.M) { os.Exit(withNode(m.Run)) }
 
-// withNode runs fn beside a node at exampleAddress.
+// withNode starts a node at exampleAddress, runs fn, and stops the node.
 func withNode(fn func() int) int {
 	dir, err := os.MkdirTemp("", "hf-client-")
 	if err != nil {
@@ -94,13 +94,13 @@ func Example() {
 	// true
 }
 
-// A write with a condition changes what nobody else has changed meanwhile.
+// A check-and-set write succeeds only if the key has not changed since it was read.
 func ExampleCAS() {
 	c := exampleClient()
 	defer c.Close()
 	ctx := context.Background()
 
-	made, _, err := c.Put(ctx, "counter", []byte("1"), client.CAS(0)) // only if it is new
+	made, _, err := c.Put(ctx, "counter", []byte("1"), client.CAS(0)) // only if the key does not exist
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func ExampleCAS() {
 	// Output: true true false
 }
 
-// With Once the client may send a write as often as it takes.
+// Once lets the client retry a write whose outcome is unknown, without applying it twice.
 func ExampleOnce() {
 	c := exampleClient()
 	defer c.Close()
@@ -165,8 +165,8 @@ func ExampleClient_Lock() {
 	}
 	_, err = c.Lock(ctx, "locks/backup", client.LockOptions{Try: true})
 	fmt.Println(err)
-	// Work under l.Context(), which ends when the lock is lost, and give l.Fence to
-	// what is guarded.
+	// Do the protected work under l.Context(), which is canceled if the lock is lost. Pass l.Fence
+	// to the systems that the work modifies.
 	fmt.Println(l.Fence > 0, l.Context().Err())
 	if err := l.Unlock(ctx); err != nil {
 		log.Fatal(err)
@@ -176,7 +176,7 @@ func ExampleClient_Lock() {
 	// true <nil>
 }
 
-// Of all that campaign for one key, one leads at a time.
+// Of all clients that campaign for the same key, only one is the leader at a time.
 func ExampleClient_Campaign() {
 	c := exampleClient()
 	defer c.Close()
@@ -185,7 +185,7 @@ func ExampleClient_Campaign() {
 	err := c.Campaign(ctx, "leaders/scheduler", "host-1", client.LockOptions{}, func(ctx context.Context) error {
 		rec, _, err := c.Get(ctx, "leaders/scheduler")
 		fmt.Printf("%s leads\n", rec.Value)
-		stop() // a real leader works until ctx ends
+		stop() // A real leader would work until ctx is done.
 		return err
 	})
 	fmt.Println(err)

@@ -12,18 +12,20 @@ import (
 	"time"
 )
 
-// Pair is one record of a bulk stream, as `consul kv export` writes it.
+// Pair is one record of an import or export. Its JSON form is the same as in the output of "consul
+// kv export".
 type Pair struct {
 	Key   string `json:"key"`
 	Flags uint64 `json:"flags"`
 	Value []byte `json:"value"`
 }
 
-// Export calls fn for each key that starts with prefix, in ascending order, all
-// at one revision: Meta.Index. A nil error means that fn saw all of them. An
-// error of fn ends the stream and comes back unchanged.
+// Export streams all keys that start with prefix, and calls fn for each in ascending key order. The
+// keys form a consistent snapshot at revision Meta.Index. A nil error means that fn received every
+// key. If fn returns an error, Export stops and returns that error unchanged.
 //
-// Another server is tried only as long as fn was not called.
+// Export fails over to another server only before the first call to fn. It returns
+// [command.ErrForbidden] if the token cannot read all of the keys, unless [Partial] is given.
 func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error, opts ...ReadOption) (Meta, error) {
 	path, err := bulkPath(prefix)
 	if err != nil {
@@ -32,7 +34,7 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 	r := read(opts).request(path)
 	var (
 		meta  Meta
-		ended error // the stream's end, once fn was called
+		ended error // an error after the first call to fn, which must not cause failover
 	)
 	err = c.failover(ctx, r, func(s server) (bool, error) {
 		ctx, dog := newWatchdog(ctx, c.timeout+r.wait)
@@ -62,7 +64,7 @@ func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error,
 	return meta, cmp.Or(err, ended)
 }
 
-// readPairs reads one JSON array to its end.
+// readPairs decodes a JSON array of pairs from r and calls fn for each.
 func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) error {
 	d := json.NewDecoder(r)
 	if t, err := d.Token(); isUnexpectedJSON(err) || err == nil && t != json.Delim('[') {
@@ -90,10 +92,10 @@ func bulkPath(prefix string) (string, error) {
 	return "/v1/bulk/" + prefix, nil
 }
 
-// errStalled ends a stream on which nothing moved.
+// errStalled is the cause with which a watchdog cancels a stalled stream.
 var errStalled = errors.New("nothing was transferred for too long")
 
-// watchdog cancels a context when nothing moved for a while.
+// watchdog implements an idle timeout: it cancels a context unless it is reset regularly.
 type watchdog struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -101,8 +103,8 @@ type watchdog struct {
 	limit  time.Duration
 }
 
-// newWatchdog returns a context that ends with errStalled once moved was not called
-// for limit.
+// newWatchdog returns a watchdog and its context. The context is canceled with errStalled if reset
+// is not called for the duration limit.
 func newWatchdog(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	return ctx, &watchdog{
@@ -118,7 +120,8 @@ func (w *watchdog) stop() {
 	w.cancel(nil)
 }
 
-// cause replaces an error that the watchdog brought about with its reason.
+// cause returns the watchdog's timeout error in place of a non-nil err if the watchdog has fired.
+// Otherwise it returns err.
 func (w *watchdog) cause(err error) error {
 	if err != nil && errors.Is(context.Cause(w.ctx), errStalled) {
 		return context.Cause(w.ctx)
@@ -126,7 +129,7 @@ func (w *watchdog) cause(err error) error {
 	return err
 }
 
-// watchedReader tells the watchdog, if there is one, of every byte that passes.
+// watchedReader resets dog, if it is not nil, whenever a read returns data.
 type watchedReader struct {
 	io.Reader
 	dog *watchdog

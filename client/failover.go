@@ -8,16 +8,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// failure says what an error response means for the choice of a server.
+// failure classifies an error by whether the request should fail over.
 type failure int
 
 const (
-	// final: every server would respond in the same way.
+	// final means that every server would respond in the same way.
 	final failure = iota
-	// elsewhere: this server has done nothing, and another one may succeed.
+	// elsewhere means that the request had no effect, and another server may succeed.
 	elsewhere
-	// uncertain: this server has failed, and a write may have happened. Another server is
-	// asked only if the request is safe to repeat.
+	// uncertain means that the server failed and a write may have taken effect. The request fails
+	// over only if it is safe to repeat.
 	uncertain
 )
 
@@ -38,7 +38,7 @@ var failures = map[string]failure{
 	command.ErrTLSRequired.Code:      elsewhere,
 	command.ErrCommandLevel.Code:     elsewhere,
 
-	// Its replica is incomplete, too old or wrong.
+	// The node's replica is incomplete, stale or corrupt.
 	command.ErrNotReady.Code:           elsewhere,
 	command.ErrBehind.Code:             elsewhere,
 	command.ErrTooStale.Code:           elsewhere,
@@ -48,7 +48,7 @@ var failures = map[string]failure{
 	command.ErrDiverged.Code:           elsewhere,
 	command.ErrAhead.Code:              elsewhere,
 
-	// It is overloaded, or the link to it is.
+	// The node or the link to it is overloaded.
 	command.ErrBusy.Code:   elsewhere,
 	"too_many_requests":    elsewhere,
 	"too_many_connections": elsewhere,
@@ -74,7 +74,8 @@ func (e *Error) failure() failure {
 	return final
 }
 
-// failureOf classifies the error of one attempt. An error that is no response is uncertain.
+// failureOf classifies the error of one attempt. Network errors and other errors without a response
+// are uncertain.
 func failureOf(err error) failure {
 	if apiErr, ok := errors.AsType[*Error](err); ok {
 		return apiErr.failure()
@@ -84,7 +85,7 @@ func failureOf(err error) failure {
 
 // mayHaveHappened reports whether a write that failed with err may have been carried out.
 func mayHaveHappened(err error) bool {
-	apiErr, ok := err.(*Error) // not one inside an UnreachableError
+	apiErr, ok := err.(*Error) // errors.As would also match inside an UnreachableError.
 	return ok && apiErr.failure() == uncertain
 }
 
@@ -92,19 +93,20 @@ func mayHaveHappened(err error) bool {
 type scope int
 
 const (
-	// anyServer: the request is about the cluster.
+	// anyServer is for requests about the cluster, which fail over normally.
 	anyServer scope = iota
-	// firstReached: the request is about the server that responds, so its errors are final.
+	// firstReached is for requests about the responding server, whose error responses are final.
 	firstReached
-	// firstSeed: the request changes the first server of Config.Addresses, and no other.
+	// firstSeed is for requests that must go to the first server in Config.Addresses and no other.
 	firstSeed
 )
 
-// failover calls try for one server after the other, starting with the current one, until a server
-// decides the request or all were tried. Later requests skip a server that has failed.
+// failover calls try for each server in turn, starting with the current one. It stops when an
+// attempt succeeds, fails with a final error, or leaves the outcome of a write unknown. Later
+// requests start after the servers that failed.
 func (c *Client) failover(ctx context.Context, r request, try func(server) (sent bool, err error)) error {
 	if ctx.Err() != nil {
-		return context.Cause(ctx) // no server is to blame
+		return context.Cause(ctx) // Do not count this as a server's failure.
 	}
 	servers := *c.servers.Load()
 	if r.scope == firstSeed {
@@ -123,10 +125,11 @@ func (c *Client) failover(ctx context.Context, r request, try func(server) (sent
 		}
 		if ctx.Err() != nil {
 			if i == 0 && r.wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				// The server may hang. A caller with less patience than Timeout would stay with it for ever.
+				// The server may be hanging. A caller whose deadline is shorter than Config.Timeout
+				// would otherwise never fail over.
 				c.skipServer(s)
 			}
-			// The caller gave up; that is the cause, whatever came of it.
+			// Report the context's cause instead of the error that the cancellation produced.
 			if r.write && sent {
 				return outcomeUnknownError(s, context.Cause(ctx))
 			}
@@ -155,7 +158,7 @@ func (c *Client) failover(ctx context.Context, r request, try func(server) (sent
 	return &UnreachableError{Tries: unreached}
 }
 
-// skipServer makes the next server the current one, if s still is.
+// skipServer makes the next server current, unless the current server is no longer s.
 func (c *Client) skipServer(s server) {
 	servers, at := *c.servers.Load(), c.current.Load()
 	if n := int64(len(servers)); servers[at%n].address == s.address {

@@ -65,7 +65,8 @@ func TestFailover_ClassifiesEveryErrorCode(t *testing.T) {
 	}
 }
 
-// twoNodes returns a client of the nodes a and b, and the names of the nodes it has asked, in order.
+// twoNodes returns a client of the fake nodes a and b, and a string that records the order in which
+// they receive requests.
 func twoNodes(t *testing.T, a, b http.HandlerFunc) (*Client, *string) {
 	asked := new(string)
 	return scripted(func(w http.ResponseWriter, r *http.Request) error {
@@ -90,7 +91,8 @@ func healthy(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// rejectPlain responds in plain text, as a proxy does, or a node that has not read the request.
+// rejectPlain responds with a plain-text error, like a proxy or a node that has not parsed the
+// request.
 func rejectPlain(status int, code string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if code != "" {
@@ -116,7 +118,7 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 			responses[code] = response{meaning, reject(500, code, "no")}
 		}
 	}
-	// The nodes that two calls in a row ask.
+	// want lists the nodes that two consecutive calls should contact.
 	want := map[string]struct{ read, write, once string }{
 		"elsewhere": {"ab,b", "ab,b", "ab,b"},
 		"uncertain": {"ab,b", "a,b", "ab,b"},
@@ -142,7 +144,7 @@ func TestFailover_FollowsTheMeaningOfTheResponse(t *testing.T) {
 	}
 }
 
-func TestFailover_IdempotentWriteEndsWhenEveryNodeFails(t *testing.T) {
+func TestFailover_IdempotentWriteStopsWhenEveryNodeFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, asked := twoNodes(t, reject(500, "internal", "no"), reject(500, "internal", "no"))
 		if _, _, err := c.Put(t.Context(), "k", nil, Once()); !mayHaveHappened(err) || *asked != "ab" {

@@ -12,11 +12,12 @@ import (
 	"strings"
 )
 
-// Any web server answers requests, maybe with status 200. Each call knows what a node of Holdfast
-// answers to it, and takes all else for the answer of a stranger: nothing was done, and the next
-// server is asked.
+// A wrong address may lead to some other web server, which may even respond with status 200. Each
+// call therefore checks that the response has the form that a Holdfast node would send. Any other
+// response is called foreign: the request had no effect, and the client tries the next server.
 
-// foreignError is the error of an answer that no node gives: what says it in some words.
+// foreignError returns the error for a response that cannot have come from a Holdfast node. what
+// briefly describes the response.
 func foreignError(s server, res *http.Response, what string) error {
 	e := &Error{
 		Address: s.address, Status: res.StatusCode, foreign: true,
@@ -24,7 +25,8 @@ func foreignError(s server, res *http.Response, what string) error {
 		Hint:    "name the address of a node's API",
 	}
 	switch {
-	case strings.Contains(what, "HTTP request to an HTTPS server"): // a node's port for TLS says so, too
+	// A node's HTTPS port also sends this text.
+	case strings.Contains(what, "HTTP request to an HTTPS server"):
 		e.Message, e.Hint = "it speaks TLS", "write https:// before the address"
 		if strings.HasPrefix(s.address, "unix://") {
 			e.Hint = "write https+" + s.address
@@ -35,8 +37,8 @@ func foreignError(s server, res *http.Response, what string) error {
 	return e
 }
 
-// isMisconfigured reports whether err says that no server was reached, and the next try will not find one:
-// each is a stranger, speaks no TLS, or has a certificate that is not trusted.
+// isMisconfigured reports whether err is an UnreachableError that a retry cannot fix, because every
+// server is not Holdfast, does not speak TLS, or has an untrusted certificate.
 func isMisconfigured(err error) bool {
 	var unreachable *UnreachableError
 	return errors.As(err, &unreachable) && !slices.ContainsFunc(unreachable.Tries, func(t Try) bool {
@@ -46,21 +48,23 @@ func isMisconfigured(err error) bool {
 	})
 }
 
-// isUnexpectedJSON reports whether a decoder has found something else than it was to, and not just an end.
+// isUnexpectedJSON reports whether err is a JSON syntax or type error, as opposed to a truncated
+// stream.
 func isUnexpectedJSON(err error) bool {
 	var syntax *json.SyntaxError
 	var kind *json.UnmarshalTypeError
 	return errors.As(err, &syntax) || errors.As(err, &kind)
 }
 
-// exactText is an answer that is always the same text.
+// exactText tells decode that the response body must equal this text.
 type exactText string
 
 // plainText receives a response body without decoding.
 type plainText string
 
-// decode reads the body of an answer into v: JSON, a word, or for nil nothing. The error says why
-// no node can have sent it.
+// decode decodes a response body into v. The body is JSON unless v is a *plainText, an exactText,
+// or nil, which requires an empty body. An error means that the body does not have the form that a
+// node sends.
 func decode(meta Meta, body []byte, v any) error {
 	switch v := v.(type) {
 	case nil:
@@ -94,7 +98,7 @@ func decode(meta Meta, body []byte, v any) error {
 		err = errors.New("no field is known")
 	}
 	if err != nil {
-		into.SetZero() // for the answer of the next server
+		into.SetZero() // Leave v clean for the next server's response.
 		return fmt.Errorf("%.40q: %w", body, err)
 	}
 	return nil

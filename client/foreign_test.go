@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// calls are all kinds of requests of a client, but Discover, which goes on for ever.
+// calls returns a function for each kind of client request, by name. It omits Discover, which
+// retries forever.
 func calls(c *Client) map[string]func(context.Context) error {
 	file := strings.NewReader("archive")
 	pairs := func(yield func(Pair, error) bool) { yield(Pair{Key: "k"}, nil) }
@@ -65,8 +66,8 @@ func calls(c *Client) map[string]func(context.Context) error {
 	}
 }
 
-// A web server that is no node says nothing of a cluster, whatever it answers to which call.
-func TestAStrangerIsToldFromANode(t *testing.T) {
+// No call may mistake another web server's response for a result from the cluster.
+func TestForeignServer_IsDetectedByEveryCall(t *testing.T) {
 	answers := map[string]http.HandlerFunc{
 		"a page": func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
@@ -85,7 +86,7 @@ func TestAStrangerIsToldFromANode(t *testing.T) {
 		c := connect(t, serve(t, handler))
 		for name, call := range calls(c) {
 			if name == "Snapshot" && (what == "a word" || what == "other JSON") {
-				continue // whoever reads an archive verifies it
+				continue // The consumer of a snapshot file verifies it.
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			err := call(ctx)
@@ -99,8 +100,8 @@ func TestAStrangerIsToldFromANode(t *testing.T) {
 	}
 }
 
-// A stranger among the servers keeps nobody from the nodes: it has done nothing.
-func TestTheNextServerIsAskedAfterAStranger(t *testing.T) {
+// A request to another web server has no effect, so even a write fails over.
+func TestForeignServer_CausesFailover(t *testing.T) {
 	page := func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html></html>") }
 	c := connect(t, serve(t, page), serve(t, http.NotFound), serve(t, respondWith("true")))
 	if ok, _, err := c.Put(t.Context(), "k", []byte("v")); !ok || err != nil {
@@ -108,8 +109,8 @@ func TestTheNextServerIsAskedAfterAStranger(t *testing.T) {
 	}
 }
 
-// A node whose answer has come in part may have written: nobody else is asked to write it again.
-func TestANodeThatIsNotUnderstoodIsNoStranger(t *testing.T) {
+// A node that sent a partial response may have applied the write, so the write must not fail over.
+func TestPut_MalformedNodeResponseIsOutcomeUnknown(t *testing.T) {
 	torn := func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Consul-Index", "7")
 		_, _ = io.WriteString(w, "tr")

@@ -19,66 +19,70 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Defaults for ImportOptions.
+// Default values of the BatchBytes, BatchRecords and Patience fields of [ImportOptions].
 const (
 	DefaultBatchBytes     = 4 << 20
 	DefaultBatchRecords   = 20_000
 	DefaultImportPatience = time.Minute
 )
 
-// Bounds of the pause before an import tries again.
+// The range of the backoff between attempts of an import.
 const (
 	minImportDelay = 100 * time.Millisecond
 	maxImportDelay = 5 * time.Second
 )
 
-// ImportOptions says how an import goes about it. The zero value is usable.
+// ImportOptions configures [Client.Import]. The zero value selects the defaults.
 type ImportOptions struct {
-	// Prefix is put before every key.
+	// Prefix is prepended to every key.
 	Prefix string
-	// BatchBytes and BatchRecords bound one request, and with it the memory an
-	// import needs: a batch is kept until it is acknowledged. Larger ones save
-	// round trips on long lines.
+	// BatchBytes and BatchRecords limit the size of one request. They also limit memory use,
+	// because a batch is held until it is acknowledged. Larger batches save round trips on
+	// high-latency links.
 	BatchBytes   int
 	BatchRecords int
-	// Patience is how long an import goes on trying without any progress.
+	// Patience is how long Import keeps retrying while no record is acknowledged.
 	Patience time.Duration
-	// WaitFor holds Journaled and Await options, which apply to each request.
+	// WaitFor holds Journaled and Await options, which apply to each request. Other options are
+	// rejected.
 	WaitFor []WriteOption
-	// Progress, when set, is called after each step, never concurrently.
+	// Progress, if not nil, is called whenever more records have been acknowledged. It runs on the
+	// goroutine that called Import.
 	Progress func(ImportResult)
-	// Retrying, when set, is called before each pause that a failure causes.
+	// Retrying, if not nil, is called after a failed attempt, with the error and the delay before
+	// the next attempt.
 	Retrying func(err error, pause time.Duration)
 }
 
-// ImportResult is how far an import has come.
+// ImportResult reports the progress of an import.
 type ImportResult struct {
-	// Records and Bytes (of keys and values) are acknowledged: on the disks of
-	// a majority of the voters. They are the first ones of the input.
+	// Records is the number of records, counted from the start of the input, that have been
+	// acknowledged and are therefore on disk on a majority of the voters. Bytes is the total size
+	// of their keys and values.
 	Records uint64
 	Bytes   uint64
 	// Index is the revision of the last acknowledged write.
 	Index uint64
-	// Retries counts failed tries that were made good.
+	// Retries is the number of failed attempts that were retried.
 	Retries int
 	// Awaited is the outcome of ImportOptions.WaitFor. Its Await is command.AwaitDone only if all records were confirmed.
 	command.Awaited
 }
 
-// ImportError says which record an import ended at.
+// ImportError reports the record at which [Client.Import] stopped, and why.
 type ImportError struct {
-	// Record counts the input's records from 1: the first one that is not
-	// acknowledged.
+	// Record is the position in the input, starting at 1, of the record at which the import
+	// stopped.
 	Record uint64
-	// Key is that record's key, when it could be read.
+	// Key is the key of that record, or empty if it could not be read.
 	Key string
-	// Unsure is how many records, this one and those that follow it, were sent and may be there,
-	// though no server has said so.
+	// Unsure is the number of records, starting at Record, that were sent but not acknowledged.
+	// They may or may not have been written.
 	Unsure uint64
 	Err    error
 }
 
-// Error names the record and the reason.
+// Error returns the position and key of the record, followed by the cause.
 func (e *ImportError) Error() string {
 	if e.Key == "" {
 		return fmt.Sprintf("record %d: %v", e.Record, e.Err)
@@ -86,16 +90,16 @@ func (e *ImportError) Error() string {
 	return fmt.Sprintf("record %d (%s): %v", e.Record, e.Key, e.Err)
 }
 
-// Unwrap gives the reason.
+// Unwrap returns e.Err.
 func (e *ImportError) Unwrap() error { return e.Err }
 
-// Import sets every pair of the input, in order, and returns when all are
-// acknowledged, or with an *ImportError and what was acknowledged until then.
-// It is not atomic as a whole.
+// Import writes all pairs in order, in batches, and blocks until the cluster has acknowledged them.
+// The import as a whole is not atomic. If a record cannot be written or pairs yields an error,
+// Import returns the progress so far and an [*ImportError].
 //
-// What was not acknowledged is sent again, at the next server if there are
-// several, until Patience is over. A repeated pair sets the value it had set
-// already; a write by someone else in between can be overwritten by it.
+// After a temporary failure, Import sends the unacknowledged records again, to the next server if
+// there is one, until it has made no progress for o.Patience. A record may therefore be written
+// twice, and the second write overwrites any change that another client made to the key in between.
 func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o ImportOptions) (ImportResult, error) {
 	path, err := bulkPath(o.Prefix)
 	if err != nil {
@@ -118,7 +122,7 @@ func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o Imp
 	var b batch
 	for p, err := range pairs {
 		if err != nil {
-			// What came before the bad record is good.
+			// Write the valid records that precede the bad one.
 			if ferr := m.send(ctx, &b); ferr != nil {
 				return m.done, ferr
 			}
@@ -137,16 +141,16 @@ func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o Imp
 	return m.done, err
 }
 
-// batch is some records as NDJSON, with what is needed to cut off those that
-// are acknowledged.
+// batch holds records encoded as NDJSON. It tracks where each record ends, so that a retry can skip
+// the acknowledged ones.
 type batch struct {
 	lines []byte
 	ends  []mark // one per record
 }
 
 type mark struct {
-	end   int // of the record's line
-	bytes int // of its key and value
+	end   int // offset in batch.lines at which the record ends
+	bytes int // size of the key and the value
 	key   string
 }
 
@@ -165,7 +169,7 @@ func (b *batch) add(p Pair) error {
 
 func (b *batch) reset() { b.lines, b.ends = b.lines[:0], b.ends[:0] }
 
-// from is what remains after the first n records.
+// from returns the encoded records after the first n.
 func (b *batch) from(n int) []byte {
 	if n == 0 {
 		return b.lines
@@ -173,7 +177,7 @@ func (b *batch) from(n int) []byte {
 	return b.lines[b.ends[n-1].end:]
 }
 
-// importer is one running Import.
+// importer holds the state of one call to Import.
 type importer struct {
 	c     *Client
 	path  string
@@ -182,11 +186,10 @@ type importer struct {
 	done  ImportResult
 }
 
-// send gets the batch acknowledged, whatever number of tries it takes, and
-// empties it.
+// send sends the batch, retrying until all of its records are acknowledged, and then empties it.
 func (m *importer) send(ctx context.Context, b *batch) error {
 	acked := 0
-	unsure := 0 // what is before it may be there
+	unsure := 0 // Records before this position may have been written.
 	backoff, progress := retry.Backoff{Min: minImportDelay, Max: maxImportDelay}, time.Now()
 	for acked < len(b.ends) {
 		before := acked
@@ -208,7 +211,9 @@ func (m *importer) send(ctx context.Context, b *batch) error {
 		if err == nil && acked < len(b.ends) {
 			err = fmt.Errorf("the server acknowledged %d of %d records and named no error", acked-before, len(b.ends)-before)
 		}
-		if err == nil || acked == len(b.ends) { // only the last line may be missing, which leaves Awaited empty
+		// If all records are acknowledged, at most the summary line was lost, which leaves Awaited
+		// empty.
+		if err == nil || acked == len(b.ends) {
 			break
 		}
 		if acked > before {
@@ -259,7 +264,8 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 			return sent, dog.cause(err)
 		}
 		defer func() { _ = res.Body.Close() }()
-		// Journals and sites receive revisions in order, so the last request speaks for all earlier ones.
+		// Journals and sites receive revisions in order, so the result of the last request covers
+		// all earlier ones.
 		m.done.Awaited = command.Awaited{}
 		err = readProgress(s, res, watchedReader{res.Body, dog}, &m.done.Awaited, func(n int, index uint64) {
 			m.c.seen.note(index)
@@ -269,8 +275,8 @@ func (m *importer) try(ctx context.Context, b *batch, acked *int, acknowledge fu
 	})
 }
 
-// readProgress reads the lines a server answers an import with. Only the last
-// one has Errors.
+// readProgress reads the progress lines of an import response and calls acknowledge for each. Only
+// the last line has an Errors field.
 func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Awaited, acknowledge func(n int, index uint64)) error {
 	d := json.NewDecoder(r)
 	for first := true; ; first = false {
@@ -297,9 +303,9 @@ func readProgress(s server, res *http.Response, r io.Reader, awaited *command.Aw
 	}
 }
 
-// bulkError makes an error of the last line's Errors: an array of objects like
-// the body of any other error, or of plain texts. Only the first one counts,
-// since a server stops there.
+// bulkError converts the Errors field of a stream's last line to an error, or to nil if the array
+// is empty. The elements are error objects or plain strings. Only the first is used, because the
+// server stops at the first error.
 func bulkError(s server, raw json.RawMessage) error {
 	var each []json.RawMessage
 	if err := json.Unmarshal(raw, &each); err != nil {
@@ -322,9 +328,8 @@ func bulkError(s server, raw json.RawMessage) error {
 	}
 }
 
-// canRetryImport reports whether the same request may succeed a little later: yes for
-// the network, and for whatever a server takes on itself; no for a refusal that
-// names the request as its cause.
+// canRetryImport reports whether an import request that failed with err may succeed later. That is
+// true for network errors and server-side failures, and false if the request itself was rejected.
 func canRetryImport(err error) bool {
 	var apiErr *Error
 	if isMisconfigured(err) {
@@ -341,11 +346,12 @@ func canRetryImport(err error) bool {
 	return apiErr.temporary()
 }
 
-// recordPrefix is how a server names a record it refuses: by its place in the
-// request. An ImportError names it by its place in the input.
+// recordPrefix matches the prefix of a server's error message that gives a record's position in the
+// request. The prefix would be misleading in an ImportError, which gives the position in the whole
+// input.
 var recordPrefix = regexp.MustCompile(`^Record \d+( \("(\\.|[^"\\])*"\))?: `)
 
-// trimRecordPrefix drops recordPrefix.
+// trimRecordPrefix removes recordPrefix from the message of err, in place.
 func trimRecordPrefix(err error) error {
 	if apiErr, ok := errors.AsType[*Error](err); ok {
 		apiErr.Message = recordPrefix.ReplaceAllString(apiErr.Message, "")

@@ -13,49 +13,61 @@ import (
 
 const (
 	jobsPath = "/v1/jobs"
-	// jobCheckTimeout is how long a node may take to try the other stores of a job.
+	// jobCheckTimeout is the extra time that a node may need to test its connections to a job's
+	// remote stores.
 	jobCheckTimeout = 30 * time.Second
-	// followInterval is how often FollowJob asks while there are no new results, and followPatience for how long it does so in vain.
+	// followInterval is the polling interval of FollowJob. followTimeout is how long FollowJob
+	// keeps polling while its requests fail.
 	followInterval = 100 * time.Millisecond
 	followTimeout  = time.Minute
 )
 
-// StartJob has the cluster send, mirror or compare keys in the background. Errors: command.ErrInvalidJob,
-// command.ErrMirrored, command.ErrForbidden, and command.ErrRemote when the other store does not answer.
+// StartJob starts a background job that sends, mirrors or compares keys between stores, and returns
+// the job without waiting for it to finish. Use [Client.FollowJob] to wait.
+//
+// It returns [command.ErrInvalidJob] if spec is invalid, [command.ErrMirrored] if the target keys
+// already belong to a mirror, [command.ErrForbidden] if the token lacks the necessary rights, and
+// [command.ErrRemote] if a remote store does not respond.
 func (c *Client) StartJob(ctx context.Context, spec command.JobSpec) (command.Job, error) {
-	if spec.Keys != nil && len(spec.Keys) == 0 { // which would be sent as no list, and mean all
+	// An empty list would be omitted from the JSON, and the job would then cover all keys.
+	if spec.Keys != nil && len(spec.Keys) == 0 {
 		return command.Job{}, command.ErrInvalidJob.With("its list of keys is empty")
 	}
 	return c.controlJob(ctx, http.MethodPost, jobsPath, spec)
 }
 
-// Jobs lists the jobs, the oldest first.
+// Jobs returns all jobs, oldest first.
 func (c *Client) Jobs(ctx context.Context) ([]command.Job, error) {
 	return withoutMeta(call[[]command.Job](ctx, c, getRequest(jobsPath)))
 }
 
-// Job returns one job, or command.ErrJobNotFound.
+// Job returns the job with the given ID, or [command.ErrJobNotFound].
 func (c *Client) Job(ctx context.Context, id string) (command.Job, error) {
 	return withoutMeta(call[command.Job](ctx, c, getRequest(jobsPath+"/"+id)))
 }
 
-// PauseJob stops a job until it is resumed. The target of a mirror stays read-only.
+// PauseJob suspends a job until [Client.ResumeJob] is called, and returns the updated job. The
+// target of a paused mirror stays read-only.
 func (c *Client) PauseJob(ctx context.Context, id string) (command.Job, error) {
 	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/pause", nil)
 }
 
-// ResumeJob runs a job anew, with the rights of this client's token. Credentials replace those for the other stores: one
-// for all, or one for each.
+// ResumeJob restarts a job with the rights of this client's token, and returns the updated job. If
+// renewed is not empty, it replaces the credentials for the remote stores. Pass either one value
+// for all stores or one value for each.
 func (c *Client) ResumeJob(ctx context.Context, id string, renewed ...command.Credentials) (command.Job, error) {
 	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
 }
 
-// RenewJob is like ResumeJob, and can also replace the CAs and TLS server names of the other stores.
+// RenewJob is like [Client.ResumeJob], but can also replace the CAs and TLS server names of the
+// remote stores.
 func (c *Client) RenewJob(ctx context.Context, id string, renewed ...command.JobRenewal) (command.Job, error) {
 	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/resume", renewed)
 }
 
-// SwitchJob has a mirror end, and make its target writable, as soon as a comparison finds both sides equal.
+// SwitchJob requests the cutover of a mirror. As soon as a comparison finds the source and the
+// target equal, the job finishes and the target becomes writable. Use [Client.FollowJob] to wait
+// for that.
 func (c *Client) SwitchJob(ctx context.Context, id string) (command.Job, error) {
 	return c.controlJob(ctx, http.MethodPut, jobsPath+"/"+id+"/switch", nil)
 }
@@ -64,8 +76,9 @@ func (c *Client) controlJob(ctx context.Context, method, path string, body any) 
 	return withoutMeta(callJSON[command.Job](ctx, c, request{method: method, path: path, write: true, wait: jobCheckTimeout}, body))
 }
 
-// EndJob stops a job and forgets it. The target of a mirror becomes writable as it is; with force it is not asked, and
-// stays read-only.
+// EndJob stops and deletes a job. The target of a mirror keeps its current data and becomes
+// writable. If force is true, the target is not contacted and stays read-only; see
+// [Client.ReleaseMirror].
 func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 	r := request{method: http.MethodDelete, path: jobsPath + "/" + id, write: true, wait: jobCheckTimeout}
 	if force {
@@ -75,24 +88,33 @@ func (c *Client) EndJob(ctx context.Context, id string, force bool) error {
 	return err
 }
 
-// JobResults returns the page of a job's results that follows the one whose Next is after, the first for "".
-// command.ErrCompacted says that the node which ran it has them no more.
+// JobResults returns one page of a job's per-key results. Pass "" as after for the first page, and
+// the Next field of a page for the following one. It returns [command.ErrCompacted] if the node
+// that ran the job no longer has the results.
 func (c *Client) JobResults(ctx context.Context, id, after string) (command.JobResults, error) {
 	return withoutMeta(call[command.JobResults](ctx, c, request{method: http.MethodGet, path: jobsPath + "/" + id + "/results", query: param("after", after)}))
 }
 
-// Follow says what FollowJob tells, and until when. Each may be nil.
+// Follow holds the callbacks of [Client.FollowJob], which calls them on the calling goroutine. Any
+// of them may be nil.
 type Follow struct {
-	// Result gets what the job did about each key. A run that takes over from another tells conflicts again.
+	// Result is called with the outcome for each key. If it returns an error, FollowJob returns
+	// that error. A conflict may be reported again when a new run of the job takes over from an
+	// earlier one.
 	Result func(command.KeyResult) error
-	// Missed is told when some results cannot be had. The job's counts have them all the same.
+	// Missed is called before FollowJob returns if some results could not be retrieved. The job's
+	// counts still include those results.
 	Missed func(why error)
-	// Until gets the job again and again, and ends the following by returning true.
+	// Until is called with the job's status after each poll. If it returns true, FollowJob returns.
 	Until func(command.Job) bool
 }
 
-// FollowJob waits until a job is done or has failed, over changes of the leader and of the node that runs it, and returns
-// it as it is then. The job goes on when ctx ends.
+// FollowJob polls a job until it has finished or failed, and returns its last status. A failed job
+// is not an error, so check the job's State. FollowJob tolerates leader changes and the job's move
+// to another node. If ctx is done, it returns the context's cause and the job keeps running.
+//
+// It returns [command.ErrJobNotFound] and [command.ErrForbidden] immediately, and other errors
+// after requests have failed for a minute.
 func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Job, error) {
 	var page command.JobResults
 	for answered := time.Now(); ; {
@@ -117,7 +139,8 @@ func (c *Client) FollowJob(ctx context.Context, id string, f Follow) (command.Jo
 	}
 }
 
-// drainResults gives fn the results that there are behind a page, and leaves the last page there. err is fn's.
+// drainResults calls fn for all available results after *page, and updates *page to the last page
+// that it read. missed explains why some results are unavailable, and err is the error from fn.
 func (c *Client) drainResults(ctx context.Context, id string, page *command.JobResults, fn func(command.KeyResult) error) (missed, err error) {
 	for more := fn != nil; more; more = len(page.Results) > 0 {
 		next, missed := c.JobResults(ctx, id, page.Next)
@@ -137,12 +160,13 @@ func (c *Client) drainResults(ctx context.Context, id string, page *command.JobR
 	return missed, nil
 }
 
-// Mirrors lists the prefixes of this cluster that other stores own.
+// Mirrors returns the prefixes in this cluster that are read-only mirrors of other stores.
 func (c *Client) Mirrors(ctx context.Context) ([]command.MirrorStatus, error) {
 	return withoutMeta(call[[]command.MirrorStatus](ctx, c, getRequest("/v1/mirrors")))
 }
 
-// ReleaseMirror makes the keys of a mirror this cluster's own, as they are, without asking the owner. Its job fails.
+// ReleaseMirror makes the keys of a mirror in this cluster writable, with their current values. It
+// does not contact the source. The job that feeds the mirror then fails.
 func (c *Client) ReleaseMirror(ctx context.Context, id string) error {
 	_, err := c.delete(ctx, "/v1/mirrors/"+id)
 	return err

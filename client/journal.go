@@ -14,8 +14,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Journaled has the answer wait, up to the given time (0 is 5 s), until so many of the named journals (0 is all) have the
-// write on disk. Meta.Journaled names those that have; Meta.AwaitTimeout tells when they were too few.
+// Journaled delays the response to a write until need of the named journals have the write on disk,
+// or until d has passed. A journal is a continuous record of the cluster's changes that is stored
+// outside the cluster. If need is zero, all named journals are required. If d is zero, the server
+// waits for 5 seconds.
+//
+// A timeout is not an error, because the write is committed regardless. It sets Meta.AwaitTimeout,
+// and Meta.Journaled lists the journals that have the write.
 func Journaled(need int, d time.Duration, names ...string) WriteOption {
 	return func(o *writeOptions) {
 		list := strings.Join(names, ",")
@@ -30,53 +35,64 @@ func Journaled(need int, d time.Duration, names ...string) WriteOption {
 	}
 }
 
-// Journals lists the journals as the leader sees them.
+// Journals returns the status of all journals, as reported to the leader.
 func (c *Client) Journals(ctx context.Context) ([]command.Journal, error) {
 	return withoutMeta(call[[]command.Journal](ctx, c, getRequest("/v1/journals")))
 }
 
 const journalStatePath = "/v1/journal/state/"
 
-// ForgetJournal takes a journal that runs no longer off the list. Its files stay.
+// ForgetJournal removes a journal that is no longer running from the cluster's list. It does not
+// delete the journal's files.
 func (c *Client) ForgetJournal(ctx context.Context, name string) error {
 	_, err := c.delete(ctx, journalStatePath+name)
 	return err
 }
 
-// Backup says how the cluster's own journal stands.
+// Backup returns the settings and status of the continuous backup, which is a journal that the
+// cluster writes itself.
 func (c *Client) Backup(ctx context.Context) (command.Backup, error) {
 	return withoutMeta(call[command.Backup](ctx, c, getRequest("/v1/backup")))
 }
 
-// SetBackup has the cluster keep a journal of itself; nil ends that, and leaves the files.
+// SetBackup enables or reconfigures the continuous backup. If s is nil, it disables the backup and
+// leaves the existing files in place.
 func (c *Client) SetBackup(ctx context.Context, s *command.BackupSettings) error {
 	r := request{method: http.MethodDelete, path: "/v1/backup", write: true}
 	if s != nil {
 		r.method = http.MethodPut
 		sent := *s
-		sent.Updated = time.Time{} // the cluster sets it, and released versions reject it
+		// The cluster sets this field, and older versions reject it.
+		sent.Updated = time.Time{}
 		r.body, _ = json.Marshal(sent)
 	}
 	_, err := c.doMeta(ctx, r, new(bool))
 	return err
 }
 
-// AcknowledgeLosses ends the alert for the intervals that can no longer be restored, and returns them. name is that of a
-// journal, "backup" or "history"; an empty name means all of them.
+// AcknowledgeLosses clears the alert for ranges of revisions that can no longer be restored, and
+// returns those ranges. name selects the source: a journal's name, "backup" or "history". An empty
+// name selects all sources.
 func (c *Client) AcknowledgeLosses(ctx context.Context, name string) ([]command.Loss, error) {
 	return withoutMeta(call[[]command.Loss](ctx, c, request{method: http.MethodDelete, path: "/v1/backup/losses/" + name, write: true}))
 }
 
-// AckJournal tells the cluster what a journal has on disk. It returns the revision that writers wait for: as soon as the
-// journal lacks it, else after a second.
+// AckJournal reports to the cluster which revisions a journal has on disk. It is meant for programs
+// that write a journal, such as "holdfast journal".
+//
+// It returns the revision that writes with the [Journaled] option are waiting for. The call returns
+// as soon as the journal lacks that revision, and otherwise after one second.
 func (c *Client) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	r := request{method: http.MethodPut, path: journalStatePath + name} // it may be repeated
+	r := request{method: http.MethodPut, path: journalStatePath + name} // safe to repeat, so not marked as a write
 	res, _, err := callJSON[struct{ Wanted uint64 }](ctx, c, r, ack)
 	return res.Wanted, err
 }
 
-// JournalChanges returns the next revisions after a moment in the form that journals keep; none after a second without any.
-// With command.ErrCompacted the cluster does not go on from that moment.
+// JournalChanges returns the next revisions that follow the position after, encoded in the journal
+// format. It is meant for programs that write a journal. If no new revision appears within a
+// second, the page contains none.
+//
+// It returns [command.ErrCompacted] if the cluster's history does not continue from that position.
 func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page []byte, err error) {
 	r := request{method: http.MethodGet, path: "/v1/journal/changes", query: param(
 		"after", fmt.Sprintf("%s-%d-%d-%s", after.Cluster, after.Epoch, after.Revision, after.Lineage),
@@ -96,7 +112,10 @@ func (c *Client) JournalChanges(ctx context.Context, after command.Moment) (page
 	return page, err
 }
 
-// JournalBase writes an archive to what begin returns, which it tells of which moment that is.
+// JournalBase downloads a snapshot file to serve as the starting point of a journal. It calls begin
+// with a description of the snapshot, including its revision, and copies the file to the writer
+// that begin returns. It blocks until the download is complete, and does not fail over after it has
+// called begin.
 func (c *Client) JournalBase(ctx context.Context, want command.BaseRequest, begin func(command.Base) io.Writer) error {
 	r := getRequest("/v1/journal/base")
 	if want.Earliest {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// entry is a record as the API shows it.
+// entry is the JSON form of a command.Record.
 type entry struct {
 	LockIndex   uint64
 	Key         string
@@ -30,11 +30,13 @@ func (e entry) record() command.Record {
 	}
 }
 
-// Get returns the record of key, or command.ErrKeyNotFound, with which Meta is
-// valid too.
+// Get returns the record stored under key. If the key does not exist, Get returns
+// [command.ErrKeyNotFound] and a valid Meta, whose Index can be passed to [Block] to wait for the
+// key.
 //
-// Without options the answer holds all that this client had written or been shown before,
-// as far as the cluster still has it, whichever server gives it.
+// Without options, the result reflects everything that this client has written or read before,
+// whichever server responds, unless the cluster itself has lost that data. See the package
+// documentation for the other consistency modes.
 func (c *Client) Get(ctx context.Context, key string, opts ...ReadOption) (command.Record, Meta, error) {
 	var es []entry
 	meta, err := c.readKV(ctx, key, read(opts), &es)
@@ -47,8 +49,9 @@ func (c *Client) Get(ctx context.Context, key string, opts ...ReadOption) (comma
 	return es[0].record(), meta, nil
 }
 
-// List returns all records whose key starts with prefix, in ascending byte
-// order of keys. None is not an error.
+// List returns the records of all keys that start with prefix, sorted by key in byte order. If no
+// key matches, it returns an empty slice and a nil error. Use [Client.Export] to stream a large
+// prefix instead of holding it in memory.
 func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([]command.Record, Meta, error) {
 	o := read(opts)
 	o.query.Set("recurse", "")
@@ -64,9 +67,12 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) ([
 	return records, meta, nil
 }
 
-// Keys returns all keys that start with prefix, ascending. With a separator
-// each is cut after its first occurrence behind the prefix, and what is equal
-// then comes once. None is not an error.
+// Keys returns all keys that start with prefix, in ascending order. If no key matches, it returns
+// no keys and a nil error.
+//
+// If separator is not empty, each key is truncated after the first separator that follows the
+// prefix, and duplicates are removed. With the separator "/", this lists one level of a directory
+// tree.
 func (c *Client) Keys(ctx context.Context, prefix, separator string, opts ...ReadOption) ([]string, Meta, error) {
 	o := read(opts)
 	o.query.Set("keys", "")
@@ -79,11 +85,11 @@ func (c *Client) Keys(ctx context.Context, prefix, separator string, opts ...Rea
 	return keys, meta, nil
 }
 
-// Count returns how many keys start with prefix. It costs the same whatever their number.
+// Count returns the number of keys that start with prefix. Its cost does not depend on that number.
 func (c *Client) Count(ctx context.Context, prefix string, opts ...ReadOption) (uint64, Meta, error) {
 	o := read(opts)
 	o.query.Set("count", "")
-	o.query.Set("keys", "") // a server that cannot count lists them
+	o.query.Set("keys", "") // Older servers ignore count and list the keys.
 	var n keyCount
 	meta, err := c.readKV(ctx, prefix, o, &n)
 	if errors.Is(err, command.ErrKeyNotFound) {
@@ -92,7 +98,8 @@ func (c *Client) Count(ctx context.Context, prefix string, opts ...ReadOption) (
 	return uint64(n), meta, err
 }
 
-// keyCount is a number of keys, also as a server tells it that cannot count: by the list of them.
+// keyCount decodes the response to Count, which is an object with a count or, from older servers, a
+// list of keys.
 type keyCount uint64
 
 func (n *keyCount) UnmarshalJSON(b []byte) error {
@@ -118,8 +125,8 @@ func (c *Client) readKV(ctx context.Context, key string, o readOptions, v any) (
 	return a.meta, err
 }
 
-// doRead is do for reads: a 404 that carries an index is the answer that there
-// is no such key, and its Meta is worth as much as that of any other.
+// doRead is like do, but converts a 404 response that has an index to command.ErrKeyNotFound, and
+// returns the metadata of that response.
 func (c *Client) doRead(ctx context.Context, r request, v any) (responseInfo, error) {
 	a, err := c.do(ctx, r, v)
 	if missing := notFoundMeta(err); missing != nil {
@@ -128,20 +135,25 @@ func (c *Client) doRead(ctx context.Context, r request, v any) (responseInfo, er
 	return a, err
 }
 
-// Put sets key and returns whether it did: false only if a condition failed.
-// On return with true it is on the disks of a majority of the voters.
+// Put stores value under key and reports whether it did. It returns false and a nil error if the
+// condition of [CAS], [Acquire] or [Release] was not met. When Put returns true, the write is on
+// disk on a majority of the voters.
+//
+// If the error is [command.ErrOutcomeUnknown], the write may or may not have happened. Use [Once]
+// to have the client retry in that case.
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...WriteOption) (bool, Meta, error) {
 	return c.writeKV(ctx, write(opts).request(http.MethodPut, value), key)
 }
 
-// Delete removes key. Removing an absent one succeeds; false means that a
-// condition failed.
+// Delete deletes key. Deleting a key that does not exist succeeds. Delete returns false and a nil
+// error if the condition of [CAS] was not met. Its durability and errors are the same as for
+// [Client.Put].
 func (c *Client) Delete(ctx context.Context, key string, opts ...WriteOption) (bool, Meta, error) {
 	return c.writeKV(ctx, write(opts).request(http.MethodDelete, nil), key)
 }
 
-// DeleteTree removes all keys that start with prefix, in one step. The empty
-// prefix is all keys.
+// DeleteTree atomically deletes all keys that start with prefix. An empty prefix deletes every key
+// in the store.
 func (c *Client) DeleteTree(ctx context.Context, prefix string, opts ...WriteOption) (Meta, error) {
 	o := write(opts)
 	o.query.Set("recurse", "")
@@ -159,8 +171,8 @@ func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta
 	return ok, meta, err
 }
 
-// kvPath refuses what the path cannot carry: servers drop leading slashes, so
-// the request would reach another key.
+// kvPath returns the API path for key. It rejects a leading slash, because the server would drop it
+// and access a different key.
 func kvPath(key string) (string, error) {
 	if strings.HasPrefix(key, "/") {
 		return "", leadingSlashError("key", key)

@@ -14,32 +14,41 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// LockOptions says how a lock is taken.
+// LockOptions configures [Client.Lock] and [Client.Campaign]. The zero value selects the defaults.
 type LockOptions struct {
-	// TTL of the session the lock belongs to: how long after a holder's death, at
-	// least, another can have it. 15 s when zero.
+	// TTL is the TTL of the lock's session. If the holder crashes, the lock stays held for at least
+	// this long after the last renewal. Zero means 15 seconds.
 	TTL time.Duration
-	// LockDelay is for how long nobody can have the lock after its holder's session
-	// has ended by itself: time for the holder to notice. 15 s when nil.
+	// LockDelay is how long the lock cannot be acquired after the holder's session has expired. It
+	// gives the old holder time to notice the loss. It does not apply after Unlock. Nil means 15
+	// seconds.
 	LockDelay *time.Duration
-	// Value is what the key holds from now on. Nil leaves it its value and flags.
+	// Value is written to the key when the lock is acquired. If it is nil, the key keeps its
+	// current value and flags.
 	Value []byte
-	// Name is the session's, for people.
+	// Name is a human-readable name for the session.
 	Name string
-	// Try: give up at once when somebody else has the lock.
+	// Try makes Lock return ErrLockHeld instead of waiting if the lock is not available.
 	Try bool
 }
 
-// ErrLockHeld: somebody else has the lock, and LockOptions.Try was set.
+// ErrLockHeld is returned by [Client.Lock] if LockOptions.Try is set and another session holds the
+// lock, or the lock delay of the previous holder has not passed.
 var ErrLockHeld = errors.New("lock is held by somebody else")
 
-// Lock is a lock that is held. It may be lost while it is: see Lost.
+// Lock is a distributed lock that was acquired with [Client.Lock]. Key is the locked key, and
+// Session is the ID of the session that holds it. Its methods are safe for concurrent use.
+//
+// A lock can be lost at any time, for example when its session expires during a network partition.
+// Run the protected work under [Lock.Context], and pass Fence to the systems that the work
+// modifies. Locks are advisory: they do not prevent other clients from writing the key.
 type Lock struct {
 	Key     string
 	Session string
-	// Fence is higher with every holder, also when the key was deleted or an archive was
-	// restored between them: what is guarded can refuse who comes with a lower one than it
-	// has seen. It is a revision at which this lock was held.
+	// Fence is a fencing token: a revision at which this lock was held. Each holder's token is
+	// greater than that of all earlier holders, even if the key was deleted or a snapshot was
+	// restored in between. A protected resource should reject requests with a lower token than the
+	// highest that it has seen.
 	Fence uint64
 
 	index      uint64 // the key's LockIndex
@@ -48,13 +57,15 @@ type Lock struct {
 	cancel     context.CancelCauseFunc
 	background sync.WaitGroup
 	once       sync.Once
-	err        error // of Unlock
+	err        error // the result of Unlock
 }
 
-// ErrLockLost is the cause of the context of a lock that was lost.
+// ErrLockLost indicates that a lock was lost before it was unlocked. It matches the cause of
+// [Lock.Context] and the error from [Lock.Unlock].
 var ErrLockLost = errors.New("lock was lost")
 
-// isTemporary reports whether an error may be gone at the next try.
+// isTemporary reports whether a lock or session request that failed with err may succeed if it is
+// retried.
 func isTemporary(err error) bool {
 	var apiErr *Error
 	var unreachable *UnreachableError
@@ -69,8 +80,12 @@ func isTemporary(err error) bool {
 	return false
 }
 
-// Lock takes the lock of a key, and waits for it until ctx ends. The lock belongs to
-// a session of its own, which is renewed until Unlock.
+// Lock acquires the lock on key, and creates the key if it does not exist. It blocks until it has
+// the lock or ctx is done. If o.Try is set, it returns [ErrLockHeld] instead of waiting. Waiting
+// clients are not queued, and acquire the lock in no particular order.
+//
+// Lock creates a session and renews it in the background. ctx applies only to the acquisition:
+// canceling it later does not release the lock. The caller must call [Lock.Unlock].
 func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	o.TTL = cmp.Or(o.TTL, 15*time.Second)
 	s := Session{Name: o.Name, TTL: o.TTL.String(), LockDelay: (*Duration)(o.LockDelay), Behavior: command.BehaviorRelease}
@@ -86,22 +101,22 @@ func (c *Client) Lock(ctx context.Context, key string, o LockOptions) (*Lock, er
 		}
 	})
 	if err := l.acquire(ctx, o); err != nil {
-		_ = l.abandon() // the session ends by itself otherwise
+		_ = l.abandon() // If this fails, the session expires after its TTL.
 		return nil, err
 	}
 	l.background.Go(l.watch)
 	return l, nil
 }
 
-// acquire takes the lock, waiting for it.
+// acquire blocks until the session holds the lock.
 func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 	for {
 		ok, err := l.tryAcquire(ctx, o.Value)
 		if err != nil && (!isTemporary(err) || ctx.Err() != nil) {
 			return err
 		}
-		// Whether it is held is read back, with the revision at which it is; so also when
-		// the answer was lost.
+		// Read the key back to learn whether the session holds the lock, and at which revision.
+		// This also works if the response to the write was lost.
 		rec, meta, rerr := l.c.Get(ctx, l.Key, Consistent())
 		switch {
 		case rerr == nil && rec.Session == l.Session:
@@ -118,7 +133,7 @@ func (l *Lock) acquire(ctx context.Context, o LockOptions) error {
 	}
 }
 
-// tryAcquire asks for the lock once.
+// tryAcquire makes one attempt to acquire the lock, and reports whether it succeeded.
 func (l *Lock) tryAcquire(ctx context.Context, value []byte) (bool, error) {
 	if value != nil {
 		ok, _, err := l.c.Put(ctx, l.Key, value, Acquire(l.Session))
@@ -135,9 +150,9 @@ func (l *Lock) tryAcquire(ctx context.Context, value []byte) (bool, error) {
 	return ok, err
 }
 
-// applyKeepingValue locks or unlocks the key if holder has it, and leaves it the value and flags it has at
-// that moment: each lock and unlock writes both, so it is tried again when the key has changed since
-// they were read.
+// applyKeepingValue applies verb, which locks or unlocks the key, without changing the key's value
+// and flags. It returns false unless the key's current session equals holder. Both verbs overwrite
+// the value and flags, so it reads them first and retries if the key changes in between.
 func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder string) (bool, error) {
 	for {
 		rec, _, err := l.c.Get(ctx, l.Key, Consistent())
@@ -154,7 +169,7 @@ func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder 
 			return res.OK, err
 		}
 		switch failed := res.Errors[0]; {
-		case failed.OpIndex == 0: // it has changed
+		case failed.OpIndex == 0: // The key has changed since it was read.
 		case strings.HasPrefix(failed.What, command.ErrInvalidSession.Message):
 			return false, command.ErrInvalidSession
 		default:
@@ -163,8 +178,8 @@ func (l *Lock) applyKeepingValue(ctx context.Context, verb command.Verb, holder 
 	}
 }
 
-// await waits until the key may be free: until it changes, or for a moment when
-// nobody holds it, since a lock-delay ends without a change.
+// await blocks until the lock may be available. If the key has a holder, it waits for the key to
+// change. Otherwise it sleeps briefly, because the end of a lock delay does not change the key.
 func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr error) error {
 	if l.ctx.Err() != nil {
 		return context.Cause(l.ctx)
@@ -178,10 +193,11 @@ func (l *Lock) await(ctx context.Context, rec command.Record, meta Meta, rerr er
 	return context.Cause(ctx)
 }
 
-// forSession is the ReadOption that tells the node who waits, for those who list the locks.
+// forSession is a ReadOption that identifies the waiting session to the node, which reports it in
+// the list of locks.
 func (l *Lock) forSession(o *readOptions) { o.query.Set("session", l.Session) }
 
-// watch notices when the lock is no longer this session's.
+// watch cancels the lock's context when the session no longer holds the key.
 func (l *Lock) watch() {
 	var index uint64
 	for l.ctx.Err() == nil {
@@ -195,21 +211,28 @@ func (l *Lock) watch() {
 			l.cancel(ErrLockLost)
 			return
 		default:
-			// The keeper of the session decides when not to know is to have lost it.
+			// The state of the lock is unknown. If the failure lasts for the TTL, renewPeriodically
+			// fails and the lock is declared lost.
 			retry.Sleep(l.ctx, minRetryDelay)
 		}
 	}
 }
 
-// Context ends when the lock is lost, with ErrLockLost as its cause, and at Unlock:
-// the work that the lock guards should run under it.
+// Context returns a context that is canceled when the lock is lost or unlocked. If the lock was
+// lost, the context's cause matches [ErrLockLost]. Run the work that the lock protects under this
+// context.
 func (l *Lock) Context() context.Context { return l.ctx }
 
-// Lost is closed when the lock is lost, and at Unlock.
+// Lost returns a channel that is closed when the lock is lost or unlocked. It is equivalent to
+// l.Context().Done().
 func (l *Lock) Lost() <-chan struct{} { return l.ctx.Done() }
 
-// Unlock gives the lock back and ends its session. It does so once; a lock that was
-// lost gives ErrLockLost. The key stays.
+// Unlock releases the lock and destroys its session. It does not delete the key. If the lock was
+// already lost, Unlock returns an error that matches [ErrLockLost]. Later calls do nothing and
+// return the result of the first.
+//
+// Unlock stops renewing the session even if it fails, so the lock is released at the latest when
+// the session expires.
 func (l *Lock) Unlock(ctx context.Context) error {
 	l.once.Do(func() { l.err = l.unlock(ctx) })
 	return l.err
@@ -217,11 +240,11 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 func (l *Lock) unlock(ctx context.Context) error {
 	lost := context.Cause(l.ctx)
-	// Released first: a session that ends with its keys held leaves a lock-delay.
+	// Release the key first, because destroying a session that holds a key starts the lock delay.
 	var err error
 	if lost == nil {
 		if _, err = l.applyKeepingValue(ctx, command.VerbUnlock, l.Session); errors.Is(err, command.ErrKeyNotFound) || hasCode(err, codeTooLarge) {
-			err = nil // the end of the session gives it back
+			err = nil // Destroying the session releases the key.
 		}
 	}
 	l.cancel(nil)
@@ -230,7 +253,7 @@ func (l *Lock) unlock(ctx context.Context) error {
 	return cmp.Or(lost, err, destroyErr)
 }
 
-// abandon ends the session of a lock that was not taken.
+// abandon stops renewing and destroys the session of a lock that could not be acquired.
 func (l *Lock) abandon() error {
 	l.cancel(nil)
 	l.background.Wait()
@@ -240,10 +263,16 @@ func (l *Lock) abandon() error {
 	return err
 }
 
-// Campaign runs lead each time this client is elected, until ctx ends, whose cause
-// it returns, or lead fails, whose error comes back unchanged. Who campaigns for one
-// key is leader alone; name, the key's value meanwhile, says who it is. The context
-// of lead ends when leadership is lost, and lead must return then.
+// Campaign takes part in a leader election, and calls lead each time this client is elected. The
+// leader is the client that holds the lock on key. It stores name as the key's value, so other
+// clients can read the key to identify it. Campaign ignores the Value, Name and Try fields of o.
+//
+// The context passed to lead is canceled when leadership is lost or ctx is done, and lead must then
+// return promptly. Campaign releases the lock when lead returns. It campaigns again if lead
+// returned nil, or returned [context.Canceled] after leadership was lost.
+//
+// Campaign blocks until ctx is done, lead returns another error, or acquiring the lock fails
+// permanently. It returns the context's cause or that error, and never nil.
 func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, lead func(context.Context) error) error {
 	o.Value, o.Name, o.Try = []byte(name), name, false
 	for {
@@ -269,7 +298,7 @@ func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, 
 	}
 }
 
-// leadTerm runs one term of office.
+// leadTerm runs lead for one term of leadership, and then releases the lock.
 func (c *Client) leadTerm(ctx context.Context, l *Lock, lead func(context.Context) error) error {
 	term, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -279,9 +308,9 @@ func (c *Client) leadTerm(ctx context.Context, l *Lock, lead func(context.Contex
 	lost := errors.Is(context.Cause(l.Context()), ErrLockLost)
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*c.timeout)
 	defer cancel()
-	_ = l.Unlock(bounded) // its session ends by itself otherwise
+	_ = l.Unlock(bounded) // If this fails, the session expires after its TTL.
 	if lost && errors.Is(err, context.Canceled) {
-		return nil // it has stopped because it was to
+		return nil // lead stopped because leadership was lost, which is not a failure.
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/client"
 )
 
-// fence takes and gives back a lock, and returns what its holder was fenced with.
+// fence acquires and releases a lock, and returns its fencing token.
 func fence(t *testing.T, c *client.Client, key string) uint64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -28,7 +28,7 @@ func fence(t *testing.T, c *client.Client, key string) uint64 {
 	return l.Fence
 }
 
-func TestTheFenceOfALockNeverGoesBack(t *testing.T) {
+func TestLock_FenceAlwaysIncreases(t *testing.T) {
 	c := exampleClient()
 	defer c.Close()
 	ctx := t.Context()
@@ -63,8 +63,9 @@ func TestTheFenceOfALockNeverGoesBack(t *testing.T) {
 	higher("a restore")
 }
 
-// A lock without a value of its own takes nothing from the key, however often that changes meanwhile.
-func TestALockKeepsWhatTheKeyHolds(t *testing.T) {
+// A lock without LockOptions.Value preserves the key's value and flags, even if they change
+// concurrently.
+func TestLock_PreservesValueAndFlags(t *testing.T) {
 	c := exampleClient()
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -91,7 +92,8 @@ func TestALockKeepsWhatTheKeyHolds(t *testing.T) {
 	}
 	holds("free again", "port 80")
 
-	// Somebody counts in the key while others lock and unlock it: no count is lost.
+	// One goroutine increments a counter in the key while another locks and unlocks it. No
+	// increment may be lost.
 	counted := make(chan uint64)
 	stop, end := context.WithCancel(ctx)
 	go func() {

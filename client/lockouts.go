@@ -11,13 +11,14 @@ const (
 	joinTokensPath = "/v1/operator/join-tokens"
 )
 
-// LockOut removes a host or a site from the cluster and invalidates its certificates and join tokens. If the result
-// has Gaps, the host can still get in until they are closed. The request must reach a voter.
+// LockOut removes a host or a site from the cluster and invalidates its certificates and join
+// tokens. The Gaps field of the result lists any ways in which the host can still gain access,
+// which the operator must close. The request must reach a voter.
 func (c *Client) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, Meta, error) {
 	return callJSON[command.LockoutResult](ctx, c, putRequest(lockoutsPath, ""), r)
 }
 
-// Lockouts lists the lockouts that are in force.
+// Lockouts returns the active lockouts.
 func (c *Client) Lockouts(ctx context.Context) ([]command.Lockout, Meta, error) {
 	return call[[]command.Lockout](ctx, c, getRequest(lockoutsPath))
 }
@@ -27,7 +28,8 @@ func (c *Client) LiftLockout(ctx context.Context, name string) (Meta, error) {
 	return c.delete(ctx, lockoutsPath+"/"+name)
 }
 
-// JoinTokens lists the join tokens that were registered or revoked, and the single-use tokens that were used.
+// JoinTokens returns the join tokens that were registered or revoked, and the single-use tokens
+// that were used.
 func (c *Client) JoinTokens(ctx context.Context) ([]command.JoinTokenRecord, Meta, error) {
 	return call[[]command.JoinTokenRecord](ctx, c, getRequest(joinTokensPath))
 }
@@ -37,7 +39,8 @@ func (c *Client) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord)
 	return withoutValue(callJSON[bool](ctx, c, putRequest(joinTokensPath, ""), t))
 }
 
-// RevokeJoinToken revokes a token that JoinTokens lists. Nodes that have joined with it are not affected.
+// RevokeJoinToken revokes a token that [Client.JoinTokens] lists. Nodes that have already joined
+// with it are not affected.
 func (c *Client) RevokeJoinToken(ctx context.Context, id string) (Meta, error) {
 	return c.delete(ctx, joinTokensPath+"/"+id)
 }

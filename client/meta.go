@@ -10,10 +10,11 @@ import (
 
 const stalenessUnknown = "unknown"
 
-// parseMeta reads the header of a response.
+// parseMeta extracts the metadata from the headers of a response.
 func parseMeta(s server, h http.Header) Meta { return parseFields(s, multiplex.FieldsOf(h)).meta }
 
-// parseFields reads the fields of a reply, whose names are canonical. What is absent stays zero.
+// parseFields extracts the metadata from header fields, whose names must be in canonical form.
+// Missing fields leave zero values.
 func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 	m := &a.meta
 	m.Address = s.address
@@ -53,10 +54,11 @@ func parseFields(s server, fields multiplex.Fields) (a responseInfo) {
 	return a
 }
 
-// fromNode reports whether a reply has headers that only nodes send. All replies to writes of data do.
+// fromNode reports whether the response had headers that only Holdfast nodes send. Every response
+// to a data write has them.
 func (m Meta) fromNode() bool { return m.Index > 0 || m.Node != "" }
 
-// number is 0 for what is none.
+// number parses a decimal number. It returns 0 if text is not a number.
 func number(text string) uint64 {
 	n, _ := strconv.ParseUint(text, 10, 64)
 	return n

@@ -7,9 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// revisionTracker is the newest revision that any server has shown a client, or made for it.
-// Servers differ in how far they are; a read that names no mode is not to go back
-// behind it.
+// revisionTracker records the highest revision that the client has read or written. Servers lag by
+// different amounts, so the client uses it to keep default reads from returning older data.
 type revisionTracker struct{ revision atomic.Uint64 }
 
 func (s *revisionTracker) note(revision uint64) {
@@ -21,7 +20,7 @@ func (s *revisionTracker) note(revision uint64) {
 	}
 }
 
-// isDefaultMode reports whether a query leaves it to the server how new its answer is.
+// isDefaultMode reports whether q contains no parameter that selects a consistency mode.
 func isDefaultMode(q query) bool {
 	for _, mode := range []string{"stale", "consistent", "max_stale", "min_index", "rev"} {
 		if q.Has(mode) {
@@ -31,11 +30,11 @@ func isDefaultMode(q query) bool {
 	return true
 }
 
-// send is sendOnce for an answer that is fresh enough.
+// send is like sendOnce, but ensures monotonic reads (see tryMonotonic).
 func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (res *http.Response, sent bool, err error) {
 	err = c.tryMonotonic(&r, func() (Meta, error) {
 		if res != nil {
-			_, _ = io.CopyN(io.Discard, res.Body, maxErrorBody) // so that the connection serves on
+			_, _ = io.CopyN(io.Discard, res.Body, maxErrorBody) // Drain the body so that the connection can be reused.
 			_ = res.Body.Close()
 		}
 		if res, sent, err = c.sendOnce(ctx, s, r, dog); err != nil {
@@ -46,7 +45,7 @@ func (c *Client) send(ctx context.Context, s server, r request, dog *watchdog) (
 	return res, sent, err
 }
 
-// fetch is send for an answer that is read as a whole, into room if it fits.
+// fetch is like send, but reads the whole response body, into buf if it fits.
 func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (res response, sent bool, err error) {
 	err = c.tryMonotonic(&r, func() (Meta, error) {
 		res.Answer, sent, err = c.fetchOnce(ctx, s, r, buf)
@@ -56,9 +55,10 @@ func (c *Client) fetch(ctx context.Context, s server, r request, buf []byte) (re
 	return res, sent, err
 }
 
-// tryMonotonic makes one try of r. A plain read that is answered from a state older
-// than what this client has seen is made again of the newest one. If that is older too, the
-// cluster was built anew, and what was seen before counts no longer.
+// tryMonotonic calls try to make one attempt of r, and records the revisions in the response. If a
+// default read returns an older state than the client has already seen, tryMonotonic repeats it as
+// a consistent read. If that state is also older, the cluster must have been rebuilt, and the
+// recorded revision is lowered to match.
 func (c *Client) tryMonotonic(r *request, try func() (Meta, error)) error {
 	revisions := func() (index, applied uint64, err error) {
 		meta, err := try()

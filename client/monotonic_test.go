@@ -12,13 +12,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// fakeReplica is a server whose own copy is at one revision while the leader is at another. The
-// only key exists from revision 20 on.
+// fakeReplica is a server whose replica is at revision own, while the leader is at revision leader.
+// Its only key exists at revision 20 and above.
 type fakeReplica struct {
 	own     uint64
-	leader  *atomic.Uint64 // nil: it cannot be asked
+	leader  *atomic.Uint64 // nil if the leader is unreachable
 	mu      sync.Mutex
-	queries []string // guarded by mu; of the reads
+	queries []string // query strings of the reads; guarded by mu
 }
 
 func (c *fakeReplica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +48,7 @@ func (c *fakeReplica) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, `[{"Key":"k","Value":"eA==","CreateIndex":20,"ModifyIndex":20}]`)
 }
 
-// asked gives the queries since the last call.
+// asked returns the queries received since the last call.
 func (c *fakeReplica) asked() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,7 +57,7 @@ func (c *fakeReplica) asked() []string {
 	return q
 }
 
-func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
+func TestDefaultRead_IsMonotonicAcrossServers(t *testing.T) {
 	ctx := t.Context()
 	leader := new(atomic.Uint64)
 	leader.Store(40)
@@ -75,7 +75,7 @@ func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
 	c := connect(t, serve(t, cutOff.ServeHTTP), serve(t, behind.ServeHTTP))
 	m, err := get(c)
 	at(m, err, 35)
-	c.current.Store(1) // as after a failover to the other one
+	c.current.Store(1) // Simulate a failover to the lagging server.
 	m, err = get(c)
 	at(m, err, 40)
 	if _, m, err = c.Put(ctx, "k", nil); err != nil || m.Index != 41 {
@@ -86,10 +86,10 @@ func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
 	if list, m, err := c.List(ctx, ""); len(list) != 1 || err != nil || m.Applied != 41 {
 		t.Errorf("%v, %+v, %v", list, m, err)
 	}
-	c.current.Store(0) // one that cannot ask the leader: another one can
+	c.current.Store(0) // This server cannot reach the leader, so the read must fail over.
 	m, err = get(c)
 	at(m, err, 41)
-	// Who names a mode gets it, and nothing else.
+	// An explicit consistency mode is not upgraded.
 	c.current.Store(0)
 	m, err = get(c, Stale())
 	at(m, err, 35)
@@ -100,13 +100,13 @@ func TestAPlainReadNeverGoesBehindWhatTheClientHasSeen(t *testing.T) {
 	}
 }
 
-func TestAClientFollowsAClusterThatWasBuiltAnew(t *testing.T) {
+func TestDefaultRead_AdaptsToARebuiltCluster(t *testing.T) {
 	leader := new(atomic.Uint64)
 	leader.Store(30)
 	s := &fakeReplica{own: 30, leader: leader}
 	c := connect(t, serve(t, s.ServeHTTP))
 	c.seen.note(1 << 40)
-	for i, want := range []int{2, 1, 1} { // requests: only the first read has to make sure
+	for i, want := range []int{2, 1, 1} { // Only the first read needs a second, consistent request.
 		if _, m, err := c.Get(t.Context(), "k"); err != nil || m.Applied != 30 {
 			t.Errorf("read %d: %+v, %v", i, m, err)
 		}
@@ -116,12 +116,12 @@ func TestAClientFollowsAClusterThatWasBuiltAnew(t *testing.T) {
 	}
 }
 
-func TestAKeyThatAnOldCopyLacksIsNotMissing(t *testing.T) {
+func TestDefaultRead_RetriesNotFoundFromAStaleReplica(t *testing.T) {
 	leader := new(atomic.Uint64)
 	leader.Store(40)
 	c := connect(t, serve(t, (&fakeReplica{own: 10, leader: leader}).ServeHTTP))
 	if _, _, err := c.Get(t.Context(), "k"); !errors.Is(err, command.ErrKeyNotFound) {
-		t.Error(err) // the client knows nothing of it yet
+		t.Error(err) // The client has not seen the key's revision yet.
 	}
 	c.seen.note(20)
 	if rec, _, err := c.Get(t.Context(), "k"); err != nil || string(rec.Value) != "x" {

@@ -10,40 +10,48 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// RaftServer is one server of the Raft configuration.
+// RaftServer describes one server in the Raft configuration.
 type RaftServer struct {
 	ID      string
-	Node    string // its name
-	Address string // host:port of its node port
+	Node    string // the node's name
+	Address string // the Raft address, as host:port
 	Leader  bool
 	Voter   bool
-	// LastIndex is the last entry in its log, as the leader was told; 0 when it was
-	// not.
+	// LastIndex is the index of the server's last log entry as reported to the leader, or 0 if it
+	// is unknown.
 	LastIndex uint64
 }
 
-// RaftConfiguration lists the servers, as the leader has them, or with Stale as
-// the server that is asked has, which needs no leader.
+// RaftConfiguration returns the servers in the leader's Raft configuration. With [Stale], it
+// returns the responding server's configuration, which works without a leader.
 func (c *Client) RaftConfiguration(ctx context.Context, opts ...ReadOption) ([]RaftServer, Meta, error) {
 	v, meta, err := call[struct{ Servers []RaftServer }](ctx, c, read(opts).request("/v1/operator/raft/configuration"))
 	return v.Servers, meta, err
 }
 
-// TransferLeader hands leadership to the voter with that ID or name, or to the most
-// complete one when to is empty. Requests wait meanwhile and do not fail. When it
-// returns nil there is a new leader; command.ErrNoTarget says that nothing changed.
+// TransferLeader transfers leadership to the voter whose ID or name is to. If to is empty, it
+// chooses the most up-to-date voter. Other requests are delayed during the transfer, but do not
+// fail.
+//
+// A nil error means that the new leader has taken over. [command.ErrNoTarget] means that there is
+// no suitable voter and nothing has changed.
 func (c *Client) TransferLeader(ctx context.Context, to string) (Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/operator/raft/transfer-leader", write: true}
 	r.query.SetNonEmpty("id", to)
 	return c.doMeta(ctx, r, new(struct{ Success bool }))
 }
 
-// PromoteSite asks what making a site the home would do, since the site that is home is
-// lost for good; with the plan's Confirm as confirm, it has exactly that done, and the
-// answer says Started. Nothing does it by itself. The seed carries it out after that,
-// which Sites shows. With force it is done though some of the voters at home, no majority,
-// are reached. Errors, after which nothing has changed: command.ErrHomeReachable,
-// command.ErrPlanChanged, command.ErrNoTarget.
+// PromoteSite makes site the home site after the current home site has been permanently lost. The
+// cluster never does this automatically, because recent writes may be lost.
+//
+// Promotion takes two calls. If confirm is empty, PromoteSite changes nothing and returns a plan.
+// Call it again with the plan's Confirm value to execute exactly that plan; the result then has
+// Started set. The plan's seed node completes the promotion in the background, and [Client.Sites]
+// shows the outcome. If force is true, the promotion proceeds even if a minority of the old home
+// site's voters is reachable.
+//
+// Nothing has changed if the error is [command.ErrHomeReachable], [command.ErrPlanChanged] or
+// [command.ErrNoTarget].
 func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, Meta, error) {
 	r := request{method: http.MethodPost, path: "/v1/operator/promote-site", query: param("site", site), write: true}
 	r.query.SetNonEmpty("confirm", confirm)
@@ -53,22 +61,28 @@ func (c *Client) PromoteSite(ctx context.Context, site, confirm string, force bo
 	return call[command.PromotionPlan](ctx, c, r)
 }
 
-// RemovePeer takes the server with that ID out of the cluster for good: it cannot
-// come back but as a new member, with an empty data directory. command.ErrNoTarget
-// says that there is none, or that the others would be no majority.
+// RemovePeer permanently removes the server with the given ID from the cluster. The server can
+// rejoin only as a new member with an empty data directory. RemovePeer returns
+// [command.ErrNoTarget] if there is no such server, or if the remaining voters would not have a
+// quorum.
 func (c *Client) RemovePeer(ctx context.Context, id string) (Meta, error) {
 	return c.doMeta(ctx, request{method: http.MethodDelete, path: "/v1/operator/raft/peer", query: param("id", id), write: true}, nil)
 }
 
-// Autopilot is the cluster's setting of that name.
+// Autopilot is the configuration of autopilot, which monitors the health of servers, replaces
+// failed voters with spares, and removes dead servers. A spare is a non-voting server that stands
+// by to become a voter.
+//
+// RedundancyZoneTag, DisableUpgradeMigration and UpgradeVersionTag are stored for compatibility
+// with Consul and have no effect.
 type Autopilot struct {
-	// CleanupDeadServers removes servers that have been dead for VoterCleanupTime,
-	// voters and spares, or for LearnerCleanupTime; voters only down to MinQuorum, or to
-	// three when that is 0.
+	// CleanupDeadServers enables the removal of voters and spares that have been dead for
+	// VoterCleanupTime, and of learners that have been dead for LearnerCleanupTime. It never
+	// reduces the number of voters below MinQuorum, or below three if MinQuorum is 0.
 	CleanupDeadServers bool
-	// LastContactThreshold is how long a healthy server may be silent, beyond the
-	// half second between its reports, and MaxTrailingLogs how many entries it may
-	// lack.
+	// LastContactThreshold is how long a server may be silent, in addition to the half second
+	// between its reports, and still count as healthy. MaxTrailingLogs is the number of log entries
+	// by which a healthy server may lag.
 	LastContactThreshold Duration
 	MaxTrailingLogs      uint64
 	MinQuorum            uint64
@@ -78,17 +92,18 @@ type Autopilot struct {
 	RedundancyZoneTag       string
 	DisableUpgradeMigration bool
 	UpgradeVersionTag       string
-	// DeadServerTime is how long after its last report a voter is dead, and a spare
-	// takes its place.
+	// DeadServerTime is the time after a voter's last report at which it is considered dead and a
+	// spare replaces it.
 	DeadServerTime     Duration
 	VoterCleanupTime   Duration
 	LearnerCleanupTime Duration
-	// ModifyIndex is the setting's revision, 0 while it was never set.
+	// CreateIndex and ModifyIndex are the revisions at which the configuration was first and last
+	// set. They are 0 if it was never set.
 	CreateIndex uint64
 	ModifyIndex uint64
 }
 
-// Duration is a time.Duration that is a string such as "200ms" in JSON.
+// Duration is a [time.Duration] that is encoded in JSON as a string, such as "200ms".
 type Duration time.Duration
 
 // String implements fmt.Stringer.
@@ -104,25 +119,28 @@ func (d *Duration) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Autopilot returns the setting.
+// Autopilot returns the autopilot configuration.
 func (c *Client) Autopilot(ctx context.Context) (Autopilot, Meta, error) {
 	return call[Autopilot](ctx, c, getRequest("/v1/operator/autopilot/configuration"))
 }
 
-// SetAutopilot changes the setting if its revision is still v.ModifyIndex, and
-// reports whether it did.
+// SetAutopilot replaces the autopilot configuration with v, and reports whether it did. The update
+// is a check-and-set: it returns false and a nil error unless v.ModifyIndex is the current revision
+// of the configuration. Obtain v from [Client.Autopilot].
 func (c *Client) SetAutopilot(ctx context.Context, v Autopilot) (bool, Meta, error) {
 	cas := param("cas", strconv.FormatUint(v.ModifyIndex, 10))
 	return callJSON[bool](ctx, c, putRequest("/v1/operator/autopilot/configuration", cas), v)
 }
 
-// NodesNeedTLS says whether the nodes of the cluster need TLS: "required", "optional" or "undecided".
+// NodesNeedTLS returns the cluster's policy on TLS between nodes: "required", "optional" or
+// "undecided".
 func (c *Client) NodesNeedTLS(ctx context.Context) (string, Meta, error) {
 	v, meta, err := call[struct{ Nodes string }](ctx, c, getRequest("/v1/operator/tls"))
 	return v.Nodes, meta, err
 }
 
-// RequireTLS has nodes without TLS refused, or allowed for a while.
+// RequireTLS sets the cluster's policy on TLS between nodes. If required is true, nodes without TLS
+// are rejected. If it is false, they are temporarily allowed.
 func (c *Client) RequireTLS(ctx context.Context, required bool) (Meta, error) {
 	r := putRequest("/v1/operator/tls", "")
 	r.body = []byte(`{"Nodes": "optional"}`)
@@ -132,14 +150,14 @@ func (c *Client) RequireTLS(ctx context.Context, required bool) (Meta, error) {
 	return c.doMeta(ctx, r, new(bool))
 }
 
-// Health is how the leader sees the servers.
+// Health describes the health of the cluster as the leader sees it.
 type Health struct {
 	Healthy          bool
-	FailureTolerance int // voters that may fail before there is no majority
+	FailureTolerance int // the number of voters that can fail without loss of quorum
 	Servers          []ServerHealth
 }
 
-// ServerHealth is how the leader sees one server.
+// ServerHealth describes the health of one server as the leader sees it.
 type ServerHealth struct {
 	ID, Name, Address   string
 	SerfStatus          string // "alive" or "failed"
@@ -147,13 +165,13 @@ type ServerHealth struct {
 	LastContact         string // a Go duration, or "never"
 	LastTerm, LastIndex uint64
 	Healthy             bool
-	StableSince         time.Time // since when Healthy is what it is
-	Role                string    // "voter", "spare" or "learner": what it asked to be
-	UnhealthyBecause    string    // empty when it is healthy
+	StableSince         time.Time // when Healthy last changed
+	Role                string    // the configured role: "voter", "spare" or "learner"
+	UnhealthyBecause    string    // empty if the server is healthy
 }
 
-// Health returns how the leader sees the servers; that they are not healthy is no
-// error.
+// Health returns the health of the cluster and its servers. An unhealthy cluster is not an error,
+// so check the Healthy field.
 func (c *Client) Health(ctx context.Context) (Health, Meta, error) {
 	v, meta, err := call[Health](ctx, c, request{method: http.MethodGet, path: "/v1/operator/autopilot/health", acceptStatus: http.StatusTooManyRequests})
 	if err != nil {
@@ -162,21 +180,21 @@ func (c *Client) Health(ctx context.Context) (Health, Meta, error) {
 	return v, meta, err
 }
 
-// AutopilotState is what autopilot has come to about the servers.
+// AutopilotState is autopilot's view of the cluster.
 type AutopilotState struct {
 	Healthy          bool
 	FailureTolerance int
-	Leader           string   // id
-	Voters           []string // ids
+	Leader           string   // server ID
+	Voters           []string // server IDs
 	Servers          map[string]ServerState
 }
 
-// ServerState is what autopilot has come to about one server.
+// ServerState is autopilot's view of one server.
 type ServerState struct {
 	ID, Name, Address   string
 	NodeStatus          string // "alive" or "failed"
-	Status              string // "leader", "voter" or "non-voter": what it is now
-	NodeType            string // "voter", "spare" or "read-replica": what it is meant for
+	Status              string // the current role: "leader", "voter" or "non-voter"
+	NodeType            string // the configured role: "voter", "spare" or "read-replica"
 	LastContact         string // a Go duration, or "never"
 	LastTerm, LastIndex uint64
 	Healthy             bool
@@ -184,7 +202,7 @@ type ServerState struct {
 	UnhealthyBecause    string
 }
 
-// AutopilotState returns what autopilot has come to about the servers.
+// AutopilotState returns autopilot's current view of the cluster.
 func (c *Client) AutopilotState(ctx context.Context) (AutopilotState, Meta, error) {
 	return call[AutopilotState](ctx, c, getRequest("/v1/operator/autopilot/state"))
 }

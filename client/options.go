@@ -8,9 +8,11 @@ import (
 	"time"
 )
 
-// ReadOption says how a read is to be answered. Without any, a voter answers through the
-// leader and a learner from its own copy, and either goes no further back than what this
-// client has seen.
+// ReadOption sets the consistency mode or another parameter of a read.
+//
+// Without a consistency option, a voter checks with the leader that it is up to date, and a learner
+// reads its own replica. In both cases the result is at least as new as anything that this client
+// has written or read.
 type ReadOption func(*readOptions)
 
 type readOptions struct {
@@ -18,19 +20,23 @@ type readOptions struct {
 	wait  time.Duration
 }
 
-// Consistent asks for a linearizable answer.
+// Consistent makes a read linearizable: it reflects every write that was acknowledged before the
+// read began. It works on any node, costs a round trip to the leader, and fails with
+// [command.ErrNoLeader] if no leader is available.
 func Consistent() ReadOption {
 	return func(o *readOptions) { o.query.Set("consistent", "") }
 }
 
-// Stale asks for the state of the node that is asked, whatever its age.
+// Stale reads the responding node's replica without contacting the leader, however old the replica
+// is. It works while the node is cut off from the cluster. Meta.Staleness reports the age of the
+// result, which may be older than the result of an earlier read.
 func Stale() ReadOption {
 	return func(o *readOptions) { o.query.Set("stale", "") }
 }
 
-// MaxStale asks for an answer at most that old: of the node that is asked if
-// it can, else of one as new as the leader. An age of zero or less is refused
-// by the server.
+// MaxStale is like [Stale], but limits the age of the result. If the node's replica may be older
+// than age, the node first catches up with the leader, and the read fails with
+// [command.ErrTooStale] if it cannot. The server rejects an age that is not positive.
 func MaxStale(age time.Duration) ReadOption {
 	return func(o *readOptions) {
 		o.query.Set("stale", "")
@@ -38,27 +44,30 @@ func MaxStale(age time.Duration) ReadOption {
 	}
 }
 
-// MinIndex asks for an answer that contains revision n, and has the server wait
-// for it up to the given time; 0 leaves the time to the server (5 s).
+// MinIndex requires the result to include revision n. The server waits up to wait for that
+// revision, or 5 seconds if wait is zero, and then returns [command.ErrRevisionNotReached]. The
+// client then tries the next server, which waits again.
+//
+// To read another client's write, pass the Meta.Index of that write.
 func MinIndex(n uint64, wait time.Duration) ReadOption {
 	return func(o *readOptions) { o.await("min_index", n, wait) }
 }
 
-// AtRevision asks Get, List, Keys and Export for the state exactly as it was at
-// revision n; command.ErrCompacted when that is no longer kept. A revision
-// still to come is waited for as by MinIndex. Every node gives the same answer,
-// so the other options decide nothing then.
+// AtRevision makes Get, List, Keys and Export read the state exactly as it was at revision n. The
+// read fails with [command.ErrCompacted] if that revision has been compacted. If the node has not
+// reached n yet, it waits as for [MinIndex]. All nodes return the same result, so the other
+// consistency options have no effect.
 func AtRevision(n uint64, wait time.Duration) ReadOption {
 	return func(o *readOptions) { o.await("rev", n, wait) }
 }
 
-// Partial lets Export return only the keys that the token may read. Without it, Export fails with command.ErrForbidden
-// if it would leave out a key.
+// Partial lets [Client.Export] omit the keys that the token may not read. Without it, Export fails
+// with [command.ErrForbidden] if it would have to omit a key.
 func Partial() ReadOption {
 	return func(o *readOptions) { o.query.Set("partial", "") }
 }
 
-// await asks for a revision that may be still to come.
+// await sets a parameter that names a revision for which the server may have to wait.
 func (o *readOptions) await(parameter string, n uint64, wait time.Duration) {
 	o.query.Set(parameter, strconv.FormatUint(n, 10))
 	if wait > 0 {
@@ -68,8 +77,7 @@ func (o *readOptions) await(parameter string, n uint64, wait time.Duration) {
 	}
 }
 
-// Wait has the server hold back an answer of Changes without changes until
-// there is one, for at most the given time.
+// Wait makes [Client.Changes] block for up to d until there is at least one change to return.
 func Wait(d time.Duration) ReadOption {
 	return func(o *readOptions) {
 		o.query.Set("wait", d.String())
@@ -77,8 +85,12 @@ func Wait(d time.Duration) ReadOption {
 	}
 }
 
-// Block has the server hold back the answer until there is one with a higher index
-// than n, for at most the given time. An index of 0 is answered at once.
+// Block turns a read into a blocking query, like WaitIndex and WaitTime in Consul's client. The
+// server responds when the index of the result exceeds n, or after about d. A timeout is not an
+// error: the read returns the unchanged result. If n is zero, the read does not block.
+//
+// Pass the Meta.Index of the previous response as n. If the index goes down, the cluster was
+// rebuilt or rolled back, and the caller should start again from zero.
 func Block(n uint64, d time.Duration) ReadOption {
 	return func(o *readOptions) {
 		if n > 0 {
@@ -97,61 +109,69 @@ func read(opts []ReadOption) readOptions {
 	return o
 }
 
-// request is a read of a path with these options.
+// request returns a read request for path with these options.
 func (o readOptions) request(path string) request {
 	return request{method: http.MethodGet, path: path, query: o.query, wait: o.wait, reads: true, defaultMode: isDefaultMode(o.query)}
 }
 
-// WriteOption says under which condition, and with what, a write is made.
+// WriteOption sets a condition or another parameter of a write.
 type WriteOption func(*writeOptions)
 
 type writeOptions struct {
 	query query
-	// idempotencyKey is the idempotency key; empty when the write has none.
+	// idempotencyKey is empty if the write has none.
 	idempotencyKey string
-	wait           time.Duration // that the server was asked to wait
+	wait           time.Duration // how long the server may hold the request
 }
 
-// CAS lets the write happen only if the key's ModifyRevision is n; 0 on a put:
-// only if there is no such key.
+// CAS makes a Put or Delete a check-and-set operation: it succeeds only if the key's ModifyRevision
+// equals n, and otherwise returns false. For Put, an n of zero requires that the key does not
+// exist.
 func CAS(n uint64) WriteOption {
 	return func(o *writeOptions) { o.query.Set("cas", strconv.FormatUint(n, 10)) }
 }
 
-// Flags stores a number beside the value of a put. Without it, 0 is stored.
+// Flags makes Put store n with the value. The number is opaque to the server. A Put without this
+// option sets the key's flags to zero.
 func Flags(n uint64) WriteOption {
 	return func(o *writeOptions) { o.query.Set("flags", strconv.FormatUint(n, 10)) }
 }
 
-// Acquire takes the key's lock for a session along with a put, which fails when
-// another session holds it, or its lock-delay is not over.
+// Acquire makes Put also lock the key for the given session. Put returns false if another session
+// holds the lock or a lock delay is in effect, and [command.ErrInvalidSession] if the session does
+// not exist. [Client.Lock] is a higher-level interface that also manages the session.
 func Acquire(session string) WriteOption {
 	return func(o *writeOptions) { o.query.Set("acquire", session) }
 }
 
-// Release gives the key's lock back along with a put, which fails when the session
-// does not hold it.
+// Release makes Put also unlock the key. Put returns false if the given session does not hold the
+// lock.
 func Release(session string) WriteOption {
 	return func(o *writeOptions) { o.query.Set("release", session) }
 }
 
-// Once makes the write happen exactly once, however often and through whichever
-// servers it has to be sent: the client repeats it until it knows what became of
-// it. The servers remember it for some minutes, which costs them about as much as a
-// small write. If no server decides a repeat, the error is command.ErrOutcomeUnknown.
+// Once makes a write safe to retry by giving it a random idempotency key. If the outcome of an
+// attempt is unknown, the client sends the write again, to any server, until it learns the outcome.
+// The cluster applies the write only once and returns the original result for each retry. If no
+// server can confirm the outcome, the error is still [command.ErrOutcomeUnknown].
+//
+// The cluster remembers the result for 15 minutes by default, which costs about as much as a small
+// write. Once applies to Put, Delete, DeleteTree and Txn.
 func Once() WriteOption {
 	return func(o *writeOptions) { o.idempotencyKey = newIdempotencyKey() }
 }
 
-// IdempotencyKey is Once with a key of the caller's own, 1 to 128 printable ASCII
-// characters, so that another process may repeat the write too: the same key with
-// another write is command.ErrKeyReused.
+// IdempotencyKey is like [Once], but uses the given key, so that a later call or another process
+// can also retry the write. The key must consist of 1 to 128 printable ASCII characters. Using the
+// same key for a different write fails with [command.ErrKeyReused].
 func IdempotencyKey(key string) WriteOption {
 	return func(o *writeOptions) { o.idempotencyKey = key }
 }
 
-// Await has the answer wait, up to the given time, until all servers of a site have
-// the write; "" is all sites. Meta.AwaitTimeout tells when they had not.
+// Await delays the response to a write until all servers at site have applied the write, or until d
+// has passed. An empty site means all sites. If d is zero, the server waits for 5 seconds.
+//
+// A timeout is not an error, because the write is committed regardless. It sets Meta.AwaitTimeout.
 func Await(site string, d time.Duration) WriteOption {
 	return func(o *writeOptions) {
 		if site == "" {
@@ -174,7 +194,8 @@ func write(opts []WriteOption) writeOptions {
 	return o
 }
 
-// onlyWaits is write for an operation of many writes, to which only Journaled and Await apply.
+// onlyWaits applies the options of a bulk operation. It returns an error for any option other than
+// Journaled and Await.
 func onlyWaits(opts []WriteOption) (writeOptions, error) {
 	o := write(opts)
 	others := o.query
@@ -187,15 +208,15 @@ func onlyWaits(opts []WriteOption) (writeOptions, error) {
 	return o, nil
 }
 
-// request is a write with these options and a body.
+// request returns a write request with these options. The caller sets its path.
 func (o writeOptions) request(method string, body []byte) request {
 	return request{method: method, query: o.query, body: body, write: true, idempotencyKey: o.idempotencyKey, wait: o.wait}
 }
 
-// newIdempotencyKey draws a key that nobody else has.
+// newIdempotencyKey returns a unique random key.
 func newIdempotencyKey() string { return rand.Text() }
 
-// Limit asks for only the first n items of a listing.
+// Limit makes [Client.List] and [Client.Keys] return only the first n results.
 func Limit(n int) ReadOption {
 	return func(o *readOptions) { o.query.Set("limit", strconv.Itoa(n)) }
 }

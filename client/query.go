@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// query is the parameters of a request, encoded, in the order of their names. It stands in for
-// url.Values, whose map costs as much memory as all the rest of a read.
+// query is an encoded query string whose parameters are sorted by name. It replaces url.Values,
+// whose map would double the memory that a read allocates.
 type query string
 
-// param is a query of one parameter.
+// param returns a query with one parameter.
 func param(name, value string) query { return query(name + "=" + url.QueryEscape(value)) }
 
-// split returns the parameters before a name and behind it, and whether it is there.
+// split returns the parameters that sort before and after name, and reports whether q contains
+// name.
 func (q query) split(name string) (before, after query, found bool) {
 	for rest := string(q); rest != ""; {
 		one, next, _ := strings.Cut(rest, "&")

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestQueryAgreesWithURLValues(t *testing.T) {
+func TestQuery_MatchesURLValues(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	names, values := []string{"at", "await", "wait", "stale", "max_stale"}, []string{"", "1", "a&wait=b", "ü /%+"}
 	var q query

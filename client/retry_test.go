@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// scripted stands for the network and the nodes a and b.
+// scripted is an http.RoundTripper that simulates the network and the nodes a and b.
 type scripted func(http.ResponseWriter, *http.Request) error
 
 func (s scripted) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -35,9 +35,9 @@ func (s scripted) client(t *testing.T) *Client {
 	return c
 }
 
-func TestAnUnknownOutcomeStaysSoUntilItIsDecided(t *testing.T) {
+func TestOnce_OutcomeStaysUnknownUntilDecided(t *testing.T) {
 	for code, want := range map[string]error{
-		"":                        command.ErrOutcomeUnknown, // nobody is reached
+		"":                        command.ErrOutcomeUnknown, // no server is reachable
 		command.ErrNoLeader.Code:  command.ErrOutcomeUnknown,
 		command.ErrForbidden.Code: command.ErrOutcomeUnknown,
 		command.ErrKeyReused.Code: command.ErrKeyReused,
@@ -62,7 +62,7 @@ func TestAnUnknownOutcomeStaysSoUntilItIsDecided(t *testing.T) {
 	}
 }
 
-func TestASessionOutlivesANodeThatHangs(t *testing.T) {
+func TestSessionRenewal_SurvivesAHungNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := scripted(func(w http.ResponseWriter, r *http.Request) error {
 			if r.Host == "a:1" {
@@ -80,7 +80,7 @@ func TestASessionOutlivesANodeThatHangs(t *testing.T) {
 	})
 }
 
-func TestWhatWasReadFromAFileLosesItsLineEnd(t *testing.T) {
+func TestClient_TrimsTokenAndIdempotencyKey(t *testing.T) {
 	var got string
 	c := scripted(func(w http.ResponseWriter, r *http.Request) error {
 		got = r.Header.Get("X-Consul-Token") + r.Header.Get("Idempotency-Key")

@@ -9,26 +9,31 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Behavior says what becomes of the keys a session holds when it ends.
+// Behavior determines what happens to the keys that a session has locked when the session expires
+// or is destroyed. [command.BehaviorRelease] unlocks them, and [command.BehaviorDelete] deletes
+// them.
 type Behavior = command.Behavior
 
-// Session is what a lock belongs to.
+// Session is a Consul-style session, which is similar to a lease in etcd. A session holds locks on
+// keys (see [Acquire]), and loses them when it expires or is destroyed. The server sets ID and
+// CreateIndex.
 type Session struct {
 	ID   string `json:",omitempty"`
 	Name string `json:",omitempty"`
-	// Node defaults to the name of the server that is asked.
+	// Node is the node name that the session is associated with. It defaults to the name of the
+	// server that receives the request.
 	Node string `json:",omitempty"`
-	// LockDelay is for how long the keys it held cannot be locked after its end:
-	// 15 s when nil, at most 60 s.
+	// LockDelay is how long the keys that the session held cannot be locked after it expires or is
+	// destroyed. Nil means 15 seconds, and the maximum is 60 seconds.
 	LockDelay *Duration `json:",omitempty"`
 	Behavior  Behavior  `json:",omitempty"` // "release" when empty
-	// TTL, a Go duration, is for how long the session lives without a renewal: not
-	// shorter, and up to twice as long. Empty is until it is destroyed.
+	// TTL is a duration such as "30s". A session that is not renewed lives for at least TTL and for
+	// up to twice as long. If TTL is empty, the session lives until it is destroyed.
 	TTL         string `json:",omitempty"`
 	CreateIndex uint64 `json:",omitempty"`
 }
 
-// wireSession is a session as the API shows it.
+// wireSession is the JSON form of a Session in responses.
 type wireSession struct {
 	Session
 	LockDelay int64 // nanoseconds
@@ -40,9 +45,11 @@ func (w *wireSession) session() Session {
 	return s
 }
 
-// CreateSession makes a session and returns its ID. It is made once, however often
-// the request has to be sent. On return it is on the disks of a majority of the
-// voters.
+// CreateSession creates a session and returns its ID. It ignores s.ID and s.CreateIndex. If the
+// session has a TTL, the caller must call [Client.RenewSession] regularly.
+//
+// The request always has an idempotency key (see [Once]), so retries do not create extra sessions.
+// On success, the session is on disk on a majority of the voters.
 func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOption) (id string, meta Meta, err error) {
 	s.ID, s.CreateIndex = "", 0
 	o := write(opts)
@@ -55,26 +62,28 @@ func (c *Client) CreateSession(ctx context.Context, s Session, opts ...WriteOpti
 	return created.ID, meta, err
 }
 
-// DestroySession ends a session: its keys are released or deleted, and cannot be
-// locked for its lock-delay. Ending an unknown one succeeds.
+// DestroySession destroys a session. The keys that it holds are unlocked or deleted, according to
+// its Behavior, and cannot be locked again until its lock delay has passed. Destroying a session
+// that does not exist succeeds.
 func (c *Client) DestroySession(ctx context.Context, id string) (Meta, error) {
 	return c.DestroySessionWith(ctx, id)
 }
 
-// DestroySessionWith is DestroySession with options, such as Journaled or Await.
+// DestroySessionWith is like [Client.DestroySession], but accepts options such as [Journaled] and
+// [Await].
 func (c *Client) DestroySessionWith(ctx context.Context, id string, opts ...WriteOption) (Meta, error) {
 	o := write(opts)
-	// A second try changes nothing, so it is sent like a read.
+	// The request is idempotent, so it is not marked as a write and fails over like a read.
 	return c.doMeta(ctx, request{method: http.MethodPut, path: "/v1/session/destroy/" + id, query: o.query, wait: o.wait}, new(bool))
 }
 
-// RenewSession starts a session's TTL anew and returns it;
-// command.ErrSessionNotFound when it has ended.
+// RenewSession restarts the TTL of a session and returns the session. It returns
+// [command.ErrSessionNotFound] if the session has expired or was destroyed.
 func (c *Client) RenewSession(ctx context.Context, id string) (Session, Meta, error) {
 	return c.oneSession(ctx, request{method: http.MethodPut, path: "/v1/session/renew/" + id})
 }
 
-// Session returns a session, or command.ErrSessionNotFound.
+// Session returns the session with the given ID, or [command.ErrSessionNotFound].
 func (c *Client) Session(ctx context.Context, id string, opts ...ReadOption) (Session, Meta, error) {
 	return c.oneSession(ctx, read(opts).request("/v1/session/info/"+id))
 }
@@ -91,7 +100,7 @@ func (c *Client) oneSession(ctx context.Context, r request) (Session, Meta, erro
 	}
 }
 
-// Sessions lists all sessions, in the order of their IDs.
+// Sessions returns all sessions, sorted by ID.
 func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) ([]Session, Meta, error) {
 	return c.sessions(ctx, read(opts).request("/v1/session/list"))
 }
@@ -108,15 +117,15 @@ func (c *Client) sessions(ctx context.Context, r request) ([]Session, Meta, erro
 	return list, meta, nil
 }
 
-// renewPeriodically renews a session until ctx ends. It returns nil then, and
-// command.ErrSessionNotFound when the session has ended. A server that cannot say
-// is asked again: the session is as alive as its keeper may believe for its TTL
-// after the last renewal, and after that keepSession returns the last error.
+// renewPeriodically renews a session until ctx is done, and then returns nil. It returns
+// command.ErrSessionNotFound if the session no longer exists. It retries temporary errors until ttl
+// has passed since the last successful renewal. After that the session may have expired, so it
+// returns the last error.
 func (c *Client) renewPeriodically(ctx context.Context, id string, ttl time.Duration) error {
 	renewed := time.Now()
 	for next := ttl / 3; retry.Sleep(ctx, next); {
 		sent := time.Now()
-		// A server that hangs must leave time for the next.
+		// Limit each attempt, so that a server that hangs leaves time to try the next one.
 		bounded, cancel := context.WithTimeout(ctx, min(ttl/3, ttl-time.Since(renewed)))
 		_, _, err := c.RenewSession(bounded, id)
 		cancel()

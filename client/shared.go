@@ -13,16 +13,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// sharedConns are the connections that a client's short requests share: see package multiplex.
+// sharedConns holds the multiplexed connections that carry a client's short requests. See package
+// multiplex.
 type sharedConns struct {
 	cfg  Config
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	mu    sync.RWMutex
-	pools map[string]*multiplex.Pool // guarded by mu; by the server's address, nil for one behind a proxy
+	pools map[string]*multiplex.Pool // by address, nil for a server behind a proxy; guarded by mu
 }
 
-// pool is the pool of a server; nil when its requests go by HTTP alone.
+// pool returns the connection pool for s, or nil if requests to s must use plain HTTP.
 func (c *sharedConns) pool(s *server) *multiplex.Pool {
 	if c == nil {
 		return nil
@@ -58,7 +59,7 @@ func (c *sharedConns) newPool(base url.URL) *multiplex.Pool {
 	}
 }
 
-// connect makes a connection to a server. With TLS the handshake comes with its first use.
+// connect dials a server. For HTTPS, the TLS handshake happens when the connection is first used.
 func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, error) {
 	conn, err := c.dial(ctx, "tcp", net.JoinHostPort(base.Hostname(), cmp.Or(base.Port(), base.Scheme)))
 	if err != nil || base.Scheme != "https" {
@@ -69,10 +70,11 @@ func (c *sharedConns) connect(ctx context.Context, base *url.URL) (net.Conn, err
 	return tls.Client(conn, conf), nil
 }
 
-// close ends each connection once its requests are answered.
+// close closes each connection after its pending requests have completed.
 func (c *sharedConns) close() { c.keepOnly(nil) }
 
-// keepOnly closes the connections to all other servers once their requests are answered.
+// keepOnly closes the connections to all servers that are not listed, after their pending requests
+// have completed.
 func (c *sharedConns) keepOnly(servers []server) {
 	if c == nil {
 		return
@@ -89,18 +91,19 @@ func (c *sharedConns) keepOnly(servers []server) {
 	}
 }
 
-// response is an answer that was read as a whole.
+// response is a completely read response and its parsed metadata.
 type response struct {
 	multiplex.Answer
 	responseInfo
 }
 
-// responseBuffer takes a short answer until it is decoded.
+// responseBuffer holds a short response body until it is decoded.
 type responseBuffer [1 << 10]byte
 
 var responseBuffers = sync.Pool{New: func() any { return new(responseBuffer) }}
 
-// fetchOnce makes one try, over a shared connection where that can be.
+// fetchOnce makes one attempt and reads the whole response. It uses a multiplexed connection if
+// possible.
 func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte) (multiplex.Answer, bool, error) {
 	plain := func() (multiplex.Answer, bool, error) {
 		res, sent, err := c.sendOnce(ctx, s, r, nil)
@@ -128,7 +131,7 @@ func (c *Client) fetchOnce(ctx context.Context, s server, r request, buf []byte)
 	return a, sent, err
 }
 
-// target is a path with a query as a request line has them.
+// target returns the escaped path and query for an HTTP request line.
 func target(path string, query query) string {
 	escaped := path
 	for i := range len(path) {

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/multiplex"
 )
 
-// multiplexServer is a server that lets requests share connections, and counts how they come.
+// multiplexServer is a server that supports multiplexed connections and counts how requests arrive.
 type multiplexServer struct {
 	handler              http.HandlerFunc
-	conns, shared, plain atomic.Int64 // connections, requests over them, and others
+	conns, shared, plain atomic.Int64 // multiplexed connections, requests on them, and plain requests
 	stopping             chan struct{}
 }
 
@@ -44,7 +44,8 @@ func (s *multiplexServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}).Serve(conn, bufio.NewReader(in))
 }
 
-// crowd has so many clients write a key, and waits until enough of them have shared a connection.
+// crowd writes from several goroutines until at least enough requests have used a multiplexed
+// connection.
 func (s *multiplexServer) crowd(t *testing.T, c *Client, enough int64) {
 	t.Helper()
 	var all sync.WaitGroup
@@ -65,7 +66,7 @@ func (s *multiplexServer) crowd(t *testing.T, c *Client, enough int64) {
 	}
 }
 
-func TestRequestsThatAreNotAloneShareConnections(t *testing.T) {
+func TestMultiplexing_UsedOnlyForConcurrentRequests(t *testing.T) {
 	s := &multiplexServer{stopping: make(chan struct{}), handler: func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("X-Consul-Index", "7")
@@ -84,7 +85,7 @@ func TestRequestsThatAreNotAloneShareConnections(t *testing.T) {
 	if n := s.conns.Load(); n > multiplex.MostConns {
 		t.Errorf("there are %d shared connections", n)
 	}
-	// A server that stops is left without a request that fails.
+	// No request may fail when the server shuts down its multiplexed connections.
 	close(s.stopping)
 	before := s.plain.Load()
 	var all sync.WaitGroup
@@ -104,8 +105,8 @@ func TestRequestsThatAreNotAloneShareConnections(t *testing.T) {
 	c.Close()
 }
 
-// An older node, or a proxy, takes the upgrade for an ordinary request.
-func TestWhereNothingIsSharedAllGoesOn(t *testing.T) {
+// An older node or a proxy treats the upgrade as an ordinary request.
+func TestMultiplexing_FallsBackToPlainHTTP(t *testing.T) {
 	var asked atomic.Int64
 	c := connect(t, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == multiplex.Path {
@@ -133,7 +134,7 @@ func TestWhereNothingIsSharedAllGoesOn(t *testing.T) {
 	}
 }
 
-func TestAnEntryIsReadAsJSONIs(t *testing.T) {
+func TestParseEntry_MatchesEncodingJSON(t *testing.T) {
 	for _, text := range []string{
 		`[{"LockIndex":1,"Key":"a","Flags":18446744073709551615,"Value":"dmFsdWU=","CreateIndex":2,"ModifyIndex":3}]`,
 		`[{"LockIndex":0,"Key":"größer","Flags":0,"Value":null,"CreateIndex":2,"ModifyIndex":3,"Session":"s"}]`,

@@ -9,13 +9,14 @@ import (
 
 const sitePoliciesPath = "/v1/site-policies"
 
-// SitePolicies lists the policies that restrict remote sites. Sites shows which one applies to each site.
+// SitePolicies returns the policies that restrict writes from remote sites. [Client.Sites] shows
+// which policy applies to each site.
 func (c *Client) SitePolicies(ctx context.Context, opts ...ReadOption) (command.SitePolicies, Meta, error) {
 	return call[command.SitePolicies](ctx, c, read(opts).request(sitePoliciesPath))
 }
 
-// SetSitePolicy creates or replaces the policy of a site, or of all sites that match a pattern. Once it returns, the leader
-// rejects the writes that the policy forbids with command.ErrForbidden.
+// SetSitePolicy creates or replaces the policy of a site, or of all sites that match a pattern.
+// After it returns, the leader rejects writes that the policy forbids with [command.ErrForbidden].
 func (c *Client) SetSitePolicy(ctx context.Context, p command.SitePolicy) (Meta, error) {
 	return withoutValue(callJSON[bool](ctx, c, request{method: http.MethodPut, path: sitePoliciesPath + "/" + p.Site, write: true}, p))
 }

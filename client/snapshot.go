@@ -11,17 +11,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// snapshotIdleTimeout is how long an archive may stand still. A server looks through
-// all it has before it sends the first byte.
+// snapshotIdleTimeout is how long a snapshot download may be stalled. It is long because the server
+// scans all of its data before it sends the first byte.
 const snapshotIdleTimeout = 5 * time.Minute
 
-// Snapshot returns an archive of all keys, sessions and settings as they are at one
-// revision, Meta.Index, which the leader confirms to be the newest; with Stale, as
-// the server that is asked has them, which needs no leader. The other options are
-// of no use here. The reader must be closed. Only when it ends with io.EOF has all
-// of the archive come.
+// Snapshot starts the download of a snapshot file, which contains all keys, sessions and settings
+// at revision Meta.Index and can be passed to [Client.Restore]. By default, the leader confirms
+// that this is the current revision. With [Stale], the snapshot holds the responding server's state
+// and needs no leader. Other options are not useful here.
 //
-// Another server is tried only as long as nothing was sent.
+// The caller must close the reader. The file is complete only if the reader returns [io.EOF]. ctx
+// applies to the whole download. Snapshot fails over to another server only before the download has
+// begun.
 func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadCloser, Meta, error) {
 	r := read(opts).request("/v1/snapshot")
 	r.accept = "application/x-gzip, application/json"
@@ -49,7 +50,8 @@ func (c *Client) Snapshot(ctx context.Context, opts ...ReadOption) (io.ReadClose
 	return file, meta, nil
 }
 
-// snapshotReader is an archive on its way.
+// snapshotReader reads a snapshot file from a response body. It reports an interrupted download as
+// an *Error.
 type snapshotReader struct {
 	watchedReader
 	body   io.Closer
@@ -71,14 +73,16 @@ func (s *snapshotReader) Close() error {
 	return s.body.Close()
 }
 
-// Restore puts an archive in the place of all keys and settings of the cluster. Sessions
-// stay as they are, and so do the keys they hold; all others are free. When it returns nil, the nodes have done so, at revision Meta.Index. It
-// takes as long as the cluster needs, while the server gives a sign of life: bound it by
-// the context.
+// Restore replaces all keys and settings in the cluster with the contents of a snapshot file from
+// [Client.Snapshot]. Current sessions survive and keep their locks, and all other keys are
+// unlocked. On success, Meta.Index is the revision of the restore.
 //
-// command.ErrArchive says that the archive is refused and nothing has changed;
-// command.ErrOutcomeUnknown that it may have been restored. Another server is tried
-// only if the one before certainly did nothing; the archive is then read anew.
+// Restore blocks until the restore is complete. It has no timeout as long as the server responds to
+// health checks, so use ctx to limit it. It fails over to another server, and reads file again from
+// the start, only if the failed attempt certainly had no effect.
+//
+// It returns [command.ErrArchive] if the file was rejected and nothing has changed, and
+// [command.ErrOutcomeUnknown] if the restore may have happened.
 func (c *Client) Restore(ctx context.Context, file io.ReadSeeker) (Meta, error) {
 	r := request{method: http.MethodPut, path: "/v1/snapshot", stream: file, contentType: "application/x-gzip", write: true}
 	var meta Meta
@@ -91,8 +95,9 @@ func (c *Client) Restore(ctx context.Context, file io.ReadSeeker) (Meta, error) 
 	return meta, err
 }
 
-// doLong makes a request that takes as long as the cluster needs, while the server gives a sign of life. No other server is
-// tried once use has the answer of a node.
+// doLong sends a request that may take arbitrarily long, and passes the response to use. The
+// request has no timeout while the server responds to pings. It does not fail over after use has
+// received a node's response.
 func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.Response) error) error {
 	var used error
 	err := c.failover(ctx, r, func(s server) (bool, error) {
@@ -125,14 +130,15 @@ func (c *Client) doLong(ctx context.Context, r request, use func(server, *http.R
 	return cmp.Or(err, used)
 }
 
-// ping returns nil when the server gives a sign of life. What takes minutes is not to
-// be waited for from one that hangs, and no archive is to go to a stranger.
+// ping returns nil if s responds to a health check. Long requests ping first, so that they neither
+// wait for minutes on a server that hangs nor upload a snapshot file to a server that is not
+// Holdfast.
 func (c *Client) ping(ctx context.Context, s server) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	res, _, err := c.send(ctx, s, getRequest("/healthz"), nil)
 	if apiErr, ok := errors.AsType[*Error](err); ok && !apiErr.foreign && !apiErr.fromProxy() {
-		return nil // any answer of a node will do
+		return nil // Even an error response shows that the node is alive.
 	}
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// alive is a handler for archives at a server that is well otherwise.
+// alive returns a handler that responds to health checks and passes all other requests to archives.
 func alive(archives http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
@@ -24,7 +24,7 @@ func alive(archives http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func TestASnapshotIsWholeOrAnError(t *testing.T) {
+func TestSnapshot_IsCompleteOrFails(t *testing.T) {
 	good := serve(t, alive(func(w http.ResponseWriter, r *http.Request) {
 		if _, stale := r.URL.Query()["stale"]; r.URL.Path != "/v1/snapshot" || !stale {
 			t.Errorf("asked %s", r.URL)
@@ -56,7 +56,7 @@ func TestASnapshotIsWholeOrAnError(t *testing.T) {
 	}
 }
 
-func TestARestoreIsSentWholeToTheFirstServerThatTakesIt(t *testing.T) {
+func TestRestore_SendsWholeFileToFirstAcceptingServer(t *testing.T) {
 	file := strings.Repeat("archive ", 100_000)
 	got := ""
 	good := serve(t, alive(func(w http.ResponseWriter, r *http.Request) {
@@ -78,10 +78,10 @@ func TestARestoreIsSentWholeToTheFirstServerThatTakesIt(t *testing.T) {
 	}
 }
 
-// A process that stands still keeps its connections, and takes new ones.
-func TestAnArchiveDoesNotWaitForAServerThatHangs(t *testing.T) {
+// A stalled process keeps its connections open, and the kernel still accepts new ones for it.
+func TestSnapshotAndRestore_DoNotWaitForAHungServer(t *testing.T) {
 	hangs := func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // sees the client go
+		_, _ = io.Copy(io.Discard, r.Body) // needed to detect that the client disconnects
 		<-r.Context().Done()
 	}
 	good := serve(t, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Consul-Index", "12") })
@@ -112,7 +112,7 @@ func TestAnArchiveDoesNotWaitForAServerThatHangs(t *testing.T) {
 	}
 }
 
-// direct has a handler answer without a network, so that a test can run in virtual time.
+// direct calls a handler without a network, so that a test can run in virtual time.
 type direct http.HandlerFunc
 
 func (h direct) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -123,7 +123,7 @@ func (h direct) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func TestARestoreMayTakeLongWhileTheServerAnswers(t *testing.T) {
+func TestRestore_HasNoTimeoutWhileServerResponds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		long := direct(alive(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)

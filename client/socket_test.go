@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-func TestASocketWithTLS(t *testing.T) {
-	t.Chdir(t.TempDir()) // paths of sockets must be short
+func TestClient_ConnectsToUnixSocketWithTLS(t *testing.T) {
+	t.Chdir(t.TempDir()) // Socket paths must be short.
 	l, err := net.Listen("unix", "s")
 	if err != nil {
 		t.Fatal(err)
@@ -33,7 +33,7 @@ func TestASocketWithTLS(t *testing.T) {
 	}
 }
 
-func TestALockGivesUpAtAServerWithoutPUT(t *testing.T) {
+func TestLock_FailsIfServerDoesNotImplementPUT(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotImplemented) }))
 	defer s.Close()
 	c, err := New(Config{Addresses: []string{s.URL}})

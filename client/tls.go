@@ -15,21 +15,28 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// TLS says whom a client trusts and what it shows. The zero value trusts the authorities of the system and shows
-// nothing.
+// TLS describes a client's TLS settings in terms of files. [TLS.Config] converts it to a value for
+// [Config].TLS. The zero value trusts the system's root CAs and presents no client certificate.
 type TLS struct {
-	// CAFile has the authorities of servers in PEM; CAPath is a directory of such files.
+	// CAFile is a PEM file with the CA certificates for verifying servers, and CAPath is a
+	// directory of such files. If either is set, the system's root CAs are not used.
 	CAFile, CAPath string
-	// CertFile and KeyFile are the client's certificate and its key.
+	// CertFile and KeyFile are the PEM files of a client certificate and its unencrypted private
+	// key, for mTLS. Set both or neither.
 	CertFile, KeyFile string
-	// ServerName is what servers' certificates must name, where it is not the host of their address.
+	// ServerName, if not empty, is the name to verify in server certificates instead of the host in
+	// the server's address.
 	ServerName string
-	// Insecure takes any certificate.
+	// Insecure disables the verification of server certificates.
 	Insecure bool
 }
 
-// Environment is what Consul's variables say: CONSUL_CACERT, CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY,
-// CONSUL_TLS_SERVER_NAME and CONSUL_HTTP_SSL_VERIFY. ssl is CONSUL_HTTP_SSL: addresses without a scheme are https.
+// Environment returns the TLS settings in Consul's environment variables: CONSUL_CACERT,
+// CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY, CONSUL_TLS_SERVER_NAME and
+// CONSUL_HTTP_SSL_VERIFY.
+//
+// ssl is the value of CONSUL_HTTP_SSL. If it is true, the caller should add "https://" to addresses
+// that have no scheme. Environment returns an error if a boolean variable cannot be parsed.
 func Environment() (t TLS, ssl bool, err error) {
 	t = TLS{
 		CAFile: os.Getenv("CONSUL_CACERT"), CAPath: os.Getenv("CONSUL_CAPATH"),
@@ -52,7 +59,9 @@ func Environment() (t TLS, ssl bool, err error) {
 	return t, ssl, err
 }
 
-// Config reads the files and makes a configuration for Config.TLS of them.
+// Config loads the files and returns a configuration for [Config].TLS that requires TLS 1.2 or
+// later. It returns an error if a file cannot be read or does not contain a usable certificate or
+// key.
 func (t TLS) Config() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.Insecure}
 	if t.CAPath != "" {
@@ -80,7 +89,7 @@ func (t TLS) Config() (*tls.Config, error) {
 	if t.CertFile != "" {
 		pair, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile)
 		if err != nil {
-			key, _ := os.ReadFile(t.KeyFile) // err already says if it cannot be read
+			key, _ := os.ReadFile(t.KeyFile) // err already reports an unreadable file.
 			if encrypted := command.CheckKeyUnencrypted(key); encrypted != nil {
 				err = fmt.Errorf("%s: %w", t.KeyFile, encrypted)
 			}
@@ -116,7 +125,8 @@ func loadCAPath(dir string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// readText reads a file as UTF-8, however an editor has saved it: with a byte-order mark, or in UTF-16.
+// readText reads a text file and returns it as UTF-8. It removes a byte order mark and converts
+// UTF-16, which some editors write.
 func readText(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// Editors put a mark before the text, which the decoder of certificates takes for a part of the first one.
-func TestAnAuthorityIsReadHoweverItWasSaved(t *testing.T) {
+// Some editors write a byte order mark, which would make the PEM decoder skip the first
+// certificate.
+func TestTLSConfig_AcceptsCAFileWithByteOrderMark(t *testing.T) {
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()
 	authority := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})

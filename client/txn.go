@@ -9,33 +9,37 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// TxnOp is one operation of a transaction. Which fields count, the verb says.
+// TxnOp is one operation of a transaction. The verbs are those of Consul's transaction API, and
+// Verb determines which other fields are used. Index is the expected ModifyRevision for the
+// check-and-set verbs and [command.VerbCheckIndex]. Session is the session ID for the verbs that
+// lock, unlock or check a session.
 type TxnOp struct {
 	Verb    command.Verb
-	Key     string // a prefix of VerbGetTree and VerbDeleteTree
+	Key     string // a prefix for VerbGetTree and VerbDeleteTree
 	Value   []byte
 	Flags   uint64
 	Index   uint64
 	Session string
 }
 
-// TxnResult is what a transaction came to.
+// TxnResult is the outcome of a transaction.
 type TxnResult struct {
-	// OK: all operations were carried out. Otherwise none was, and Errors says why.
+	// OK reports whether the transaction was applied. If it is false, no operation took effect, and
+	// Errors lists the operations that failed.
 	OK bool
-	// Records are what the operations gave, in order; what verbs other than the
-	// reading ones give has no Value.
+	// Records holds the records that the operations returned, in order. An operation can return no
+	// record or several. Only the verbs that read include the Value.
 	Records []command.Record
 	Errors  []TxnError
 }
 
-// TxnError is why one operation failed.
+// TxnError describes why one operation of a transaction failed. What is the server's message.
 type TxnError struct {
-	OpIndex int // from 0
+	OpIndex int // the operation's position in the transaction, starting at 0
 	What    string
 }
 
-// wireOp is an operation as the API takes it.
+// wireOp is the JSON form of a TxnOp.
 type wireOp struct {
 	KV struct {
 		Verb    string
@@ -47,9 +51,13 @@ type wireOp struct {
 	}
 }
 
-// Txn carries out operations in order, in one step, all or none. On return what was
-// written is on the disks of a majority of the voters. Operations that fail are no
-// error.
+// Txn executes up to 128 operations atomically and in order. Each operation sees the effects of the
+// earlier ones. If an operation fails, such as a check, nothing is written, and Txn returns a nil
+// error and a result whose OK field is false.
+//
+// When a transaction succeeds, its writes are on disk on a majority of the voters. Like
+// [Client.Put], a transaction that writes can fail with [command.ErrOutcomeUnknown]. A read-only
+// transaction has the consistency of a read without options.
 func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (TxnResult, Meta, error) {
 	wire, writes := make([]wireOp, len(ops)), false
 	for i, op := range ops {

@@ -12,20 +12,23 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// RevisionAt finds the revision at which the cluster stood at a time; command.ErrCompacted when history begins later.
+// RevisionAt returns the revision that was current at time t. It returns [command.ErrCompacted] if
+// t is before the start of the retained history.
 func (c *Client) RevisionAt(ctx context.Context, t time.Time, opts ...ReadOption) (command.Found, error) {
 	r := read(opts).request("/v1/revision")
 	r.query.Set("at", t.UTC().Format(time.RFC3339Nano))
 	return withoutMeta(call[command.Found](ctx, c, r))
 }
 
-// UndoOptions say what an undo reverts. Set one of Time, Revision, Change and Archive, or select changes by range or author.
+// UndoOptions configures [Client.Undo]. Set one of Time, Revision, Change and Archive, or select
+// changes by range or author.
 type UndoOptions struct {
-	// Time and Revision name a moment, and Change one revision that is undone alone. The cluster reads them from history, or
-	// else from its backup.
+	// Time or Revision is the point in time to roll back to. Change is a single revision to revert.
+	// The cluster reads the old values from its history or, if they have been compacted, from its
+	// backup.
 	Time             time.Time
 	Revision, Change uint64
-	// Archive holds the past.
+	// Archive is a snapshot file that holds the state to roll back to.
 	Archive io.ReadSeeker
 
 	// FirstRevision and LastRevision select a range of revisions, both included. Since and Until do so by time: they select
@@ -38,27 +41,36 @@ type UndoOptions struct {
 	// A selection that matches no change fails with command.ErrKeyNotFound. A node that is too old to select changes
 	// rejects the request and changes nothing.
 	Author string
-	// Changes supplies the changes to select from, in place of the cluster's history: one command.UndoChange in JSON per
-	// line, those of one key the oldest first, beginning with its state before the range. It needs FirstRevision and
-	// LastRevision.
+	// Changes supplies the changes to select from, in place of the cluster's history. Each line is
+	// one command.UndoChange in JSON. The changes of a key must be ordered oldest first, and begin
+	// with the key's state before the range. Changes requires FirstRevision and LastRevision.
 	Changes io.ReadSeeker
 
 	// WaitFor holds Journaled and Await options. The summary's Await is command.AwaitDone only if they were satisfied.
 	WaitFor []WriteOption
 
-	// DryRun only finds the difference.
+	// DryRun reports the differences without changing anything.
 	DryRun bool
-	// Index is that of an earlier run's plan: nothing is done that it did not show, and nothing twice. 0 is now.
+	// Index is the Index of the plan from an earlier call, such as a dry run. Undo then makes only
+	// the changes in that plan, and skips those that were already made. Zero means the current
+	// revision.
 	Index uint64
-	// Force also overwrites what others have written since.
+	// Force also overwrites later changes by other clients, which are otherwise reported as
+	// conflicts and left alone.
 	Force bool
-	// Plan and Step, unless nil, are told of the plan, and then of each key that differs once it is dealt with.
+	// Plan, if not nil, is called first, with the plan. Step, if not nil, is then called for each
+	// key that differs, after the key has been processed. If Step returns an error, Undo returns
+	// that error.
 	Plan func(command.UndoPlan)
 	Step func(command.UndoStep) error
 }
 
-// Undo takes the keys under a prefix back. Up to 1024 keys and 512 KiB that is one transaction. After an error a part may be
-// done: call it again with the plan's Index for the rest.
+// Undo rolls back the keys under prefix, and returns the plan and a summary of the changes. It
+// blocks until it has finished, and has no timeout as long as the server responds to health checks.
+//
+// An undo of up to 1024 keys and 512 KiB is a single transaction. A larger one may be partly
+// applied when an error occurs. To finish it, call Undo again with o.Index set to the Index of the
+// returned plan.
 func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan command.UndoPlan, sum command.UndoSummary, err error) {
 	if strings.HasPrefix(prefix, "/") {
 		return plan, sum, leadingSlashError("prefix", prefix)
@@ -101,7 +113,8 @@ func (c *Client) Undo(ctx context.Context, prefix string, o UndoOptions) (plan c
 	return plan, sum, err
 }
 
-// selectionUnknown is the response of a node that ignores the parameters of a selection, and so finds none that it knows.
+// selectionUnknown is the error message of an older node that ignores the parameters for selecting
+// changes by range or author.
 const selectionUnknown = "Give one of at, rev and change"
 
 func (o *UndoOptions) selects() bool {

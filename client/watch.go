@@ -15,45 +15,54 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// OpSync is the Op of an event that is no change: all keys there were have been
-// listed, as of its Index.
+// OpSync marks the end of the initial listing in a watch with Start.Init. The event describes no
+// change. Its Index is the revision at which the keys were listed.
 const OpSync Op = "sync"
 
-// Event is one change, or OpSync.
+// Event is an event from [Client.Watch]. It is a change to a key, unless its Op is [OpSync].
 type Event struct {
 	Change
-	// ID names the place behind this event, for Start.After.
+	// ID is an opaque position in the stream. Pass it as Start.After to resume after this event, on
+	// any node.
 	ID string
 }
 
-// Start says where a watch begins; the zero value is now.
+// Start specifies where [Client.Watch] begins. With the zero value, the watch delivers only future
+// changes.
 type Start struct {
-	// From asks for all changes from this index on.
+	// From, if not zero, is the first revision whose changes are delivered.
 	From uint64
-	// Init asks for all keys there are first, as if each were just put, then
-	// OpSync, then what changes after it. From must be 0.
+	// Init delivers the current state first: a put event for each existing key, then an OpSync
+	// event, and then all later changes. From must be zero.
 	Init bool
-	// After goes on behind the event with this ID, and makes the others void.
+	// After resumes a watch after the event with this ID. It overrides From and Init.
 	After string
 }
 
-// How long a watch waits between two rounds over servers that gave it nothing.
+// The range of a watch's backoff after all servers have failed. Other retry loops use minRetryDelay
+// as a fixed delay.
 const (
 	minRetryDelay = 100 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
 )
 
-// heartbeatInterval is how often a server gives a sign of life on a stream.
+// heartbeatInterval is how often a server sends a heartbeat on an idle stream.
 const heartbeatInterval = 15 * time.Second
 
-// Watch calls fn for each change of a key under the prefix, in order, none left
-// out and none twice, until ctx ends, whose cause it returns, or fn fails, whose
-// error comes back unchanged. It continues at another server when the current one
-// fails or, unless Stale is given, is no longer ready. Once connected, it does not give up.
+// Watch calls fn for each change to a key that starts with prefix, in revision order, without gaps
+// or duplicates. It calls fn on the calling goroutine, and waits for fn to return before it reads
+// the next event.
 //
-// Errors: command.ErrCompacted when what comes next is no longer kept, as an
-// *Error that tells the oldest revision, or that the cluster has another past than the
-// one that was followed (Rebuilt); begin anew with Init then.
+// Watch blocks, and never returns nil. It returns the context's cause when ctx is done, and fn's
+// error, unchanged, if fn fails. It also returns an error if it cannot connect at first, or if a
+// server rejects the watch permanently. After the first connection, it retries temporary failures
+// indefinitely and resumes at another server. It also leaves a server that is no longer ready,
+// unless [Stale] or [MaxStale] is given.
+//
+// If the watch cannot continue without a gap, Watch returns an [*Error] that matches
+// [command.ErrCompacted]. Either the next revision has been compacted, or the error's Rebuilt field
+// is set because the cluster's history was replaced. In both cases, discard any state derived from
+// the events, and watch again with Start.Init.
 func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(Event) error, opts ...ReadOption) error {
 	if strings.HasPrefix(prefix, "/") {
 		return leadingSlashError("prefix", prefix)
@@ -69,7 +78,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	for {
 		before := w.events
 		err := c.failover(ctx, w.request, func(s server) (bool, error) { return true, w.follow(ctx, s) })
-		apiErr, refused := err.(*Error) // not one inside an UnreachableError
+		apiErr, refused := err.(*Error) // errors.As would also match inside an UnreachableError.
 		switch {
 		case w.ended != nil:
 			return w.ended
@@ -86,18 +95,19 @@ func (c *Client) Watch(ctx context.Context, prefix string, start Start, fn func(
 	}
 }
 
-// watcher is one Watch.
+// watcher holds the state of one call to Watch.
 type watcher struct {
 	c         *Client
 	fn        func(Event) error
 	request   request
 	connected bool
-	cluster   string // whose history the last place is of; empty until a server has said it
+	cluster   string // ID of the cluster being watched; empty until a server reports it
 	events    int
-	ended     error // ends the watch
+	ended     error // if not nil, the error that Watch returns
 }
 
-// follow reads one stream. The error says why it ended; nil that the watch did.
+// follow reads events from s until the stream fails, and returns that error. It returns nil if the
+// watch must stop, in which case w.ended is set.
 func (w *watcher) follow(ctx context.Context, s server) error {
 	ctx, dog := newWatchdog(ctx, w.c.timeout+w.request.wait)
 	defer dog.stop()
@@ -106,8 +116,8 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 		return dog.cause(err)
 	}
 	defer func() { _ = res.Body.Close() }()
-	w.request.defaultMode = false                             // it goes on behind an event, wherever that is
-	if id := res.Header.Get("X-Holdfast-Cluster"); id != "" { // an older node does not say it
+	w.request.defaultMode = false                             // Reconnects resume after the last event, so they need no monotonic read check.
+	if id := res.Header.Get("X-Holdfast-Cluster"); id != "" { // Older nodes omit this header.
 		if w.cluster != "" && w.cluster != id {
 			w.ended = w.rebuiltError(s, 0, "this is another cluster")
 			return nil
@@ -126,7 +136,7 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 			return dog.cause(unexpectedEOF(err))
 		}
 		if len(r.data) > 0 {
-			// fn may take its time.
+			// Time spent in fn does not count toward the idle timeout.
 			dog.timer.Stop()
 			if w.ended, err = w.deliver(s, &r); w.ended != nil || err != nil {
 				return err
@@ -144,7 +154,8 @@ func (w *watcher) follow(ctx context.Context, s server) error {
 }
 
 // checkReady returns an error if the watch should leave a server that sends only heartbeats. A
-// voter that is cut off or cannot apply changes still sends them, but reports that it is not ready.
+// voter that is cut off or cannot apply changes still sends heartbeats, but reports that it is not
+// ready.
 func (w *watcher) checkReady(ctx context.Context, s server) error {
 	if len(*w.c.servers.Load()) == 1 || w.request.query.Has("stale") {
 		return nil
@@ -158,7 +169,8 @@ func (w *watcher) checkReady(ctx context.Context, s server) error {
 	return nil
 }
 
-// deliver hands an event to fn. ended is what ends the watch.
+// deliver decodes an event and passes it to fn. A non-nil ended stops the watch, whereas err only
+// stops the current stream.
 func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 	if r.name == "compacted" {
 		var at struct{ Oldest, Index uint64 }
@@ -183,7 +195,8 @@ func (w *watcher) deliver(s server, r *eventReader) (ended, err error) {
 	return w.fn(Event{Change: wire.change(), ID: r.id}), nil
 }
 
-// rebuiltError is the error of a watch whose place is of another past than the server's.
+// rebuiltError returns the error for a watch whose position is not part of the server's history.
+// now describes the server's current state.
 func (w *watcher) rebuiltError(s server, oldest uint64, now string) error {
 	return &Error{
 		Address: s.address, Code: command.ErrCompacted.Code, Oldest: oldest, Rebuilt: true, sentinel: command.ErrCompacted,
@@ -192,7 +205,7 @@ func (w *watcher) rebuiltError(s server, oldest uint64, now string) error {
 	}
 }
 
-// position says for people where the watch is.
+// position describes the watch's position for error messages.
 func (w *watcher) position() string {
 	if w.request.lastEventID == "" {
 		return "the beginning asked for"
@@ -205,21 +218,21 @@ func notAnEvent(s server, err error) error {
 	return fmt.Errorf("%s sent something that is not an event of Holdfast: %w", s.address, err)
 }
 
-// eventReader takes server-sent events off a stream.
+// eventReader parses a stream of server-sent events.
 type eventReader struct {
 	r *bufio.Reader
-	// Of the last event. id stays until another one comes.
+	// id, name and data belong to the last event. id is kept if a later event has none.
 	id, name string
 	data     []byte // valid until the next event
 	line     []byte
-	begun    bool // a line of an event or a comment has come
+	begun    bool // set once a valid event line or comment has arrived
 }
 
-// errNoEvents: what was read is no stream of events.
+// errNoEvents means that the response body is not a stream of server-sent events.
 var errNoEvents = errors.New("no event")
 
-// next reads up to the end of an event, which has no data when it only moves the
-// id. io.EOF says that the stream ended, maybe inside one.
+// next reads one event. An event without data is a heartbeat, which may update the ID. next returns
+// io.EOF if the stream ends, even in the middle of an event.
 func (e *eventReader) next() error {
 	e.name, e.data = "", e.data[:0]
 	id := e.id
@@ -253,7 +266,8 @@ func (e *eventReader) next() error {
 	}
 }
 
-// canStartStream reports whether a stream of events may begin with a line, or what has come of it.
+// canStartStream reports whether line, which may be incomplete, is a valid first line of an event
+// stream.
 func canStartStream(line []byte) bool {
 	line = bytes.TrimSpace(line)
 	return len(line) == 0 || slices.ContainsFunc([]string{":", "id:", "event:", "data:", "retry:"}, func(field string) bool {
@@ -262,7 +276,7 @@ func canStartStream(line []byte) bool {
 	})
 }
 
-// readLine reads a line of any length, without its end.
+// readLine reads a line of any length and returns it without the line ending.
 func (e *eventReader) readLine() ([]byte, error) {
 	e.line = e.line[:0]
 	for {

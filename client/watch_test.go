@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// streaming serves each request with the next of its streams, and notes behind
-// which event it was asked to go on.
+// streaming responds to each request with the next of its streams, and records the request's URI
+// and Last-Event-ID.
 type streaming struct {
 	t       *testing.T
 	streams []string
@@ -36,14 +36,15 @@ func (s *streaming) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.streams = s.streams[1:]
 }
 
-// putEvent is a put as a stream tells it.
+// putEvent returns a put as a server-sent event.
 func putEvent(id string, index int) string {
 	return fmt.Sprintf("id: %s\nevent: put\ndata: %s\n\n", id, put(index))
 }
 
 var errEnough = errors.New("enough")
 
-// until collects the ids of events up to one.
+// until returns a callback that collects events in ids, and stops the watch at the event with the
+// ID last.
 func until(last string, ids *[]string) func(Event) error {
 	return func(e Event) error {
 		*ids = append(*ids, e.ID+" "+string(e.Op))
@@ -54,13 +55,13 @@ func until(last string, ids *[]string) func(Event) error {
 	}
 }
 
-func TestAWatchGoesOnBehindTheLastEventAtTheNextServer(t *testing.T) {
+func TestWatch_ResumesAfterLastEventAtNextServer(t *testing.T) {
 	a := &streaming{t: t, streams: []string{
 		":\nid: 7\n\n" + putEvent("8.0", 8) + putEvent("9.1", 9) + "id: 10.0\nevent: pu", // cut off inside an event
 		putEvent("14.0", 14) + putEvent("15.0", 15),
 	}}
 	b := &streaming{t: t, streams: []string{
-		putEvent("10.0", 10) + ":\nid: 12\n\n", // the last place is that of a sign of life
+		putEvent("10.0", 10) + ":\nid: 12\n\n", // a heartbeat sets the last position
 	}}
 	c := connect(t, closed(t), serve(t, a.ServeHTTP), serve(t, b.ServeHTTP))
 	var got []string
@@ -74,10 +75,10 @@ func TestAWatchGoesOnBehindTheLastEventAtTheNextServer(t *testing.T) {
 	}
 }
 
-func TestAWatchListsWhatThereIsFirst(t *testing.T) {
+func TestWatch_InitListsCurrentKeysFirst(t *testing.T) {
 	a := &streaming{t: t, streams: []string{
-		":\n\n" + putEvent("7@k", 3), // cut off in the list
-		":\n\n",                      // and again
+		":\n\n" + putEvent("7@k", 3), // cut off during the initial listing
+		":\n\n",                      // cut off again
 		strings.ReplaceAll(putEvent("7@l", 5), "\n", "\r\n") + "event: sync\nid: 7\ndata: {\"Index\":\ndata: 7}\n\n" + putEvent("8.0", 8),
 	}}
 	c := connect(t, serve(t, a.ServeHTTP))
@@ -98,7 +99,7 @@ func TestAWatchListsWhatThereIsFirst(t *testing.T) {
 	}
 }
 
-func TestAWatchEndsWhenHistoryDoes(t *testing.T) {
+func TestWatch_FailsWhenHistoryIsCompacted(t *testing.T) {
 	a := &streaming{t: t, streams: []string{putEvent("8.0", 8) + "id:\nevent: compacted\ndata: {\"Oldest\":17}\n\n"}}
 	c := connect(t, serve(t, a.ServeHTTP))
 	var got []string
@@ -109,8 +110,8 @@ func TestAWatchEndsWhenHistoryDoes(t *testing.T) {
 	}
 }
 
-// After a cluster was built anew the place of a watch means nothing, or another one.
-func TestAWatchEndsWhenThePastIsAnother(t *testing.T) {
+// After a cluster is rebuilt, a watch's position is invalid or refers to different changes.
+func TestWatch_FailsWhenClusterWasRebuilt(t *testing.T) {
 	back := &streaming{t: t, streams: []string{putEvent("8.0", 8), "id:\nevent: compacted\ndata: {\"Oldest\":2,\"Index\":5}\n\n"}}
 	clusters := []string{"first", "", "first", "second"}
 	other := &streaming{t: t, streams: []string{putEvent("8.0", 8), ":\n\n", ":\n\n", putEvent("9.0", 9)}}
@@ -133,7 +134,7 @@ func TestAWatchEndsWhenThePastIsAnother(t *testing.T) {
 	}
 }
 
-func TestAWatchThatCannotBeginSaysWhy(t *testing.T) {
+func TestWatch_ReturnsInitialErrors(t *testing.T) {
 	fn := func(Event) error { return nil }
 	refused := connect(t, serve(t, reject(400, "bad_request", "Invalid from")))
 	if err := refused.Watch(t.Context(), "", Start{}, fn); err == nil || err.Error() != "Invalid from" {
@@ -152,14 +153,13 @@ func TestAWatchThatCannotBeginSaysWhy(t *testing.T) {
 	}
 }
 
-// stream is a connection inside a bubble: a body that the test feeds.
+// stream is an http.RoundTripper for use in a synctest bubble. The test supplies the response body.
 type stream func(*http.Request) (*http.Response, error)
 
 func (s stream) RoundTrip(r *http.Request) (*http.Response, error) { return s(r) }
 
-// A watch lives through minutes in which no server answers, and notices one that
-// says nothing any more.
-func TestAWatchOutlivesServers(t *testing.T) {
+// A watch survives an outage of several minutes, and detects a server that has gone silent.
+func TestWatch_SurvivesOutagesAndSilentServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		began := time.Now()
@@ -183,7 +183,7 @@ func TestAWatchOutlivesServers(t *testing.T) {
 		events := 0
 		err = c.Watch(ctx, "", Start{}, func(Event) error {
 			if events++; events == 1 {
-				time.Sleep(time.Hour) // its own time is not the server's
+				time.Sleep(time.Hour) // Time in the callback must not count as a stall.
 				began = time.Now().Add(-time.Nanosecond)
 			} else {
 				time.AfterFunc(time.Second, func() { cancel(errEnough) })
@@ -193,7 +193,7 @@ func TestAWatchOutlivesServers(t *testing.T) {
 		if !errors.Is(err, errEnough) || events != 2 {
 			t.Errorf("%d events: %v", events, err)
 		}
-		// A sign of life is due every 15 s, and has 5 s to come.
+		// A heartbeat is due every 15 s, and the timeout adds 5 s.
 		if tries[1] < 20*time.Second || tries[1] > 21*time.Second || len(tries) < 100 || len(tries) > 200 {
 			t.Errorf("%d tries, the second after %v", len(tries), tries[1])
 		}
