@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// pacedNode is a member of a cluster in which one write is acknowledged in each
-// millisecond of true time, so that a revision says how old a state is. Questions and
-// what is applied take their time.
+// pacedNode is a fake member of a cluster that acknowledges one write per millisecond of true time,
+// so a revision shows how old a state is. Requests to the leader and applying entries take a random
+// time.
 type pacedNode struct {
 	*fakeNode
 	began time.Time
@@ -27,8 +27,8 @@ type pacedNode struct {
 
 func (n *pacedNode) Clock() node.Clock { return &n.clock }
 
-// movedClock is true time, less what its steady clock did not see, and with its wall
-// clock set ahead or back. It may be moved while it is read.
+// movedClock is a clock with injected errors. Its monotonic reading lags true time by unseen, and
+// its wall-clock reading is offset by ahead. Both may be changed concurrently with reads.
 type movedClock struct{ unseen, ahead atomic.Int64 }
 
 func (c *movedClock) Steady() time.Duration {
@@ -43,7 +43,7 @@ func (n *pacedNode) upTo(d time.Duration) time.Duration {
 	return time.Duration(n.rand.Int64N(int64(d)))
 }
 
-// written is the newest revision that was acknowledged before a moment.
+// written returns the latest revision that was acknowledged before the time at.
 func (n *pacedNode) written(at time.Time) uint64 {
 	return uint64(max(at.Sub(n.began), 0) / time.Millisecond)
 }
@@ -74,9 +74,9 @@ func (n *pacedNode) Await(_ context.Context, p node.ReadIndex) error {
 	return nil
 }
 
-// disturbed is what the clocks of a host go through, one thing at a time. Either its
-// steady clock or its wall clock tells the truth; a host that hides time from both is
-// outside the promise.
+// disturbed lists the clock faults to inject. In each, either the monotonic clock or the wall clock
+// reveals the elapsed time. Holdfast makes no guarantee on a host that hides elapsed time from
+// both.
 var disturbed = map[string]func(n *pacedNode){
 	"the wall clock is set back and ahead": func(n *pacedNode) {
 		n.clock.ahead.Add(int64(n.upTo(4*time.Hour) - 2*time.Hour))
@@ -94,9 +94,9 @@ var disturbed = map[string]func(n *pacedNode){
 	},
 }
 
-// An answer holds every write acknowledged before the request was sent, less the
-// staleness it names, or the bound it was given.
-func TestNoClockMakesACopyCallItselfFresherThanItIs(t *testing.T) {
+// A result must contain every write that was acknowledged before the request was sent, except for
+// writes within the reported staleness or the requested bound.
+func TestRead_NeverUnderstatesStalenessUnderClockFaults(t *testing.T) {
 	for name, disturb := range disturbed {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

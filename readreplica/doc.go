@@ -1,23 +1,23 @@
-// Package readreplica is what makes a copy useful away from home: it measures
-// how old the local state may be, lets reads through or refuses them by that
-// measure, and says how the copy does.
+// Package readreplica serves reads from a node's local state. It measures how stale that state may
+// be, delays or rejects reads according to their consistency mode, and reports the replica's
+// status.
 //
-// # The certificate
+// # Freshness proofs
 //
-// A probe notes this node's own clock, t0, and asks the leader for its
-// confirmed applied index C. From the moment this node has applied C its state
-// holds every write acknowledged before t0: its answers are no older than
-// now - t0. No clocks of two machines are compared, and heartbeats play no part:
-// they prove contact, not freshness (they carry no commit index).
+// A probe records the local time t0 and then asks the leader for its confirmed index C. Once this
+// node has applied C, its state contains every write that was acknowledged before t0, so a result
+// is at most now - t0 old. That time t0 is the freshness proof. It never involves comparing the
+// clocks of two machines. Raft heartbeats are not used, because they carry no commit index and
+// therefore prove only contact, not freshness.
 //
 // # Order of a read
 //
-// The certificate is taken before the view is opened, and the clock is read
-// after the answer was evaluated. So the age that is reported, and judged
-// against max_stale, is never too small.
+// A read takes the freshness proof before it opens its view of the state, and reads the clock after
+// it has computed the result. The staleness that it reports and compares with max_stale is
+// therefore never too small.
 //
 // # Goroutines
 //
-//	probe  asks the leader once per interval, and starts one short goroutine per
-//	       answer that waits until its index is applied
+// One goroutine probes the leader once per interval. For each response, it starts a short-lived
+// goroutine that waits until the index has been applied.
 package readreplica

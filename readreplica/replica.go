@@ -18,23 +18,23 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// Config says how a copy measures itself.
+// Config configures a Replica. Zero durations select the defaults.
 type Config struct {
-	// ProbeInterval is how often the leader is asked. The staleness reported by
-	// a level copy moves between 0 and about this; each probe is one small
-	// message, and probes of many copies share the leader's rounds.
+	// ProbeInterval is the time between freshness probes. A replica that is caught up reports a
+	// staleness between zero and about this value. Each probe is one small message, and the leader
+	// confirms the probes of many replicas in one round.
 	ProbeInterval time.Duration
-	// ContactLimit is how long after the last successful probe the copy calls
-	// itself cut off.
+	// ContactLimit is the time after the last successful probe at which the replica reports itself
+	// as cut off.
 	ContactLimit time.Duration
-	// Wait bounds how long a read waits for this node to catch up with the
-	// leader. BoundedWait is the same for a read with max_stale, including the
-	// wait for a leader: its user asked for an answer now or none. So long a read also waits
-	// until others have mended a damaged record.
+	// Wait limits how long a read waits for this node to catch up with the leader. BoundedWait is
+	// the shorter limit for a read with max_stale, whose caller prefers a quick failure, and
+	// includes the time to find a leader. BoundedWait also limits how long a read waits for the
+	// repair of a corrupt record.
 	Wait        time.Duration
 	BoundedWait time.Duration
-	// AskLeader makes a learner answer a read that names no mode as a voter does:
-	// from the newest state, for which the leader is asked. Else it is ReadStale.
+	// AskLeader makes a learner serve default reads as a voter does, by checking with the leader.
+	// Otherwise a learner treats them as ReadStale.
 	AskLeader bool
 	Log       hclog.Logger
 }
@@ -44,11 +44,11 @@ const (
 	DefaultProbeInterval = 500 * time.Millisecond
 	DefaultContactLimit  = 3 * time.Second
 	DefaultBoundedWait   = 2 * time.Second
-	// DefaultMinIndexWait is how long a read waits for min_index unless told.
+	// DefaultMinIndexWait is how long a read waits for min_index if the request specifies no time.
 	DefaultMinIndexWait = 5 * time.Second
 )
 
-// Node is the member whose state is read; *node.Node is one.
+// Node is the cluster member whose state a Replica reads. *node.Node implements it.
 type Node interface {
 	ReadIndex(ctx context.Context, lease bool) (node.ReadIndex, error)
 	Await(ctx context.Context, p node.ReadIndex) error
@@ -59,41 +59,44 @@ type Node interface {
 	Self() command.Member
 	Learner() bool
 	KnowsLeader() bool
-	// RoundTrip is the round trip to the home site, by which waits for the leader grow.
+	// RoundTrip returns the round-trip time to the home site. Timeouts that involve the leader are
+	// extended in proportion to it.
 	RoundTrip() time.Duration
 	LastContact() (since time.Duration, ok bool)
 	CatchUp() command.CatchUp
 	CaughtUp(command.CatchUp)
 	Failure() error
-	// Diverged is the first revision at which the state is known to differ from
-	// the leader's, 0 while it is not. Meanwhile View refuses.
+	// Diverged returns the first revision at which the local state is known to differ from the
+	// leader's, or 0. View fails while the state is diverged.
 	Diverged() uint64
 	Status() command.NodeStatus
-	// Paused: the syncing of this copy was stopped. Resume starts it again.
+	// Paused reports whether replication to this node is paused. Resume restarts it.
 	Paused() bool
 	Resume(ctx context.Context) error
 }
 
-// Replica answers reads on a node.
+// Replica serves the reads of one node. It is safe for concurrent use.
 type Replica struct {
 	node  Node
 	cfg   Config
 	clock node.Clock
 	state node.State
-	began time.Duration // steady clock
+	began time.Duration // on the monotonic clock
 
 	deadlines deadline.Source
 
 	proof       freshnessProof
 	failed      atomic.Uint64 // consecutive failed probes
-	lastSuccess atomic.Int64  // steady clock, 0 for never
-	waiting     atomic.Int64  // probe answers whose index is not applied yet
-	returning   atomic.Bool   // the first answer after an absence is not applied yet
-	// lastCatchUp is how the copy had got level when it last was: another way since
-	// means that it has taken a copy, which has recorded itself.
+	lastSuccess atomic.Int64  // on the monotonic clock; 0 if no probe has succeeded
+	waiting     atomic.Int64  // probe responses whose index is not applied yet
+	returning   atomic.Bool   // set until the first probe after a loss of contact is applied
+	// lastCatchUp is the node's catch-up record from the last time the replica was caught up. If
+	// the node's record differs from it, a state transfer has happened since and has recorded
+	// itself.
 	lastCatchUp atomic.Pointer[command.CatchUp]
 
-	// resumed makes the next probe come at once; resumedAt is on the steady clock.
+	// resumed triggers an immediate probe. resumedAt is the time of the last Resume, on the
+	// monotonic clock.
 	resumed   chan struct{}
 	resumedAt atomic.Int64
 
@@ -102,7 +105,7 @@ type Replica struct {
 	loops  sync.WaitGroup
 }
 
-// New returns the reading side of n. Start begins to probe.
+// New returns a Replica that reads the state of n. Call Start to begin probing.
 func New(cfg Config, n Node) *Replica {
 	cfg.ProbeInterval = cmp.Or(max(cfg.ProbeInterval, 0), DefaultProbeInterval)
 	cfg.ContactLimit = cmp.Or(max(cfg.ContactLimit, 0), DefaultContactLimit)
@@ -116,16 +119,16 @@ func New(cfg Config, n Node) *Replica {
 	return r
 }
 
-// Start begins to probe.
+// Start starts the freshness probes.
 func (r *Replica) Start() { r.loops.Go(r.probe) }
 
-// Stop ends the probe and waits for its goroutines. The node goes on.
+// Stop stops the probes and waits for their goroutines to exit. It does not stop the node.
 func (r *Replica) Stop() {
 	r.cancel()
 	r.loops.Wait()
 }
 
-// Resume starts the syncing of a paused copy again.
+// Resume restarts replication to a paused replica and triggers a probe.
 func (r *Replica) Resume(ctx context.Context) error {
 	if err := r.node.Resume(ctx); err != nil {
 		return err
@@ -138,11 +141,11 @@ func (r *Replica) Resume(ctx context.Context) error {
 	return nil
 }
 
-// maxWaiting bounds the probe answers that wait for their index while a copy is
-// behind: enough to certify at every step of a long catch-up.
+// maxWaiting limits the probe responses that can wait for their index while the replica lags. It is
+// large enough for the freshness proof to advance throughout a long catch-up.
 const maxWaiting = 64
 
-// probe asks the leader in every interval, but not while the copy is paused.
+// probe probes the leader once per interval, except while the replica is paused.
 func (r *Replica) probe() {
 	tick := time.NewTicker(r.cfg.ProbeInterval)
 	defer tick.Stop()
@@ -156,8 +159,9 @@ func (r *Replica) probe() {
 	}
 }
 
-// awaitNextProbe returns at the next tick, or as soon as a node without a leader has found one,
-// since a voter is not ready until a probe has succeeded. It returns false when the replica stops.
+// awaitNextProbe blocks until the next probe is due, and returns false if the replica has stopped.
+// It returns early after Resume, and when a node that had no leader finds one, because a voter is
+// not ready until a probe has succeeded.
 func (r *Replica) awaitNextProbe(tick <-chan time.Time) bool {
 	for leaderless := r.failed.Load() > 0 && !r.node.KnowsLeader(); ; {
 		var look <-chan time.Time
@@ -178,10 +182,10 @@ func (r *Replica) awaitNextProbe(tick <-chan time.Time) bool {
 	}
 }
 
-// leaderPoll is how often a node without a leader looks for one between two probes.
+// leaderPoll is how often a node without a leader checks for one between probes.
 const leaderPoll = 25 * time.Millisecond
 
-// contactLimit is Config.ContactLimit for this node's distance from the leader.
+// contactLimit returns Config.ContactLimit, extended for the latency to the leader.
 func (r *Replica) contactLimit() time.Duration { return r.cfg.ContactLimit + 2*r.node.RoundTrip() }
 
 func (r *Replica) probeOnce() {
@@ -198,7 +202,7 @@ func (r *Replica) probeOnce() {
 	before := time.Duration(r.lastSuccess.Swap(int64(began)))
 	away := !known || before == 0 || began-before > r.contactLimit()
 	if r.waiting.Load() >= maxWaiting {
-		return // the leader knows how this copy does; enough points are waited for
+		return // The probe has reported this replica's status, and enough proofs are pending.
 	}
 	first := away && r.returning.CompareAndSwap(false, true)
 	had := r.appliedIndex()
@@ -217,8 +221,8 @@ func (r *Replica) probeOnce() {
 	})
 }
 
-// recordCatchUp notes that the copy is level, and, when it has returned from an absence
-// and has taken no copy meanwhile, that the log brought it there.
+// recordCatchUp is called whenever the replica is caught up. If it has just returned from a loss of
+// contact without a state transfer, recordCatchUp records byLog as the node's latest catch-up.
 func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 	by := r.node.CatchUp()
 	if before := r.lastCatchUp.Load(); returned && (before == nil && by.Kind == "" || before != nil && by == *before) {
@@ -233,26 +237,30 @@ func (r *Replica) appliedIndex() uint64 {
 	return index
 }
 
-// persistInterval is by how much the certificate on disk may be older than the one in memory. Each
-// consistent read proves a newer one, and would cost a system call.
+// persistInterval is how far the freshness proof on disk may lag behind the one in memory. Every
+// consistent read yields a newer proof, and persisting each would cost a system call.
 const persistInterval = 10 * time.Millisecond
 
-// prove records a certificate, also for the next start of the process.
+// prove records a freshness proof, and persists its wall-clock time for use after a restart.
 func (r *Replica) prove(t node.Instant) {
 	if r.proof.prove(t) && t.Wall.Sub(r.state.LastCertified()) >= persistInterval {
 		r.state.Certify(t.Wall)
 	}
 }
 
-// Read evaluates fn on a state that meets o, and says what the answer is worth.
-// fn must evaluate into memory and may be run again from the start: whether an
-// answer is fresh enough is judged after it. Errors of fn come back unchanged.
+// Read calls fn with a view of the state that satisfies o, and returns the revision and staleness
+// of the result. fn must only compute a result in memory. It may be called again, because freshness
+// is checked after it returns. Errors from fn are returned unchanged.
 //
-// Errors: command.ErrNoLeader; command.ErrTooStale, no state within MaxStale
-// can be reached; command.ErrRevisionNotReached; command.ErrNotReady, this node
-// never held a complete state; command.ErrDiverged, what it holds is wrong;
-// command.ErrPaused, at once, when it takes the leader to answer and this copy is
-// paused.
+// Read can also return these errors:
+//
+//   - command.ErrNoLeader if the read needs a leader and there is none.
+//   - command.ErrBehind if this node does not catch up with the leader in time.
+//   - command.ErrTooStale if no state within o.MaxStale is available.
+//   - command.ErrRevisionNotReached if o.MinRevision is not reached in time.
+//   - command.ErrNotReady if this node has never had a complete state.
+//   - command.ErrDiverged if the local state differs from the leader's.
+//   - command.ErrPaused, immediately, if the read needs the leader and the replica is paused.
 func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(command.View) error) (command.ReadInfo, error) {
 	if at := r.node.Diverged(); at != 0 {
 		return r.info(node.Instant{}, false), command.ErrDiverged.With("from revision %d on", at)
@@ -261,7 +269,9 @@ func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(comma
 		if err := r.awaitRevision(ctx, o); err != nil {
 			return r.info(node.Instant{}, false), err
 		}
-		if !o.MayCome { // what is only waited for is as good as any that came
+		// A revision that the client has seen must be part of this cluster's history. A revision
+		// that it is only waiting for need not be.
+		if !o.MayCome {
 			inner := fn
 			fn = func(v command.View) error {
 				if err := v.Given(o.MinRevision); err != nil {
@@ -297,8 +307,9 @@ func (r *Replica) Read(ctx context.Context, o command.ReadOptions, fn func(comma
 	}
 }
 
-// gate returns when the local state may be read under o, and as of when it is
-// known to be complete.
+// gate blocks until the local state satisfies the consistency mode in o. It returns the freshness
+// proof for that state, and known is false if there is none. If fresh is true, a read with
+// max_stale contacts the leader regardless of the current proof.
 func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (asOf node.Instant, known bool, err error) {
 	mode := o.Mode
 	if mode == command.ReadDefault && r.node.Learner() && !r.cfg.AskLeader {
@@ -332,7 +343,7 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 		}
 		return asOf, known, command.ErrTooStale.With("the age of this node's state is unknown and the leader cannot be asked")
 	case !known && r.state.LastCertified().IsZero():
-		// Never complete: what is here may be any part of a catch-up.
+		// The replica has never been complete, so it may be anywhere in its initial catch-up.
 		t, err := r.awaitReadIndex(ctx, true)
 		if err != nil {
 			return asOf, false, command.ErrNotReady.With("%v", err)
@@ -342,8 +353,8 @@ func (r *Replica) gate(ctx context.Context, o command.ReadOptions, fresh bool) (
 	return asOf, known, nil
 }
 
-// awaitReadIndex asks the leader which index is needed and waits for it, for as long
-// as a request may wait.
+// awaitReadIndex gets a read index from the leader and waits, up to Config.Wait, until this node
+// has applied it. It returns the resulting freshness proof.
 func (r *Replica) awaitReadIndex(ctx context.Context, lease bool) (node.Instant, error) {
 	p, err := r.node.ReadIndex(ctx, lease)
 	if err != nil {
@@ -354,7 +365,7 @@ func (r *Replica) awaitReadIndex(ctx context.Context, lease bool) (node.Instant,
 	if err := r.node.Await(short, p); err != nil {
 		switch {
 		case ctx.Err() != nil || short.Err() == nil:
-		case r.node.Paused(): // since it was asked
+		case r.node.Paused(): // paused while the read was waiting
 			err = command.ErrPaused
 		default:
 			err = command.ErrBehind
@@ -376,9 +387,9 @@ func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) erro
 	short, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if !o.MayCome && r.state.Revision() < o.MinRevision {
-		// Whoever names it has it of an answer, so the leader has it. Who asks the leader is
-		// sent what it lacks at once, and learns that it is committed.
-		_, _ = r.awaitReadIndex(short, true) // what matters is the revision
+		// The client got this revision from a response, so the leader has it. Requesting a read
+		// index makes the leader send the missing entries and the commit index immediately.
+		_, _ = r.awaitReadIndex(short, true) // Only the revision matters, and it is checked below.
 	}
 	if err := r.state.WaitRevision(short, o.MinRevision); err != nil {
 		if ctx.Err() != nil {
@@ -392,8 +403,8 @@ func (r *Replica) awaitRevision(ctx context.Context, o command.ReadOptions) erro
 	return nil
 }
 
-// evaluateAwaitingRepair is evaluate that waits for other members to mend a record which it finds
-// damaged: that takes them a moment.
+// evaluateAwaitingRepair is like evaluate, but retries for up to Config.BoundedWait if it finds a
+// corrupt record. A repair from another member is usually quick.
 func (r *Replica) evaluateAwaitingRepair(ctx context.Context, fn func(command.View) error) (revision, oldest uint64, err error) {
 	began := r.clock.Steady()
 	backoff := retry.Backoff{Min: minRepairDelay, Max: maxRepairDelay}
@@ -405,14 +416,14 @@ func (r *Replica) evaluateAwaitingRepair(ctx context.Context, fn func(command.Vi
 	}
 }
 
-// How often a read that meets damage is tried again.
+// The range of the backoff for a read that has found a corrupt record.
 const (
 	minRepairDelay = 5 * time.Millisecond
 	maxRepairDelay = 100 * time.Millisecond
 )
 
-// evaluate runs fn on a view, and says of which revision it is and which is the
-// oldest it can be read at.
+// evaluate calls fn with a view of the state. It returns the view's revision and its oldest
+// retained revision.
 func (r *Replica) evaluate(fn func(command.View) error) (revision, oldest uint64, err error) {
 	view, err := r.node.View()
 	if err != nil {
@@ -431,7 +442,8 @@ func (r *Replica) info(asOf node.Instant, known bool) command.ReadInfo {
 	} else {
 		info.FreshAsOf = r.state.LastCertified()
 		if !heard && !info.FreshAsOf.IsZero() {
-			// Not heard in this run: the run before may be long ago.
+			// This process has never heard from the leader, so the last contact was before the
+			// restart and may be long ago.
 			contact = max(contact, r.clock.Wall().Sub(info.FreshAsOf))
 		}
 	}
@@ -439,14 +451,14 @@ func (r *Replica) info(asOf node.Instant, known bool) command.ReadInfo {
 	return info
 }
 
-// provenSince reports whether the copy was known to be complete at a moment of the steady
-// clock or later; always for 0, which is no moment.
+// provenSince reports whether there is a freshness proof from the monotonic time when or later. It
+// returns true if when is zero.
 func (r *Replica) provenSince(when time.Duration) bool {
 	t, ok := r.proof.get()
 	return when == 0 || ok && t.Steady >= when
 }
 
-// ReplicaStatus says how this copy does.
+// ReplicaStatus returns the replication status of this node.
 func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	n := r.node.Status()
 	s := command.ReplicaStatus{
@@ -458,7 +470,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	switch {
 	case n.State == "Leader":
 		s.Mode = "leader"
-	case n.State == "Learner" || r.node.Learner(): // also one that takes part no longer
+	case n.State == "Learner" || r.node.Learner(): // includes a learner whose Raft has stopped
 		s.Mode = "learner"
 	}
 	now := r.clock.Steady()
@@ -488,7 +500,7 @@ func (r *Replica) ReplicaStatus() command.ReplicaStatus {
 	case !s.Running:
 		s.Status = "paused"
 	case contact > limit && now-time.Duration(r.resumedAt.Load()) <= limit:
-		s.Status = "catching-up" // it was paused, and has not been out of contact since
+		s.Status = "catching-up" // It was just resumed, so the pause explains the lack of contact.
 	case contact > limit, contact < 0 && now-r.began > limit:
 		s.Status = "cut-off"
 	case contact < 0:

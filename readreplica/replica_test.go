@@ -13,11 +13,11 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// fakeNode is a member as a replica sees it, in virtual time.
+// fakeNode implements Node for tests in virtual time.
 type fakeNode struct {
-	Node      // what a test does not set up must not be called
+	Node      // nil, so that an unexpected call panics
 	learner   bool
-	reachable atomic.Bool // the leader answers
+	reachable atomic.Bool // whether the leader responds
 	asks      atomic.Int64
 	diverged  atomic.Uint64
 	paused    atomic.Bool
@@ -31,7 +31,7 @@ type fakeNode struct {
 
 type fakeClock struct {
 	began     time.Time
-	suspended time.Duration // time the steady clock did not see
+	suspended time.Duration // time that the monotonic clock missed
 	wallShift time.Duration
 }
 
@@ -100,7 +100,7 @@ func (v fakeView) Given(revision uint64) error {
 	return nil
 }
 
-// lostFrom is behind which a home gave revisions that is no more.
+// lostFrom is the revision after which fakeView treats revisions as lost with a former home site.
 const lostFrom = 1 << 40
 
 func (n *fakeNode) Paused() bool { return n.paused.Load() }
@@ -114,7 +114,7 @@ func newFake(learner bool) *fakeNode {
 	return n
 }
 
-// fallBehind makes Await wait until level is called.
+// fallBehind makes Await block until catchUp is called.
 func (n *fakeNode) fallBehind() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -183,7 +183,7 @@ func (n *fakeNode) Status() command.NodeStatus { return command.NodeStatus{State
 
 func nothing(command.View) error { return nil }
 
-// started runs fn with a replica that probes, in virtual time.
+// started runs fn in virtual time with a started Replica.
 func started(t *testing.T, learner bool, fn func(t *testing.T, n *fakeNode, r *Replica)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -199,7 +199,7 @@ func started(t *testing.T, learner bool, fn func(t *testing.T, n *fakeNode, r *R
 
 var stale = command.ReadOptions{Mode: command.ReadStale}
 
-func TestStalenessGrowsFromTheMomentTheLeaderWasAsked(t *testing.T) {
+func TestRead_StalenessGrowsFromLastProbe(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.reachable.Store(false)
 		time.Sleep(10 * time.Second)
@@ -210,8 +210,8 @@ func TestStalenessGrowsFromTheMomentTheLeaderWasAsked(t *testing.T) {
 	})
 }
 
-// Until the leader's index is applied here, its answer proves nothing.
-func TestACertificateCountsOnceItsIndexIsApplied(t *testing.T) {
+// The leader's response proves nothing until its index has been applied locally.
+func TestFreshnessProof_CountsOnceItsIndexIsApplied(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.fallBehind()
 		time.Sleep(3 * time.Second)
@@ -228,7 +228,7 @@ func TestACertificateCountsOnceItsIndexIsApplied(t *testing.T) {
 	})
 }
 
-func TestACopyThatSleptOrWhoseClockWasSetBackDoesNotCallItselfFresh(t *testing.T) {
+func TestRead_StalenessSurvivesSuspendAndClockJumps(t *testing.T) {
 	for name, disturb := range map[string]func(*fakeClock){
 		"the host was suspended":       func(c *fakeClock) { c.suspended = time.Hour; c.wallShift = 0 },
 		"the wall clock was set back":  func(c *fakeClock) { c.wallShift = -24 * time.Hour },
@@ -249,7 +249,7 @@ func TestACopyThatSleptOrWhoseClockWasSetBackDoesNotCallItselfFresh(t *testing.T
 	}
 }
 
-func TestReadsOfALearnerAskNobodyUnlessTold(t *testing.T) {
+func TestRead_ContactsLeaderAccordingToRoleAndMode(t *testing.T) {
 	for _, c := range []struct {
 		learner bool
 		mode    command.ReadMode
@@ -270,7 +270,7 @@ func TestReadsOfALearnerAskNobodyUnlessTold(t *testing.T) {
 	}
 }
 
-func TestAConfirmedReadAsksNobodyAndIsFresh(t *testing.T) {
+func TestRead_ConfirmedReadSkipsLeader(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		before := n.asks.Load()
 		info, err := r.Read(t.Context(), command.ReadOptions{Mode: command.ReadConsistent, Confirmed: true}, nothing)
@@ -280,7 +280,7 @@ func TestAConfirmedReadAsksNobodyAndIsFresh(t *testing.T) {
 	})
 }
 
-func TestALearnerThatAsksTheLeaderAnswersDefaultReadsAsAVoterDoes(t *testing.T) {
+func TestRead_AskLeaderMakesLearnerActLikeVoter(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		r.cfg.AskLeader = true
 		for mode, asks := range map[command.ReadMode]int64{command.ReadDefault: 1, command.ReadStale: 0} {
@@ -295,13 +295,13 @@ func TestALearnerThatAsksTheLeaderAnswersDefaultReadsAsAVoterDoes(t *testing.T) 
 	})
 }
 
-func TestABoundedReadIsJudgedAfterItWasEvaluated(t *testing.T) {
+func TestRead_ChecksMaxStaleAfterEvaluation(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		bounded := command.ReadOptions{Mode: command.ReadStale, MaxStale: time.Second}
 		runs := 0
 		info, err := r.Read(t.Context(), bounded, func(command.View) error {
 			if runs++; runs == 1 {
-				time.Sleep(2 * time.Second) // too old by the time it is there
+				time.Sleep(2 * time.Second) // The result is too stale when it is ready.
 			}
 			return nil
 		})
@@ -314,7 +314,7 @@ func TestABoundedReadIsJudgedAfterItWasEvaluated(t *testing.T) {
 	})
 }
 
-func TestABoundedReadAsksTheLeaderOrFails(t *testing.T) {
+func TestRead_MaxStaleContactsLeaderOrFails(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.reachable.Store(false)
 		time.Sleep(time.Minute)
@@ -330,7 +330,7 @@ func TestABoundedReadAsksTheLeaderOrFails(t *testing.T) {
 	})
 }
 
-func TestACopyThatWasNeverCompleteServesNothing(t *testing.T) {
+func TestRead_FailsUntilReplicaWasComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFake(true)
 		n.reachable.Store(false)
@@ -345,7 +345,7 @@ func TestACopyThatWasNeverCompleteServesNothing(t *testing.T) {
 	})
 }
 
-func TestAfterARestartWhileCutOffTheAgeIsUnknown(t *testing.T) {
+func TestRead_StalenessUnknownAfterRestartWhileCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFake(true)
 		n.reachable.Store(false)
@@ -362,7 +362,7 @@ func TestAfterARestartWhileCutOffTheAgeIsUnknown(t *testing.T) {
 	})
 }
 
-func TestAReadWaitsForItsRevision(t *testing.T) {
+func TestRead_WaitsForMinRevision(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		time.AfterFunc(time.Second, func() { n.state.revision.Store(7) })
 		o := command.ReadOptions{Mode: command.ReadStale, MinRevision: 7}
@@ -378,24 +378,24 @@ func TestAReadWaitsForItsRevision(t *testing.T) {
 	})
 }
 
-// A revision that a home gave whose place another one has taken is behind the present one,
-// and yet not in it.
-func TestARevisionThatIsLostIsNotTakenForReached(t *testing.T) {
+// A revision from a former home site can be lower than the current revision and yet not be part of
+// the current history.
+func TestRead_RejectsLostMinRevision(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.state.revision.Store(lostFrom * 2)
 		o := command.ReadOptions{Mode: command.ReadStale, MinRevision: lostFrom + 1}
 		if _, err := r.Read(t.Context(), o, nothing); !errors.Is(err, command.ErrCompacted) {
 			t.Errorf("it is %v", err)
 		}
-		o.MayCome = true // who waits for what comes next has what came
+		o.MayCome = true // A client that only waits for a revision accepts any later state.
 		if _, err := r.Read(t.Context(), o, nothing); err != nil {
 			t.Errorf("who waits for the next one gets %v", err)
 		}
 	})
 }
 
-// To wait for what the leader sends next would take it tens of milliseconds.
-func TestTheLeaderIsAskedForARevisionThatSomebodyHasSeen(t *testing.T) {
+// Waiting for the leader's next batch of entries would take tens of milliseconds.
+func TestRead_ContactsLeaderForAnObservedRevision(t *testing.T) {
 	for _, mayCome := range []bool{false, true} {
 		started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 			before := n.asks.Load()
@@ -417,7 +417,7 @@ func TestTheLeaderIsAskedForARevisionThatSomebodyHasSeen(t *testing.T) {
 	}
 }
 
-func TestAReadWaitsUntilADamagedRecordIsMended(t *testing.T) {
+func TestRead_WaitsForRepairOfCorruptRecord(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		began := time.Now()
 		_, err := r.Read(t.Context(), stale, func(command.View) error {
@@ -437,7 +437,7 @@ func TestAReadWaitsUntilADamagedRecordIsMended(t *testing.T) {
 	})
 }
 
-func TestErrorsOfTheEvaluationComeBackUnchanged(t *testing.T) {
+func TestRead_ReturnsCallbackErrorUnchanged(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		want := errors.New("mine")
 		if _, err := r.Read(t.Context(), stale, func(command.View) error { return want }); err != want {
@@ -446,7 +446,7 @@ func TestErrorsOfTheEvaluationComeBackUnchanged(t *testing.T) {
 	})
 }
 
-func TestTheReturnAfterAnAbsenceIsRecordedAsACatchUpByLog(t *testing.T) {
+func TestReplicaStatus_RecordsCatchUpFromLog(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.reachable.Store(false)
 		n.state.applied.Store(40)
@@ -468,7 +468,7 @@ func TestTheReturnAfterAnAbsenceIsRecordedAsACatchUpByLog(t *testing.T) {
 	})
 }
 
-func TestStatusFollowsTheProbe(t *testing.T) {
+func TestReplicaStatus_FollowsProbeResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFake(true)
 		n.reachable.Store(false)
@@ -502,9 +502,8 @@ func TestStatusFollowsTheProbe(t *testing.T) {
 	})
 }
 
-// Contents that are not the leader's are shown to nobody, however little the
-// reader asks for.
-func TestADivergedCopyAnswersNoRead(t *testing.T) {
+// A replica whose contents differ from the leader's serves no reads in any mode.
+func TestRead_FailsOnDivergedReplica(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.diverged.Store(7)
 		before := n.state.LastCertified()
@@ -530,8 +529,8 @@ func TestADivergedCopyAnswersNoRead(t *testing.T) {
 	})
 }
 
-// What is not damaged is still served.
-func TestADamagedCopySaysSoAndServesTheRest(t *testing.T) {
+// Records that are not corrupt are still served.
+func TestReplica_ReportsCorruptionAndKeepsServing(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		bad := []command.Damage{{Table: "history", Problem: "checksum"}}
 		n.state.damaged.Store(&bad)
@@ -544,7 +543,7 @@ func TestADamagedCopySaysSoAndServesTheRest(t *testing.T) {
 	})
 }
 
-func TestAnswersAndRefusalsNameTheOldestRevision(t *testing.T) {
+func TestRead_ReportsOldestRevisionOnSuccessAndError(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.state.revision.Store(9)
 		n.state.oldest.Store(4)
@@ -558,8 +557,9 @@ func TestAnswersAndRefusalsNameTheOldestRevision(t *testing.T) {
 	})
 }
 
-// A copy that was taken brought the node further than the log after it.
-func TestACopyTakenDuringAnAbsenceStaysOnRecord(t *testing.T) {
+// The status keeps reporting a state transfer, because it contributed more than the log entries
+// that followed it.
+func TestReplicaStatus_KeepsRecordOfStateTransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFake(true)
 		r := New(Config{}, n)
@@ -584,7 +584,7 @@ func TestACopyTakenDuringAnAbsenceStaysOnRecord(t *testing.T) {
 	})
 }
 
-func TestACopyIsLevelOnceItHasWhatItMissed(t *testing.T) {
+func TestReplicaStatus_CaughtUpOnlyAfterApplyingMissedEntries(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		status := func(when, want string) {
 			t.Helper()
@@ -618,7 +618,7 @@ func TestACopyIsLevelOnceItHasWhatItMissed(t *testing.T) {
 	})
 }
 
-func TestAPausedCopyAsksNobodyAndRefusesAtOnceWhatNeedsTheLeader(t *testing.T) {
+func TestReplica_PausedStopsProbesAndRejectsLeaderReads(t *testing.T) {
 	started(t, true, func(t *testing.T, n *fakeNode, r *Replica) {
 		n.paused.Store(true)
 		n.state.revision.Store(7)
@@ -645,7 +645,7 @@ func TestAPausedCopyAsksNobodyAndRefusesAtOnceWhatNeedsTheLeader(t *testing.T) {
 		if s := r.ReplicaStatus(); s.Running || s.Status != "paused" {
 			t.Errorf("%+v", s)
 		}
-		n.reachable.Store(false) // or it might be level before it is looked at
+		n.reachable.Store(false) // Otherwise the replica might catch up before the status is checked.
 		if err := r.Resume(t.Context()); err != nil {
 			t.Fatal(err)
 		}

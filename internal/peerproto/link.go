@@ -35,20 +35,22 @@ func (s LinkState) Faulty() bool { return s > LinkOK }
 // LosesLargeMessages reports whether the link carries small messages only.
 func (s LinkState) LosesLargeMessages() bool { return s == LinkSendFails || s == LinkReceiveFails }
 
-// LinkProbe is what the node From has found by probing its link to the node To.
+// LinkProbe is the result of the node From probing its link to the node To.
 type LinkProbe struct {
-	From, To string // node ids
+	From, To string // node IDs
 	State    LinkState
 	// RaftOnly is set if the fault affects Raft connections, but not calls.
 	RaftOnly bool
-	// Since is when the first of an unbroken series of probes with this result ended, and Latest
-	// is when the last one began. The result is certain to have held between the two.
+	// Since is when the first of a series of consecutive probes with this result finished, and
+	// Latest is when the last one started. The result is known to have held between those two
+	// times.
 	Since, Latest time.Time
 	// Detail is the error of the last probe. Only the node From knows it.
 	Detail string
 }
 
-// Describe turns a failed probe into words. name gives the name of a node by its id.
+// Describe returns a human-readable description of a failed probe. name maps a node ID to the
+// node's name.
 func (p LinkProbe) Describe(name func(id string) string) command.FaultyLink {
 	l := command.FaultyLink{From: name(p.From), To: name(p.To)}
 	if p.State == LinkReceiveFails {

@@ -1,28 +1,28 @@
 package peerproto
 
-// Condition is what a node says of itself to those who watch it.
+// Condition is the status that a node reports to the peers that monitor it.
 type Condition struct {
-	// Term is Raft's current term there; 0 while Raft does not run.
+	// Term is the node's current Raft term, or 0 if Raft is not running.
 	Term uint64
-	// Leads: it is the leader of that term.
+	// Leads reports whether the node is the leader of that term.
 	Leads bool
-	// Unfit is why it must not lead; empty while it may.
+	// Unfit is the reason why the node must not be the leader. It is empty if the node is eligible.
 	Unfit string
 }
 
-// Pulse is what a watch has learnt of the life of another node's process since it
-// began.
+// Pulse is a liveness report about a peer's process. It covers the time since this node began to
+// monitor the peer.
 type Pulse struct {
-	// Missed counts the beats, one after the other until now, in which nothing of the
-	// node arrived on any connection. They are beats of the watching process: time in
-	// which that was itself held up does not count.
+	// Missed is the number of consecutive ping intervals, up to now, in which nothing arrived from
+	// the peer on any connection. Time during which the monitoring process was itself stalled does
+	// not count.
 	Missed int
-	// Refused: the connection was lost, or never made, and its host refuses a new one.
-	// It ends when the same process answers again.
+	// Refused reports that there is no connection to the peer and its host refuses new ones. It is
+	// cleared when the same process responds again.
 	Refused bool
-	// Replaced: another process has answered in its place.
+	// Replaced reports that a different process has responded in place of the monitored one.
 	Replaced bool
-	// Said is the last that the process said of itself since the watch began; zero
-	// when it has not spoken.
+	// Said is the latest status that the peer has reported, or zero if it has not reported any
+	// since monitoring began.
 	Said Condition
 }

@@ -2,25 +2,25 @@ package peerproto
 
 import "time"
 
-// PeerSeen is what a node remembers of a peer, to notice a disk that was
-// rolled back: a peer whose Starts or LastIndex is below this went back, and so did one
-// whose start of that number is another one than was seen.
+// PeerSeen records the highest start count and log index that a node has observed of a peer, in
+// order to detect that the peer's disk was rolled back. A rollback has happened if the peer reports
+// a lower Starts or LastIndex, or the same Starts with a different Incarnation.
 type PeerSeen struct {
 	Starts      uint64 `json:"starts"`
-	Incarnation string `json:"incarnation,omitempty"` // of the process at that start
+	Incarnation string `json:"incarnation,omitempty"` // identifies the process of that start
 	LastIndex   uint64 `json:"last_index"`            // highest committed index the peer was seen to hold
-	// WentBack says how it was noticed that the peer's disk went back; empty: it did not.
-	// Such a disk is never let in again, however often it is started.
+	// WentBack describes how a rollback of the peer's disk was detected, and is empty if none was.
+	// A disk that was rolled back is rejected permanently, even after further restarts.
 	WentBack string `json:"went_back,omitempty"`
 }
 
-// Replication is how far a member has come with the log of the node that leads, by its
-// answers.
+// Replication is the leader's view of a member's progress in replicating the log, based on the
+// member's responses.
 type Replication struct {
-	Term     uint64    // of the leader; 0 when the member has answered none
-	Index    uint64    // last entry it is known to hold
-	Refusals int       // answers since then that refused what was sent
-	At       time.Time // when it last came further
-	Failure  string    // why the last request since then was lost; empty if none was
-	Busy     bool      // something is on its way to it, or it is about to answer
+	Term     uint64    // the leader's term; 0 if the member has not responded
+	Index    uint64    // the last entry that the member is known to have
+	Refusals int       // requests that the member has rejected since it last made progress
+	At       time.Time // when the member last made progress
+	Failure  string    // the error of the last failed request since At, if any
+	Busy     bool      // a request to the member is in flight
 }

@@ -8,19 +8,21 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Authorizer judges by the rules of some policies together. The rule with the longest name that fits decides; one
-// about the very name comes before one about a prefix. It never changes, so that any number may ask it at once.
+// Authorizer makes access decisions from the combined rules of a set of policies. The matching rule
+// with the longest name wins, and an exact rule takes precedence over a prefix rule with the same
+// name. An Authorizer is immutable and safe for concurrent use.
 type Authorizer struct {
-	// defaultAccess is the access to what no rule is about, but for tokens and policies: those always take a rule.
+	// defaultAccess applies when no rule matches. It does not apply to the ACL resource, which
+	// always requires a rule.
 	defaultAccess Access
 	trees         [numResources]ruleTree
 }
 
-// New makes the authorizer of some rules. otherwise is the access to what none of them is about.
+// New returns an authorizer for the rules. defaultAccess applies when no rule matches.
 func New(rules []Rule, defaultAccess Access) *Authorizer {
 	a := &Authorizer{defaultAccess: defaultAccess}
 	var of [numResources][]Rule
-	var limits []Rule // all of them for keys
+	var limits []Rule // always rules for keys
 	for _, r := range rules {
 		if r.limitOnly {
 			limits = append(limits, r)
@@ -45,31 +47,32 @@ func New(rules []Rule, defaultAccess Access) *Authorizer {
 	return a
 }
 
-// Decision is an answer, and why it is so.
+// Decision is the result of an access check.
 type Decision struct {
 	Allowed bool
-	// Rule decided; nil when none is about it.
+	// Rule is the rule that decided, or nil if no rule matched.
 	Rule *Rule
 }
 
-// May reports whether the rules give access to the resource of a name.
+// May reports whether the rules grant access to the named resource.
 func (a *Authorizer) May(access Access, r Resource, name string) bool {
 	return a.Decide(access, r, name).Allowed
 }
 
-// Decide is May with the reason.
+// Decide is like May, but also returns the rule that decided.
 func (a *Authorizer) Decide(access Access, r Resource, name string) Decision {
 	rule := a.trees[r].match(name)
 	return Decision{Allowed: allows(a.granted(r, rule), access), Rule: rule}
 }
 
-// DecideTree reports whether access is given to every name that begins with a prefix, whatever there is: a rule that
-// gives too little decides before one that gives it.
+// DecideTree checks whether the rules grant access to every possible name that starts with prefix,
+// whether or not it exists. A single rule under the prefix that grants too little denies the
+// request.
 func (a *Authorizer) DecideTree(access Access, r Resource, prefix string) Decision {
 	return a.decideScope(access, r, command.Scope{Prefix: prefix})
 }
 
-// DecideScope is DecideTree for the keys of a scope.
+// DecideScope is like DecideTree, but checks the keys in the scope s.
 func (a *Authorizer) DecideScope(access Access, s command.Scope) Decision {
 	return a.decideScope(access, Key, s)
 }
@@ -88,8 +91,8 @@ func (a *Authorizer) decideScope(access Access, r Resource, s command.Scope) Dec
 	return Decision{Allowed: true, Rule: rule}
 }
 
-// Uniform reports whether all names that begin with a prefix are judged alike for an access: who lists them needs
-// ask for none of them then.
+// Uniform reports whether all names that start with prefix get the same decision for access, and if
+// so, whether it is allowed. In that case a listing does not need to check each name.
 func (a *Authorizer) Uniform(access Access, r Resource, prefix string) (allowed, uniform bool) {
 	tree := &a.trees[r]
 	allowed = allows(a.granted(r, tree.matchPrefix(prefix)), access)
@@ -113,18 +116,21 @@ func (a *Authorizer) granted(r Resource, rule *Rule) Access {
 
 func allows(given, wanted Access) bool { return given >= wanted && given > Deny }
 
-// ruleTree finds the rule that decides among those of one resource. All are sorted by name, and each knows the
-// longest prefix above it, so that a search takes as many steps as prefixes lie in each other.
+// ruleTree finds the deciding rule among the rules for one resource type. The rules are sorted by
+// name, and each links to its enclosing prefix rule. A lookup is a binary search followed by one
+// step for each level of nested prefixes.
 type ruleTree struct {
 	rules []Rule
-	// parent has, for each rule, the place of the one with the longest prefix of its name; -1 when there is none.
+	// parent holds, for each rule, the index of the longest other prefix rule that matches its
+	// name, or -1.
 	parent []int
 }
 
 func newRuleTree(rules []Rule) ruleTree {
 	slices.SortFunc(rules, func(a, b Rule) int {
-		// The prefix comes before the very name, so that it can be above it. Of two about the same, the stronger comes
-		// first, and the others go.
+		// A prefix rule sorts before the exact rule with the same name, so that it can be that
+		// rule's parent. Among duplicates, the rule with the highest precedence sorts first, and
+		// CompactFunc drops the rest.
 		return cmp.Or(strings.Compare(a.Name, b.Name), compareBool(b.Prefix, a.Prefix), cmp.Compare(precedence(b), precedence(a)))
 	})
 	rules = slices.CompactFunc(rules, func(a, b Rule) bool { return a.Name == b.Name && a.Prefix == b.Prefix })
@@ -158,7 +164,8 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// prefixOf is the place of the longest prefix of a name, when the rule at i is the last one before the name.
+// prefixOf returns the index of the longest prefix rule that matches name, or -1. i must be the
+// index of the last rule that sorts at or before name.
 func (t *ruleTree) prefixOf(i int, name string) int {
 	for i >= 0 && !(t.rules[i].Prefix && strings.HasPrefix(name, t.rules[i].Name)) {
 		i = t.parent[i]
@@ -166,7 +173,8 @@ func (t *ruleTree) prefixOf(i int, name string) int {
 	return i
 }
 
-// search is the place of the first rule whose name is greater; or, with same, not less.
+// search returns the index of the first rule whose name is greater than name or, if inclusive is
+// true, greater or equal.
 func (t *ruleTree) search(name string, inclusive bool) int {
 	lo, hi := 0, len(t.rules)
 	for lo < hi {
@@ -180,16 +188,17 @@ func (t *ruleTree) search(name string, inclusive bool) int {
 	return lo
 }
 
-// match is the rule that decides about a name; nil when none does.
+// match returns the rule that decides access to name, or nil if no rule matches.
 func (t *ruleTree) match(name string) *Rule {
 	i := t.search(name, false) - 1
 	if i >= 0 && t.rules[i].Name == name {
-		return &t.rules[i] // the very name, or, if no rule has that, the prefix that is all of it
+		// This is the exact rule if there is one, and otherwise the prefix rule with the same name.
+		return &t.rules[i]
 	}
 	return t.at(t.prefixOf(i, name))
 }
 
-// matchPrefix is the rule that decides about names which begin with a prefix, where no longer one does.
+// matchPrefix returns the longest prefix rule that covers all names starting with prefix, or nil.
 func (t *ruleTree) matchPrefix(prefix string) *Rule {
 	return t.at(t.prefixOf(t.search(prefix, false)-1, prefix))
 }
@@ -201,7 +210,7 @@ func (t *ruleTree) at(i int) *Rule {
 	return &t.rules[i]
 }
 
-// under gives the rules about names that begin with a prefix, but for that about all of them.
+// under returns the rules whose names start with prefix, except the prefix rule for prefix itself.
 func (t *ruleTree) under(prefix string) []*Rule {
 	var under []*Rule
 	for i := t.search(prefix, true); i < len(t.rules) && strings.HasPrefix(t.rules[i].Name, prefix); i++ {
@@ -212,9 +221,10 @@ func (t *ruleTree) under(prefix string) []*Rule {
 	return under
 }
 
-// Skip is behind which name the next one may be judged otherwise than a name, so that whoever lists many passes by
-// those that are refused in one step; more is false when there is none. Names are UTF-8, in which the byte 0xff does
-// not occur.
+// Skip returns a position such that all names greater than name and up to that position get the
+// same decision as name. A listing uses it to jump over a run of denied names. more is false if the
+// decision is the same for all later names. Skip relies on names being UTF-8, which never contains
+// the byte 0xff.
 func (a *Authorizer) Skip(r Resource, name string) (after string, more bool) {
 	t := &a.trees[r]
 	i := t.search(name, false)
@@ -232,7 +242,7 @@ func (a *Authorizer) Skip(r Resource, name string) (after string, more bool) {
 	return after, more
 }
 
-// before is a text that no name is between and a given one.
+// before returns a string that sorts before name, with no valid name in between.
 func before(name string) string {
 	last := len(name) - 1
 	if name[last] == 0 {

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Describe returns the kind ("token", "policy" or "role") and a name for the record in a setting. The name has no secret. ok
-// is false for the other settings of access control, which are indexes and usage data.
+// Describe returns the kind ("token", "policy" or "role") and a display name of the record in a
+// setting. The name contains no secret. ok is false for the other ACL settings, which hold indexes
+// and usage data.
 func Describe(setting string, value []byte) (kind, name string, ok bool) {
 	var record struct{ Accessor, Description, Name string }
 	_ = json.Unmarshal(value, &record) // a record that cannot be decoded is still listed, without a name

@@ -14,17 +14,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Tokens, policies and roles are settings of the cluster, so that each site has them:
+// Tokens, policies and roles are stored as cluster settings, so they are replicated to every site:
 //
-//	acl/token/HASH         a Token, under the hash of its secret; the secret itself is nowhere
-//	acl/accessor/ID        the hash of the token with that accessor
-//	acl/expiry/TIME/ID     the hash of a token that ends then
-//	acl/use/ID             the Use of the token with that accessor
-//	acl/certificate/NAME   the hash of the token that certificates of the name stand for
+//	acl/token/HASH         a Token, keyed by the hash of its secret; the secret is not stored
+//	acl/accessor/ID        the hash of the token with that accessor ID
+//	acl/expiry/TIME/ID     the hash of a token that expires at that time
+//	acl/use/ID             the Use of the token with that accessor ID
+//	acl/certificate/NAME   the hash of the token for client certificates with that name
 //	acl/policy/ID          a Policy
 //	acl/policy-name/NAME   the ID of the policy with that name
-//	acl/role/ID, acl/role-name/NAME
-//	acl/bootstrap          there once the first token was made; its revision is what a reset names
+//	acl/role/ID            a Role
+//	acl/role-name/NAME     the ID of the role with that name
+//	acl/bootstrap          exists after bootstrapping; a reset must specify its revision
 const (
 	spaceTokens    = "acl/token/"
 	spaceAccessors = "acl/accessor/"
@@ -33,15 +34,16 @@ const (
 	spacePolicies  = "acl/policy/"
 	spaceRoles     = "acl/role/"
 	bootstrapped   = "acl/bootstrap"
-	// nameIndexSuffix is put before the last slash for the names of things.
+	// nameIndexSuffix replaces the trailing slash of a record prefix to form the prefix of its name
+	// index.
 	nameIndexSuffix = "-name/"
 )
 
-// What is there from the beginning, with the names that it has in Consul.
+// The IDs of the built-in policies and the anonymous token. They are the same as in Consul.
 const (
 	ManagementPolicy = "00000000-0000-0000-0000-000000000001"
 	ReadOnlyPolicy   = "00000000-0000-0000-0000-000000000002"
-	// Anonymous is the accessor of the token that stands for those who name none.
+	// Anonymous is the accessor ID of the token that applies to requests without a token.
 	Anonymous       = "00000000-0000-0000-0000-000000000002"
 	anonymousSecret = "anonymous"
 )
@@ -57,30 +59,33 @@ var builtin = []*Policy{
 	},
 }
 
-// IsBuiltin reports whether a policy is there from the beginning, and stays as it is.
+// IsBuiltin reports whether the policy with the given ID is built in, and therefore cannot be
+// changed.
 func IsBuiltin(policy string) bool {
 	return slices.ContainsFunc(builtin, func(p *Policy) bool { return p.ID == policy })
 }
 
-// Records are the settings in which all is kept; a command.View has them.
+// Records provides read access to the cluster settings in which ACL data is stored. command.View
+// implements it.
 type Records interface {
 	Setting(name string) (value []byte, revision uint64, err error)
 	Settings(prefix, after string, fn func(command.Setting) bool) error
 }
 
-// ErrNotFound says that there is no token, policy or role of a name. Clients look for its text.
+// ErrNotFound means that a token, policy or role does not exist. Consul's clients match its text,
+// so it must not change.
 var ErrNotFound = errors.New("ACL not found")
 
-// Revisions are when a record was made and last changed.
+// Revisions holds the revisions at which a record was created and last modified.
 type Revisions struct {
 	Create uint64 `json:"-"`
 	Modify uint64 `json:"-"`
 }
 
-// Token is what a secret stands for.
+// Token is the stored form of an ACL token.
 type Token struct {
 	Revisions
-	// Secret is the hash of the secret: see Hash.
+	// Secret is the hash of the token's secret (see Hash), not the secret itself.
 	Secret      string `json:"-"`
 	Accessor    string
 	Description string   `json:",omitempty"`
@@ -89,18 +94,21 @@ type Token struct {
 	Local       bool     `json:",omitempty"`
 	Created     time.Time
 	Expires     time.Time `json:",omitzero"`
-	// Sites and Addresses, where there are some, are those at whose nodes and from which the token holds.
+	// Sites and Addresses, if not empty, restrict the token to nodes at these sites and to clients
+	// in these address ranges.
 	Sites     []string       `json:",omitempty"`
 	Addresses []netip.Prefix `json:",omitempty"`
-	// Root is the prefix that the token sees as the whole store; empty: all there is.
+	// Root is the key prefix that the token sees as the whole store. It is empty for an unconfined
+	// token.
 	Root string `json:",omitempty"`
-	// Certificates are names of client certificates that stand for the token.
+	// Certificates lists the names in client certificates that authenticate as this token.
 	Certificates []string `json:",omitempty"`
-	// Identities are those of services, nodes and templates, which Holdfast keeps and gives nothing for.
+	// Identities holds Consul's service identities, node identities and templated policies. They
+	// are stored but grant nothing.
 	Identities map[string]json.RawMessage `json:",omitempty"`
 }
 
-// Policy is a set of rules with a name.
+// Policy is a named set of rules.
 type Policy struct {
 	Revisions
 	ID, Name    string
@@ -109,7 +117,7 @@ type Policy struct {
 	Datacenters []string `json:",omitempty"`
 }
 
-// Role is a set of policies with a name.
+// Role is a named set of policies.
 type Role struct {
 	Revisions
 	ID, Name    string
@@ -118,17 +126,18 @@ type Role struct {
 	Identities  map[string]json.RawMessage `json:",omitempty"`
 }
 
-// Hash is what is kept of a secret. Secrets are random, so that nobody can try them all.
+// Hash returns the hash under which a token's secret is stored. A fast, unsalted hash is sufficient
+// because secrets are random and cannot be guessed.
 func Hash(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(sum[:])
 }
 
-// load reads a record into v; ErrNotFound when there is none.
+// load decodes the setting with the given name into v. It returns ErrNotFound if there is none.
 func load(r Records, name string, v any, at *Revisions) error {
 	found := false
 	var bad error
-	// The record with the very name is the first that begins with it.
+	// If the setting exists, it is the first one that has its name as a prefix.
 	err := r.Settings(name, "", func(s command.Setting) bool {
 		if s.Name == name {
 			found = true
@@ -150,7 +159,7 @@ func decode(s *command.Setting, v any, at *Revisions) error {
 	return nil
 }
 
-// each calls fn for all records of a space.
+// each calls fn for every record whose setting name starts with space.
 func each[T any](r Records, space string, at func(*T) *Revisions, fn func(name string, v *T)) error {
 	var bad error
 	err := r.Settings(space, "", func(s command.Setting) bool {
@@ -163,7 +172,7 @@ func each[T any](r Records, space string, at func(*T) *Revisions, fn func(name s
 	return errors.Join(err, bad)
 }
 
-// TokenBySecret finds the token of a hash.
+// TokenBySecret returns the token whose secret has the given hash, or ErrNotFound.
 func TokenBySecret(r Records, hash string) (*Token, error) {
 	t := &Token{Secret: hash}
 	err := load(r, spaceTokens+hash, t, &t.Revisions)
@@ -176,7 +185,7 @@ func TokenBySecret(r Records, hash string) (*Token, error) {
 	return t, nil
 }
 
-// TokenByAccessor finds the token with an accessor.
+// TokenByAccessor returns the token with the given accessor ID, or ErrNotFound.
 func TokenByAccessor(r Records, accessor string) (*Token, error) {
 	if accessor == Anonymous {
 		return TokenBySecret(r, Hash(anonymousSecret))
@@ -188,7 +197,8 @@ func TokenByAccessor(r Records, accessor string) (*Token, error) {
 	return TokenBySecret(r, hash)
 }
 
-// TokenByCertificate finds the token that a client certificate with one of the names stands for.
+// TokenByCertificate returns the token for the first of a client certificate's names that has one,
+// or ErrNotFound.
 func TokenByCertificate(r Records, names []string) (*Token, error) {
 	for _, name := range names {
 		hash, at, err := r.Setting(spaceNames + name)
@@ -202,7 +212,7 @@ func TokenByCertificate(r Records, names []string) (*Token, error) {
 	return nil, ErrNotFound
 }
 
-// Tokens gives all tokens, that of the anonymous first.
+// Tokens returns all tokens, starting with the anonymous token.
 func Tokens(r Records) ([]*Token, error) {
 	anonymous, err := TokenByAccessor(r, Anonymous)
 	if err != nil {
@@ -217,7 +227,7 @@ func Tokens(r Records) ([]*Token, error) {
 	return all, err
 }
 
-// PolicyByID finds a policy.
+// PolicyByID returns the policy with the given ID, or ErrNotFound.
 func PolicyByID(r Records, id string) (*Policy, error) {
 	for _, p := range builtin {
 		if p.ID == id {
@@ -231,7 +241,7 @@ func PolicyByID(r Records, id string) (*Policy, error) {
 	return p, nil
 }
 
-// PolicyByName finds a policy.
+// PolicyByName returns the policy with the given name, or ErrNotFound.
 func PolicyByName(r Records, name string) (*Policy, error) {
 	for _, p := range builtin {
 		if p.Name == name {
@@ -245,14 +255,14 @@ func PolicyByName(r Records, name string) (*Policy, error) {
 	return PolicyByID(r, id)
 }
 
-// Policies gives all policies.
+// Policies returns all policies, starting with the built-in ones.
 func Policies(r Records) ([]*Policy, error) {
 	all := slices.Clone(builtin)
 	err := each(r, spacePolicies, func(p *Policy) *Revisions { return &p.Revisions }, func(_ string, p *Policy) { all = append(all, p) })
 	return all, err
 }
 
-// RoleByID finds a role.
+// RoleByID returns the role with the given ID, or ErrNotFound.
 func RoleByID(r Records, id string) (*Role, error) {
 	role := &Role{}
 	if err := load(r, spaceRoles+id, role, &role.Revisions); err != nil {
@@ -261,7 +271,7 @@ func RoleByID(r Records, id string) (*Role, error) {
 	return role, nil
 }
 
-// RoleByName finds a role.
+// RoleByName returns the role with the given name, or ErrNotFound.
 func RoleByName(r Records, name string) (*Role, error) {
 	id, err := lookup(r, nameOf(spaceRoles, name))
 	if err != nil {
@@ -270,7 +280,7 @@ func RoleByName(r Records, name string) (*Role, error) {
 	return RoleByID(r, id)
 }
 
-// Roles gives all roles.
+// Roles returns all roles.
 func Roles(r Records) (all []*Role, err error) {
 	err = each(r, spaceRoles, func(role *Role) *Revisions { return &role.Revisions }, func(_ string, role *Role) { all = append(all, role) })
 	return all, err
@@ -289,13 +299,14 @@ func lookup(r Records, setting string) (string, error) {
 	return string(id), err
 }
 
-// Bootstrapped is the revision at which the first token was made, or made anew after a reset; 0 when none was.
+// Bootstrapped returns the revision of the most recent ACL bootstrap, or 0 if there has been none.
 func Bootstrapped(r Records) (uint64, error) {
 	_, at, err := r.Setting(bootstrapped)
 	return at, err
 }
 
-// Bootstrap is the change that makes the first token, if nobody has made one since the revision at.
+// Bootstrap returns a change that creates the initial management token t. The change applies only
+// if Bootstrapped still returns at.
 func Bootstrap(at uint64, t *Token) *command.SettingsChange {
 	c := &command.SettingsChange{Changes: []command.SettingChange{{Name: bootstrapped, Value: []byte(t.Accessor), CAS: true, Index: at}}}
 	c.Changes = append(c.Changes, PutToken(nil, t).Changes...)
@@ -305,7 +316,7 @@ func Bootstrap(at uint64, t *Token) *command.SettingsChange {
 func put(name string, v any, at uint64) command.SettingChange {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // text, times and JSON that was read
+		panic(err) // Records hold only strings, times and valid JSON.
 	}
 	return command.SettingChange{Name: name, Value: b, CAS: true, Index: at}
 }
@@ -314,10 +325,11 @@ func expiry(t *Token) string {
 	return fmt.Sprintf("%s%s/%s", spaceExpiries, t.Expires.UTC().Format(expiryFormat), t.Accessor)
 }
 
-// expiryFormat sorts as the times do.
+// expiryFormat has a fixed width, so that formatted times sort chronologically.
 const expiryFormat = "2006-01-02T15:04:05.000000000Z"
 
-// PutToken is the change that adds a token, or puts it in the place of an old one, if that is as it was.
+// PutToken returns a change that creates t if old is nil, and otherwise replaces old with t. The
+// change applies only if old has not been modified since it was read.
 func PutToken(old, t *Token) *command.SettingsChange {
 	c := &command.SettingsChange{}
 	if old == nil || old.Modify == 0 {
@@ -349,7 +361,8 @@ func PutToken(old, t *Token) *command.SettingsChange {
 	return c
 }
 
-// DeleteToken is the change that removes a token, if it is as it was.
+// DeleteToken returns a change that deletes t and its index entries. The change applies only if t
+// has not been modified since it was read.
 func DeleteToken(t *Token) *command.SettingsChange {
 	c := &command.SettingsChange{Changes: []command.SettingChange{
 		{Name: spaceTokens + t.Secret, Delete: true, CAS: true, Index: t.Modify}, {Name: spaceAccessors + t.Accessor, Delete: true},
@@ -364,11 +377,11 @@ func DeleteToken(t *Token) *command.SettingsChange {
 	return c
 }
 
-// maxSwept is how many tokens that have ended go with each that is made. So there are never many, and nobody has to look
-// for them.
+// maxSwept is the number of expired tokens that are deleted whenever a token is created. This keeps
+// the number of expired tokens small without a background task.
 const maxSwept = 8
 
-// Sweep adds to a change the removal of some tokens that have ended.
+// Sweep adds the deletion of up to maxSwept expired tokens to c.
 func Sweep(r Records, now time.Time, c *command.SettingsChange) error {
 	var expired []string // hashes of their secrets
 	err := r.Settings(spaceExpiries, "", func(s command.Setting) bool {
@@ -390,7 +403,8 @@ func Sweep(r Records, now time.Time, c *command.SettingsChange) error {
 	return err
 }
 
-// PutPolicy is the change that adds a policy, or puts it in the place of an old one, if that is as it was.
+// PutPolicy returns a change that creates p if old is nil, and otherwise replaces old with p. The
+// change applies only if old has not been modified since it was read.
 func PutPolicy(old, p *Policy) *command.SettingsChange {
 	oldName, at := "", uint64(0)
 	if old != nil {
@@ -399,7 +413,7 @@ func PutPolicy(old, p *Policy) *command.SettingsChange {
 	return putNamed(spacePolicies, p.ID, oldName, p.Name, p, at)
 }
 
-// PutRole is PutPolicy for a role.
+// PutRole is like PutPolicy, but for a role.
 func PutRole(old, role *Role) *command.SettingsChange {
 	oldName, at := "", uint64(0)
 	if old != nil {
@@ -419,12 +433,13 @@ func putNamed(space, id, oldName, name string, v any, at uint64) *command.Settin
 	return c
 }
 
-// DeletePolicy is the change that removes a policy. Tokens that had it go on without.
+// DeletePolicy returns a change that deletes p. Tokens that refer to the policy remain valid, but
+// lose its rules.
 func DeletePolicy(p *Policy) *command.SettingsChange {
 	return deleteNamed(spacePolicies, p.ID, p.Name, p.Modify)
 }
 
-// DeleteRole is DeletePolicy for a role.
+// DeleteRole is like DeletePolicy, but for a role.
 func DeleteRole(r *Role) *command.SettingsChange {
 	return deleteNamed(spaceRoles, r.ID, r.Name, r.Modify)
 }

@@ -14,32 +14,34 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Identity is who asks: a token, and what its policies allow.
+// Identity is an authenticated caller: a token, and an authorizer for the token's policies.
 type Identity struct {
 	*Token
 	*Authorizer
-	// ID is the token's accessor.
+	// ID is the token's accessor ID.
 	ID   command.UUID
 	uses *uses
-	// Changed is what the resolver's number was when this was found.
+	// Changed is the value of Resolver.Changed at the time the identity was resolved.
 	Changed uint64
 }
 
-// Ended reports whether the token is over.
+// Ended reports whether the token has expired at the time now.
 func (i *Identity) Ended(now time.Time) bool { return !i.Expires.IsZero() && !now.Before(i.Expires) }
 
-// Resolver finds who a secret stands for. It remembers those it has found until any setting of the cluster changes,
-// and never that there was none.
+// Resolver resolves secrets and client certificates to identities. It caches an identity until any
+// cluster setting changes. It never caches the fact that a secret is unknown. It is safe for
+// concurrent use.
 type Resolver struct {
-	// Read reads the cluster's state, this node's as it is or, with newest, what the leader knows.
+	// Read calls fn with a view of the cluster's state. If consistent is true, the view must be as
+	// current as the leader's. Otherwise it is the local state.
 	Read func(ctx context.Context, consistent bool, fn func(command.View) error) error
-	// Changed goes up whenever a setting may have changed.
+	// Changed returns a counter that increases whenever a setting may have changed.
 	Changed func() uint64
-	// Default is the access to what no rule is about.
+	// Default is the access that applies when no rule matches.
 	Default Access
 
 	cache atomic.Pointer[identityCache]
-	uses  sync.Map // from accessor to *uses
+	uses  sync.Map // maps accessor IDs to *uses
 
 	mu     sync.Mutex
 	parsed map[string]parsedPolicy // by ID, guarded by mu
@@ -48,13 +50,14 @@ type Resolver struct {
 // maxCached limits the cached identities, and the cached policies. A full cache is emptied.
 const maxCached = 1 << 15
 
-// identityCache are those found while the number of changes stayed the same.
+// identityCache holds the identities that were resolved while Resolver.Changed had one particular
+// value.
 type identityCache struct {
 	changed  uint64
 	mu       sync.RWMutex
 	bySecret map[[sha256.Size]byte]*Identity // by the hash of the secret, guarded by mu
 	byID     map[command.UUID]*Identity      // by accessor, guarded by mu
-	byName   map[string]*Identity            // by the names of certificates, nil for those without a token here; guarded by mu
+	byName   map[string]*Identity            // by certificate names, nil if they have no token locally; guarded by mu
 }
 
 func (i *identityCache) get(find func() *Identity) *Identity {
@@ -74,14 +77,16 @@ func (i *identityCache) put(keep func()) {
 	keep()
 }
 
-// parsedPolicy are the rules of a policy and their text. A revision would not tell: archives bring their own.
+// parsedPolicy caches the parsed rules of a policy. The text is the cache key, because a restored
+// snapshot can contain different rules at the same revision.
 type parsedPolicy struct {
 	text  string
 	rules []Rule
 }
 
-// Resolve finds who a secret stands for, or without one a client certificate with these names: without either, the
-// anonymous. ErrNotFound when there is no such token, nor at the leader.
+// Resolve returns the identity for a secret. If secret is empty, it uses the names in the client's
+// certificate, and falls back to the anonymous token. It returns ErrNotFound if the token has
+// expired, or exists neither locally nor at the leader.
 func (r *Resolver) Resolve(ctx context.Context, secret string, certified []string) (*Identity, error) {
 	if secret == "" && len(certified) > 0 {
 		if id, err := r.resolveCertificate(ctx, certified); !errors.Is(err, ErrNotFound) {
@@ -91,7 +96,7 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 	if secret == "" {
 		secret = anonymousSecret
 	}
-	sum := sha256.Sum256(append(make([]byte, 0, 64), secret...)) // on the stack
+	sum := sha256.Sum256(append(make([]byte, 0, 64), secret...)) // avoids a heap allocation
 	known := r.currentCache()
 	id := known.get(func() *Identity { return known.bySecret[sum] })
 	if id == nil {
@@ -104,7 +109,7 @@ func (r *Resolver) Resolve(ctx context.Context, secret string, certified []strin
 	return id.unlessExpired()
 }
 
-// ResolveAccessor is Resolve for the token with an accessor.
+// ResolveAccessor is like Resolve, but looks up the token by its accessor ID.
 func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (*Identity, error) {
 	known := r.currentCache()
 	id := known.get(func() *Identity { return known.byID[accessor] })
@@ -118,8 +123,10 @@ func (r *Resolver) ResolveAccessor(ctx context.Context, accessor command.UUID) (
 	return id.unlessExpired()
 }
 
-// resolveCertificate is Resolve for the names of a client certificate, by this node's state alone: its client may come
-// as the anonymous. That it has no token here is no ground for a refusal; see SeekCertificate.
+// resolveCertificate returns the identity for the names in a client certificate. It consults only
+// the local state, because many certificates have no token and their clients are simply anonymous.
+// A token may therefore be missed, so a caller must try SeekCertificate before it rejects a
+// request.
 func (r *Resolver) resolveCertificate(ctx context.Context, names []string) (*Identity, error) {
 	known, all := r.currentCache(), strings.Join(names, "\x00")
 	var looked bool
@@ -136,13 +143,15 @@ func (r *Resolver) resolveCertificate(ctx context.Context, names []string) (*Ide
 	return id.unlessExpired()
 }
 
-// SeekCertificate asks the leader for the token of a client certificate, and reports whether Resolve now finds one.
+// SeekCertificate looks up the token of a client certificate with a consistent read, and reports
+// whether there is one. If so, Resolve finds it from then on.
 func (r *Resolver) SeekCertificate(ctx context.Context, names []string) bool {
 	id, err := r.readCertificate(ctx, true, names)
 	return err == nil && id != nil
 }
 
-// readCertificate finds and remembers the token of a client certificate; nil when it has none.
+// readCertificate looks up and caches the identity for a client certificate. It returns nil if the
+// certificate has no token.
 func (r *Resolver) readCertificate(ctx context.Context, consistent bool, names []string) (id *Identity, err error) {
 	known, all := r.currentCache(), strings.Join(names, "\x00")
 	err = r.Read(ctx, consistent, func(v command.View) error {
@@ -161,9 +170,10 @@ func (r *Resolver) readCertificate(ctx context.Context, consistent bool, names [
 	return id, nil
 }
 
-// currentCache are the identities that count now.
+// currentCache returns the identity cache, which it first replaces with an empty one if the
+// settings have changed.
 func (r *Resolver) currentCache() *identityCache {
-	// The number comes before the state that is read: what changes in between is looked for again.
+	// Read the counter before the state, so that a change in between invalidates the cached result.
 	changed := r.Changed()
 	known := r.cache.Load()
 	if known == nil || known.changed != changed {
@@ -173,7 +183,8 @@ func (r *Resolver) currentCache() *identityCache {
 	return known
 }
 
-// find looks in this node's state, and for what it lacks in what the leader knows: it may be too new for this copy.
+// find calls look on the local state. If the token is not found, it tries again with a consistent
+// read, because the token may be newer than the local replica.
 func (r *Resolver) find(ctx context.Context, known *identityCache, look func(v command.View) (*Identity, error)) (id *Identity, err error) {
 	in := func(v command.View) (err error) {
 		id, err = look(v)
@@ -196,7 +207,8 @@ func (i *Identity) unlessExpired() (*Identity, error) {
 	return i, nil
 }
 
-// ByAccessor finds what the token with an accessor may do.
+// ByAccessor returns the identity, in v, of the token with the given accessor ID. It bypasses the
+// identity cache.
 func (r *Resolver) ByAccessor(v command.View, accessor string) (*Identity, error) {
 	t, err := TokenByAccessor(v, accessor)
 	if err != nil {
@@ -209,7 +221,7 @@ func (r *Resolver) ByAccessor(v command.View, accessor string) (*Identity, error
 	return i.unlessExpired()
 }
 
-// identify gathers the rules of a token.
+// identify builds the identity for the token with the given hash from its policies and roles.
 func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 	t, err := TokenBySecret(v, hash)
 	if err != nil {
@@ -219,7 +231,7 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 	for _, id := range t.Roles {
 		role, err := RoleByID(v, id)
 		if errors.Is(err, ErrNotFound) {
-			continue // it was deleted since
+			continue // The role has been deleted.
 		}
 		if err != nil {
 			return nil, err
@@ -248,7 +260,7 @@ func (r *Resolver) identify(v command.View, hash string) (*Identity, error) {
 	return &Identity{Token: t, Authorizer: New(rules, r.Default), ID: command.ParseUUID(t.Accessor), uses: seen.(*uses)}, nil
 }
 
-// CountsIn reports whether the rules of a policy count in a datacenter.
+// CountsIn reports whether the policy applies in the given datacenter.
 func (p *Policy) CountsIn(datacenter string) bool {
 	return len(p.Datacenters) == 0 || slices.Contains(p.Datacenters, datacenter)
 }

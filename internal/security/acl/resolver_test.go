@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// An archive may bring a policy of the same ID and revision with other rules.
-func TestARestoredPolicyIsParsedAnew(t *testing.T) {
+// A restored snapshot may contain a policy with the same ID and revision but different rules.
+func TestResolver_ReparsesRestoredPolicy(t *testing.T) {
 	var r Resolver
 	for text, want := range map[string]Access{`acl = "read"`: Read, `acl = "write"`: Write} {
 		if rules, err := r.rulesOf(&Policy{ID: "p", Rules: text}); err != nil || rules[0].Access != want {

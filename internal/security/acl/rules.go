@@ -1,5 +1,7 @@
-// Package acl judges what a token may do: it reads the rules of policies, as Consul has them, and answers
-// whether they allow an action. It knows neither where policies are kept nor who asks.
+// Package acl implements Consul-compatible access control. It parses policies (Parse), decides
+// whether their rules allow an action (Authorizer), defines how tokens, policies and roles are
+// stored in the cluster's settings, and resolves a secret or a client certificate to the caller's
+// rights (Resolver). Package http enforces the decisions.
 package acl
 
 import (
@@ -16,15 +18,15 @@ import (
 	"github.com/hashicorp/hcl/hcl/token"
 )
 
-// Access is what a rule gives. Each includes those before it, but Deny.
+// Access is an access level. From Read upward, each level includes the lower ones.
 type Access uint8
 
-// The kinds of access. None is that of something no rule is about.
+// The access levels. None is the zero value, and means that no rule applies.
 const (
 	None Access = iota
 	Deny
 	Read
-	List // keys only: all that is under a prefix, in one answer
+	List // for keys only: allows listing a prefix
 	Write
 )
 
@@ -32,10 +34,10 @@ var accessNames = [...]string{None: "none", Deny: "deny", Read: "read", List: "l
 
 func (a Access) String() string { return accessNames[a] }
 
-// Resource is what a rule is about.
+// Resource is the type of object to which a rule applies.
 type Resource uint8
 
-// The resources. Those from Operator on have no names: there is one of each.
+// The resource types. Operator and ACL are singletons, so their rules have no name.
 const (
 	Key Resource = iota
 	Session
@@ -49,10 +51,11 @@ var resourceNames = [...]string{Key: "key", Session: "session", Agent: "agent", 
 
 func (r Resource) String() string { return resourceNames[r] }
 
-// named reports whether there are many of the resource, each with a name.
+// named reports whether rules for the resource type have a name.
 func (r Resource) named() bool { return r < Operator }
 
-// Rule gives access to one thing, or to all whose names begin with a prefix.
+// Rule sets the access level for one named resource or, if Prefix is true, for all resources whose
+// names start with Name.
 type Rule struct {
 	Resource Resource
 	Name     string
@@ -76,11 +79,11 @@ func (r *Rule) String() string {
 	return fmt.Sprintf("%s %q { policy = %q }", kind, r.Name, r.Access)
 }
 
-// Largest is how long the rules of a policy may be, in bytes.
+// Largest is the maximum size of a policy's rules, in bytes.
 const Largest = 256 << 10
 
-// consulOnlyResources are resources of Consul that Holdfast does not have. Rules about them are taken, so that policies can be
-// carried over as they are, and do nothing.
+// consulOnlyResources lists Consul's resource types that Holdfast does not have. Rules for them are
+// accepted and ignored, so that policies can be migrated unchanged.
 var consulOnlyResources = []string{
 	"service", "service_prefix", "node", "node_prefix", "event", "event_prefix", "query", "query_prefix",
 	"identity", "identity_prefix", "keyring", "mesh", "peering",
@@ -123,7 +126,7 @@ func parse(text string) (p *policyParser, err error) {
 	// Ignore a byte order mark and Windows line endings.
 	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
-		// The library takes JSON of which the end is missing.
+		// The hcl package accepts truncated JSON, so validate it first.
 		if err := json.Unmarshal([]byte(text), new(any)); err != nil {
 			return nil, fmt.Errorf("the JSON is not whole, or wrong: %w", err)
 		}
@@ -132,7 +135,8 @@ func parse(text string) (p *policyParser, err error) {
 	if nestingDepth(text) > maxDepth {
 		return nil, fmt.Errorf("blocks lie in more than %d others", maxDepth)
 	}
-	defer func() { // the library panics at escapes that it has let pass, such as \400
+	// The hcl package panics on some escapes that its scanner accepts, such as \400.
+	defer func() {
 		if cause := recover(); cause != nil {
 			p, err = nil, fmt.Errorf("the rules cannot be read: %v", cause)
 		}
@@ -157,7 +161,8 @@ func parse(text string) (p *policyParser, err error) {
 
 var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 
-// plainEscapes writes a string of valid JSON without the escapes that the library does not know: \/ and surrogate pairs.
+// plainEscapes re-encodes a valid JSON string without the escapes that the hcl package does not
+// support: \/ and surrogate pairs.
 func plainEscapes(quoted string) string {
 	var s string
 	_ = json.Unmarshal([]byte(quoted), &s)
@@ -165,10 +170,12 @@ func plainEscapes(quoted string) string {
 	return string(b)
 }
 
-// maxDepth is how many blocks may lie in each other; rules have two or three. The library's time grows with their square.
+// maxDepth limits the nesting of blocks, because the hcl package's parsing time is quadratic in the
+// depth. Real rules are two or three levels deep.
 const maxDepth = 8
 
-// nestingDepth is how many brackets are open at most, outside text and comments.
+// nestingDepth returns the maximum nesting depth of braces and brackets in text, ignoring strings
+// and comments.
 func nestingDepth(text string) (most int) {
 	for i, open := 0, 0; i < len(text); i++ {
 		until := ""
@@ -200,12 +207,12 @@ func nestingDepth(text string) (most int) {
 	return most
 }
 
-// policyParser gathers the rules of a policy. In JSON, and in older policies, the names of a block may each open an
-// object: it gathers them until a rule is whole.
+// policyParser collects the rules of a policy. In JSON and in older policies, each label of a block
+// can be a nested object, so the parser accumulates labels until it has a complete rule.
 type policyParser struct {
 	rules []Rule
 	notes []string
-	// misleading is the first reason to reject the policy that does not apply to policies which are already stored.
+	// misleading is the first error that rejects a new policy but is tolerated in a stored one.
 	misleading error
 }
 
@@ -363,7 +370,8 @@ func (p *policyParser) item(names []string, value ast.Node) error {
 	return errorAt(at, `a rule about %s is written as %s "NAME" { policy = "read" }`, names[0], names[0])
 }
 
-// ResourceNamed finds a resource by the name that rules have for it; prefix: of all names with a prefix.
+// ResourceNamed returns the resource type for a keyword such as "key" or "key_prefix". prefix
+// reports whether the keyword is the prefix form.
 func ResourceNamed(name string) (r Resource, prefix, known bool) {
 	for r = range numResources {
 		if r.String() == name {
@@ -376,10 +384,10 @@ func ResourceNamed(name string) (r Resource, prefix, known bool) {
 	return 0, false, false
 }
 
-// IsElsewhere reports whether Consul has a resource of the name, and Holdfast has none.
+// IsElsewhere reports whether name is a Consul resource type that Holdfast does not have.
 func IsElsewhere(name string) bool { return slices.Contains(consulOnlyResources, name) }
 
-// AccessNamed finds a kind of access that may be asked for.
+// AccessNamed returns the access level for "read", "list" or "write".
 func AccessNamed(name string) (Access, bool) {
 	for a := Read; int(a) < len(accessNames); a++ {
 		if a.String() == name {
@@ -389,7 +397,7 @@ func AccessNamed(name string) (Access, bool) {
 	return None, false
 }
 
-// accessOf reads what a rule gives.
+// accessOf parses the access level of a rule for the resource type r.
 func accessOf(value ast.Node, r Resource) (Access, error) {
 	if word, ok := stringOf(value); ok {
 		for access := Deny; int(access) < len(accessNames); access++ {
@@ -405,7 +413,8 @@ func accessOf(value ast.Node, r Resource) (Access, error) {
 	return None, errorAt(value.Pos(), "a rule about %v gives %s", r, kinds)
 }
 
-// errorAt is an error with the line it is about, where that is known: JSON has none.
+// errorAt formats an error and prefixes it with the line number, if known. JSON input has no line
+// numbers.
 func errorAt(at token.Pos, format string, values ...any) error {
 	err := fmt.Errorf(format, values...)
 	if at.Line > 0 {

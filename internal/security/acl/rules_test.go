@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestRulesAreReadInHCLAndInJSON(t *testing.T) {
+func TestParse_AcceptsHCLAndJSON(t *testing.T) {
 	want := []Rule{
 		{Resource: Operator, Access: Read},
 		{Resource: ACL, Access: Write},
@@ -54,7 +54,7 @@ func TestRulesAreReadInHCLAndInJSON(t *testing.T) {
 	}
 }
 
-func TestWrongRulesAreRefusedWithTheirLine(t *testing.T) {
+func TestParse_RejectsInvalidRulesWithLineNumber(t *testing.T) {
 	for text, want := range map[string]string{
 		"key \"a\" {\n policy = \"wrte\" }":             `line 2: a rule about key gives "read", "list", "write" or "deny"`,
 		`operator = "list"`:                             `line 1: a rule about operator gives "read", "write" or "deny"`,
@@ -84,7 +84,7 @@ func TestWrongRulesAreRefusedWithTheirLine(t *testing.T) {
 	}
 }
 
-func TestTheLongestRuleDecides(t *testing.T) {
+func TestAuthorizer_LongestMatchWins(t *testing.T) {
 	rules, _, err := Parse(`
 		key_prefix "" { policy = "read" }
 		key_prefix "app/" { policy = "write" }
@@ -117,7 +117,7 @@ func TestTheLongestRuleDecides(t *testing.T) {
 		}
 	}
 	for prefix, may := range map[string]bool{"app/": false, "app/x": true, "app/secret/open2": true, "": false, "on": false, "app/secret/": false} {
-		// What begins with "app/secret/open2" is denied, the key itself is not.
+		// The key "app/secret/open2" is writable, but longer keys with that prefix are denied.
 		if prefix == "app/secret/open2" {
 			may = false
 		}
@@ -127,22 +127,23 @@ func TestTheLongestRuleDecides(t *testing.T) {
 	}
 }
 
-func TestARuleWithALeadingSlashCountsForTheKeyItMeans(t *testing.T) {
+func TestAuthorizer_DenyWithLeadingSlashAlsoDeniesPlainKey(t *testing.T) {
 	rules, notes, err := Parse(`key_prefix "" { policy = "write" } key_prefix "/secret/" { policy = "deny" }`)
 	if a := New(rules, Deny); err != nil || len(notes) != 1 || a.May(Read, Key, "secret/a") || a.May(Read, Key, "/secret/a") || !a.May(Read, Key, "a") {
 		t.Errorf("%v, %q, %v", rules, notes, err)
 	}
 }
 
-func TestTokensAlwaysTakeARule(t *testing.T) {
+func TestAuthorizer_DefaultDoesNotGrantACLAccess(t *testing.T) {
 	a := New(nil, Write)
 	if !a.May(Write, Key, "a") || !a.DecideTree(Write, Key, "").Allowed || !a.May(Write, Operator, "") || a.May(Read, ACL, "") {
 		t.Error("what is allowed where no rule says is everything but tokens")
 	}
 }
 
-// TestRulesThatMeetAreMergedAsConsulDoes: where two policies are about the same, a refusal wins, then what gives most.
-func TestRulesThatMeetAreMergedAsConsulDoes(t *testing.T) {
+// If two policies have rules for the same name, deny wins, and otherwise the rule that grants the
+// most.
+func TestAuthorizer_MergesDuplicateRulesLikeConsul(t *testing.T) {
 	for _, c := range []struct{ a, b, want Access }{{Read, Write, Write}, {Deny, Write, Deny}, {List, Read, List}, {List, Write, Write}} {
 		for _, rules := range [][]Rule{{{Name: "a", Access: c.a}, {Name: "a", Access: c.b}}, {{Name: "a", Access: c.b}, {Name: "a", Access: c.a}}} {
 			if got := New(rules, Deny).Decide(Read, Key, "a").Rule.Access; got != c.want {
@@ -152,7 +153,7 @@ func TestRulesThatMeetAreMergedAsConsulDoes(t *testing.T) {
 	}
 }
 
-// FuzzAuthorizer compares the search in the tree with one through all rules.
+// FuzzAuthorizer compares the tree lookup with a linear search through all rules.
 func FuzzAuthorizer(f *testing.F) {
 	f.Add("a/:w a/b/:d a/b/c=r :r", "a/b/c")
 	f.Add("a:r ab:d abc=w", "ab")
@@ -167,7 +168,7 @@ func FuzzAuthorizer(f *testing.F) {
 			rules = append(rules, Rule{Name: word[:i], Prefix: word[i] == ':', Access: Deny + Access(word[i+1])%4})
 		}
 		a := New(slices.Clone(rules), Deny)
-		other := "" // begins no rule's name
+		other := "" // a byte that occurs in no rule's name
 		for c := byte(1); strings.Contains(text, other) && c > 0; c++ {
 			other = string([]byte{c})
 		}
@@ -192,7 +193,8 @@ func FuzzAuthorizer(f *testing.F) {
 			if got, want := a.May(access, Key, name), allows(decide(name), access); got != want {
 				t.Errorf("%q: %v %q: %v, want %v", text, access, name, got, want)
 			}
-			// All under a prefix: each rule's name below it, and a name that is in no rule.
+			// To check a whole prefix, check the name of each rule under it and one name that is in
+			// no rule.
 			want := allows(decide(name+other), access)
 			for _, r := range rules {
 				if strings.HasPrefix(r.Name, name) {
@@ -206,7 +208,7 @@ func FuzzAuthorizer(f *testing.F) {
 	})
 }
 
-// BenchmarkMay is what a request pays for a policy of 1,000 rules.
+// BenchmarkMay measures one access check against a policy with 1,000 rules.
 func BenchmarkMay(b *testing.B) {
 	var rules []Rule
 	for i := range 1000 {
@@ -220,7 +222,7 @@ func BenchmarkMay(b *testing.B) {
 	}
 }
 
-func TestNamesAsOtherProgramsWriteThem(t *testing.T) {
+func TestParse_HandlesEscapesAndAsterisksInNames(t *testing.T) {
 	rules, _, err := Parse(`{"key": {"a\/\ud83d\ude00\"\\<": {"policy": "deny"}}}`)
 	if err != nil || len(rules) != 1 || rules[0].Name != "a/\U0001F600\"\\<" {
 		t.Errorf("%v, %v", rules, err)

@@ -11,34 +11,35 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Use is when a token was used last, as far as the cluster has been told, and from where.
+// Use records the time and client address of a token's last reported use.
 type Use struct {
 	At      time.Time
 	Address netip.Addr `json:",omitzero"`
 }
 
 const (
-	// usePrecision is how old what the cluster knows of a token's use may be before it is told of a later one.
+	// usePrecision is how much newer than the stored use a local use must be for a node to report
+	// it.
 	usePrecision = time.Hour
-	// useIntervalSeconds is for how many seconds uses of a token at one node are taken for one.
+	// useIntervalSeconds is the minimum interval at which a node records uses of one token.
 	useIntervalSeconds = 10
-	// maxUsesPerChange bounds the tokens of one change.
+	// maxUsesPerChange limits the number of tokens in one report.
 	maxUsesPerChange = 500
 )
 
-// spaceUses has a Use under the accessor of each token that was used.
+// spaceUses is the prefix of the settings that store each token's Use, by accessor ID.
 const spaceUses = command.SettingsOfUses
 
-// uses is what one node has seen of a token.
+// uses tracks the use of one token on this node.
 type uses struct {
-	noted      atomic.Int64 // when last was, in Unix seconds
+	noted      atomic.Int64 // the time of last, in Unix seconds
 	mu         sync.Mutex
 	last       Use  // guarded by mu
 	unreported bool // guarded by mu
 }
 
-// Used notes that the token was used, and reports whether for the first time since this node started. address is asked
-// for only when that is worth noting.
+// Used records a use of the token, and reports whether it is the first since this node started. It
+// records at most one use every useIntervalSeconds, and calls address only then.
 func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 	if i.uses == nil || now.Unix()-i.uses.noted.Load() < useIntervalSeconds {
 		return false
@@ -50,8 +51,9 @@ func (i *Identity) Used(now time.Time, address func() netip.Addr) (first bool) {
 	return first
 }
 
-// TellUses is the change that tells the cluster of tokens that were used at this node; nil when it knows enough. done is
-// to be called once it has happened. TellUses also forgets the tokens that were deleted.
+// TellUses returns a change that stores the recent token uses on this node in the cluster's state,
+// or nil if the stored uses are recent enough. The caller must call done after the change has been
+// applied. TellUses also drops the local records of deleted tokens.
 func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), err error) {
 	reported := map[*uses]Use{}
 	r.uses.Range(func(accessor, value any) bool {
@@ -73,7 +75,7 @@ func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), 
 		if last.At.Sub(known.At) < usePrecision {
 			return true
 		}
-		b, _ := json.Marshal(last) // a time and an address
+		b, _ := json.Marshal(last) // cannot fail
 		if c == nil {
 			c = &command.SettingsChange{}
 		}
@@ -90,7 +92,7 @@ func (r *Resolver) TellUses(v Records) (c *command.SettingsChange, done func(), 
 	}, err
 }
 
-// UseOf is what the cluster knows of a token's last use; zero when it was never used.
+// UseOf returns the stored last use of a token, or the zero Use if the token was never used.
 func UseOf(r Records, accessor string) (u Use, err error) {
 	b, at, err := r.Setting(spaceUses + accessor)
 	if err != nil || at == 0 {

@@ -25,7 +25,8 @@ type Admission interface {
 	UseToken(ctx context.Context, t command.JoinTokenRecord) error
 }
 
-// ErrTryElsewhere marks errors of an Admission after which another node, or this one later, may issue the certificate.
+// ErrTryElsewhere marks a temporary Admission error. Another node, or this node at a later time,
+// may still issue the certificate.
 var ErrTryElsewhere = errors.New("this node cannot issue the certificate now")
 
 // enrollmentScheme is the scheme of the URI that holds a certificate's command.Enrollment. Earlier versions ignore it.
@@ -51,7 +52,7 @@ func EnrollmentOf(cert *x509.Certificate) command.Enrollment {
 	}
 	for _, u := range cert.URIs {
 		if u.Scheme == enrollmentScheme {
-			// Invalid values leave the time zero, to which all lockouts apply.
+			// An invalid value leaves the time zero, so that all lockouts apply to the certificate.
 			values, _ := url.ParseQuery(u.Opaque)
 			e.Cleared, _ = time.Parse(time.RFC3339Nano, values.Get("cleared"))
 			e.Predecessor, e.Token = values.Get("predecessor"), values.Get("token")
@@ -65,8 +66,10 @@ func (c *Config) isMember(id string) bool {
 	return c.Cluster != nil && slices.ContainsFunc(c.Cluster(), func(m command.Member) bool { return m.ID == id })
 }
 
-// predecessor returns the Predecessor of a certificate for the node ID next that is obtained with the certificate had.
-// Any number of renewals under new IDs still leads back to the member, so that its removal invalidates them all.
+// predecessor returns the Predecessor for a new certificate for the node ID next. The requester
+// authenticated with a certificate that has the node ID had and the enrollment e. However often a
+// node renews under new IDs, the result still refers to the original member, so removing that
+// member invalidates all of the certificates.
 func (c *Config) predecessor(had string, e command.Enrollment, next string) string {
 	switch {
 	case e.Predecessor != "" && !c.isMember(had):
@@ -115,7 +118,7 @@ func (k *Keeper) reserveHosts(owner Name, cert *x509.Certificate) {
 	}
 }
 
-// reservation is a host name that a voter at a site serves clients under.
+// reservation is a host name under which a voter at the given site serves clients.
 type reservation struct{ host, site string }
 
 // checkReserved rejects host names under which clients reach another site, such as the name of its load balancer.

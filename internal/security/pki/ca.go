@@ -23,38 +23,43 @@ import (
 )
 
 const (
-	// Lifetime is how long a certificate of an Authority is valid. It is renewed after two thirds.
+	// Lifetime is the validity period of the certificates that an Authority issues. Nodes renew a
+	// certificate after two thirds of that time.
 	Lifetime = 30 * 24 * time.Hour
-	// clockSkew is by how much the clocks of hosts may differ.
+	// clockSkew is the tolerated difference between the clocks of hosts. Certificates are backdated
+	// by this much.
 	clockSkew = time.Hour
-	// minSecret is the least length of a secret. One of NewSecret has 43 characters.
+	// minSecret is the minimum length of a cluster secret. NewSecret returns 43 characters.
 	minSecret = 32
-	// pbkdf2Rounds make each guess at a secret that people chose cost something.
+	// pbkdf2Rounds makes it expensive to guess a secret that a person has chosen.
 	pbkdf2Rounds = 200_000
 	// caName is the common name of every Authority.
 	caName = "Holdfast cluster authority"
 )
 
-// NewSecret draws a secret for a new cluster.
+// NewSecret generates a random cluster secret.
 func NewSecret() string {
 	var b [32]byte
 	rand.Read(b[:]) // never fails; see crypto/rand
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// An Authority signs the certificates of a cluster. It follows from the cluster's secret: whoever has
-// that has the same authority, so voters trust each other before there is a cluster, and none of them
-// has to be there for another one's certificate to be renewed.
+// An Authority is the CA that signs a cluster's certificates. It is derived deterministically from
+// the cluster secret, so all nodes with the secret have the same CA. Voters therefore trust each
+// other before the cluster has formed, and each can renew its own certificate while the others are
+// down.
 type Authority struct {
 	Cert  *x509.Certificate
 	key   *ecdsa.PrivateKey
 	token []byte // signs join tokens
 }
 
-// caCache has the authorities of secrets met so far: a start again must not take longer for it.
+// caCache maps secrets to their *Authority, so that a restart within the process does not repeat
+// the slow key derivation.
 var caCache sync.Map
 
-// NewAuthority makes the authority that follows from a secret.
+// NewAuthority derives the CA from a cluster secret. It returns an error if the secret is too
+// short.
 func NewAuthority(secret string) (*Authority, error) {
 	if len(secret) < minSecret {
 		return nil, fmt.Errorf("the secret has %d characters, and needs %d: make one with 'holdfast operator tls-secret'", len(secret), minSecret)
@@ -67,10 +72,10 @@ func NewAuthority(secret string) (*Authority, error) {
 		return nil, err
 	}
 	a := &Authority{token: derive(seed, "join tokens", 0)}
-	for i := byte(0); a.key == nil; i++ { // one in four billion seeds makes no key
+	for i := byte(0); a.key == nil; i++ { // About one seed in four billion is not a valid key.
 		a.key, _ = ecdsa.ParseRawPrivateKey(elliptic.P256(), derive(seed, "signing key", i))
 	}
-	// All of it is the same wherever it is made, the signature too.
+	// The certificate, including its signature, must be identical on every node.
 	template := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: caName},
@@ -81,7 +86,7 @@ func NewAuthority(secret string) (*Authority, error) {
 	}
 	id := sha256.Sum256(a.publicKey())
 	template.SubjectKeyId = id[:20]
-	// The name tells authorities apart for programs that look for an issuer by name.
+	// A unique subject distinguishes CAs for programs that look up an issuer by name.
 	template.Subject.SerialNumber = fmt.Sprintf("%x", id[:8])
 	der, err := x509.CreateCertificate(nil, template, template, a.key.Public(), a.key)
 	if err != nil {
@@ -104,18 +109,19 @@ func derive(seed []byte, what string, n byte) []byte {
 func (a *Authority) publicKey() []byte {
 	der, err := x509.MarshalPKIXPublicKey(a.key.Public())
 	if err != nil {
-		panic(err) // a P-256 key always has one
+		panic(err) // Marshaling a P-256 key cannot fail.
 	}
 	return der
 }
 
-// Fingerprint is by what people and join tokens know an authority.
+// Fingerprint returns the SHA-256 hash of a CA's public key, in base64. It identifies the CA in
+// join tokens and status output.
 func Fingerprint(authority *x509.Certificate) string {
 	sum := sha256.Sum256(authority.RawSubjectPublicKeyInfo)
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// issue signs a certificate for a node and the names of its host.
+// issue signs a node certificate for the public key, with the node's name and host names.
 func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []string, now time.Time) ([]byte, error) {
 	var serial [16]byte
 	rand.Read(serial[:])
@@ -132,11 +138,12 @@ func (a *Authority) issue(key any, name Name, e command.Enrollment, hosts []stri
 	return x509.CreateCertificate(rand.Reader, template, a.Cert, key, a.key)
 }
 
-// crossSign signs the certificate of another authority, so that who trusts this one trusts that.
+// crossSign signs the certificate of the CA other, so that nodes that trust only a also trust
+// other.
 func (a *Authority) crossSign(other *Authority) (*x509.Certificate, error) {
 	template := *other.Cert
 	template.AuthorityKeyId = a.Cert.SubjectKeyId
-	template.SerialNumber = new(big.Int).SetBytes(other.Cert.SubjectKeyId) // 1 is its own
+	template.SerialNumber = new(big.Int).SetBytes(other.Cert.SubjectKeyId) // Serial number 1 belongs to a's own certificate.
 	der, err := x509.CreateCertificate(nil, &template, a.Cert, other.Cert.PublicKey, a.key)
 	if err != nil {
 		return nil, err
@@ -144,12 +151,13 @@ func (a *Authority) crossSign(other *Authority) (*x509.Certificate, error) {
 	return x509.ParseCertificate(der)
 }
 
-// Authorities are those of a cluster: the first signs, all are trusted. With a new one in front, the
-// old ones vouch for it, so who only knows those goes on.
+// Authorities lists a cluster's CAs. All are trusted, and the first one signs. During a rotation,
+// the new CA comes first and the old ones cross-sign it, so nodes that know only an old CA keep
+// working.
 type Authorities []*Authority
 
-// ParseSecrets makes the authorities of a file with a secret a line. Empty lines and those that begin with #
-// are left out.
+// ParseSecrets derives the CAs from the contents of a secret file, which has one secret per line.
+// It ignores empty lines and lines that start with #.
 func ParseSecrets(b []byte) (Authorities, error) {
 	b, err := asText(b)
 	if err != nil {
@@ -173,10 +181,10 @@ func ParseSecrets(b []byte) (Authorities, error) {
 	return list, nil
 }
 
-// Issue makes the chain of certificates that a node shows: its own, its authority as the older ones vouch for it,
-// and that itself.
+// Issue returns the certificate chain for a node: the leaf, the signing CA cross-signed by each
+// older CA, and the signing CA itself.
 func (l Authorities) Issue(key any, name Name, hosts []string, now time.Time) (chain [][]byte, err error) {
-	// No lockout can bind a holder of the secret, who can put any time here.
+	// Lockouts cannot be enforced against a holder of the secret, who could put any time here.
 	return l.issue(key, name, command.Enrollment{Cleared: now}, hosts, now)
 }
 
@@ -196,7 +204,7 @@ func (l Authorities) issue(key any, name Name, e command.Enrollment, hosts []str
 	return append(chain, l[0].Cert.Raw), nil
 }
 
-// Roots are the certificates of all of them.
+// Roots returns the certificates of all the CAs.
 func (l Authorities) Roots() []*x509.Certificate {
 	var roots []*x509.Certificate
 	for _, a := range l {

@@ -12,20 +12,21 @@ import (
 	"time"
 )
 
-// Credentials are what a node shows and whom it trusts, until other ones take their place. They are
-// never changed.
+// Credentials holds a node's certificate and private key, and the CAs that it trusts. Credentials
+// are immutable; a renewal replaces them.
 type Credentials struct {
 	Certificate tls.Certificate
-	// Name is what the certificate says of the node.
+	// Name is the node identity in the certificate.
 	Name Name
 	*Trust
-	// expires is when the first certificate ends of those that lead to an authority.
+	// expires is the earliest expiry time in the chain from the certificate to a trusted CA.
 	expires time.Time
-	// secrets are those that they were made by, if this node made them.
+	// secrets is the text of the cluster secrets, if this node issued the certificate itself.
 	secrets []byte
 }
 
-// newCredentials checks that a chain, its key and the authorities fit each other.
+// newCredentials returns credentials after checking that key matches the leaf of chain, and that
+// the chain is valid under trust.
 func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now time.Time) (*Credentials, error) {
 	c := &Credentials{Certificate: tls.Certificate{Certificate: chain, PrivateKey: key}, Trust: trust}
 	if len(chain) == 0 {
@@ -51,15 +52,15 @@ func newCredentials(chain [][]byte, key crypto.PrivateKey, trust *Trust, now tim
 	return c, nil
 }
 
-// Expires is from when on nobody trusts the certificate.
+// Expires returns the time at which the certificate, or a certificate that it depends on, expires.
 func (c *Credentials) Expires() time.Time { return c.expires }
 
-// renewAt is when two thirds of the time are over.
+// renewAt returns the time at which two thirds of the validity period have passed.
 func (c *Credentials) renewAt() time.Time {
 	return c.expires.Add(-c.expires.Sub(c.Certificate.Leaf.NotBefore) / 3)
 }
 
-// coversHosts reports whether the certificate has all these names of a host.
+// coversHosts reports whether the certificate lists all of the given DNS names and IP addresses.
 func (c *Credentials) coversHosts(hosts []string) bool {
 	leaf := c.Certificate.Leaf
 	for _, host := range hosts {
@@ -70,13 +71,14 @@ func (c *Credentials) coversHosts(hosts []string) bool {
 	return true
 }
 
-// verify checks that a certificate is of a trusted authority and valid now.
+// verify checks that chain leads to a trusted CA and is valid at the time now, for any key usage.
 func (t *Trust) verify(chain []*x509.Certificate, now time.Time) error {
 	_, err := t.Verify(chain, x509.ExtKeyUsageAny, now)
 	return err
 }
 
-// explain names what is wrong with a certificate, and whose it is.
+// explain turns a verification error into a message that names the certificate's owner and the
+// problem.
 func explain(leaf *x509.Certificate, err error) error {
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
@@ -96,7 +98,7 @@ func subjectName(leaf *x509.Certificate) string {
 	return leaf.Subject.String()
 }
 
-// parseCertificates reads certificates in PEM.
+// parseCertificates parses all certificates in PEM data. It returns an error if there are none.
 func parseCertificates(b []byte) ([]*x509.Certificate, error) {
 	var ders [][]byte
 	for block, rest := pem.Decode(b); block != nil; block, rest = pem.Decode(rest) {
@@ -122,7 +124,7 @@ func parseDER(ders [][]byte) (list []*x509.Certificate, err error) {
 	return list, nil
 }
 
-// EncodeCertificates writes certificates in PEM.
+// EncodeCertificates returns the PEM encoding of the certificates.
 func EncodeCertificates(list []*x509.Certificate) (b []byte) {
 	for _, c := range list {
 		b = append(b, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)

@@ -25,7 +25,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/atomicfile"
 )
 
-// enrollProtocol is what a connection speaks that asks for a certificate, and not for the node port.
+// enrollProtocol is the ALPN protocol of connections to the node port that request a certificate.
 const enrollProtocol = "holdfast-enrol"
 
 const (
@@ -35,7 +35,8 @@ const (
 	maxEnrollBytes = 64 << 10
 )
 
-// enrollRequest asks for a certificate. Who asks has a join token, or shows the certificate that it has.
+// enrollRequest is a request for a certificate. The requester authenticates with a join token, or
+// with its current certificate in the TLS handshake.
 type enrollRequest struct {
 	Request []byte `json:"csr"`
 	Token   string `json:"token,omitempty"`
@@ -45,19 +46,20 @@ type enrollResponse struct {
 	Chain       [][]byte `json:"chain,omitempty"`
 	Authorities [][]byte `json:"authorities,omitempty"`
 	Refusal     string   `json:"refusal,omitempty"`
-	// Elsewhere: another node may give one.
+	// Elsewhere is set with Refusal if another node may be able to issue the certificate.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
-// errRejected says that there is no certificate, and will be none however often it is asked for.
+// errRejected means that no certificate can be obtained, and that retrying will not help.
 var errRejected = errors.New("there is none to be had")
 
-// enrolledSource has them made by a node that has the secret, first for a join token, then for the certificate
-// before. They are kept on disk.
+// enrolledSource obtains credentials from a node that has the cluster secret. It authenticates with
+// a join token the first time, and with its current certificate after that. It stores the
+// credentials on disk.
 type enrolledSource struct {
 	cfg    *Config
 	have   *Credentials
-	stored *Credentials // those in the file
+	stored *Credentials // the credentials in the file
 	// key is the key of the next certificate. Retries keep it, because a single-use token is bound to its first key.
 	key *ecdsa.PrivateKey
 }
@@ -71,9 +73,11 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	}
 	usable := s.have != nil && s.have.Name.Node == s.cfg.ID && now.Before(s.have.Expires())
 	due := !usable || s.cfg.Token != "" && s.cfg.Role.MayVote() && !s.have.Name.Credential().Votes
-	if !due && !starting { // a start does not wait for this: the site may be cut off
+	// Startup does not wait for a routine renewal, because the site may be cut off.
+	if !due && !starting {
 		due = stale || !now.Before(s.have.renewAt()) || !s.have.coversHosts(s.cfg.Hosts)
-		// A member drops the reference to its predecessor, which would reject it if autopilot removed it for a while.
+		// Once the node is a member, it renews to drop the reference to its predecessor. That
+		// reference would get the node rejected if autopilot removed it temporarily.
 		due = due || EnrollmentOf(s.have.Certificate.Leaf).Predecessor != "" && s.cfg.isMember(s.cfg.ID)
 	}
 	var problem error
@@ -94,8 +98,8 @@ func (s *enrolledSource) load(ctx context.Context, now time.Time, stale bool) (*
 	return s.have, problem
 }
 
-// restore finds the credentials from before this start. Those in memory are the newer ones. To have none is an error
-// only without a token.
+// restore loads the credentials from before this start. It prefers those in Config.Last, which are
+// at least as new as the file. Having no credentials is an error only if there is no join token.
 func (s *enrolledSource) restore(now time.Time) (err error) {
 	s.stored, err = readCredentials(s.cfg.KeptFile, now)
 	s.have = s.stored
@@ -111,8 +115,9 @@ func (s *enrolledSource) restore(now time.Time) (err error) {
 	return fmt.Errorf("%w: %w: start it with a new --join-token", errRejected, err)
 }
 
-// renew asks the members in turn. It takes older authorities than it has, or when stale the same ones, only if no member
-// has better ones.
+// renew requests a certificate from each member in turn. It accepts an older set of CAs than the
+// current one only if no member offers anything better. If stale is true, the same goes for an
+// unchanged set.
 func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (*Credentials, error) {
 	var best *Credentials
 	last := errors.New("no address of a member is known: give one with --join")
@@ -139,8 +144,9 @@ func (s *enrolledSource) renew(ctx context.Context, now time.Time, stale bool) (
 	return best, nil
 }
 
-// ask has one node make a certificate: for the one before, or for the token. That before may be of an authority that
-// is no more, or of a member that was removed, and the token may have ended.
+// ask requests a certificate from the node at address. If both a valid certificate and a join token
+// are available, it tries both. Either can fail: the certificate may be from a retired CA or belong
+// to a removed member, and the token may have expired.
 func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time) (*Credentials, error) {
 	before := s.have != nil && now.Before(s.have.Expires())
 	switch {
@@ -164,7 +170,8 @@ func (s *enrolledSource) ask(ctx context.Context, address string, now time.Time)
 	return nil, fmt.Errorf("with the join token: %w; with the certificate before: %w", err, other)
 }
 
-// enroll asks one node, by the certificate before or by the token.
+// enroll sends one certificate request to the node at address. It authenticates with the current
+// certificate if byCertificate is true, and otherwise with the join token.
 func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Time, byCertificate bool) (*Credentials, error) {
 	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
@@ -231,7 +238,8 @@ func (s *enrolledSource) enroll(ctx context.Context, address string, now time.Ti
 	return newCredentials(response.Chain, key, newTrust(authorities), now)
 }
 
-// verifyByFingerprint checks that a chain ends at the authority with a fingerprint.
+// verifyByFingerprint checks that chain contains the CA with the given fingerprint and is valid
+// under that CA.
 func verifyByFingerprint(fingerprint string, chain []*x509.Certificate, now time.Time) error {
 	for _, a := range chain {
 		if Fingerprint(a) == fingerprint {
@@ -248,7 +256,7 @@ func exchange(conn net.Conn, ask enrollRequest, response *enrollResponse) error 
 	return json.NewDecoder(&limited{conn, maxEnrollBytes}).Decode(response)
 }
 
-// limited reads up to so many bytes.
+// limited is a connection whose Read fails after left bytes.
 type limited struct {
 	net.Conn
 	left int
@@ -269,8 +277,9 @@ const (
 	caBlock    = "TRUSTED CERTIFICATE"
 )
 
-// writeCredentials puts credentials into one file, so that its parts always fit each other. Only a start makes the
-// data directory above its folder: later, one that is missing is away and may come back.
+// writeCredentials atomically and durably writes the key, the chain and the CAs to a single file,
+// so that they always match. It creates the data directory only if starting is true. Later, a
+// missing data directory means that the volume is unavailable and may come back.
 func writeCredentials(path string, c *Credentials, starting bool) error {
 	key, err := x509.MarshalPKCS8PrivateKey(c.Certificate.PrivateKey)
 	if err != nil {

@@ -16,16 +16,18 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Enrols reports whether a client wants a certificate of this node.
+// Enrols reports whether a TLS client is connecting to request a certificate.
 func Enrols(hello *tls.ClientHelloInfo) bool {
 	return len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == enrollProtocol
 }
 
-// ForEnrolment is the configuration of connections from who wants a certificate and may have none yet.
+// ForEnrolment returns the server TLS configuration for certificate requests. It does not require a
+// client certificate, because a joining node has none yet.
 func (k *Keeper) ForEnrolment() *tls.Config {
 	c := k.ForPeers()
 	c.NextProtos, c.ClientAuth, c.VerifyConnection = []string{enrollProtocol}, tls.RequestClientCert, nil
-	// A join token knows its authority by a hash only, and that may be one of the older ones.
+	// A join token has only the fingerprint of its CA, which may be an older one, so send the
+	// certificates of all CAs.
 	have := k.Current()
 	shown := have.Certificate
 	shown.Certificate = slices.Clone(shown.Certificate)
@@ -36,7 +38,8 @@ func (k *Keeper) ForEnrolment() *tls.Config {
 	return c
 }
 
-// Enrol answers one question for a certificate. admission decides whether the node may have one.
+// Enrol handles one certificate request on conn. admission decides whether the requester may have a
+// certificate.
 func (k *Keeper) Enrol(ctx context.Context, conn *tls.Conn, admission Admission) error {
 	ctx, cancel := context.WithTimeout(ctx, enrollTimeout)
 	defer cancel()
@@ -72,7 +75,8 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	if name, err = NameOf(&x509.Certificate{URIs: request.URIs}); err != nil {
 		return name, nil, err
 	}
-	// This comes before the checks, so that the certificate is not cleared of a lockout that arrives during them.
+	// Read the latest lockout before the checks, so that the certificate is not exempt from a
+	// lockout that arrives while they run.
 	enrollment := command.Enrollment{Automatic: true}
 	if enrollment.Cleared, err = admission.LatestLockout(); err != nil {
 		return name, nil, err
@@ -99,7 +103,8 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 		if previous.Cleared.After(enrollment.Cleared) {
 			enrollment.Cleared = previous.Cleared
 		}
-		// A replica that has the member also has any revocation from before it joined, so the check is repeated.
+		// If the local replica lists the member, it also has every revocation from before the
+		// member joined. Repeat the check, in case the replica has only just caught up.
 		if !k.cfg.isMember(had.Node) {
 			enrollment.Token = previous.Token
 		} else if err := admission.CheckNode(had.Credential(), previous); err != nil {
@@ -134,8 +139,9 @@ func (k *Keeper) certify(ctx context.Context, conn *tls.Conn, ask enrollRequest,
 	return name, response, nil
 }
 
-// checkNames refuses a certificate with which a node could pass for a member of another site, before nodes or clients.
-// The address that the request comes from is the node's own, whoever shares it.
+// checkNames rejects a request for a certificate with which the node could impersonate a member of
+// another site, to other nodes or to clients. The request's source address is always allowed, even
+// if another member shares it.
 func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
 	if slices.ContainsFunc(hosts, func(host string) bool { return strings.Contains(host, "*") }) {
 		return errors.New("a certificate of a node has no wildcards")
@@ -160,8 +166,9 @@ func (k *Keeper) checkNames(name Name, hosts []string, from net.Addr) error {
 	return nil
 }
 
-// mayRenew checks that who asks has a certificate of the same node. A node that enters anew has another id with
-// the same name.
+// mayRenew checks that the requester presented a valid certificate for the same node, and returns
+// the name in it. It compares node names instead of IDs, because a node that rejoins keeps its name
+// but gets a new ID.
 func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission) (had Name, err error) {
 	if err := k.verify(cs); err != nil {
 		return had, err
@@ -175,7 +182,7 @@ func (k *Keeper) mayRenew(cs tls.ConnectionState, name Name, admission Admission
 	return had, admission.CheckNode(had.Credential(), EnrollmentOf(cs.PeerCertificates[0]))
 }
 
-// nameOfID is a node's name, which is the first part of its id.
+// nameOfID returns the node name in a node ID, which is the part before the last hyphen.
 func nameOfID(id string) string {
 	if i := strings.LastIndexByte(id, '-'); i > 0 {
 		return id[:i]

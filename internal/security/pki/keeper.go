@@ -16,39 +16,44 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Config says who a node is and where its credentials come from: the cluster's secret, files, or another
-// node.
+// Config holds a node's identity and selects the source of its credentials: the cluster secret,
+// certificate files, or enrollment with another node.
 type Config struct {
-	// ID, Name, Site and Role are the node's; Hosts are the names and addresses that clients know it by.
+	// ID, Name, Site and Role identify the node. Hosts lists the DNS names and IP addresses under
+	// which clients reach it.
 	ID, Name, Site string
 	Role           command.Role
 	Hosts          []string
-	// ServesHTTPS says that clients verify the certificate too.
+	// ServesHTTPS is set if the node also presents the certificate to HTTPS clients.
 	ServesHTTPS bool
 
-	// Secret, or SecretFile, has the cluster's secrets, one a line: the first signs, all are trusted.
+	// Secret, or the file SecretFile, holds the cluster secrets, one per line. The CAs of all
+	// secrets are trusted, and the first one signs.
 	Secret, SecretFile string
-	// CertFile, KeyFile and CAFile are kept by others.
+	// CertFile, KeyFile and CAFile are the paths of externally managed PEM files.
 	CertFile, KeyFile, CAFile string
-	// With none of these a node that has the secret makes the certificate, for Token the first time. KeptFile is
-	// where it lies. Members are the addresses to ask, and Dial reaches them.
+	// If there are neither secrets nor files, the node enrolls with a node that has the secret.
+	// Token is the join token for the first enrollment, and KeptFile is the file that stores the
+	// credentials. Members returns the addresses to try, and Dial connects to them.
 	Token    string
 	KeptFile string
 	Members  func() []string
-	// Last, if set, has the last one over several starts of the node: its files may be lost or unusable by then.
+	// Last, if set, preserves the latest credentials across restarts of the node within one
+	// process. The files may be missing or unusable at a restart.
 	Last *atomic.Pointer[Credentials]
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
-	// Cluster, if set, lists the members. This node makes no certificate with the name of one at another site.
+	// Cluster, if set, returns the members. This node issues no certificate that has the name of a
+	// member at another site.
 	Cluster func() []command.Member
 
-	// Changed, if set, is called when there are new credentials.
+	// Changed, if set, is called after the credentials have changed.
 	Changed func()
 
 	Log hclog.Logger
 }
 
-// role is what the node's certificate is to say.
+// role returns the role to put in the node's certificate.
 func (c *Config) role() command.Role {
 	if c.Role.MayVote() {
 		return command.RoleVoter
@@ -57,30 +62,31 @@ func (c *Config) role() command.Role {
 }
 
 const (
-	// filePeriod is how often files are looked at, and lookPeriod all else.
+	// filePeriod is the interval between checks of certificate and secret files. refreshPeriod is
+	// the interval for other sources.
 	filePeriod    = time.Second
 	refreshPeriod = time.Minute
-	// While no node renews a certificate, they are asked again in pauses between these: longer than
-	// lookPeriod only after a refusal.
+	// shortestPause and longestPause bound the backoff after a failed renewal. The delay exceeds
+	// refreshPeriod only after a permanent rejection.
 	shortestPause, longestPause = 5 * time.Second, time.Hour
-	// warnBefore is from when on a certificate that nobody renews is warned of.
+	// warnBefore is how long before its expiry a certificate that was not renewed causes a warning.
 	warnBefore = 7 * 24 * time.Hour
 )
 
-// A Keeper has a node's credentials, and has them renewed in time.
+// A Keeper holds a node's credentials and renews them before they expire.
 type Keeper struct {
 	cfg     Config
 	source  source
 	current atomic.Pointer[Credentials]
-	stale   chan struct{} // holds one word when a peer has other authorities than this node
+	stale   chan struct{} // signaled when a peer's CAs differ from this node's
 	// reserved holds a reservation for each host name in the certificates of voters that this node has seen.
 	reserved sync.Map
 
 	mu      sync.Mutex
-	problem string // guarded by mu: why there are no newer ones; empty: there need not be
+	problem string // why renewal is failing, or empty; guarded by mu
 }
 
-// New returns a Keeper that has nothing yet.
+// New returns a Keeper without credentials. Call Begin to obtain them.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, stale: make(chan struct{}, 1)}
 	if cfg.Last == nil {
@@ -97,7 +103,8 @@ func New(cfg Config) *Keeper {
 	return k
 }
 
-// Begin gets the first credentials. Errors: those of the files, or that no node gives any.
+// Begin obtains the first credentials. It returns an error only if there are none, because the
+// files are unusable or no node has issued a certificate.
 func (k *Keeper) Begin(ctx context.Context) error {
 	if err := k.refresh(ctx, false); k.current.Load() == nil {
 		return err
@@ -105,17 +112,18 @@ func (k *Keeper) Begin(ctx context.Context) error {
 	return nil
 }
 
-// Refused reports whether an error of Begin is the cluster's answer, which will not change.
+// Refused reports whether an error from Begin is a permanent rejection, which a retry cannot fix.
 func Refused(err error) bool { return errors.Is(err, errRejected) || errors.Is(err, errToken) }
 
-// Run keeps them up to date until ctx ends.
+// Run keeps the credentials up to date until ctx is done.
 func (k *Keeper) Run(ctx context.Context) {
 	period, minPause := refreshPeriod, shortestPause
 	if k.cfg.CertFile != "" || k.cfg.SecretFile != "" {
 		period, minPause = filePeriod, filePeriod
 	}
-	pause, backoff, stale := time.Duration(0), minPause, false // at once: Begin leaves what can wait
-	var asked time.Time                                        // last, because of such a word
+	// The first refresh is immediate, because Begin skips renewals that are not urgent.
+	pause, backoff, stale := time.Duration(0), minPause, false
+	var asked time.Time // the last refresh that k.stale triggered
 	if k.Current() == nil {
 		pause = minPause
 	}
@@ -124,7 +132,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		case <-time.After(pause):
 		case <-k.stale:
 			stale = true
-			// others may bring the word as often as they like
+			// Peers can trigger this signal at any rate, so limit the refreshes that it causes.
 			if !retry.Sleep(ctx, minPause-time.Since(asked)) {
 				return
 			}
@@ -146,7 +154,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	}
 }
 
-// refresh takes what is new. stale says that there may be new authorities.
+// refresh loads credentials from the source, installs them if they are new, and records any
+// problem. stale indicates that the cluster may have newer CAs.
 func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	old := k.current.Load()
 	next, err := k.source.load(ctx, time.Now(), stale)
@@ -180,10 +189,10 @@ func (k *Keeper) refresh(ctx context.Context, stale bool) error {
 	return err
 }
 
-// Current are the credentials in force.
+// Current returns the current credentials, or nil if there are none yet.
 func (k *Keeper) Current() *Credentials { return k.current.Load() }
 
-// State is how a node's certificate does.
+// State returns the status of the node's certificate.
 func (k *Keeper) State() command.TLSState {
 	c := k.Current()
 	k.mu.Lock()
@@ -198,7 +207,8 @@ func (k *Keeper) State() command.TLSState {
 	return s
 }
 
-// verify checks the other side of a connection, and notes when its authorities may be newer.
+// verify verifies the peer's certificate. It also triggers a refresh if the peer's CAs differ from
+// this node's and may be newer.
 func (k *Keeper) verify(cs tls.ConnectionState) error {
 	c := k.Current()
 	if len(cs.PeerCertificates) == 0 {
@@ -222,18 +232,18 @@ func (k *Keeper) verify(cs tls.ConnectionState) error {
 	return err
 }
 
-// nodeProtocol is what connections between nodes speak.
+// nodeProtocol is the ALPN protocol of connections between nodes.
 const nodeProtocol = "holdfast-node"
 
-// ForPeers is the configuration of connections from and to other nodes.
+// ForPeers returns the mTLS configuration for incoming and outgoing connections between nodes.
 func (k *Keeper) ForPeers() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             []string{nodeProtocol},
 		ClientAuth:             tls.RequireAnyClientCert,
-		InsecureSkipVerify:     true, // verify does it: a node is known by its name, not by that of its host
+		InsecureSkipVerify:     true, // k.verify checks the node name instead of the host name
 		VerifyConnection:       k.verify,
-		SessionTicketsDisabled: true, // a certificate is looked at with each connection
+		SessionTicketsDisabled: true, // every connection must present a certificate
 		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &k.Current().Certificate, nil },
 		GetClientCertificate:   func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &k.Current().Certificate, nil },
 	}

@@ -1,5 +1,10 @@
-// Package pki makes and keeps the certificates with which nodes know each other: by an authority
-// of the cluster's own, which follows from one secret, or from files of somebody else's.
+// Package pki issues, renews and verifies the certificates with which nodes authenticate each
+// other.
+//
+// A node's Keeper gets its certificate from one of three sources. A node that has the cluster
+// secret derives the cluster's CA (Authority) from it and signs its own certificate. A node without
+// the secret enrolls with a node that has it, using a JoinToken the first time. Alternatively, the
+// certificate comes from files that an external PKI manages.
 package pki
 
 import (
@@ -14,19 +19,20 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// scheme is that of the URI by which a certificate names a node: holdfast://SITE/ROLE/NODE.
+// scheme is the scheme of the URI that identifies a node in its certificate:
+// holdfast://SITE/ROLE/NODE.
 const scheme = "holdfast"
 
-// Name is what a certificate says of a node.
+// Name is the identity of a node as stated in its certificate.
 type Name struct {
 	Site string
-	// Role is RoleVoter for who may vote and lead, and RoleLearner for who may not.
+	// Role is RoleVoter if the node may vote and lead, and RoleLearner otherwise.
 	Role command.Role
-	// Node is the node's id, or its name in certificates that others make.
+	// Node is the node's ID. Externally issued certificates may have the node's name instead.
 	Node string
 }
 
-// URI is the name as a certificate has it.
+// URI returns the name in the form of a subject alternative name.
 func (n Name) URI() *url.URL {
 	u := &url.URL{Scheme: scheme, Host: n.Site, Path: "/" + string(n.Role) + "/" + n.Node}
 	if slices.Contains(strings.Split(n.Site, "."), "") { // X.509 allows no empty labels in the host of a URI
@@ -38,15 +44,15 @@ func (n Name) URI() *url.URL {
 // String implements fmt.Stringer.
 func (n Name) String() string { return n.URI().String() }
 
-// Credential is what the name proves of a node.
+// Credential returns the identity that a certificate with this name proves.
 func (n Name) Credential() command.Credential {
 	return command.Credential{Site: n.Site, Node: n.Node, Votes: n.Role == command.RoleVoter}
 }
 
-// errNameless says what a certificate lacks.
+// errNameless is the error for a certificate that has no holdfast URI.
 var errNameless = errors.New("the certificate names no node: it needs a URI like holdfast://SITE/ROLE/NODE among its subject alternative names, ROLE being voter or learner")
 
-// NameOf is the node that a certificate names.
+// NameOf returns the node identity in a certificate.
 func NameOf(cert *x509.Certificate) (Name, error) {
 	for _, u := range cert.URIs {
 		if u.Scheme == scheme {

@@ -28,11 +28,11 @@ func authorities(t testing.TB, secrets ...string) Authorities {
 	return l
 }
 
-// Voters make the authority of their secret each by itself, in whatever version, so it has to be the same
-// everywhere and for ever.
-func TestAnAuthorityFollowsFromItsSecret(t *testing.T) {
+// Each voter derives the CA from the secret independently, possibly with a different version, so
+// the result must never change.
+func TestNewAuthority_IsDeterministic(t *testing.T) {
 	first := authorities(t, secret)[0]
-	caCache.Delete(secret) // so that it is made again
+	caCache.Delete(secret) // Force a new derivation.
 	if again := authorities(t, secret)[0]; !bytes.Equal(first.Cert.Raw, again.Cert.Raw) {
 		t.Error("made again, it is another one")
 	}
@@ -44,7 +44,7 @@ func TestAnAuthorityFollowsFromItsSecret(t *testing.T) {
 	}
 }
 
-func TestSecretsAreToBeLongAndToldApart(t *testing.T) {
+func TestParseSecrets_ChecksLengthAndIgnoresFormatting(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                       "no secret",
 		"# only a remark\n\n":    "no secret",
@@ -72,7 +72,7 @@ func TestSecretsAreToBeLongAndToldApart(t *testing.T) {
 	}
 }
 
-func TestJoinTokens(t *testing.T) {
+func TestJoinToken_AcceptedOnlyIfGenuineAndUnexpired(t *testing.T) {
 	now := time.Now()
 	here := authorities(t, secret)
 	text, err := here.NewToken(command.RoleLearner, "east", now.Add(time.Hour))
@@ -106,8 +106,9 @@ func TestJoinTokens(t *testing.T) {
 	}
 }
 
-// Who knows only the old authority trusts a certificate of the new one, and the other way round.
-func TestANewAuthorityIsVouchedForByTheOld(t *testing.T) {
+// During a rotation, a node that knows only the old CA trusts certificates from the new one, and
+// the rotated nodes still trust the old one.
+func TestIssue_OldCACrossSignsNewCA(t *testing.T) {
 	now := time.Now()
 	before, between, after := authorities(t, secret), authorities(t, other, secret), authorities(t, other)
 	name := Name{Site: "home", Role: command.RoleVoter, Node: "n1-01"}
@@ -138,7 +139,7 @@ func TestANewAuthorityIsVouchedForByTheOld(t *testing.T) {
 	}
 }
 
-func TestWhatACertificateNames(t *testing.T) {
+func TestNameOf_ParsesNodeURI(t *testing.T) {
 	for _, uri := range []string{"holdfast://home/voter/n1", "holdfast://east/learner/e1-0123456789abcdef"} {
 		name, err := nameOf(t, uri)
 		if err != nil || name.String() != uri {
@@ -165,8 +166,8 @@ func nameOf(t *testing.T, uri string) (Name, error) {
 	return NameOf(cert)
 }
 
-// Files of an own PKI are taken up when they change, and only when they fit each other.
-func TestFilesAreTakenUpWhenTheyFit(t *testing.T) {
+// Externally managed files are reloaded when they change, but only if they are valid together.
+func TestKeeper_ReloadsOnlyValidFiles(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	write := func(l Authorities, name Name) {
@@ -239,8 +240,8 @@ func TestFilesAreTakenUpWhenTheyFit(t *testing.T) {
 	}
 }
 
-// A certificate ends with the first one on the way to its authority.
-func TestACertificateEndsWithWhatItRestsOn(t *testing.T) {
+// Credentials expire with the first certificate to expire in the chain to the CA.
+func TestCredentials_ExpireWithIntermediateCA(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	root, between := authorities(t, secret)[0], authorities(t, other)[0]
 	template := *between.Cert

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// A caOrder names the authorities that a node trusts, by their keys; the first one signs. A secret is replaced host by
-// host, so nodes differ in it for a while, and one without the secret must follow those that are furthest.
+// A caOrder lists the key IDs of the CAs that a node trusts, starting with the signing CA.
+// Operators rotate the secret one host at a time, so the lists of nodes differ for a while. A node
+// without the secret must follow the nodes that are furthest along in the rotation.
 type caOrder []string
 
 func (c *Credentials) caOrder() (s caOrder) {
@@ -16,7 +17,7 @@ func (c *Credentials) caOrder() (s caOrder) {
 	return s
 }
 
-// caOrderOf reads the succession from a chain that Authorities.Issue has made.
+// caOrderOf extracts the issuer's caOrder from a chain that Authorities.Issue created.
 func caOrderOf(chain []*x509.Certificate) (s caOrder) {
 	for _, cert := range chain[:len(chain)-1] {
 		s = append(s, string(cert.AuthorityKeyId))
@@ -24,7 +25,8 @@ func caOrderOf(chain []*x509.Certificate) (s caOrder) {
 	return s
 }
 
-// olderThan reports whether s comes before another one, when a new secret is put in front and the old one taken out later.
+// olderThan reports whether s belongs to an earlier stage of a rotation than other. The stages are
+// the old CA alone, the new CA followed by the old one, and the new CA alone.
 func (s caOrder) olderThan(other caOrder) bool {
 	if s[0] == other[0] {
 		return len(s) > len(other)

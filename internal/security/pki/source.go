@@ -18,14 +18,15 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A source gives a node its credentials.
+// A source provides a node's credentials.
 type source interface {
-	// load returns credentials for now, or those it has when nothing is new. stale says that there may
-	// be new authorities. Credentials that come with an error are in force all the same.
+	// load returns the credentials to use at the time now, which are the previous ones if nothing
+	// has changed. stale indicates that the cluster may have newer CAs. If load returns both
+	// credentials and an error, the credentials are still usable.
 	load(ctx context.Context, now time.Time, stale bool) (*Credentials, error)
 }
 
-// secretSource makes them by the cluster's secret.
+// secretSource issues the node's own certificate from the cluster secret.
 type secretSource struct {
 	cfg         *Config
 	authorities atomic.Pointer[Authorities]
@@ -43,12 +44,13 @@ func (s *secretSource) load(_ context.Context, now time.Time, _ bool) (*Credenti
 		have, err = s.issue(text, now)
 	}
 	if last := s.cfg.Last.Load(); err != nil && last != nil {
-		have, _ = s.issue(last.secrets, now) // they stay in force
+		have, _ = s.issue(last.secrets, now) // Keep using the previous secrets.
 	}
 	return have, err
 }
 
-// issue returns credentials of these secrets.
+// issue returns credentials for the secrets in text. It reuses the current credentials if the
+// secrets are unchanged and no renewal is due.
 func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	fresh := s.have != nil && now.Before(s.have.renewAt()) && now.After(s.have.Certificate.Leaf.NotBefore)
 	if fresh && bytes.Equal(text, s.have.secrets) {
@@ -65,8 +67,8 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Who has the secret could give itself any certificate, so there is no use in another one than a
-	// voter's. A remote site that has it may become home.
+	// A node with the secret could issue itself any certificate, so it always takes a voter's. This
+	// also allows a remote site that has the secret to be promoted to the home site.
 	name := Name{Site: s.cfg.Site, Role: command.RoleVoter, Node: s.cfg.ID}
 	chain, err := authorities.Issue(key.Public(), name, s.cfg.Hosts, now)
 	if err != nil {
@@ -81,10 +83,10 @@ func (s *secretSource) issue(text []byte, now time.Time) (*Credentials, error) {
 	return have, nil
 }
 
-// fileSource takes them from files that others keep.
+// fileSource loads credentials from externally managed files.
 type fileSource struct {
 	cfg  *Config
-	read [3][]byte // the files as they were
+	read [3][]byte // the contents of the files at the last successful load
 	have *Credentials
 }
 
@@ -134,7 +136,7 @@ func (s *fileSource) readFiles(now time.Time) (*Credentials, error) {
 	return have, nil
 }
 
-// ReadText reads a file of text, however an editor has saved it.
+// ReadText reads a text file and returns it as UTF-8. See asText.
 func ReadText(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -143,7 +145,8 @@ func ReadText(path string) ([]byte, error) {
 	return asText(b)
 }
 
-// asText is the content of a file as UTF-8, however an editor has saved it: with a byte-order mark, or in UTF-16.
+// asText converts the contents of a text file to plain UTF-8. It removes a byte order mark and
+// converts UTF-16, which some editors write.
 func asText(b []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
 	return text, err

@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// tokenPrefix begins a join token, so that people and scanners for secrets know one.
+// tokenPrefix starts every join token, so that people and secret scanners can recognize one.
 const tokenPrefix = "hfjoin_"
 
-// JoinToken lets one who has no certificate yet enter: it says what he may become, and by what to know
-// the cluster.
+// JoinToken authorizes a new node to obtain its first certificate. It specifies the node's site and
+// role, and lets the node verify that it is talking to the right cluster.
 type JoinToken struct {
-	// Authority is the fingerprint of the cluster's.
+	// Authority is the fingerprint of the cluster's CA.
 	Authority string       `json:"ca"`
 	Role      command.Role `json:"role"`
 	Site      string       `json:"site"`
@@ -30,7 +30,8 @@ type JoinToken struct {
 	Issued time.Time `json:"iat,omitzero"`
 	// SingleUse limits the token to one node.
 	SingleUse bool `json:"once,omitempty"`
-	// Hosts are names of other sites, such as that of a shared load balancer, that the node's certificate may have.
+	// Hosts lists host names that the node's certificate may include although another site uses
+	// them, such as the name of a shared load balancer.
 	Hosts []string `json:"hosts,omitempty"`
 }
 
@@ -69,7 +70,7 @@ func (a *Authority) sign(text string, singleUse bool) string {
 
 var errToken = errors.New("that is no join token: make one with 'holdfast operator join-token'")
 
-// ParseToken reads a token, without knowing whether it is genuine.
+// ParseToken decodes a join token without verifying its signature or expiry.
 func ParseToken(text string) (t JoinToken, err error) {
 	text, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
 	encoded, _, dot := strings.Cut(text, ".")
@@ -83,7 +84,8 @@ func ParseToken(text string) (t JoinToken, err error) {
 	return t, nil
 }
 
-// Accept reads a token that one of the authorities has made and that is still valid.
+// Accept decodes a join token, and verifies that one of the CAs has signed it and that it has not
+// expired.
 func (l Authorities) Accept(text string, now time.Time) (JoinToken, error) {
 	t, err := ParseToken(text)
 	if err != nil {

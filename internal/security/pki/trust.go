@@ -98,8 +98,9 @@ func (t *Trust) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now ti
 	return expires, nil
 }
 
-// revoked reports whether a certificate of a path is listed by its issuer. The lists come from the same file as the
-// CAs and are trusted like them, so their signatures and dates are not checked.
+// revoked reports whether any certificate in path is on its issuer's revocation list. The lists
+// come from the same file as the CAs and are equally trusted, so their signatures and dates are not
+// checked.
 func (t *Trust) revoked(path []*x509.Certificate) bool {
 	for _, list := range t.revocations {
 		for _, cert := range path {

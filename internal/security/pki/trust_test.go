@@ -44,7 +44,7 @@ func TestParseTrust_RejectsUnreadableBlocks(t *testing.T) {
 	}
 }
 
-func TestIsOf_NamesRotationAsACause(t *testing.T) {
+func TestVerifyByFingerprint_NamesRotationAsACause(t *testing.T) {
 	if err := verifyByFingerprint("removed CA", nil, time.Now()); err == nil || !strings.Contains(err.Error(), "secret was replaced") {
 		t.Errorf("got %v", err)
 	}

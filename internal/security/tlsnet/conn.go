@@ -14,12 +14,13 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
-// Conn is an encrypted connection to another node.
+// Conn is a TLS connection to another node.
 //
-// A write to it may be cut short by its deadline and go on with the next one, as on any other connection: TLS
-// by itself gives up for ever then. What was encrypted by that time is owed, and goes out before anything else.
+// Unlike a tls.Conn, it remains usable after a write has exceeded its deadline, as a TCP connection
+// does. Data that was encrypted but not sent by the deadline is buffered, and the next Write sends
+// it first.
 type Conn struct {
-	net.Conn   // beneath TLS
+	net.Conn   // the underlying connection
 	tls        *tls.Conn
 	out        *bufferingConn
 	credential command.Credential
@@ -38,18 +39,19 @@ func newConn(raw net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls
 	return &Conn{Conn: raw, out: out, tls: side(out, conf)}
 }
 
-// NetConn is the connection beneath.
+// NetConn returns the underlying connection.
 func (c *Conn) NetConn() net.Conn { return c.Conn }
 
-// Credential is what the other side has proved of itself, with an error if it was removed or locked out. That is decided
-// at the first call, because a starting node completes handshakes before it has opened its state.
+// Credential returns the peer's authenticated identity, and an error if the peer was removed or
+// locked out. That check runs at the first call instead of during the handshake, because a starting
+// node completes handshakes before it has opened its state.
 func (c *Conn) Credential() (command.Credential, error) {
 	c.admit.Do(func() { c.rejection = c.net.cfg.Admission.CheckNode(c.credential, c.enrollment) })
 	return c.credential, c.rejection
 }
 
-// Read implements net.Conn. The end of the other side is an end, whether it said so or not: what travels here
-// says by itself when it is whole.
+// Read implements net.Conn. It returns io.EOF even if the peer closed the connection without a TLS
+// close_notify alert. This is safe because the protocol on top detects truncated messages.
 func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.tls.Read(b)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
@@ -58,7 +60,8 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// maxChunk is the most that may be owed.
+// maxChunk is the most that Write encrypts at a time. It bounds the data that is buffered after a
+// timeout.
 const maxChunk = 64 << 10
 
 // Write implements net.Conn.
@@ -78,7 +81,8 @@ func (c *Conn) Write(b []byte) (done int, err error) {
 	}
 }
 
-// Close ends the connection at once. TLS would say goodbye first, and wait for who does not listen.
+// Close closes the connection immediately. It skips the TLS close_notify alert, which would block
+// if the peer is not reading.
 func (c *Conn) Close() error {
 	if c.net != nil {
 		c.net.open.Delete(c)
@@ -86,10 +90,11 @@ func (c *Conn) Close() error {
 	return c.Conn.Close()
 }
 
-// bufferingConn never tells TLS of a deadline that has passed: it keeps what the system has not taken.
+// bufferingConn hides write timeouts from the TLS layer, for which they are fatal. It buffers the
+// data that could not be written and reports success.
 type bufferingConn struct {
 	net.Conn
-	established atomic.Bool // the handshake is over; until then a deadline ends it
+	established atomic.Bool // set after the handshake, during which timeouts are reported
 	pending     []byte
 }
 
@@ -106,7 +111,7 @@ func (p *bufferingConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// flush writes what is owed.
+// flush writes the buffered data.
 func (p *bufferingConn) flush() error {
 	for len(p.pending) > 0 {
 		n, err := p.Conn.Write(p.pending)
@@ -117,7 +122,7 @@ func (p *bufferingConn) flush() error {
 	return nil
 }
 
-// peekedConn is a connection of which the first bytes were read.
+// peekedConn is a connection whose first bytes were already read. Read returns those bytes first.
 type peekedConn struct {
 	net.Conn
 	first []byte
@@ -132,24 +137,24 @@ func (c *peekedConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// NetConn is the connection beneath.
+// NetConn returns the underlying connection.
 func (c *peekedConn) NetConn() net.Conn { return c.Conn }
 
-// plainConn is the connection of a node without TLS.
+// plainConn is an incoming connection from a node that does not use TLS.
 type plainConn struct {
 	net.Conn
 	rejection error
 }
 
-// NetConn is the connection beneath.
+// NetConn returns the underlying connection.
 func (c *plainConn) NetConn() net.Conn { return c.Conn }
 
-// Credential says why the other side may not talk, if it may not. It proves nothing.
+// Credential returns an empty credential, and an error if connections without TLS are not allowed.
 func (c *plainConn) Credential() (command.Credential, error) {
 	return command.Credential{}, c.rejection
 }
 
-// hungUp reports whether an error is the end of the other side.
+// hungUp reports whether err means that the peer closed the connection.
 func hungUp(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/security/pki"
 )
 
-func TestAJoinTokenGivesNoCertificateOfAnotherMember(t *testing.T) {
+func TestEnroll_RejectsIdentityOfAnotherMember(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1 := w.node("n1", "home", &pki.Config{Secret: secret, Cluster: func() []command.Member {
 			return []command.Member{{ID: "n1-01", Name: "n1", Site: "home", RaftAddr: "N1.example.org:1"}}
@@ -29,7 +29,7 @@ func TestAJoinTokenGivesNoCertificateOfAnotherMember(t *testing.T) {
 	})
 }
 
-func TestARemovedMembersCertificateProvesNothing(t *testing.T) {
+func TestConn_RejectsCertificateOfRemovedMember(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, n2 := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", &pki.Config{Secret: secret})
 		w.removed.Store("n2-01", true)

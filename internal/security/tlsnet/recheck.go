@@ -36,7 +36,8 @@ func (n *Network) Recheck() {
 		}
 		if err == nil {
 			err = n.cfg.Admission.CheckNode(c.credential, c.enrollment)
-			// A rejected peer gets until the next call to receive the reason.
+			// Keep a rejected peer's connection open until the next call, so that the peer can
+			// receive the reason.
 			if rejectedBefore := c.rejected; err != nil && !rejectedBefore {
 				c.rejected = true
 				return true

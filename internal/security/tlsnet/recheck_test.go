@@ -40,7 +40,7 @@ func TestRecheck_ClosesConnectionsWithInvalidCertificates(t *testing.T) {
 	}
 }
 
-func TestEnrol_RejectsHostNamesOfOtherSites(t *testing.T) {
+func TestEnroll_RejectsHostNamesOfOtherSites(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1 := w.node("n1", "home", &pki.Config{Secret: secret, Hosts: []string{"kv.example.org"}})
 		authorities, _ := pki.ParseSecrets([]byte(secret))

@@ -20,10 +20,11 @@ func (w *world) must(err error) {
 	}
 }
 
-// pass lets virtual time go by.
+// pass advances virtual time by d.
 func (w *world) pass(d time.Duration) { <-time.After(d) }
 
-// voter starts a node with the first secret in a file; replace has it take up other ones.
+// voter starts a node whose secret file holds the constant secret. replace rewrites the file and
+// waits for the node to reload it.
 func (w *world) voter(name string) (s *side, replace func(secrets ...string)) {
 	file := filepath.Join(w.TempDir(), "secret")
 	replace = func(secrets ...string) {
@@ -36,7 +37,8 @@ func (w *world) voter(name string) (s *side, replace func(secrets ...string)) {
 	return s, replace
 }
 
-// byToken is the configuration of a node in the east, with a token of the first secret.
+// byToken returns the configuration of a node at the site east, with a join token signed with the
+// constant secret.
 func (w *world) byToken(role command.Role, members ...string) *pki.Config {
 	authorities, err := pki.ParseSecrets([]byte(secret))
 	w.must(err)
@@ -45,7 +47,7 @@ func (w *world) byToken(role command.Role, members ...string) *pki.Config {
 	return &pki.Config{Role: role, Token: token, KeptFile: filepath.Join(w.TempDir(), "kept"), Members: func() []string { return members }}
 }
 
-// restart is the keeper of a node that starts once more.
+// restart returns a new Keeper for cfg, as after a restart of the node.
 func (w *world) restart(cfg *pki.Config) *pki.Keeper {
 	w.Helper()
 	k := pki.New(*cfg)
@@ -60,7 +62,7 @@ func (w *world) wantSameAuthorities(when string, got, want *pki.Keeper) {
 	}
 }
 
-func TestALearnerFollowsTheVoterThatIsFurthest(t *testing.T) {
+func TestRotation_LearnerFollowsMostAdvancedVoter(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, replace1 := w.voter("n1")
 		n2, replace2 := w.voter("n2")
@@ -79,7 +81,7 @@ func TestALearnerFollowsTheVoterThatIsFurthest(t *testing.T) {
 	})
 }
 
-func TestATokenCountsAsLongAsItsSecret(t *testing.T) {
+func TestRotation_JoinTokenValidWhileItsSecretIsTrusted(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, replace := w.voter("n1")
 		replace(other, secret)
@@ -87,11 +89,11 @@ func TestATokenCountsAsLongAsItsSecret(t *testing.T) {
 	})
 }
 
-func TestACertificateIsKeptOnceTheDiskTakesIt(t *testing.T) {
+func TestKeeper_RetriesStoringCertificate(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, _ := w.voter("n1")
 		cfg := w.byToken(command.RoleLearner, "n1:1")
-		w.must(os.Mkdir(cfg.KeptFile+".new", 0o700)) // in the way
+		w.must(os.Mkdir(cfg.KeptFile+".new", 0o700)) // This blocks the temporary file.
 		e1 := w.node("e1", "east", cfg)
 		go e1.keeper.Run(w.Context())
 		w.pass(10 * time.Minute)
@@ -105,7 +107,7 @@ func TestACertificateIsKeptOnceTheDiskTakesIt(t *testing.T) {
 	})
 }
 
-func TestACertificateFollowsNamesAndRole(t *testing.T) {
+func TestKeeper_RenewsWhenHostsOrRoleChange(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		w.voter("n1")
 		cfg := w.byToken(command.RoleLearner, "n1:1")
@@ -128,7 +130,7 @@ func TestACertificateFollowsNamesAndRole(t *testing.T) {
 	})
 }
 
-func TestALearnerThatIsCutOffStartsAtOnceAndRenewsSoonAfter(t *testing.T) {
+func TestKeeper_StartsWhileCutOffAndRenewsLater(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		w.node("n1", "home", &pki.Config{Secret: secret})
 		w.node("silent", "home", nil)
@@ -154,7 +156,7 @@ func TestALearnerThatIsCutOffStartsAtOnceAndRenewsSoonAfter(t *testing.T) {
 	})
 }
 
-func TestUnusableFilesDoNotEndANodeThatStartsAgainInItsProcess(t *testing.T) {
+func TestKeeper_InProcessRestartSurvivesUnusableFiles(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		file := filepath.Join(w.TempDir(), "secret")
 		w.must(os.WriteFile(file, []byte(secret), 0o600))

@@ -1,8 +1,8 @@
-// Package tlsnet encrypts the connections between nodes, and knows who is at their other end. It stands between
-// the node and the network, as another listener and dialer.
+// Package tlsnet encrypts and authenticates the connections between nodes with mTLS. It wraps the
+// listener and the dialer that a node uses.
 //
-// A cluster that was begun without TLS gets it node by node: until all members have it, nodes without are heard
-// and dialled too.
+// A cluster that was started without TLS can enable it one node at a time. Until all members have
+// TLS, the package also accepts and dials unencrypted connections.
 package tlsnet
 
 import (
@@ -26,26 +26,26 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// Config is what a Network stands between.
+// Config configures a Network.
 type Config struct {
 	Keeper *pki.Keeper
-	// Listener and Dialer are the network's; nil is TCP.
+	// Listener and Dialer provide the underlying network. If they are nil, TCP is used.
 	Listener func(address string) (net.Listener, error)
 	Dialer   func(ctx context.Context, address string) (net.Conn, error)
-	// Plain says whether connections to and from nodes without TLS are allowed now.
+	// Plain reports whether connections to and from nodes without TLS are currently allowed.
 	Plain func() bool
 	// Admission decides which nodes may connect and obtain certificates.
 	Admission pki.Admission
 	Log       hclog.Logger
 }
 
-// Network makes encrypted connections.
+// Network dials and accepts TLS connections between nodes.
 type Network struct {
 	cfg  Config
 	open sync.Map // the set of encrypted connections, as *Conn
 
 	mu       sync.Mutex
-	rejected map[string]time.Time // guarded by mu: hosts whose nodes have no TLS, and when they came last
+	rejected map[string]time.Time // last rejection of a node without TLS, by host; guarded by mu
 }
 
 // New returns a Network.
@@ -62,15 +62,15 @@ func New(cfg Config) *Network {
 }
 
 const (
-	// handshakeTimeout bounds what a connection may take to say who it is. A request for a
-	// certificate takes up to two round trips.
+	// handshakeTimeout limits the time for an incoming connection to authenticate. A certificate
+	// request takes up to two round trips.
 	handshakeTimeout = 2*time.Second + 2*peerproto.MaxRoundTrip
-	// maxHandshakes is how many connections may be about to.
+	// maxHandshakes limits the number of concurrent incoming handshakes.
 	maxHandshakes = 256
 )
 
-// Dial connects to the node port at an address. Of a node that has no TLS it gives a plain connection, where that is
-// allowed.
+// Dial connects to the node port at address. If the peer does not use TLS and Config.Plain allows
+// it, Dial returns an unencrypted connection.
 func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if n.cfg.Keeper.Current() == nil {
 		return n.cfg.Dialer(ctx, address)
@@ -97,8 +97,8 @@ func (n *Network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return n.cfg.Dialer(ctx, address)
 }
 
-// speaksNoTLS reports whether the other side has hung up on a handshake, or answered something else, as a node
-// without TLS does.
+// speaksNoTLS reports whether a handshake error indicates a node without TLS, which closes the
+// connection or responds with something other than TLS.
 func speaksNoTLS(err error) bool {
 	var header tls.RecordHeaderError
 	var alert tls.AlertError
@@ -106,7 +106,8 @@ func speaksNoTLS(err error) bool {
 	return errors.As(err, &header) || !errors.As(err, &alert) && !errors.As(err, &invalid) && hungUp(err)
 }
 
-// Listen takes an address.
+// Listen listens on address. The listener returns connections that have completed their handshake,
+// and handles certificate requests itself.
 func (n *Network) Listen(address string) (net.Listener, error) {
 	l, err := n.cfg.Listener(address)
 	if err != nil {
@@ -118,7 +119,8 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	return g, nil
 }
 
-// A handshakeListener has each connection say who it is before the node gets it, all at the same time.
+// A handshakeListener authenticates incoming connections before Accept returns them. The handshakes
+// run concurrently, so a slow peer does not block the others.
 type handshakeListener struct {
 	net.Listener
 	n       *Network
@@ -127,7 +129,7 @@ type handshakeListener struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
-	failed  atomic.Pointer[error] // why accept has ended; nil while the gate was closed first
+	failed  atomic.Pointer[error] // the error that stopped the accept loop, if any
 }
 
 // Accept implements net.Listener.
@@ -190,7 +192,9 @@ func (g *handshakeListener) accept() {
 	}
 }
 
-// receive finds out who connects. It gives nil for a connection that is not for the node.
+// receive detects whether an incoming connection uses TLS and, if so, performs the handshake. It
+// returns a nil connection if there is nothing to pass to the node, such as after a certificate
+// request.
 func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
@@ -199,13 +203,14 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	}
 	var first [1]byte
 	if _, err := raw.Read(first[:]); err != nil {
-		return nil, nil // who says nothing is a check of the port
+		return nil, nil // A connection that sends nothing is a port check.
 	}
 	if err := raw.SetReadDeadline(time.Time{}); err != nil {
 		return nil, err
 	}
 	begun := &peekedConn{Conn: raw, first: first[:]}
-	if n.cfg.Keeper.Current() == nil { // it is as a node without TLS, and asks nobody for a certificate
+	// Without a certificate, behave like a node that does not support TLS.
+	if n.cfg.Keeper.Current() == nil {
 		if first[0] == handshakeRecord {
 			return nil, nil
 		}
@@ -239,10 +244,11 @@ func (n *Network) receive(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	return c, n.track(c)
 }
 
-// rejectionTTL is how long a host is remembered whose node was refused for want of TLS.
+// rejectionTTL is how long a host is remembered after its node was rejected for not using TLS.
 const rejectionTTL = time.Minute
 
-// recordRejection notes that a node without TLS was refused, and says so once a while.
+// recordRejection records that a node without TLS was rejected. It logs a warning unless the same
+// host was rejected within rejectionTTL.
 func (n *Network) recordRejection(from net.Addr) {
 	host, _, err := net.SplitHostPort(from.String())
 	if err != nil {
@@ -257,7 +263,7 @@ func (n *Network) recordRejection(from net.Addr) {
 	maps.DeleteFunc(n.rejected, func(_ string, at time.Time) bool { return time.Since(at) > rejectionTTL })
 }
 
-// Refused are the hosts whose nodes were refused lately, for want of TLS.
+// Refused returns the sorted list of hosts whose nodes were recently rejected for not using TLS.
 func (n *Network) Refused() (hosts []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -270,5 +276,5 @@ func (n *Network) Refused() (hosts []string) {
 	return hosts
 }
 
-// handshakeRecord is the first byte that comes from who speaks TLS.
+// handshakeRecord is the first byte that a TLS client sends.
 const handshakeRecord = 0x16

@@ -26,14 +26,14 @@ const (
 	other  = "a secret of the other cluster, made up"
 )
 
-// world is a network in virtual time, and what its nodes said.
+// world holds a simulated network in virtual time, and the log output of its nodes.
 type world struct {
 	*testing.T
 	net *simnet.Network
 	log bytes.Buffer // guarded by logging
 
 	logging sync.Mutex
-	removed sync.Map // ids of removed members
+	removed sync.Map // IDs of removed members
 }
 
 func inVirtualTime(t *testing.T, test func(w *world)) {
@@ -62,7 +62,7 @@ type side struct {
 	host   *simnet.Process
 }
 
-// node starts a node. Without credentials in cfg it has no TLS.
+// node starts a node. If cfg is nil, the node does not use TLS.
 func (w *world) node(name, site string, cfg *pki.Config) *side {
 	w.Helper()
 	h := w.net.AddHost(name, site)
@@ -99,7 +99,7 @@ func (w *world) node(name, site string, cfg *pki.Config) *side {
 	return s
 }
 
-// connect connects one node to another.
+// connect dials one node from another and returns both ends of the connection.
 func (w *world) connect(from, to *side, address string) (near, far net.Conn, err error) {
 	w.Helper()
 	accepted := make(chan net.Conn, 1)
@@ -119,7 +119,7 @@ func (w *world) connect(from, to *side, address string) (near, far net.Conn, err
 		return nil, nil, err
 	}
 	if from.Network == nil || from.plain {
-		near.Write([]byte("HFDT")) // so that the other side sees what it speaks
+		near.Write([]byte("HFDT")) // The listener needs the first bytes to detect the protocol.
 	}
 	select {
 	case far = <-accepted:
@@ -142,7 +142,7 @@ func credential(t testing.TB, c net.Conn) (command.Credential, error) {
 	return known.Credential()
 }
 
-func TestNodesOfOneSecretKnowEachOther(t *testing.T) {
+func TestNetwork_AuthenticatesNodesWithSameSecret(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, n2 := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", &pki.Config{Secret: secret})
 		near, far, err := w.connect(n1, n2, "n2:1")
@@ -170,8 +170,8 @@ func TestNodesOfOneSecretKnowEachOther(t *testing.T) {
 	})
 }
 
-// A write that its deadline has cut short goes on with the next, as on a connection without TLS.
-func TestAWriteGoesOnBehindItsDeadline(t *testing.T) {
+// After a write times out, the next write continues the stream, as it does without TLS.
+func TestConn_WriteResumesAfterTimeout(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1, n2 := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", &pki.Config{Secret: secret})
 		near, far, err := w.connect(n1, n2, "n2:1")
@@ -184,7 +184,7 @@ func TestAWriteGoesOnBehindItsDeadline(t *testing.T) {
 		}
 		got := make(chan []byte, 1)
 		go func() {
-			time.Sleep(5 * time.Second) // meanwhile nothing is taken
+			time.Sleep(5 * time.Second) // The writer times out while nothing is read.
 			b, _ := io.ReadAll(far)
 			got <- b
 		}()
@@ -208,8 +208,8 @@ func TestAWriteGoesOnBehindItsDeadline(t *testing.T) {
 	})
 }
 
-// While a cluster goes over to TLS its nodes talk with and without.
-func TestNodesWithoutTLSAreMetWhileTheyAreAllowed(t *testing.T) {
+// While a cluster migrates to TLS, its nodes communicate both with and without it.
+func TestNetwork_AcceptsPlainNodesOnlyWhileAllowed(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		with, without := w.node("n1", "home", &pki.Config{Secret: secret}), w.node("n2", "home", nil)
 		for _, allowed := range []bool{true, false} {
@@ -226,7 +226,8 @@ func TestNodesWithoutTLSAreMetWhileTheyAreAllowed(t *testing.T) {
 				w.Errorf("what it says first: %q, %v", b, err)
 			}
 
-			go func() { // as a node of the released version: it hangs up on what it does not know
+			// Act like a node without TLS support, which closes the connection on unknown input.
+			go func() {
 				c, err := without.Accept()
 				if err == nil {
 					io.ReadFull(c, make([]byte, 10))
@@ -239,16 +240,16 @@ func TestNodesWithoutTLSAreMetWhileTheyAreAllowed(t *testing.T) {
 			}
 			if err == nil {
 				near.Close()
-				c, _ := without.Accept() // the plain one
+				c, _ := without.Accept() // the unencrypted retry
 				c.Close()
 			}
 		}
 	})
 }
 
-// A node that may not have the secret enters with a token, renews its certificate by itself, and gets none once it
-// is removed.
-func TestALearnerGetsItsCertificateForATokenAndRenewsIt(t *testing.T) {
+// A node without the secret joins with a token and renews its certificate automatically. After it
+// is removed, it gets no more certificates.
+func TestEnroll_LearnerJoinsWithTokenAndRenews(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		n1 := w.node("n1", "home", &pki.Config{Secret: secret})
 		authorities, err := pki.ParseSecrets([]byte(secret))
@@ -307,8 +308,9 @@ func TestALearnerGetsItsCertificateForATokenAndRenewsIt(t *testing.T) {
 	})
 }
 
-// A new secret in front of the old one makes a new authority, and nobody is cut off, whenever it learns of that.
-func TestTheAuthorityIsReplacedWhileALearnerIsAway(t *testing.T) {
+// Adding a new secret before the old one rotates the CA. No node is cut off, even if it learns of
+// the new CA late.
+func TestRotation_SucceedsWhileLearnerIsOffline(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		file := filepath.Join(w.TempDir(), "secret")
 		write := func(lines ...string) {
@@ -330,7 +332,7 @@ func TestTheAuthorityIsReplacedWhileALearnerIsAway(t *testing.T) {
 		if now := n1.keeper.State().Authorities; len(now) != 2 || now[1] != old[0] {
 			w.Fatalf("authorities %v, before %v", now, old)
 		}
-		// The learner was away until now.
+		// The learner has been offline until now.
 		go e1.keeper.Run(ctx)
 		if _, _, err := w.connect(e1, n1, "n1:1"); err != nil {
 			w.Fatal(err)
@@ -352,8 +354,9 @@ func TestTheAuthorityIsReplacedWhileALearnerIsAway(t *testing.T) {
 	})
 }
 
-// A new token helps a learner that was away for too long, or whose certificate is of a member that was removed.
-func TestALearnerFollowsItsCluster(t *testing.T) {
+// A new join token recovers a learner that missed a whole CA rotation, or whose certificate belongs
+// to a removed member.
+func TestEnroll_NewTokenRecoversLearner(t *testing.T) {
 	inVirtualTime(t, func(w *world) {
 		file := filepath.Join(w.TempDir(), "secret")
 		write := func(lines ...string) {
@@ -377,7 +380,7 @@ func TestALearnerFollowsItsCluster(t *testing.T) {
 		ctx, stop := context.WithCancel(w.Context())
 		defer stop()
 		go n1.keeper.Run(ctx)
-		go func() { // as the node does
+		go func() { // Accept connections as a node would.
 			for {
 				if _, err := n1.Accept(); err != nil {
 					return
@@ -400,7 +403,7 @@ func TestALearnerFollowsItsCluster(t *testing.T) {
 		}
 		learner("e1-01", token(secret))
 		const third = "a secret of the third authority, made up"
-		write(third) // nobody vouches for it
+		write(third) // No older CA cross-signs this one.
 		time.Sleep(2 * time.Second)
 		e1, network := learner("e1-01", token(third))
 		go e1.Run(ctx)

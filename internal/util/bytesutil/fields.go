@@ -5,14 +5,14 @@ import (
 	"fmt"
 )
 
-// Fields takes encoded values off the front of Left. Once one is cut off it yields zero values,
-// so a decoder asks for Err once, at its end.
+// Fields decodes values from the front of Left. After it encounters a truncated value, all methods
+// return zero values, so a decoder needs to check Err only once, at the end.
 type Fields struct {
 	Left   []byte
-	cutOff string // what was cut off first; empty: nothing
+	cutOff string // describes the first truncated value; empty if there is none
 }
 
-// Fail notes that something is cut off. Nothing is left then.
+// Fail records that the value described by what is truncated, and discards the remaining input.
 func (f *Fields) Fail(what string) {
 	if f.cutOff == "" {
 		f.cutOff = what
@@ -20,10 +20,10 @@ func (f *Fields) Fail(what string) {
 	f.Left = nil
 }
 
-// Failed reports whether something was cut off.
+// Failed reports whether a value was truncated.
 func (f *Fields) Failed() bool { return f.cutOff != "" }
 
-// Err says what was cut off first, nil when nothing was.
+// Err returns an error that describes the first truncated value, or nil.
 func (f *Fields) Err() error {
 	if f.cutOff == "" {
 		return nil
@@ -31,7 +31,7 @@ func (f *Fields) Err() error {
 	return fmt.Errorf("cut off in %s", f.cutOff)
 }
 
-// Byte takes a byte.
+// Byte consumes one byte.
 func (f *Fields) Byte() byte {
 	if len(f.Left) == 0 {
 		f.Fail("a byte")
@@ -42,7 +42,7 @@ func (f *Fields) Byte() byte {
 	return v
 }
 
-// Uvarint takes a number in encoding/binary's variable length.
+// Uvarint consumes an unsigned integer in the varint format of encoding/binary.
 func (f *Fields) Uvarint() uint64 {
 	v, n := binary.Uvarint(f.Left)
 	if n <= 0 {
@@ -53,7 +53,7 @@ func (f *Fields) Uvarint() uint64 {
 	return v
 }
 
-// Varint takes a number that may be negative.
+// Varint consumes a signed integer in the varint format of encoding/binary.
 func (f *Fields) Varint() int64 {
 	v, n := binary.Varint(f.Left)
 	if n <= 0 {
@@ -64,7 +64,7 @@ func (f *Fields) Varint() int64 {
 	return v
 }
 
-// Bytes takes a string behind its length. It shares memory with Left.
+// Bytes consumes a byte string that is prefixed with its length. The result aliases the input.
 func (f *Fields) Bytes() []byte {
 	n := f.Uvarint()
 	if n > uint64(len(f.Left)) {
@@ -74,7 +74,7 @@ func (f *Fields) Bytes() []byte {
 	return f.Take(int(n))
 }
 
-// Take takes n bytes. They share memory with Left.
+// Take consumes n bytes. The result aliases the input.
 func (f *Fields) Take(n int) []byte {
 	if n > len(f.Left) {
 		f.Fail("a string")

@@ -6,14 +6,16 @@ import (
 	"slices"
 )
 
-// The garbage collector stops all goroutines for a moment, several times a second while
-// there is much to collect, and has to wait for one that is in the middle of a copy. A
-// copy of 32 MiB into memory that the system has yet to provide takes a tenth of a second on a
-// busy host, or several: all that time the process neither sends nor answers a heartbeat, and
-// the others find its leader silent. So whatever may hold a large value is copied in pieces.
+// chunkSize is the most that this package copies or hashes in one step.
+//
+// The garbage collector briefly stops all goroutines, several times a second under load, and must
+// wait for any goroutine that is in the middle of a copy. Copying 32 MiB into newly mapped memory
+// takes 100 ms or more on a busy host. During that time the process handles no heartbeats, so other
+// nodes may conclude that the leader has failed. Data that may be large must therefore be copied in
+// chunks.
 const chunkSize = 64 << 10
 
-// AppendLarge is append for data that may be large.
+// AppendLarge is like append, but copies large data in chunks.
 func AppendLarge[T string | []byte](b []byte, data T) []byte {
 	if len(data) <= chunkSize {
 		return append(b, data...)
@@ -27,16 +29,18 @@ func AppendLarge[T string | []byte](b []byte, data T) []byte {
 	return b
 }
 
-// appendChunk is a call of its own since a goroutine can be stopped where one begins.
+// appendChunk is not inlined, because a function call gives the runtime a point at which to preempt
+// the goroutine.
 //
 //go:noinline
 func appendChunk[T string | []byte](b []byte, data T) []byte { return append(b, data...) }
 
-// growSpare is what GrowLarge leaves for the few fields that follow something large: without it
-// they would have all of it copied again.
+// growSpare is the extra capacity that GrowLarge adds. Without it, appending a few small fields
+// after a large value would copy the whole buffer again.
 const growSpare = 4 << 10
 
-// GrowLarge is slices.Grow for room that may be large: make, unlike append, clears memory in pieces.
+// GrowLarge is like slices.Grow, but suitable for large n. It allocates with make, which, unlike
+// append, clears memory in chunks.
 func GrowLarge(b []byte, n int) []byte {
 	if n <= chunkSize || n <= cap(b)-len(b) {
 		return slices.Grow(b, n)
@@ -44,7 +48,7 @@ func GrowLarge(b []byte, n int) []byte {
 	return AppendLarge(make([]byte, 0, len(b)+n+growSpare), b)
 }
 
-// WriteLarge writes data that may be large to a hash.
+// WriteLarge writes data to h in chunks.
 func WriteLarge(h hash.Hash, data []byte) {
 	for len(data) > 0 {
 		n := min(len(data), chunkSize)
@@ -53,10 +57,11 @@ func WriteLarge(h hash.Hash, data []byte) {
 	}
 }
 
-// Castagnoli is the table of CRC-32C, by which everything on disk and on the wire is checked.
+// Castagnoli is the table for CRC-32C, the checksum used on disk and on the wire.
 var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// CRC32C adds data, which may be large, to a checksum; the first one is 0.
+// CRC32C returns the checksum sum updated with data, which it processes in chunks. Pass 0 to start
+// a new checksum.
 func CRC32C(sum uint32, data []byte) uint32 {
 	for len(data) > chunkSize {
 		sum = crc32.Update(sum, Castagnoli, data[:chunkSize])

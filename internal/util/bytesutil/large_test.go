@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// largestWrite is a hash that notes the most it was given at once.
+// largestWrite is a hash that records the size of the largest write.
 type largestWrite struct {
 	hash.Hash
 	bytes int
@@ -19,7 +19,7 @@ func (h *largestWrite) Write(b []byte) (int, error) {
 	return h.Hash.Write(b)
 }
 
-func TestLargeDataIsTakenWholeAndInPieces(t *testing.T) {
+func TestLargeData_IsCopiedAndHashedInChunks(t *testing.T) {
 	for _, size := range []int{0, 1, chunkSize, chunkSize + 1, 3*chunkSize + 7} {
 		data := make([]byte, size)
 		for i := range data {

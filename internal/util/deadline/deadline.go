@@ -1,7 +1,8 @@
-// Package deadline gives requests a time limit that costs no timer while they are quick.
+// Package deadline provides contexts with a timeout that need no timer if they finish quickly.
 //
-// Nearly all requests end within milliseconds, far from their limit. They share one alarm, and only
-// those that it finds waiting get a timer of their own.
+// Nearly all requests finish within milliseconds, long before their timeout. They share one timer,
+// called the alarm, and only the requests that are still waiting when it fires get a timer of their
+// own.
 package deadline
 
 import (
@@ -11,7 +12,8 @@ import (
 	"time"
 )
 
-// An alarm rings after alarmAfter. Contexts get it during the first half of that time.
+// alarmAfter is the time after which an alarm fires. New contexts use an alarm only during the
+// first half of that time.
 const alarmAfter = 200 * time.Millisecond
 
 type alarm struct {
@@ -19,11 +21,11 @@ type alarm struct {
 	rung chan struct{}
 }
 
-// Source makes contexts that share alarms. The zero value is ready.
+// Source creates contexts that share alarms. The zero value is ready to use.
 type Source struct{ current atomic.Pointer[alarm] }
 
-// WithTimeoutCause behaves as context.WithTimeoutCause. Its context starts a timer only when somebody
-// asks for its Done channel, which Wait avoids.
+// WithTimeoutCause is like context.WithTimeoutCause, but the context starts its timer only when
+// Done is called. Use Wait to block without calling Done.
 func (s *Source) WithTimeoutCause(parent context.Context, d time.Duration, cause error) (context.Context, context.CancelFunc) {
 	now := time.Now()
 	a := s.current.Load()
@@ -40,8 +42,8 @@ func (s *Source) WithTimeoutCause(parent context.Context, d time.Duration, cause
 	return c, c.release
 }
 
-// WithCancel behaves as context.WithCancel, and starts no timer of the parent. The caller cancels the
-// child before the parent.
+// WithCancel is like context.WithCancel, but does not start the timer of a parent from
+// WithTimeoutCause. The caller must cancel the child before the parent.
 func WithCancel(parent context.Context) (context.Context, context.CancelFunc) {
 	c, ok := parent.(*lazy)
 	if !ok {
@@ -51,8 +53,9 @@ func WithCancel(parent context.Context) (context.Context, context.CancelFunc) {
 	return &lazy{parent: inner, at: c.at, cause: c.cause, alarm: c.alarm}, cancel
 }
 
-// Wait receives from done, or reports false once ctx has ended. Of a context's own cancel function,
-// as WithTimeoutCause gives it, Wait may learn only when the alarm rings.
+// Wait blocks until it receives from done or ctx is done, and reports whether it received from
+// done. If ctx is canceled by the cancel function that WithTimeoutCause returned, Wait may not
+// notice until the alarm fires.
 func Wait(ctx context.Context, done <-chan struct{}) bool {
 	if c, ok := ctx.(*lazy); ok {
 		select {
@@ -70,20 +73,20 @@ func Wait(ctx context.Context, done <-chan struct{}) bool {
 	}
 }
 
-// lazy stands for a context with a deadline until one is needed.
+// lazy is a context with a deadline that creates the real context, and its timer, only when needed.
 type lazy struct {
 	parent context.Context
 	at     time.Time
 	cause  error
-	alarm  <-chan struct{} // rings before at
+	alarm  <-chan struct{} // closed before the deadline
 
 	mu       sync.Mutex
 	timed    context.Context    // guarded by mu; nil until it is needed
-	cancel   context.CancelFunc // guarded by mu; of timed
+	cancel   context.CancelFunc // guarded by mu; cancels timed
 	released bool               // guarded by mu
 }
 
-// start returns the context that c stands for.
+// start returns the real context, and creates it if necessary.
 func (c *lazy) start() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,7 +106,7 @@ func (c *lazy) release() {
 	}
 }
 
-// dormant reports whether c was neither started nor released.
+// dormant reports whether c has been neither started nor released.
 func (c *lazy) dormant() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,7 +129,8 @@ func (c *lazy) Err() error {
 	return c.start().Err()
 }
 
-// Value also leads context.Cause, and children, to the context that c stands for: they ask Err or Done first.
+// Value delegates to the real context once c is no longer dormant. context.Cause and child contexts
+// find the real context through Value, and they call Err or Done first.
 func (c *lazy) Value(key any) any {
 	if c.dormant() {
 		return c.parent.Value(key)

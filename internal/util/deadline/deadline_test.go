@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestEndsAsAStandardContext(t *testing.T) {
+func TestWithTimeoutCause_BehavesLikeStandardContext(t *testing.T) {
 	late, gone := errors.New("late"), errors.New("gone")
 	waits := map[string]func(context.Context){
 		"Wait":         func(ctx context.Context) { Wait(ctx, nil) },
@@ -46,7 +46,7 @@ func TestEndsAsAStandardContext(t *testing.T) {
 	}
 }
 
-func TestAQuickWaitStartsNoTimer(t *testing.T) {
+func TestWait_StartsNoTimerIfQuick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Source
 		for range 100 {

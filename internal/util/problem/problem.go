@@ -1,5 +1,4 @@
-// Package problem holds errors for the person at the terminal: what is wrong, and what
-// to do about it.
+// Package problem provides errors for command-line users that state both the cause and the remedy.
 package problem
 
 import (
@@ -8,20 +7,20 @@ import (
 	"io/fs"
 )
 
-// Problem is such an error.
+// Problem is an error that says what is wrong (Cause) and how to fix it (Remedy).
 type Problem struct {
 	Cause, Remedy string
-	err           error // what it was made from, if anything
+	err           error // the wrapped error, if any
 }
 
-// Refuse returns a Problem. The remedy is an instruction; format and args are as of
-// fmt.Errorf, and say what is wrong.
+// Refuse returns a *Problem. remedy is an instruction to the user. format and args describe the
+// cause, as in fmt.Errorf.
 func Refuse(remedy, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	return &Problem{Cause: err.Error(), Remedy: remedy, err: errors.Unwrap(err)}
 }
 
-// File returns a Problem that says why a file of the user's cannot be used.
+// File returns a *Problem that explains why a file that the user named cannot be used.
 func File(path string, err error) error {
 	if pe := new(fs.PathError); errors.As(err, &pe) {
 		err = pe.Err
@@ -29,8 +28,8 @@ func File(path string, err error) error {
 	return Refuse("check the path and its permissions", "file %s cannot be used: %w", path, err)
 }
 
-// Error gives the cause and the remedy in one line.
+// Error returns the cause and the remedy on one line.
 func (p *Problem) Error() string { return p.Cause + "; " + p.Remedy }
 
-// Unwrap gives the error that was wrapped with %w.
+// Unwrap returns the error that was wrapped with %w, if any.
 func (p *Problem) Unwrap() error { return p.err }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // the program also runs where there is nothing else
+	_ "time/tzdata" // for hosts without a time zone database
 )
 
 var (
@@ -19,11 +19,13 @@ var (
 		"d": 24 * time.Hour, "day": 24 * time.Hour, "w": 7 * 24 * time.Hour, "week": 7 * 24 * time.Hour,
 		"y": 366 * 24 * time.Hour, "year": 366 * 24 * time.Hour,
 	}
-	// capitalM may mean months, and who means them must not get minutes.
+	// capitalM matches the unit "M". It is rejected because the user may mean months instead of
+	// minutes.
 	capitalM = regexp.MustCompile(`\d\s*M\b`)
 )
 
-// ParseSpan reads a time span above zero as people write it: 90s, 1h 30m, 30 days.
+// ParseSpan parses a positive duration in an informal notation, such as "90s", "1h 30m" or "30
+// days".
 func ParseSpan(text string) (time.Duration, error) {
 	wrong := fmt.Errorf("%q is no time span such as 90m, 12h or 30d", text)
 	var sum float64
@@ -114,10 +116,13 @@ func parseAny(text string, layouts ...string) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// offsetPattern matches the offsets that zones have, so that 14:05-14:10 is none. The zone's abbreviation may follow.
+// offsetPattern matches a UTC offset, optionally followed by a zone abbreviation. It accepts only
+// offsets that real zones have, so that a range such as 14:05-14:10 is not mistaken for a time with
+// an offset.
 var offsetPattern = regexp.MustCompile(`^(?:UTC|GMT)?([-+](?:0?\d|1[0-2])|\+1[34])(?::?(00|30|45))?(?: [A-Z]{3,4}| [-+]\d+)?$`)
 
-// parseZone takes no abbreviation but those of the local zone: most mean several zones.
+// parseZone parses a zone name or UTC offset. Apart from UTC and GMT, it accepts only the
+// abbreviations of the local zone, because most abbreviations are ambiguous.
 func parseZone(text string, now time.Time) (*time.Location, error) {
 	upper := strings.ToUpper(text)
 	if now.Location() == time.Local {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTimesAsPeopleWriteThem(t *testing.T) {
+func TestParseTime_AcceptsCommonFormats(t *testing.T) {
 	berlin, _ := time.LoadLocation("Europe/Berlin")
 	now := time.Date(2026, 3, 2, 12, 0, 0, 0, berlin)
 	for text, want := range map[string]string{

@@ -1,4 +1,5 @@
-// Package units writes sizes, counts and time spans for people, and reads times as they write them.
+// Package units formats sizes, counts and durations for display, and parses times and durations
+// that users type.
 package units
 
 import (
@@ -7,7 +8,8 @@ import (
 	"time"
 )
 
-// Bytes is a size in the largest unit that leaves a number of at least 1: 1.5 KiB.
+// Bytes formats a size in the largest binary unit that gives a number of at least 1, such as "1.5
+// KiB".
 func Bytes(n uint64) string {
 	const unit = 1024
 	if n < unit {
@@ -20,7 +22,7 @@ func Bytes(n uint64) string {
 	return fmt.Sprintf("%.1f %ciB", f, "KMGTP"[i])
 }
 
-// Count is a number with its thousands apart: 12,345.
+// Count formats n with thousands separators, such as "12,345".
 func Count(n uint64) string {
 	s := fmt.Sprint(n)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -29,7 +31,7 @@ func Count(n uint64) string {
 	return s
 }
 
-// Span is a time span with about three digits.
+// Span formats a duration, rounded to about three significant digits.
 func Span(d time.Duration) string {
 	switch {
 	case d < time.Second:
@@ -41,7 +43,8 @@ func Span(d time.Duration) string {
 	}
 }
 
-// Plural counts things, named in the singular: 1 entry, 2 entries.
+// Plural formats a count with the singular or plural of the noun one, such as "1 entry" or "2
+// entries".
 func Plural[N int | uint64](n N, one string) string {
 	if n == 1 {
 		return "1 " + one

@@ -16,7 +16,7 @@ func TestParseTime_UsesTheZoneInTZ(t *testing.T) {
 		{berlin, "2025-10-26 02:30", "occurred twice"},
 		{berlin, "2025-03-30 02:30", "did not occur"},
 		{"<+0530>-5:30", "2025-03-01 14:05", "2025-03-01T08:35:00Z"},
-		{"UTC+3", "2025-03-01 14:05", "2025-03-01T17:05:00Z"}, // POSIX counts westwards
+		{"UTC+3", "2025-03-01 14:05", "2025-03-01T17:05:00Z"}, // POSIX offsets are positive west of UTC
 		{"AEST-10AEDT,M10.1.0,M4.1.0/3", "2025-01-01 14:05", "2025-01-01T03:05:00Z"},
 		{":Asia/Tokyo", "2025-03-01 14:05", "2025-03-01T05:05:00Z"},
 		{"", "2025-03-01 14:05", "2025-03-01T14:05:00Z"},

@@ -1,16 +1,17 @@
-// Package wake wakes all who wait for something to change.
+// Package wake provides a broadcast signal that can be used in a select statement.
 package wake
 
 import "sync"
 
-// Signal is that of one thing. The zero value is ready.
+// Signal notifies any number of goroutines that some state has changed. The zero value is ready to
+// use.
 type Signal struct {
 	mu sync.Mutex
 	ch chan struct{} // guarded by mu; closed and replaced by Notify
 }
 
-// Wait returns a channel that is closed at the next Notify. Take it before looking at what may
-// change.
+// Wait returns a channel that the next call to Notify closes. To avoid missing a change, call Wait
+// before checking the state.
 func (s *Signal) Wait() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -20,7 +21,7 @@ func (s *Signal) Wait() <-chan struct{} {
 	return s.ch
 }
 
-// Notify wakes all who wait.
+// Notify wakes all goroutines that are waiting on a channel from Wait.
 func (s *Signal) Notify() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
