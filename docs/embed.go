@@ -1,4 +1,4 @@
-// Package docs carries the documents that the program itself serves.
+// Package docs embeds the documents that the binary serves.
 package docs
 
 import _ "embed"

@@ -1,17 +1,17 @@
-# What the examples share. Each runs in a copy of its folder, with a cluster of its own, and leaves nothing behind.
+# Shared helpers. Each example runs in a copy of its directory with its own cluster, and cleans up afterwards.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 PATH=$root/bin:$PATH:$root/bin/tools
-PORT=${EXAMPLE_PORT:-30500} # the first of fifty
+PORT=${EXAMPLE_PORT:-30500} # the first of 50 ports
 N1=127.0.0.1:$PORT N2=127.0.0.1:$((PORT + 1)) EAST=127.0.0.1:$((PORT + 3))
 
-# Nothing here may reach a cluster of yours, or look for updates.
+# Keep the examples from reaching your own clusters or checking for updates.
 unset "${!HOLDFAST_@}" "${!CONSUL_@}" "${!VAULT_@}" "${!PATRONI_@}" "${!TF_@}" "${!PG@}"
 export HOLDFAST_HTTP_ADDR=$N1 CONSUL_HTTP_ADDR=$N1 CHECKPOINT_DISABLE=1
 
 say() { printf '== %s\n' "$*"; }
 
-# need ends the example with status 77 unless the programs are there.
+# need exits with status 77 unless the given programs are installed.
 need() {
 	for program; do
 		command -v "$program" >/dev/null || { echo "left out: $program is not installed"; exit 77; }

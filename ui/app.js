@@ -1,7 +1,9 @@
-// The frame: it opens the view that the link names, and shows who looks at which copy.
+// The application shell. It opens the view that the URL selects, and shows the current user and the status of the
+// node's replica.
 //
-// A view is a module whose default function gets {root, key, query, signal, live}. It fills root; the signal ends with
-// the view; live(event, refresh) runs refresh now and after each such event of kit/state.js.
+// A view is a module whose default function receives {root, key, query, signal, live} and renders into root. signal
+// aborts when the view is closed. live(event, refresh) calls refresh immediately and after each such event from
+// kit/state.js.
 
 import { logIn, showAccount } from "./actions/login.js";
 import { dialog } from "./kit/dialog.js";
@@ -16,7 +18,7 @@ import showTree from "./views/tree.js";
 
 const sections = { keys: "Data", changes: "Changes", sites: "Cluster", locks: "Locks", jobs: "Jobs" };
 
-/** later fetches a view when it is first opened. */
+/** later returns a view function that loads its module on first use. */
 const later = (file) => async (view) => (await import(`./views/${file}.js`)).default(view);
 
 const views = new Map(Object.entries({
@@ -34,7 +36,10 @@ const views = new Map(Object.entries({
 
 let opened = { href: location.href, folder: "", life: new AbortController() };
 
-/** liveIn makes a view's live. One refresh runs at a time; one that failed is told, and tried again with the next pulse. */
+/**
+ * liveIn returns the live function for a view. Refreshes never overlap. A failed refresh is reported through tell, and
+ * retried after the next status poll unless it failed with a 4xx status.
+ */
 function liveIn(signal, tell) {
   return (event, refresh) => {
     let [running, due, failed] = [false, false, false];
@@ -128,7 +133,10 @@ function showUser() {
   fill($("#account"), state.user ? state.user.Description || "Logged in" : "Log in");
 }
 
-/** changeUser keeps a draft over a login, since a token may end while one types. Nothing outlasts a logout. */
+/**
+ * changeUser opens the account or login dialog. A login keeps an unsaved draft, because a token may expire during
+ * editing. A logout discards everything.
+ */
 async function changeUser() {
   if (state.user && state.failure?.status !== 403) return showAccount(mayLeave);
   if (!await logIn()) return;

@@ -1,18 +1,17 @@
-// Package ui holds the web page that the HTTP API serves at /ui/. It is a client
-// of the public API like any other, has no build step, and loads nothing from
-// elsewhere.
+// Package ui embeds the web UI that the HTTP API serves at /ui/. The UI uses only the public API,
+// has no build step, and loads nothing from other origins.
 //
-//	app.js    the frame: it opens the view that a link names
-//	views/    one file for each view, and for the tree and the cluster's findings
-//	actions/  what a person changes, each with its dialogs
-//	kit/      what they share: elements, the API, state, values, differences
+//	app.js    the application shell, which opens the view that the URL selects
+//	views/    one file per view, plus the key tree and the cluster's health findings
+//	actions/  operations that change data or the cluster, with their dialogs
+//	kit/      shared code: DOM helpers, the API client, state, values and diffs
 //
-// The tests that drive it in a browser are in cluster-tests/page.
+// The browser tests are in cluster-tests/page.
 package ui
 
 import "embed"
 
-// Files are the page, index.html, and its parts.
+// Files holds index.html and the assets that it loads.
 //
 //go:embed index.html app.js style.css icon.svg actions kit views
 var Files embed.FS

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Without a build step, a browser would be the first to notice a name that is not exported.
-func TestEachImportIsExportedAndUsed(t *testing.T) {
+// There is no build step, so without this test a missing export would only be noticed in a browser.
+func TestModules_ImportsAreExportedAndUsed(t *testing.T) {
 	imports := regexp.MustCompile(`import \{ (.*) \} from "(.*)";`)
 	modules, _ := fs.Glob(Files, "*/*.js")
 	for _, module := range append(modules, "app.js") {

@@ -1,4 +1,4 @@
-# Take the learner's copy however old it is: a site that is cut off has no other.
+# Accept the learner's replica at any age, because a site that is cut off has no other source.
 max_stale = "87600h"
 
 template {

@@ -11,14 +11,16 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// localCopy has the keys under a prefix. Each change makes a new map, so readers take no lock: right for settings, not
-// for many keys that change often. The changes of a transaction show one after the other.
+// localCopy caches the keys under a prefix in memory. Each change replaces the whole map, so
+// readers need no lock. This suits settings, but not many keys that change often. The changes of
+// one transaction become visible one at a time.
 type localCopy struct {
-	values atomic.Pointer[map[string]string] // nil until all keys have come
+	values atomic.Pointer[map[string]string] // nil until the initial listing is complete
 }
 
-// follow keeps the copy up to date until ctx ends. Watch goes on at another node by itself; only when history no longer
-// reaches back to it must the copy be made anew, while the old one serves.
+// follow keeps the cache up to date until ctx is done. Watch fails over to other nodes by itself.
+// The cache has to be rebuilt only if the watch's position was compacted, and readers use the old
+// contents in the meantime.
 func (l *localCopy) follow(ctx context.Context, c *client.Client, prefix string) error {
 	for {
 		values, complete := map[string]string{}, false

@@ -1,5 +1,6 @@
-// Command go-service shows what most services want of Holdfast: their settings in memory, kept up to date and still there
-// when the cluster is not, and one instance that leads.
+// Command go-service shows two common uses of Holdfast in a service. It caches its settings in
+// memory, where they stay up to date and remain available during a cluster outage, and it elects
+// one instance as the leader.
 package main
 
 import (
@@ -50,7 +51,7 @@ func (s *service) run(ctx context.Context, c *client.Client, listen string) erro
 	return g.Wait()
 }
 
-// lead is the place for what only one instance may do. It must stop when ctx ends.
+// lead does the work that only one instance may do at a time. It must return when ctx is done.
 func (s *service) lead(ctx context.Context) error {
 	s.leading.Store(true)
 	defer s.leading.Store(false)

@@ -1,4 +1,4 @@
-# What all members share; ./run gives each its name, ports and directory.
+# Settings shared by all members. ./run sets the name, ports and directory of each.
 scope: shop
 consul:
   consistency: consistent

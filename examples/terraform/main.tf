@@ -1,5 +1,5 @@
 terraform {
-  # The address, that of a voter, comes from CONSUL_HTTP_ADDR.
+  # CONSUL_HTTP_ADDR provides the address of a voter.
   backend "consul" {
     path = "terraform/shop"
   }
@@ -12,7 +12,7 @@ variable "colour" {
 resource "terraform_data" "shop" {
   input = var.colour
 
-  # Stands for a change that takes its time.
+  # Simulates a slow change.
   provisioner "local-exec" {
     command = "until [ -e finished ]; do sleep 0.2; done"
   }

@@ -1,4 +1,4 @@
-# The address, that of a voter, comes from CONSUL_HTTP_ADDR.
+# CONSUL_HTTP_ADDR provides the address of a voter.
 storage "consul" {
   path             = "vault/"
   consistency_mode = "strong"

@@ -1,4 +1,5 @@
-// Copying, moving and renaming. Nothing is overwritten, and a key leaves its old name only once it has the new one.
+// Copying, moving and renaming keys. Existing keys are never overwritten, and a move deletes the old key only if the
+// new one was written.
 
 import { body, checkName, fromBase64, getKey, path, read, transact, write } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
@@ -6,13 +7,13 @@ import { h } from "../kit/dom.js";
 import { lastPart, name, plural } from "../kit/format.js";
 import { field, input, notice, toast } from "../kit/parts.js";
 
-// A transaction has up to 128 operations, two for each key that moves, and 512 KiB.
+// A transaction is limited to 128 operations and 512 KiB, and moving a key takes two operations.
 const keysAtOnce = 64;
 const bytesAtOnce = 500_000;
 
 const asFolder = (text) => text.replace(/[^/]$/, "$&/");
 
-/** pagesOf yields the records of an entry, all of one revision. */
+/** pagesOf yields the records of a key or folder in pages, all read at the same revision. */
 async function* pagesOf({ Key, Folder }, signal) {
   const query = { stale: false, consistent: true };
   if (!Folder) yield [await getKey(Key, query, signal)].filter(Boolean);
@@ -26,7 +27,7 @@ async function* pagesOf({ Key, Folder }, signal) {
   }
 }
 
-/** carry takes records to the names in their field "to", and gives those that it had to leave. */
+/** carry copies or moves each record to the key in its "to" field, and returns the records that it had to skip. */
 async function carry(records, move, options) {
   if (records.length === 0) return [];
   const steps = records.map(({ Key, to, Value, Flags, ModifyIndex }) =>
@@ -42,7 +43,7 @@ async function carry(records, move, options) {
   return [...left, ...await carry(records.filter((record) => !left.has(record)), move, options)];
 }
 
-/** carryLarge takes two steps for a value that fits into no transaction. */
+/** carryLarge copies or moves a value that is too large for a transaction, using separate requests. */
 async function carryLarge({ Key, to, Value, Flags, ModifyIndex }, move, options) {
   const happened = async (key, request) => (await write(path("kv", key), { ...options, ...request })).json();
   return await happened(to, { query: { cas: 0, flags: Flags }, body: fromBase64(Value) })
@@ -57,7 +58,10 @@ function targetOf(entry, to, several) {
   return target;
 }
 
-/** copy asks where entries are to go, and gives the new name of the first when all have arrived. */
+/**
+ * copy asks for a destination and copies or moves the entries there. If no key was skipped, it returns the new name of
+ * the first entry.
+ */
 export function copy(entries, { move = false, folder = "" } = {}) {
   const several = entries.length > 1;
   const [verb, did] = move ? ["Move", "Moved"] : ["Copy", "Copied"];

@@ -1,4 +1,4 @@
-// Deleting keys and folders: all in one revision, so that one step undoes it.
+// Deleting keys and folders. A delete is a single revision, so it can be undone in one step.
 
 import { count, transact } from "../kit/api.js";
 import { dialog, reasonField, typed } from "../kit/dialog.js";
@@ -7,13 +7,14 @@ import { name, plural, size } from "../kit/format.js";
 import { button, icon, notice, toast } from "../kit/parts.js";
 import { undoDelete } from "./undo.js";
 
-const manyKeys = 1000; // from here on a click is not enough
+const manyKeys = 1000; // at this count, the user must type a confirmation
 
 const measure = (entries, query, signal) => Promise.all(entries.map((e) => (e.Folder ? count(e.Key, query, signal) : { Keys: 1, Bytes: e.Bytes })));
 
 /**
- * remove deletes entries of a listing, and reports whether it has. When folders hold more than the person was told, it
- * asks again with the grown amounts; but only once, or a busy folder could never be deleted.
+ * remove deletes entries of a listing after confirmation, and reports whether it did. If a folder has gained keys
+ * since the user saw the count, remove asks again with the new amounts in grown. It does so only once, because a busy
+ * folder could otherwise never be deleted.
  */
 export async function remove(entries, grown) {
   const amounts = grown ?? await measure(entries);

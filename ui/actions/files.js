@@ -1,4 +1,4 @@
-// Export and import of a folder, in the form of `holdfast kv export`.
+// Export and import of a folder, in the format of `holdfast kv export`.
 
 import { path, read, records, request } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
@@ -17,7 +17,7 @@ export async function exportFolder(prefix, rev) {
   toast(`Exported ${file}`);
 }
 
-/** inUTF8 converts a file that begins with a mark of UTF-16, as PowerShell writes them. */
+/** inUTF8 converts a file to UTF-8 if it starts with a UTF-16 byte order mark, as files from PowerShell do. */
 async function inUTF8(file) {
   const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[new Uint8Array(await file.slice(0, 2).arrayBuffer()).join()];
   if (!encoding) return file;
@@ -38,7 +38,10 @@ async function upload({ file, under = "", reason, signal, say }) {
   toast(`Imported ${plural(last.Done, "key")}`, linkButton("See it as it was before", link("keys", under, { rev: before })));
 }
 
-/** firstKey is the name with which an export begins; empty for any other file, of which the node says what is wrong. */
+/**
+ * firstKey returns the first key in an export file. It returns "" for any other file, and leaves it to the node to
+ * report the error.
+ */
 async function firstKey(file) {
   try {
     const start = await (await inUTF8(file.slice(0, 1 << 16))).text();
@@ -61,7 +64,8 @@ export function importFolder(prefix) {
 
   async function look({ target }) {
     first = await firstKey(target.files[0]);
-    // A folder's own export goes back where it came from. One of a folder above may begin alike, but has another name.
+    // An export of this same folder needs no prefix. An export of a parent folder may start with the same key, but has
+    // a different file name.
     if (!chosen) under.value = first.startsWith(prefix) && target.files[0]?.name.startsWith(stemOf(prefix)) ? "" : prefix;
     showExample();
   }

@@ -8,7 +8,7 @@ import { facts, field, input } from "../kit/parts.js";
 import { draft } from "../kit/route.js";
 import { state } from "../kit/state.js";
 
-/** logIn reports whether the tab has a new token. */
+/** logIn shows the login dialog, and resolves to true if the user has logged in. */
 export const logIn = () => dialog({
   title: "Log in",
   content: [

@@ -1,4 +1,4 @@
-// The operator's orders, with the warnings of the command line.
+// Operator actions, with the same warnings as on the command line.
 
 import { request } from "../kit/api.js";
 import { dialog, typed } from "../kit/dialog.js";

@@ -1,4 +1,4 @@
-// Saving a value: the difference first, and never over a change that the person has not seen.
+// Saving a value. The user reviews a diff first, and a save never overwrites a change that the user has not seen.
 
 import { fromBase64, get, getKey, path, write } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
@@ -9,9 +9,9 @@ import { notice, toast } from "../kit/parts.js";
 import { readValue } from "../kit/value.js";
 
 /**
- * save writes bytes over base, the record that the person has seen (null: none), and keeps its flags unless given others.
- * It gives {done} when there is nothing left to edit, {theirs} when the person goes on with that record as the base,
- * and nothing when cancelled.
+ * save writes bytes to key with a check-and-set against base, which is the record that the user has seen, or null for
+ * a new key. It keeps the existing flags unless flags is given. It returns {done} if editing is finished, {theirs} if
+ * the user wants to continue editing with that record as the new base, and undefined if the user cancels.
  */
 export async function save({ key, base, bytes, flags, warning, reason }) {
   const over = (seen) => async (form) => {
@@ -41,7 +41,7 @@ export async function save({ key, base, bytes, flags, warning, reason }) {
 
 async function newest(key, signal) {
   const theirs = await getKey(key, { stale: false, consistent: true }, signal);
-  const changes = await get(path("history", key), { limit: 1, to: theirs?.ModifyIndex }, signal).catch(() => null); // only says who
+  const changes = await get(path("history", key), { limit: 1, to: theirs?.ModifyIndex }, signal).catch(() => null); // only needed to show the author
   return { theirs, change: changes?.[0] };
 }
 

@@ -1,4 +1,4 @@
-// Back to what was: after a delete, and for a whole folder.
+// Undoing a delete, and rolling a folder back to an earlier revision.
 
 import { Refusal, fromBase64, get, getKey, path, records, request, write } from "../kit/api.js";
 import { dialog, reasonField } from "../kit/dialog.js";
@@ -10,12 +10,15 @@ import { pulse, state } from "../kit/state.js";
 import { glimpse } from "../kit/value.js";
 
 const stepsShown = 200;
-const tellEvery = 1000; // keys
+const tellEvery = 1000; // keys between progress updates
 const tries = 5;
 const byOthers = "changed by others";
 const effects = { create: ["comes back", "good"], revert: ["is set back", "info"], delete: ["is deleted", "bad"] };
 
-/** undo asks /v1/undo. It gives the first steps, and counts the keys by action, and those that stay as they are. */
+/**
+ * undo calls /v1/undo. It returns the first steps, the number of keys for each action, and the number of keys skipped
+ * because of conflicts.
+ */
 async function undo(prefix, options, progress) {
   const found = { steps: [], keys: 0, create: 0, revert: 0, delete: 0, left: 0, ofOthers: 0 };
   for await (const line of records(await request(path("undo", prefix), options))) {
@@ -31,7 +34,10 @@ async function undo(prefix, options, progress) {
   throw new Error("The answer broke off. Another try does what is left.");
 }
 
-/** carryOut goes on over a change of leader: an undo against one index does what is left, and counts the whole. */
+/**
+ * carryOut applies an undo and retries across leader changes. A retry with the same index makes only the remaining
+ * changes, but reports the totals.
+ */
 async function carryOut(prefix, options, progress) {
   for (let tried = 1; ; tried++) {
     try {
@@ -44,7 +50,10 @@ async function carryOut(prefix, options, progress) {
   }
 }
 
-/** undeleteKey writes one key again. To /v1/undo its name would be a prefix, and so of other keys too. */
+/**
+ * undeleteKey restores one deleted key. It cannot use /v1/undo, which would treat the name as a prefix and affect
+ * other keys.
+ */
 async function undeleteKey(key, revision, reason) {
   const was = await getKey(key, { rev: revision - 1 });
   const reply = was && await write(path("kv", key), { query: { cas: 0, flags: was.Flags }, body: fromBase64(was.Value), reason });
@@ -56,7 +65,7 @@ function report({ keys, left }) {
   toast(left ? notice("warn", `${done}.`, `Left alone, since locked or changed by others: ${plural(left, "key")}.`) : done);
 }
 
-/** undoDelete brings back the entries that a revision has deleted, but for keys that were written since. */
+/** undoDelete restores the entries that a revision deleted, except for keys that have been written since. */
 export async function undoDelete(entries, revision) {
   const reason = `undo of revision ${revision}`;
   const progress = h("span", { "aria-live": "off" }, "…");
@@ -103,7 +112,10 @@ const stepTable = (steps) => table("Difference", [["Key", "named"], ["Going back
     s.Now && glimpse(s.Now.Value), s.Then && glimpse(s.Then.Value), author(s.Author),
   ]));
 
-/** goBack shows what has changed in a folder since a revision, and undoes just that: not what comes while one reads it. */
+/**
+ * goBack shows the changes to a folder since a revision and offers to undo them. Changes made while the dialog is open
+ * are not undone.
+ */
 export async function goBack(prefix, rev, writable, viewEnds) {
   await pulse();
   const query = { rev, index: state.revision };

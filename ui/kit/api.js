@@ -1,8 +1,9 @@
-// The HTTP API of the node that served the page. Reads are of its own copy, so that they work when it is cut off.
+// A client for the HTTP API of the node that served the UI. Reads use the node's own replica, so they work while it is
+// cut off.
 
 import { pause } from "./dom.js";
 
-/** Refusal is an answer of the node that is no success, or the lack of an answer (status 0). */
+/** Refusal is the error for a failed request. Its status is 0 if there was no response. */
 export class Refusal extends Error {
   constructor(status, { error, message, hint, oldest }) {
     super(message || `The node answered ${status}.`);
@@ -10,7 +11,7 @@ export class Refusal extends Error {
   }
 }
 
-/** The token is kept for as long as the tab is open, and is never part of a link. */
+/** token stores the ACL token for the lifetime of the tab. The token never appears in a URL. */
 export const token = {
   get: () => sessionStorage.getItem("holdfast-token") ?? "",
   set: (secret) => sessionStorage.setItem("holdfast-token", secret),
@@ -18,7 +19,7 @@ export const token = {
 
 export const escapeKey = (key) => key.split("/").map(encodeURIComponent).join("/");
 
-/** checkName refuses names that the browser or the node would take for those of other keys. */
+/** checkName returns key, or throws if the browser or the node would normalize it to a different key. */
 export function checkName(key) {
   if (/^\/|(^|\/)\.\.?(\/|$)/.test(key)) throw new Error(`The name ${key} begins with a slash, or has . or .. as a part.`);
   return key;
@@ -31,7 +32,7 @@ export function queryText(query = {}) {
   return given.length ? `?${new URLSearchParams(given)}` : "";
 }
 
-/** parse reads JSON. Flags have 64 bits, more than a number of JavaScript, and stay text. */
+/** parse parses JSON, but keeps Flags as strings, because a JavaScript number cannot hold 64 bits. */
 export const parse = (text) => JSON.parse(text.replace(/"Flags":(\d+)/g, '"Flags":"$1"'));
 
 export const fromBase64 = (text) => {
@@ -41,11 +42,14 @@ export const fromBase64 = (text) => {
 
 export const indexOf = (reply) => Number(reply.headers.get("X-Consul-Index"));
 
-/** request gives the reply, also that for a missing key or a failed transaction; else it throws a Refusal. */
+/**
+ * request sends a request and returns the response. It throws a Refusal for any error status, except for a missing key
+ * or a failed transaction.
+ */
 export async function request(target, { query, headers, reason, secret = token.get(), ...options } = {}) {
   headers = new Headers({ Accept: "application/json", ...headers });
   if (secret) headers.set("X-Consul-Token", secret);
-  if (reason) headers.set("X-Holdfast-Reason", String.fromCharCode(...new TextEncoder().encode(reason))); // headers are bytes
+  if (reason) headers.set("X-Holdfast-Reason", String.fromCharCode(...new TextEncoder().encode(reason))); // Header values are byte strings.
   let reply;
   try {
     reply = await fetch(`../v1/${target}${queryText(query)}`, { ...options, headers, cache: "no-store" });
@@ -58,7 +62,7 @@ export async function request(target, { query, headers, reason, secret = token.g
 
 export const read = (target, query, signal) => request(target, { query: { stale: true, ...query }, signal });
 
-/** body is the JSON of a reply; null for what does not exist. */
+/** body returns the parsed JSON of a response, or null for a 404. */
 export const body = async (reply) => (reply.status === 404 ? null : parse(await reply.text()));
 
 export const get = async (target, query, signal) => body(await read(target, query, signal));
@@ -67,7 +71,9 @@ export const getKey = async (key, query, signal) => (await get(path("kv", key), 
 
 export const count = (prefix, query, signal) => get(path("kv", prefix), { ...query, count: true }, signal);
 
-/** lines yields the whole lines of a reply as they arrive, some at a time. Who leaves early hangs up. */
+/**
+ * lines yields arrays of complete lines as the response arrives. If the caller stops early, the request is canceled.
+ */
 export async function* lines(reply) {
   const reader = reply.body.pipeThrough(new TextDecoderStream()).getReader();
   try {
@@ -78,16 +84,16 @@ export async function* lines(reply) {
       yield found.filter(Boolean);
     }
   } finally {
-    reader.cancel().catch(() => {}); // it has failed already
+    reader.cancel().catch(() => {}); // The stream has already failed.
   }
 }
 
-/** records yields the objects of a reply that has one on each line. */
+/** records yields the objects in an NDJSON response. */
 export async function* records(reply) {
   for await (const some of lines(reply)) yield* some.map(parse);
 }
 
-/** search gives {matches, Scanned, More}, and tells progress the same on the way. */
+/** search returns {matches, Scanned, More}, and calls progress with partial results of the same form. */
 export async function search(prefix, query, signal, progress) {
   const matches = [];
   for await (const line of records(await read(path("search", prefix), query, signal))) {
@@ -101,7 +107,10 @@ export async function search(prefix, query, signal, progress) {
 const uncertain = ["outcome_unknown", "request_cancelled", "peer_failed", "internal"];
 const repeatFor = 60_000;
 
-/** write sends a write until its outcome is known. By its idempotency key it happens once at most. */
+/**
+ * write retries a write until its outcome is known, for up to a minute. An idempotency key ensures that it is applied
+ * at most once.
+ */
 export async function write(target, options) {
   const headers = { "Idempotency-Key": crypto.getRandomValues(new Uint32Array(4)).join("-") };
   const until = Date.now() + repeatFor;
@@ -111,14 +120,17 @@ export async function write(target, options) {
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
       const passes = error.status === 0 || error.status >= 500;
-      mayHaveHappened ||= error.code ? uncertain.includes(error.code) : passes; // without a code it is not the node that speaks
+      mayHaveHappened ||= error.code ? uncertain.includes(error.code) : passes; // An error without a code is not from the node.
       if (!mayHaveHappened) throw Object.assign(error, { outcome: "This write did not happen." });
       if (!passes || Date.now() > until) throw Object.assign(error, { outcome: "It may have been written: look before you try again." });
     }
   }
 }
 
-/** transact carries out operations, all or none. It gives the revision, and errors for those whose key has changed. */
+/**
+ * transact runs the operations atomically. It returns the revision, and the errors of operations whose key has
+ * changed. It throws for other errors.
+ */
 export async function transact(operations, options) {
   operations.forEach((op) => checkName(op.Key));
   const text = JSON.stringify(operations.map((KV) => ({ KV }))).replace(/"Flags":"(\d+)"/g, '"Flags":$1');

@@ -1,13 +1,14 @@
-// Questions, and work that takes time.
+// Modal dialogs for confirmations and long-running operations.
 
 import { fill, h } from "./dom.js";
 import { button, failure, field, input, notice, toast } from "./parts.js";
 import { pulse, state } from "./state.js";
 
 /**
- * dialog shows content until it is cancelled (which gives undefined) or a choice has run (which gives its result).
- * A choice is {label, kind, run}, and Enter takes the first. run gets the values of the content's named controls,
- * a signal, and say for its progress. When it fails the dialog stays, with all that was typed.
+ * dialog shows content in a modal dialog. It resolves to the result of the chosen action, or to undefined if it is
+ * canceled. Each choice is {label, kind, run}, and Enter selects the first. run receives the values of the named
+ * controls in content, an abort signal, and a say function for reporting progress. If run fails, the dialog stays open
+ * and keeps its input.
  */
 export function dialog({ title, content, choices = [], cancel = "Cancel", wide = false, writes = false }) {
   const work = new AbortController();
@@ -64,7 +65,7 @@ const cutOffWarning = () => notice("warn", `${state.node} is out of touch with t
 
 export const reasonField = (value, autofocus = true) => field("Reason, kept in the history (optional)", input({ name: "reason", maxlength: 256, value, autofocus }));
 
-/** typed asks for a text, so that nobody confirms out of habit. */
+/** typed returns a field that requires the user to type text, which prevents confirming out of habit. */
 export function typed(text) {
   const oninput = ({ target }) => target.setCustomValidity(target.value.trim() === text ? "" : `Type ${text}`);
   return field(["To confirm, type ", h("code", text)], input({ name: "confirm", required: true, autofocus: true, oninput }));

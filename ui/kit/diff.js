@@ -1,4 +1,4 @@
-// The difference between two values, line by line.
+// Line-based diffs between two values.
 
 import { h } from "./dom.js";
 import { plural, size } from "./format.js";
@@ -6,11 +6,13 @@ import { hexLines, inParts, textOf } from "./value.js";
 
 const context = 3; // unchanged lines around a change
 const rowsInPart = 400;
-const longestLine = 2000; // longer ones are compared in pieces
-const mostEdits = 1500; // beyond so many, all between the common ends counts as replaced
+const longestLine = 2000; // longer lines are compared in chunks
+const mostEdits = 1500; // above this, everything between the common ends is shown as replaced
 const largestHex = 1 << 20;
 
-/** commonEnds counts the items with which two sequences begin alike, and then end alike. */
+/**
+ * commonEnds returns the lengths of the common prefix and the common suffix of two sequences. The two do not overlap.
+ */
 function commonEnds(a, b) {
   const most = Math.min(a.length, b.length);
   let head = 0;
@@ -20,9 +22,12 @@ function commonEnds(a, b) {
   return [head, tail];
 }
 
-/** shortestEdit is Myers' algorithm. It gives a sign for each step: "=" keeps an item, "-" drops one, "+" adds one. */
+/**
+ * shortestEdit implements Myers' diff algorithm. It returns one character per step: "=" keeps an item, "-" deletes one
+ * and "+" inserts one.
+ */
 function shortestEdit(a, b) {
-  let paths = [{ x: 0, y: 0, signs: "" }]; // the furthest on each diagonal
+  let paths = [{ x: 0, y: 0, signs: "" }]; // the furthest path on each diagonal
   for (let edits = 0; edits <= mostEdits; edits++) {
     for (const p of paths) {
       for (; p.x < a.length && a[p.x] === b[p.y]; p.x++, p.y++) p.signs += "=";
@@ -38,7 +43,10 @@ function shortestEdit(a, b) {
   return "-".repeat(a.length) + "+".repeat(b.length);
 }
 
-/** compare gives rows {sign, text}. A row that replaces another, or is replaced, has that one's text as other. */
+/**
+ * compare returns the diff of two arrays as rows {sign, text}. If one row replaces another, each has its counterpart's
+ * text in other.
+ */
 export function compare(a, b) {
   const [head, tail] = commonEnds(a, b);
   const signs = "=".repeat(head) + shortestEdit(a.slice(head, a.length - tail), b.slice(head, b.length - tail)) + "=".repeat(tail);
@@ -54,7 +62,10 @@ export function compare(a, b) {
 
 const linesOf = (text) => text.match(new RegExp(`[^\\n]{1,${longestLine}}\\n?|\\n`, "gu")) ?? [];
 
-/** marked shows a line with what tells it from its other, also if that is only its end. */
+/**
+ * marked renders a line and highlights the part that differs from its counterpart, even if that is only the line
+ * ending.
+ */
 function marked({ text, other = text }) {
   const own = [...text];
   const [head, tail] = commonEnds(own, [...other]);
@@ -63,7 +74,10 @@ function marked({ text, other = text }) {
   return [plain(own.slice(0, head)), changed && h("mark", changed), plain(own.slice(own.length - tail))];
 }
 
-/** folded numbers the rows by the newer value, and puts a count in the place of those far from any change. */
+/**
+ * folded adds the line numbers of the newer value to the rows, and collapses unchanged rows that are far from any
+ * change into a count.
+ */
 function folded(rows) {
   const shown = [];
   let line = 1;
@@ -84,7 +98,7 @@ function showRow(row) {
 
 export const sameBytes = (a, b) => a.length === b.length && a.every((byte, i) => byte === b[i]);
 
-/** difference shows how bytes have changed: as text if both are, else as hex. */
+/** difference renders the diff of two byte arrays, as text if both are valid text and otherwise as a hex dump. */
 export function difference(before, after) {
   if (sameBytes(before, after)) return h("p.empty", after.length ? "The values are the same." : "The value is empty.");
   let texts = [before, after].map(textOf);

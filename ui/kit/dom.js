@@ -1,6 +1,6 @@
-// Elements. Text becomes text nodes here and nowhere else, so that none is ever taken for markup.
+// DOM helpers. All strings are inserted here, as text nodes, so that they are never interpreted as markup.
 
-const handlers = ["onclick", "onchange"]; // those that render carries over
+const handlers = ["onclick", "onchange"]; // the event handlers that render updates
 
 const nodes = (children) => children.flat(Infinity).filter((child) => child || child === 0);
 
@@ -15,13 +15,16 @@ function build(element, classes, args) {
   return element;
 }
 
-/** h("tag.class", {attributes}, ...children) makes an element. Attributes are optional; false children are left out. */
+/**
+ * h("tag.class", {attributes}, ...children) creates an element. The attributes are optional, and falsy children other
+ * than 0 are skipped.
+ */
 export function h(selector, ...args) {
   const [tag, ...classes] = selector.split(".");
   return build(document.createElement(tag), classes, args);
 }
 
-/** svg is h for drawings. */
+/** svg is like h, but creates an SVG element. */
 export function svg(selector, ...args) {
   const [tag, ...classes] = selector.split(".");
   return build(document.createElementNS("http://www.w3.org/2000/svg", tag), classes, args);
@@ -29,10 +32,12 @@ export function svg(selector, ...args) {
 
 export const $ = (selector) => document.querySelector(selector);
 
-/** fill puts children in the place of an element's own. */
+/** fill replaces the children of parent. */
 export const fill = (parent, ...children) => parent.replaceChildren(...nodes(children));
 
-/** render is fill for what refreshes: it changes only what differs, so focus, selection and scrolling stay. */
+/**
+ * render is like fill, but updates only the nodes that differ, which preserves focus, selection and scroll position.
+ */
 export const render = (parent, ...children) => morph(parent, h("div", children));
 
 function morph(parent, wanted) {
@@ -56,7 +61,7 @@ function morphElement(old, node) {
   morph(old, node);
 }
 
-/** pause resolves after some milliseconds, or when the signal aborts. */
+/** pause resolves after ms milliseconds, or when signal aborts. */
 export function pause(ms, signal) {
   return new Promise((resolve) => {
     const end = () => {

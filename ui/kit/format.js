@@ -1,8 +1,8 @@
-// Numbers, times and names as people read them.
+// Formatting of numbers, times and key names.
 
 import { h } from "./dom.js";
 
-// Intl is not used: to load it would hold up the first view.
+// This avoids Intl, because loading it would delay the first view.
 export const number = (n) => String(n).replace(/^-?\d+/, (whole) => whole.replace(/\B(?=(\d{3})+$)/g, ","));
 export const plural = (n, one, many = `${one}s`) => `${number(n)} ${n === 1 ? one : many}`;
 
@@ -21,7 +21,7 @@ export function span(ms) {
   return `${Math.round(ms / 86400e3)} days`;
 }
 
-/** moment shows a time in the viewer's zone. Go writes the year 1 for "never". */
+/** moment renders a time in the user's time zone. It returns otherwise for a missing time, including Go's zero time. */
 export function moment(time, otherwise = "–") {
   const date = new Date(time);
   if (!(date > 0)) return otherwise;
@@ -29,7 +29,7 @@ export function moment(time, otherwise = "–") {
   return h("time", { datetime: utc, title: utc }, `${local.slice(0, 10)} ${local.slice(11, 19)}`);
 }
 
-/** name shows a key so that spaces, and characters without a shape, can be seen. */
+/** name renders a key with its spaces and invisible characters made visible. */
 export function name(text) {
   return h("bdi.name", text.split(/([\p{Z}\p{C}])/u).map((part, i) => {
     if (i % 2 === 0) return part;
@@ -40,6 +40,6 @@ export function name(text) {
 
 export const author = (a) => a?.Token || a?.AccessorID || "";
 
-/** parentOf is the folder that a key or folder lies in, and lastPart its name there. */
+/** parentOf returns the folder that contains a key or folder. lastPart returns the name within that folder. */
 export const parentOf = (key) => key.slice(0, key.slice(0, -1).lastIndexOf("/") + 1);
 export const lastPart = (key) => key.slice(parentOf(key).length);

@@ -1,4 +1,5 @@
-// Keys. A control names its own in aria-keyshortcuts, and arrows move between elements of the class "item".
+// Keyboard shortcuts. A control declares its shortcut in aria-keyshortcuts. The arrow keys move between elements of
+// the class "item".
 
 import { dialog } from "./dialog.js";
 import { $, h } from "./dom.js";
@@ -32,7 +33,7 @@ function neighbour(from, by) {
   return items[items.indexOf(from.closest("tr, li")?.querySelector(".item")) + by];
 }
 
-/** effectOf finds what a key does: the element that it gives the focus, or clicks. */
+/** effectOf maps a key press to the element that should be focused or clicked. */
 function effectOf({ key, target, ctrlKey, metaKey }) {
   const named = (shortcut) => $(`[aria-keyshortcuts="${CSS.escape(shortcut)}"]:not([hidden])`);
   const toggle = (open) => target.closest(".branch")?.querySelector(`[aria-expanded=${open}]`);

@@ -1,4 +1,4 @@
-// The pieces that views are made of.
+// UI components that the views share.
 
 import { $, fill, h, svg } from "./dom.js";
 import { name } from "./format.js";
@@ -19,13 +19,13 @@ const shapes = {
 
 export const icon = (shape) => svg(`svg.icon.icon-${shape}`, { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: shapes[shape] }));
 
-/** A tone is "good", "info", "warn", "bad", or empty. */
+/** badge renders a label. tone is "good", "info", "warn", "bad" or empty. */
 export const badge = (text, tone = "") => h(`span.badge.${tone}`, text);
 
-/** notice says what is the case, and what to do next. */
+/** notice renders a message, followed by advice on the next step. */
 export const notice = (tone, what, ...next) => h(`div.notice.${tone}`, icon(tone), h("div", h("strong", what), " ", next));
 
-/** mirrored says why keys cannot be edited, if a mirror is why. */
+/** mirrored renders a notice that the keys are a read-only mirror, if id is set. */
 export const mirrored = (id) => id && notice("info", "This is a read-only mirror.", `Edit at its owner, which holdfast mirrors lists under ${id}.`);
 
 const sentence = (text) => text && `${text[0].toUpperCase()}${text.slice(1).replace(/[^.]$/, "$&.")} `;
@@ -34,7 +34,10 @@ export const failure = (error) => notice("bad", sentence(error.message), sentenc
 
 export const empty = (what, ...more) => h("div.empty", h("strong", what), h("p", more));
 
-/** toast tells of something done. One with actions stays until it is dismissed, or the next one comes. */
+/**
+ * toast shows a notification. Plain text disappears by itself. Any other toast stays until it is dismissed or
+ * replaced.
+ */
 export function toast(text, ...actions) {
   const dismiss = h("button.plain", { "aria-label": "Dismiss", onclick: () => box.remove() }, "✕");
   const box = h("div.toast", h("span", text), actions, dismiss);
@@ -42,7 +45,10 @@ export function toast(text, ...actions) {
   if (actions.length === 0 && typeof text === "string") setTimeout(() => box.remove(), 8000);
 }
 
-/** button runs an action, once at a time, and shows its failure. key is its shortcut. */
+/**
+ * button renders a button that runs action and shows any error. It ignores clicks while action is running. key is the
+ * keyboard shortcut.
+ */
 export function button(label, action, { kind = "", key, ...attributes } = {}) {
   const onclick = async ({ currentTarget: self }) => {
     if (self.running) return;
@@ -66,7 +72,7 @@ export const field = (label, control) => h("label.field", h("span", label), cont
 export const select = (attributes, options, chosen) =>
   h("select", attributes, Object.entries(options).map(([value, label]) => h("option", { value, selected: value === chosen }, label)));
 
-/** form hands the values of its controls to submit. */
+/** form renders a form that calls submit with the values of its controls. */
 export function form(submit, ...controls) {
   const onsubmit = (event) => {
     event.preventDefault();
@@ -75,7 +81,10 @@ export function form(submit, ...controls) {
   return h("form.bar", { onsubmit }, controls);
 }
 
-/** table takes columns as a title or [title, class], and rows as arrays of cells. A false column is left out. */
+/**
+ * table renders a table. Each column is a title or [title, class], and each row is an array of cells. Falsy columns
+ * are omitted.
+ */
 export function table(label, columns, rows) {
   const cells = (tag, row) => columns.map((column, i) => column && h(`${tag}.${Array.isArray(column) ? column[1] : ""}`, row[i]));
   return h("div.card.scrolls", h("table", { "aria-label": label },
@@ -85,7 +94,7 @@ export function table(label, columns, rows) {
 
 export const facts = (pairs) => h("dl.facts", Object.entries(pairs).map(([term, value]) => value && h("div", h("dt", term), h("dd", value))));
 
-/** crumbs is a key or folder with links to the folders above it. */
+/** crumbs renders breadcrumbs for a key or folder, with links to its parent folders. */
 export function crumbs(key, rev) {
   let prefix = "";
   const parts = (key.match(/[^/]*\/|[^/]+/g) ?? []).map((part) => {
@@ -102,7 +111,7 @@ export const keyTabs = (key, open) => h("nav.tabs", { "aria-label": "Views of th
   [["key", "Value", "v"], ["history", "History", "h"]].map(([view, label, shortcut]) =>
     h("a", { href: link(view, key), "aria-current": view === open && "page", "aria-keyshortcuts": shortcut }, label)));
 
-/** excerpt shows the part of a value that a search has cut out. */
+/** excerpt renders the excerpt of a value in a search result. */
 export function excerpt({ Excerpt: parts, Bytes }) {
   if (!parts || !Bytes) return h("i", Bytes ? "binary" : "empty");
   return h("code", parts[0], parts[1] && h("mark", parts[1]), parts[2]);

@@ -1,34 +1,34 @@
-// What all views share: who looks, whether they edit, and how the node's copy does.
+// State that all views share: the current user, the edit mode, and the status of the node's replica.
 
 import { get, indexOf, read, request } from "./api.js";
 import { pause } from "./dom.js";
 
 const pulseEvery = 2000;
-/** A copy older than so many milliseconds is no longer in step. */
+/** silentAfter is the staleness, in milliseconds, above which a replica is no longer shown as in sync. */
 export const silentAfter = 3000;
 
 export const state = {
   editing: false,
-  guarded: false, // the node asks for tokens
-  user: null, // the token's record; null for nobody
+  guarded: false, // whether the node has ACLs enabled
+  user: null, // the token's record, or null if not logged in
   node: "",
   site: "",
-  revision: 0, // of the whole copy
+  revision: 0, // the replica's current revision
   changed: 0, // the last revision that changed a key
-  staleness: 0, // in milliseconds; NaN is not known
+  staleness: 0, // in milliseconds; NaN if unknown
   freshAsOf: null,
-  cutOff: false, // the copy is old, and the node hears no leader
-  failure: null, // of the last pulse
+  cutOff: false, // the replica is stale and the node has no contact with a leader
+  failure: null, // the error of the last status poll
 };
 
 export const isOld = () => !(state.staleness <= silentAfter);
 
-// Events: "pulse" after each look at the node, "data" when keys have changed.
+// There are two events: "pulse" fires after each status poll, and "data" fires when keys have changed.
 const events = new EventTarget();
 export const emit = (type) => events.dispatchEvent(new Event(type));
 export const on = (type, listener, signal) => events.addEventListener(type, listener, { signal });
 
-/** pulse asks the node how its copy does. */
+/** pulse polls the status of the node's replica and updates state. */
 export async function pulse() {
   const before = state.failure ? 0 : state.changed;
   try {
@@ -47,7 +47,10 @@ export async function pulse() {
   if (!state.failure && state.changed !== before) emit("data");
 }
 
-/** keepPulsing polls: a browser has six connections for all its tabs of a node, and blocking queries would hold them. */
+/**
+ * keepPulsing polls the status while the tab is visible. It avoids blocking queries, which would use up the six
+ * connections per node that a browser shares among all tabs.
+ */
 export async function keepPulsing() {
   document.addEventListener("visibilitychange", pulse);
   for (;;) {
@@ -58,7 +61,7 @@ export async function keepPulsing() {
 
 const anonymous = "00000000-0000-0000-0000-000000000002";
 
-/** identify finds out whether the node asks for tokens, and whose this tab has. */
+/** identify determines whether the node has ACLs enabled, and loads the record of this tab's token. */
 export async function identify() {
   try {
     const user = await get("acl/token/self");
@@ -68,7 +71,7 @@ export async function identify() {
   }
 }
 
-/** authorize answers questions of the form [access, resource, name] by the node's own judgement of the token. */
+/** authorize asks the node whether the token has each permission, given as [access, resource, name]. */
 async function authorize(questions) {
   if (!state.guarded) return withoutTokens(questions);
   const body = JSON.stringify(questions.map(([Access, Resource, Segment]) => ({ Access, Resource, Segment })));
@@ -76,7 +79,10 @@ async function authorize(questions) {
   return reply.json();
 }
 
-/** withoutTokens answers for a node that judges nobody: only a mirror can be in the way. */
+/**
+ * withoutTokens implements authorize for a node without ACLs. Everything is allowed, but mirrored keys are still
+ * read-only.
+ */
 async function withoutTokens(questions) {
   const writesKeys = ([access, resource]) => access === "write" && resource.startsWith("key");
   const mirrors = questions.some(writesKeys) ? await get("mirrors") : [];
@@ -85,10 +91,13 @@ async function withoutTokens(questions) {
   return questions.map((q) => ({ Allow: true, Mirror: writesKeys(q) && mirrors.find((m) => owns(q, m))?.ID }));
 }
 
-/** mayRead asks one question. Where the node does not say, as at a host name it does not know, the read itself decides. */
+/**
+ * mayRead checks one read permission. If the check fails, for example because the node does not accept the host name,
+ * it returns true and leaves the decision to the read itself.
+ */
 export const mayRead = (resource, name) => authorize([["read", resource, name]]).then(([answer]) => answer.Allow, () => true);
 
-/** writeRights answers questions of the form [resource, name] with {writable, mirror}; with no while the page is read-only. */
+/** writeRights returns {writable, mirror} for each [resource, name]. Nothing is writable while edit mode is off. */
 export async function writeRights(...questions) {
   const answers = state.editing ? await authorize(questions.map((q) => ["write", ...q])) : questions.map(() => ({ Allow: false }));
   return answers.map(({ Allow, Mirror }) => ({ writable: Allow && !Mirror, mirror: Mirror }));

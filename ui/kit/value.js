@@ -1,16 +1,19 @@
-// Values by their kind.
+// Detection and display of value formats.
 
 import { fromBase64, request } from "./api.js";
 import { fill, h } from "./dom.js";
 import { button } from "./parts.js";
 
-/** So many characters of a text, and bytes of anything else, are shown at a time. */
+/**
+ * textPart is the number of characters of text, and hexPart the number of bytes of binary data, that are shown at a
+ * time.
+ */
 export const textPart = 32_768;
 const hexPart = 4096;
 
 export const kinds = { text: "Text", json: "JSON", yaml: "YAML", hex: "Hex", picture: "Picture" };
 
-/** textOf is the text that bytes are, with its byte order mark; null if they are none. */
+/** textOf decodes bytes as UTF-8 and keeps any byte order mark. It returns null if the bytes are not text. */
 export function textOf(bytes) {
   try {
     return bytes.includes(0) ? null : new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
@@ -26,7 +29,7 @@ export function pictureType(bytes) {
   return Object.keys(pictures).find((type) => pictures[type].test(start));
 }
 
-/** languageOf guesses by the key's ending, then by how the text begins. */
+/** languageOf guesses the format of a text from the key's extension or, failing that, from the start of the text. */
 export function languageOf(key, text) {
   const start = text.slice(0, 2000);
   if (/\.ya?ml$/i.test(key)) return "yaml";
@@ -34,7 +37,10 @@ export function languageOf(key, text) {
   return /^(#.*\r?\n)*(---\s|[\w.-]+:( .*)?\r?\n\s*(- |[\w.-]+:\s))/.test(start) ? "yaml" : "text";
 }
 
-/** problemOf says what is wrong with a text of a language; empty if nothing is. It throws when the node cannot say. */
+/**
+ * problemOf returns the syntax error in a JSON or YAML text, or "" if there is none. The node checks YAML, and
+ * problemOf throws if that request fails.
+ */
 export async function problemOf(language, text) {
   if (language === "yaml") return (await (await request("syntax/yaml", { method: "POST", body: text })).json()).Problem;
   try {
@@ -45,7 +51,8 @@ export async function problemOf(language, text) {
   }
 }
 
-// Each group names a colour. A string needs no end, so that no text makes the search begin again and again.
+// Each named group is a highlighting class. A string's closing quote is optional, so that unterminated strings cannot
+// make matching quadratic.
 const tokens = {
   json: /(?<key>"(?:[^"\\\n]|\\.)*"(?=\s*:))|(?<string>"(?:[^"\\\n]|\\.)*"?)|(?<literal>-?\d[\d.eE+-]*|true|false|null)/g,
   yaml: /(?<comment>(?<!\S)#.*)|(?<key>(?<![\w./-])[\w./-]+(?=:(?!\S)))|(?<string>(?<!\w)(?:"(?:[^"\\\n]|\\.)*"?|'[^'\n]*'?))|(?<literal>(?<!\S)(?:-?[\d.]+|true|false|null)(?![^\s,\]]))/g,
@@ -72,7 +79,7 @@ export function hexLines(bytes, from = 0, to = bytes.length) {
   return lines;
 }
 
-/** inParts shows one of some parts, with buttons for the others. */
+/** inParts renders one of count pages at a time, with buttons for paging. */
 export function inParts(count, partAt) {
   const shown = h("div");
   const label = h("span.muted", { role: "status" });
@@ -86,19 +93,22 @@ export function inParts(count, partAt) {
   return h("div", count > 1 && h("div.strip", label, button("Previous part", () => turn(-1)), button("Next part", () => turn(1))), shown);
 }
 
-/** readValue says as which kinds a record's value can be shown, the likeliest, and how. */
+/**
+ * readValue returns a record's bytes, the formats in which they can be shown, the most likely format, and a function
+ * that renders them.
+ */
 export function readValue({ Key, Value }) {
   const bytes = fromBase64(Value);
   const text = textOf(bytes);
   const type = pictureType(bytes);
-  const cut = (part) => part * textPart + (/[\udc00-\udfff]/.test(text[part * textPart]) ? 1 : 0); // between characters
+  const cut = (part) => part * textPart + (/[\udc00-\udfff]/.test(text[part * textPart]) ? 1 : 0); // never split a surrogate pair
   return {
     bytes,
     possible: [...(type ? ["picture"] : []), ...(text === null ? [] : ["text", "json", "yaml"]), "hex"],
     likely: (type && "picture") ?? (text === null ? "hex" : languageOf(Key, text)),
     show(kind) {
       if (bytes.length === 0) return h("p.empty", "The value is empty.");
-      // In an image nothing runs and nothing is fetched, whatever an SVG holds.
+      // An img element runs no scripts and fetches nothing, whatever an SVG contains.
       if (kind === "picture") return h("div.picture", h("img", { src: `data:image/${type};base64,${Value}`, alt: `The picture in ${Key}` }));
       if (kind === "hex") return inParts(Math.ceil(bytes.length / hexPart), (i) => h("pre.hex", hexLines(bytes, i * hexPart, (i + 1) * hexPart).join("\n")));
       return inParts(Math.ceil(text.length / textPart), (i) => h("pre", coloured(kind, text.slice(cut(i), cut(i + 1)))));
@@ -106,7 +116,7 @@ export function readValue({ Key, Value }) {
   };
 }
 
-/** glimpse is the beginning of a value in base64, for a cell of a table. */
+/** glimpse renders the beginning of a base64-encoded value for a table cell. */
 export function glimpse(base64) {
   const text = new TextDecoder().decode(fromBase64(base64?.slice(0, 160)), { stream: true });
   return text && !/[\0\uFFFD]/.test(text) ? h("code", text) : h("i", text ? "binary" : "empty");

@@ -1,4 +1,4 @@
-// The changes under a folder as they happen, the newest first.
+// A live feed of the changes under a folder, newest first.
 
 import { lines, parse, path, request } from "../kit/api.js";
 import { fill, h, pause, render } from "../kit/dom.js";
@@ -8,16 +8,19 @@ import { go, link } from "../kit/route.js";
 import { pulse, state } from "../kit/state.js";
 import { glimpse } from "../kit/value.js";
 
-const kept = 200; // rows
-const ofOneRevision = 20; // rows; the rest of a large delete or import is not even fetched
-const usualReach = 200; // revisions before now
+const kept = 200; // the maximum number of rows
+const ofOneRevision = 20; // the maximum rows per revision; the rest of a large delete or import is not fetched
+const usualReach = 200; // how many revisions back the feed starts by default
 const drawEvery = 250;
 
 const tones = { created: "good", changed: "info", deleted: "bad", locked: "warn", unlocked: "" };
 
 const kindOf = (c) => ({ delete: "deleted", lock: "locked", unlock: "unlocked" })[c.Op] ?? (c.KV.CreateIndex === c.Index ? "created" : "changed");
 
-/** events yields the server-sent events of a reply. EventSource would have to put the token into the address. */
+/**
+ * events yields the server-sent events of a response. EventSource is not used, because it would need the token in the
+ * URL.
+ */
 async function* events(reply) {
   let event = {};
   for await (const some of lines(reply)) {
@@ -57,7 +60,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       table("Changes", [["When", "tight"], ["What", "tight"], ["Key", "named"], ["Value", "clipped"], ["Who", "aside"], ["Why", "aside"], ["Revision", "figure"]], rows.map(cells)));
   }
 
-  /** follow reads one stream. It returns early where the next is to begin elsewhere. */
+  /** follow reads one stream. It returns early if the next stream has to start at a different position. */
   async function follow() {
     stream = new AbortController();
     const reply = await request(path("changes", prefix), {
@@ -77,7 +80,10 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
     await pause(1000, signal);
   }
 
-  /** skip leaves the rest of a revision out. Within a long import it leaps ahead, unless the person looks for something. */
+  /**
+   * skip skips the rest of a revision. During a long import it also jumps ahead to recent revisions, unless a filter
+   * is set.
+   */
   function skip(revision) {
     const recent = state.revision - kept / ofOneRevision;
     const leaps = rows.length === kept && revision < recent && !prefix && Object.keys(query).length === 0;
@@ -85,7 +91,10 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
     place = String(leaps ? recent : revision);
   }
 
-  /** beginAt starts anew where history begins; or half way to now, where revisions leap because another site became home. */
+  /**
+   * beginAt restarts the feed at the oldest retained revision. If the start instead lies in a gap that a site
+   * promotion left, it moves halfway to the current revision.
+   */
   function beginAt(oldest) {
     [rows, place, atOldest, from] = [[], null, true, oldest > from ? oldest : Math.min(state.revision + 1, Math.floor((from + state.revision) / 2) + 1)];
     return pause(drawEvery, signal);
@@ -100,7 +109,7 @@ export default async function showChanges({ root, key: prefix, query, signal }) 
       h("button", "Filter")),
     list);
   draw();
-  document.addEventListener("visibilitychange", () => stream?.abort(), { signal }); // a hidden tab gives its connection back
+  document.addEventListener("visibilitychange", () => stream?.abort(), { signal }); // A hidden tab releases its connection.
   while (!signal.aborted) {
     try {
       await (paused || document.hidden ? pause(drawEvery, signal) : follow());

@@ -1,4 +1,4 @@
-// The cluster: what is wrong, a map of the sites, and each member with its last hour.
+// The cluster view: current problems, a map of the sites, and each member's staleness over the last hour.
 
 import { handOver, pauseCopy, promote, removeMember, resumeCopy } from "../actions/operate.js";
 import { get } from "../kit/api.js";
@@ -23,7 +23,10 @@ function ageOf(s) {
   return s.age < 1000 ? "under 1 s old" : `up to ${span(s.age)} old`;
 }
 
-/** survey adds what this node knows of itself. A leader that it only remembers is unknown, like all others. */
+/**
+ * survey combines the list of sites with this node's own status. If the node has no recent report from a leader, the
+ * state of all other members, including the last known leader, is unknown.
+ */
 function survey(sites, copy) {
   const servers = sites.flatMap((site) => site.Servers);
   const self = servers.find((s) => s.Name === state.node);
@@ -35,7 +38,7 @@ function survey(sites, copy) {
   return { sites, servers, self, copy, led };
 }
 
-/** lineTo gives tone and name of the link between home and a site. */
+/** lineTo returns the tone and label for the link between the home site and another site. */
 function lineTo({ Servers }, { led, self }) {
   if (Servers.every((s) => s.State === "paused")) return ["warn", "paused"];
   if (Servers.every((s) => s.State === "unknown")) return ["", "unknown"];
@@ -63,7 +66,7 @@ function map(cluster, mayOperate) {
   ]);
 }
 
-/** chart draws the ages of a copy on the scale of its worst, with gaps where none is known. */
+/** chart plots a replica's staleness, scaled to its maximum, with gaps where it is unknown. */
 function chart(times, ages) {
   const [width, height] = [180, 26];
   const worst = Math.max(-1, ...ages);
@@ -82,7 +85,10 @@ function chart(times, ages) {
     h("small", `at most ${span(worst)}`));
 }
 
-/** recorded is the seconds that samples cover: an hour, unless the node has started since. */
+/**
+ * recorded returns the number of seconds that the samples cover. This is an hour, unless the node started more
+ * recently.
+ */
 const recorded = (times) => times.at(-1) - times[0] + sampleSeconds;
 
 function members({ servers, self, led, lag }, mayOperate, mayPause) {
@@ -92,9 +98,10 @@ function members({ servers, self, led, lag }, mayOperate, mayPause) {
     mayPause && s === self && s.Role === "learner" && !s.Voter && (s.State === "paused" ? order("Resume", resumeCopy, s) : order("Pause", pauseCopy, s)),
     mayOperate && led && order("Remove", removeMember, s, "danger"));
   const behind = ({ Entries, Bytes, Seconds }) => (Entries ? `${plural(Entries, "entry", "entries")}, ${size(Bytes)}` : Seconds >= 0 ? "nothing" : "unknown");
-  // Members tell only their plain address, where a page that came by TLS should send nobody with a token.
+  // Members advertise only their plain HTTP address. A UI that was loaded over TLS must not link there, because the
+  // user's token would be sent unencrypted.
   const address = (s) => (location.protocol === "http:" ? h("a.item", { href: `//${s.HTTP}/ui/${link("sites")}`, title: `The page of ${s.Name}` }, s.HTTP) : s.HTTP);
-  const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last is now
+  const times = [...lag.Times, (lag.Times.at(-1) ?? 0) + sampleSeconds]; // the last sample is the current value
   const ages = ({ Name, age }) => [...(Object.hasOwn(lag.Staleness, Name) ? lag.Staleness[Name] : lag.Times.map(() => -1)), age >= 0 ? age : -1];
   return table("Members",
     ["Node", "State", ["Revision", "figure"], "Lacks", `Age of the copy, last ${span(recorded(times) * 1000)}`, ["Disk", "tight"], ["Address", "aside"], (mayOperate || mayPause) && ["Orders", "figure"]],
@@ -119,7 +126,7 @@ export default async function showCluster({ root, signal, live }) {
     mayRead("agent", state.node), mayRead("operator"), mayWrite(["operator"], ["agent", state.node]),
   ]);
   const known = { lag: { Times: [], Staleness: {} } };
-  const extra = (allowed, target) => (allowed ? get(target, {}, signal).catch(() => null) : null); // it only adds findings
+  const extra = (allowed, target) => (allowed ? get(target, {}, signal).catch(() => null) : null); // optional; only adds findings
   let due = 0;
 
   function draw() {
@@ -135,7 +142,7 @@ export default async function showCluster({ root, signal, live }) {
     Object.assign(known, survey(...await Promise.all([get("sites", {}, signal), extra(maySeeCopy, "replica/status")])));
     draw();
   });
-  // These are larger and may wait for a leader, so they come less often, and the map does not wait for them.
+  // These requests are larger and may wait for a leader, so they run less often and do not delay the map.
   live("pulse", async () => {
     if (Date.now() < due) return;
     known.lag = await get("lag", {}, signal);

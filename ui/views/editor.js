@@ -1,4 +1,4 @@
-// The editor of a key (#/edit/KEY), or of a new one in a folder (#/new/PREFIX).
+// The editor for an existing key (#/edit/KEY) or a new key in a folder (#/new/PREFIX).
 
 import { save } from "../actions/save.js";
 import { checkName, fromBase64, getKey } from "../kit/api.js";
@@ -10,16 +10,16 @@ import { draft, go, link } from "../kit/route.js";
 import { state, writeRights } from "../kit/state.js";
 import { coloured, kinds, languageOf, problemOf, textOf, textPart } from "../kit/value.js";
 
-const largestValue = 32 << 20; // that a node can be set to take
+const largestValue = 32 << 20; // the highest limit that a node can be configured with
 
-/** withLineEnds gives each line the end that it has in the original, since a text area turns them all into \n. */
+/** withLineEnds restores each line's ending from the original, because a textarea converts all line endings to \n. */
 function withLineEnds(text, original) {
   const anyEnd = /\r\n?|\n/g;
   const ends = original.match(anyEnd) ?? [];
   const usual = ends.find((end) => end !== "\r") ?? "\n";
   if (ends.every((end) => end === usual)) return text.replaceAll("\n", usual);
   const kept = [];
-  let [read, replaced] = [0, 0]; // lines of the original
+  let [read, replaced] = [0, 0]; // line positions in the original
   for (const { sign } of compare(original.split(anyEnd), text.split("\n"))) {
     if (sign === "=") replaced = read;
     if (sign !== "+") read++;
@@ -29,7 +29,10 @@ function withLineEnds(text, original) {
   return text.replaceAll("\n", () => kept[line++] || usual);
 }
 
-/** textBox is a text area over its coloured likeness. Bytes that nobody has edited come back as they went in. */
+/**
+ * textBox returns an editor that consists of a textarea on top of a syntax-highlighted copy of its text. If the text
+ * is not edited, the editor returns the original bytes unchanged.
+ */
 function textBox(key) {
   const likeness = h("pre", { "aria-hidden": "true" });
   const area = h("textarea", { "aria-label": "Value", spellcheck: "false", autocapitalize: "off", oninput: paint, onscroll: follow });

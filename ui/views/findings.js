@@ -1,4 +1,4 @@
-// What is wrong with the cluster, in plain words and with the next step.
+// Detection of cluster problems. Each finding has a plain description and a suggested next step.
 
 import { plural, span } from "../kit/format.js";
 
@@ -35,7 +35,7 @@ function* ofOwnCopy(node, { Diverged, Damaged, Unguarded, Refused, TLS, FaultyLi
   else if (new Date(TLS?.Expires) - Date.now() < certificateWarning) yield ["warn", `The certificate of ${node} ends within a week.`, "See that it is renewed."];
 }
 
-// sourceOf names the source and the timeline of an interval of coverage.
+// sourceOf describes the source and the timeline of a restorable range of revisions.
 export const sourceOf = ({ Source, Name, Timeline }) => [Source, Source === "journal" && Name, Timeline && `timeline ${Timeline}`].filter(Boolean).join(" ");
 
 export function* ofBackup({ Check, Losses = [] }) {
@@ -79,10 +79,10 @@ function* all({ sites, servers, self, copy, led, backup, journals, jobs }) {
   if (versions.size > 1) yield ["info", `The nodes run different versions: ${[...versions].join(", ")}.`, "Finish the upgrade, one node at a time."];
 }
 
-/** spareVotes is how many more voters may fail. */
+/** spareVotes returns how many more voters can fail without loss of quorum. */
 export const spareVotes = (voters) => voters.filter((s) => !isDown(s)).length - (voters.length >> 1) - 1;
 
-/** findings gives [tone, what, next step], the worst first. */
+/** findings returns the cluster's problems as [tone, description, next step], most severe first. */
 export function findings(cluster) {
   const found = [...all(cluster)];
   return ["bad", "warn", "info"].flatMap((tone) => found.filter((finding) => finding[0] === tone));

@@ -1,4 +1,4 @@
-// A folder, now or at a revision, a page at a time.
+// The paginated listing of a folder, in its current state or at a past revision.
 
 import { count, search } from "../kit/api.js";
 import { $, fill, h, render } from "../kit/dom.js";
@@ -7,11 +7,14 @@ import { badge, button, crumbs, empty, excerpt, form, heading, icon, input, link
 import { go, link, linkTo } from "../kit/route.js";
 import { state, writeRights } from "../kit/state.js";
 
-const page = 100; // and so at most one transaction for what is selected
+const page = 100; // small enough that a selection fits in one transaction
 
 const action = (file) => import(`../actions/${file}.js`);
 
-/** For each page that was reached from the one before it, where that began. */
+/**
+ * pageBefore maps the start of a page to the start of the previous page, for the pages that the user has reached by
+ * paging forward.
+ */
 const pageBefore = new Map();
 
 export default function showFolder({ root, key: prefix, query, signal, live }) {
@@ -20,7 +23,7 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
   const selected = new Set();
   const here = (changed) => link("keys", prefix, { rev, at, begins, ...changed });
   const jump = (values) => go(values.begins.endsWith("/") ? link("keys", prefix + values.begins, { rev, at }) : here(values));
-  // No path can end in /. or /.., so names that begin so are searched for.
+  // A URL path cannot end in /. or /.., so use a search for names that begin with those.
   const [under, filter] = /^\.\.?$/.test(begins) ? [prefix, { q: `^\\.{${begins.length}}`, match: "regexp", in: "keys" }] : [prefix + begins];
   let shown;
 
@@ -54,7 +57,10 @@ export default function showFolder({ root, key: prefix, query, signal, live }) {
     render(list, entries.length ? rows() : nothing(), pager());
   }
 
-  /** changers act on what is selected, or else on the folder itself, unless a filter hides a part of it. */
+  /**
+   * changers returns the buttons that act on the selection or, if nothing is selected, on the folder itself. The
+   * folder has no buttons while a filter hides part of it.
+   */
   function changers() {
     const chosen = shown.entries.filter((e) => selected.has(e.Key));
     const whole = chosen.length === 0;

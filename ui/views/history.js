@@ -20,7 +20,7 @@ export default async function showHistory({ root, key, query, signal, live }) {
   let drawn;
   fill(root, heading(crumbs(key)), keyTabs(key, "history"), list, compared);
 
-  /** versionAt is the change that held at a revision. */
+  /** versionAt returns the version of the key that was current at a revision. */
   const versionAt = async (revision, known) =>
     known.find((c) => c.Index === revision) ?? (await get(target, { to: revision, limit: 1 }, signal))?.[0];
 

@@ -1,4 +1,4 @@
-// What the cluster does in the background: its backup, journals, and jobs between clusters.
+// The cluster's background work: the continuous backup, journals, and jobs between clusters.
 
 import { get } from "../kit/api.js";
 import { fill, h, render } from "../kit/dom.js";

@@ -1,4 +1,4 @@
-// One key: its value, now or at a revision.
+// The view of one key's value, in its current state or at a past revision.
 
 import { copy } from "../actions/copy.js";
 import { remove } from "../actions/delete.js";
@@ -18,7 +18,7 @@ export default function showKey({ root, key, query: { rev, as }, signal, live })
     if (revision === drawn) return;
     const [[{ writable, mirror }], changes] = await Promise.all([
       writeRights(["key", key]),
-      record && get(path("history", key), { limit: 1, to: revision }, signal).catch(() => null), // a new copy may lack it
+      record && get(path("history", key), { limit: 1, to: revision }, signal).catch(() => null), // A new replica may not have the history yet.
     ]);
     const value = record && readValue(record);
     drawn = revision;

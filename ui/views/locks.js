@@ -1,4 +1,4 @@
-// Locks with who holds and who waits, and all sessions.
+// The list of locks with their holders and waiters, and the list of sessions.
 
 import { get, path, write } from "../kit/api.js";
 import { dialog } from "../kit/dialog.js";

@@ -1,4 +1,4 @@
-// Search below a folder. The node does it, and stops when the page hangs up.
+// Search within a folder. The node runs the search, and stops when the request is canceled.
 
 import { search } from "../kit/api.js";
 import { fill, h, render } from "../kit/dom.js";

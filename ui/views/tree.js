@@ -1,4 +1,4 @@
-// The tree beside the data. It asks only for folders that are open, and for a page of each.
+// The key tree in the sidebar. It loads only the expanded folders, one page at a time.
 
 import { body, path, read } from "../kit/api.js";
 import { h, render } from "../kit/dom.js";
@@ -8,7 +8,7 @@ import { linkTo } from "../kit/route.js";
 
 const page = 50;
 
-/** How many names of each open folder are shown. It outlasts the views. */
+/** open maps each expanded folder to the number of names shown. It persists across views. */
 const open = new Map([["", page]]);
 
 export default function showTree({ root, key, query: { rev }, signal, live }) {
@@ -38,7 +38,7 @@ export default function showTree({ root, key, query: { rev }, signal, live }) {
     const limit = open.get(prefix);
     const reply = await read(path("kv", prefix), { keys: true, separator: "/", limit, rev }, signal);
     const more = reply.headers.has("X-Holdfast-More");
-    const beyond = more ? way.filter((step) => parentOf(step) === prefix) : []; // what is open stays in sight
+    const beyond = more ? way.filter((step) => parentOf(step) === prefix) : []; // keep the path to the current key visible
     const names = [...new Set([...await body(reply) ?? [], ...beyond])].filter((found) => found !== prefix);
     return h("ul",
       await Promise.all(names.map((found) => branch(found, prefix))),
@@ -49,7 +49,7 @@ export default function showTree({ root, key, query: { rev }, signal, live }) {
     try {
       render(root, await list(""));
     } catch (error) {
-      if (!signal.aborted) way.forEach((step) => open.delete(step)); // a link with a bad name must not spoil the next
+      if (!signal.aborted) way.forEach((step) => open.delete(step)); // An invalid name in one URL must not break later views.
       throw error;
     }
   });
