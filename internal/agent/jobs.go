@@ -26,7 +26,7 @@ func (r *nodeRun) handleJobsCall(ctx context.Context, request []byte) ([]byte, e
 }
 
 func jobMetrics(m *jobs.Manager) []http.Metric {
-	over := func(step func(so float64, p *command.JobProgress) float64) func() float64 {
+	over := func(step func(acc float64, p *command.JobProgress) float64) func() float64 {
 		return func() (value float64) {
 			for _, p := range m.Running() {
 				if p.Lag == nil {
@@ -37,21 +37,16 @@ func jobMetrics(m *jobs.Manager) []http.Metric {
 			return value
 		}
 	}
-	troubled := over(func(so float64, p *command.JobProgress) float64 {
-		if p.Problem != "" {
-			so++
-		}
-		return so
-	})
+	troubled := over(func(acc float64, p *command.JobProgress) float64 { return acc + oneIf(p.Problem != "") })
 	return []http.Metric{
 		{Name: "holdfast_jobs_running", Help: "Sends, mirrors and comparisons that this node runs.",
-			Value: over(func(so float64, _ *command.JobProgress) float64 { return so + 1 })},
+			Value: over(func(acc float64, _ *command.JobProgress) float64 { return acc + 1 })},
 		{Name: "holdfast_jobs_troubled", Help: "Jobs on this node that are waiting, stalled or have rejected keys, plus the cluster's failed mirrors.",
 			Value: func() float64 { return troubled() + float64(m.FailedMirrors()) }},
 		{Name: "holdfast_mirror_lag_seconds", Help: "Largest lag of the mirrors that this node runs.",
-			Value: over(func(so float64, p *command.JobProgress) float64 { return max(so, p.Lag.Seconds) })},
+			Value: over(func(acc float64, p *command.JobProgress) float64 { return max(acc, p.Lag.Seconds) })},
 		{Name: "holdfast_mirror_lag_changes", Help: "Most changes that the target of one of them is known to lack.",
-			Value: over(func(so float64, p *command.JobProgress) float64 { return max(so, float64(p.Lag.Changes)) })},
+			Value: over(func(acc float64, p *command.JobProgress) float64 { return max(acc, float64(p.Lag.Changes)) })},
 	}
 }
 

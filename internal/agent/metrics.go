@@ -22,12 +22,7 @@ func storeMetrics(disk *disk.Disk, state *store.State, logs *raftlog.Logs, tr *t
 		return http.Metric{Name: "holdfast_disk_" + name, Help: help, Value: func() float64 { return value(disk.Look()) }}
 	}
 	is := func(state command.DiskState, help string) http.Metric {
-		return look(string(state), help, func(d command.Disk) float64 {
-			if d.State == state {
-				return 1
-			}
-			return 0
-		})
+		return look(string(state), help, func(d command.Disk) float64 { return oneIf(d.State == state) })
 	}
 	copies := func(name, help string, counter bool, value func(transport.CopyCount) float64) []http.Metric {
 		return []http.Metric{
@@ -88,10 +83,15 @@ func (c *certificates) metrics() []http.Metric {
 		{Name: "holdfast_tls_certificate_expires_timestamp_seconds", Help: "When the node's certificate ends (Unix time).", Value: func() float64 { return max(float64(c.keeper.State().Expires.Unix()), 0) }},
 		{Name: "holdfast_tls_certificate_days_left", Help: "Days until the node's certificate ends. It is renewed after two thirds of its time.", Value: func() float64 { return max(time.Until(c.keeper.State().Expires).Hours()/24, 0) }},
 		{Name: "holdfast_tls_certificate_problem", Help: "1 while a newer certificate is due, or files are wrong: the one before stays in force.", Value: func() float64 {
-			if c.state().Problem != "" {
-				return 1
-			}
-			return 0
+			return oneIf(c.state().Problem != "")
 		}},
 	}
+}
+
+// oneIf converts a condition to a metric value.
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
 }

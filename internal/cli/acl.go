@@ -66,7 +66,6 @@ this was done.`,
 }
 
 func newACLCan() *cobra.Command {
-	var conn cliutil.Conn
 	resource := "key"
 	cmd := &cobra.Command{
 		Use:   "can TOKEN read|list|write NAME",
@@ -76,36 +75,31 @@ or self for the token of --token. The exit status is 1 if it may not.`,
 		Example: `  holdfast acl can self write app/colour
   holdfast acl can 6a1253d2-1785-24fd-91c2-f8e78c745511 read app/ --resource key_prefix`,
 		Args: cliutil.Args(2, 3),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
-			if err != nil {
-				return err
-			}
-			asked := client.Permission{Resource: resource, Access: args[1], Segment: strings.Join(args[2:], "")}
-			answers, _, err := c.Authorize(cmd.Context(), accessor, asked)
-			if err != nil {
-				return err
-			}
-			if len(answers) != 1 {
-				return errors.New("the node gave no answer")
-			}
-			a, answer := answers[0], "no"
-			if a.Allow {
-				answer = "yes"
-			}
-			why := "no rule is about it"
-			if a.Why != "" {
-				why = a.Why
-			}
-			if err := conn.Line(cmd, a, "%s: %s", answer, why); err != nil || a.Allow {
-				return err
-			}
-			return cliutil.ErrNo
-		},
 	}
 	cmd.Flags().StringVar(&resource, "resource", resource, "what NAME is: key, key_prefix, session, agent, operator or acl")
-	conn.Add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
+		if err != nil {
+			return err
+		}
+		asked := client.Permission{Resource: resource, Access: args[1], Segment: strings.Join(args[2:], "")}
+		answers, _, err := c.Authorize(cmd.Context(), accessor, asked)
+		if err != nil {
+			return err
+		}
+		if len(answers) != 1 {
+			return errors.New("the node gave no answer")
+		}
+		a, answer := answers[0], "no"
+		if a.Allow {
+			answer = "yes"
+		}
+		why := cmp.Or(a.Why, "no rule is about it")
+		if err := conn.Line(cmd, a, "%s: %s", answer, why); err != nil || a.Allow {
+			return err
+		}
+		return cliutil.ErrNo
+	})
 }
 
 func newACLToken() *cobra.Command {
@@ -165,25 +159,22 @@ func tokenRows(t *client.Token) [][]string {
 }
 
 func newTokenRead() *cobra.Command {
-	var conn cliutil.Conn
 	cmd := &cobra.Command{
 		Use:   "read ACCESSOR",
 		Short: "Show a token, or with self the own one",
 		Args:  cliutil.Args(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
-			if err != nil {
-				return err
-			}
-			t, _, err := c.Token(cmd.Context(), accessor)
-			if err != nil {
-				return err
-			}
-			return conn.Table(cmd, t, tokenRows(&t))
-		},
 	}
-	conn.Add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
+		if err != nil {
+			return err
+		}
+		t, _, err := c.Token(cmd.Context(), accessor)
+		if err != nil {
+			return err
+		}
+		return conn.Table(cmd, t, tokenRows(&t))
+	})
 }
 
 // tokenFlags are the flags that set the fields of a token.
@@ -255,23 +246,20 @@ func newTokenCreate() *cobra.Command {
 }
 
 func newTokenUpdate() *cobra.Command {
-	var conn cliutil.Conn
 	var flags tokenFlags
 	cmd := &cobra.Command{
 		Use:   "update ACCESSOR",
 		Short: "Change a token; what no flag names stays",
 		Args:  cliutil.Args(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
-			if err != nil {
-				return err
-			}
-			return putToken(cmd, &conn, c, &flags, accessor)
-		},
 	}
 	flags.add(cmd)
-	conn.Add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
+		if err != nil {
+			return err
+		}
+		return putToken(cmd, conn, c, &flags, accessor)
+	})
 }
 
 func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *tokenFlags, accessor string) (err error) {
@@ -297,32 +285,27 @@ func putToken(cmd *cobra.Command, conn *cliutil.Conn, c *client.Client, flags *t
 }
 
 func newTokenDelete() *cobra.Command {
-	var (
-		conn cliutil.Conn
-		yes  bool
-	)
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete ACCESSOR",
 		Short: "End a token",
 		Args:  cliutil.Args(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, accessor, err := openForToken(cmd.Context(), &conn, args[0])
-			if err != nil {
-				return err
-			}
-			if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the token "+accessor); err != nil {
-				return err
-			}
-			meta, err := c.DeleteToken(cmd.Context(), accessor)
-			if err != nil {
-				return err
-			}
-			return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", accessor)
-		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, cliutil.YesHelp)
-	conn.Add(cmd)
-	return cmd
+	return withClient(cmd, func(conn *cliutil.Conn, c *client.Client, args []string) error {
+		accessor, err := resolveToken(cmd.Context(), conn, c, args[0])
+		if err != nil {
+			return err
+		}
+		if err := cliutil.Confirm(cmd, !cliutil.MustConfirm(cmd, yes), "delete the token "+accessor); err != nil {
+			return err
+		}
+		meta, err := c.DeleteToken(cmd.Context(), accessor)
+		if err != nil {
+			return err
+		}
+		return conn.Line(cmd, writeReport{OK: true, Index: meta.Index}, "ended %s", accessor)
+	})
 }
 
 // readRules reads the rules of a policy from a file, or from standard input.
@@ -340,46 +323,43 @@ func readRules(cmd *cobra.Command, path string) (string, error) {
 	return string(b), nil
 }
 
-// openForToken opens a client and resolves name to a token's accessor ID. name may be an accessor
-// ID, a secret, "self" or "anonymous". Secrets look like accessor IDs, but must never be put in a
-// URL path, because paths are logged.
-func openForToken(ctx context.Context, f *cliutil.Conn, name string) (c *client.Client, accessor string, err error) {
-	if c, err = f.Open(); err != nil {
-		return nil, "", err
-	}
+// resolveToken returns the accessor ID of the token called name, which may be an accessor ID, a
+// secret, "self" or "anonymous". Secrets look like accessor IDs, but must never be put in a URL
+// path, because paths are logged.
+func resolveToken(ctx context.Context, conn *cliutil.Conn, c *client.Client, name string) (string, error) {
 	switch name = cliutil.TrimWord(name); name {
 	case "":
-		return nil, "", problem.Refuse("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
+		return "", problem.Refuse("give its accessor, which holdfast acl token list shows, or self", "the name of the token is empty")
 	case "anonymous":
-		return c, client.Anonymous, nil
+		return client.Anonymous, nil
 	case "self":
 		t, _, err := c.Token(ctx, name)
-		return c, t.AccessorID, err
+		return t.AccessorID, err
 	}
 	all, _, err := c.Tokens(ctx)
 	if err != nil && cliutil.ExitStatus(err) == cliutil.ExitUnavailable {
-		return nil, "", err
+		return "", err
 	}
 	if slices.ContainsFunc(all, func(t client.Token) bool { return strings.EqualFold(t.AccessorID, name) }) {
-		return c, name, nil
+		return name, nil
 	}
 	if t, _, err := c.TokenBySecret(ctx, name); err == nil {
-		return c, t.AccessorID, nil
+		return t.AccessorID, nil
 	}
 	// Either the caller is not allowed to read tokens, or the node is too old to look one up by its
 	// secret. Every token can read itself, so try name as the request's token.
-	bearer := *f
+	bearer := *conn
 	bearer.Token = name
 	own, err := bearer.Open()
 	if err != nil {
-		return nil, "", err
+		return "", err
 	}
 	defer own.Close()
 	t, _, err := own.Token(ctx, "self")
 	if err != nil && strings.Contains(err.Error(), "ACL not found") {
 		// name is not a secret. It may be the accessor ID of a token that is gone, or that the
 		// caller cannot list.
-		return c, name, nil
+		return name, nil
 	}
-	return c, t.AccessorID, err
+	return t.AccessorID, err
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -133,9 +134,7 @@ func runDev(cmd *cobra.Command, cfg devcluster.Config) (err error) {
 		if slices.ContainsFunc(cluster.Nodes(), func(n devcluster.NodeState) bool { return n.PID > 0 }) {
 			out.print("stopping\n")
 		}
-		if cerr := cluster.Close(); err == nil {
-			err = cerr
-		}
+		err = cmp.Or(err, cluster.Close())
 	}()
 
 	out.print("starting five nodes in %s\n", cluster.Dir())

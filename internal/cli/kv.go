@@ -68,24 +68,20 @@ only the keys.`,
 			if separator != "" && !keys {
 				return problem.Refuse("add --keys, or remove --separator", "--separator only applies to --keys")
 			}
-			opts, err := reads.options(cmd)
+			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
 			}
 			if keys {
-				return printKeys(cmd, conn, reads, args[0], separator, false, opts)
+				return printKeys(cmd, conn, c, reads, args[0], separator, false, opts)
 			}
 			if recurse {
-				return printRecords(cmd, conn, reads, args[0], opts, func(w io.Writer, records []command.Record) error {
+				return printRecords(cmd, conn, c, reads, args[0], opts, func(w io.Writer, records []command.Record) error {
 					for _, r := range records {
 						fmt.Fprintf(w, "%s:%s\n", r.Key, r.Value)
 					}
 					return nil
 				})
-			}
-			c, err := conn.Open()
-			if err != nil {
-				return err
 			}
 			rec, meta, err := c.Get(cmd.Context(), args[0], opts...)
 			if err != nil && !errors.Is(err, command.ErrKeyNotFound) {
@@ -138,15 +134,15 @@ how many there are.`,
 			if long && (keys || count || separator != "") {
 				return problem.Refuse("drop one of them", "--long shows whole records and does not go with --keys, --count or --separator")
 			}
-			opts, err := reads.options(cmd)
+			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
 			}
 			prefix := strings.Join(args, "")
 			if !long {
-				return printKeys(cmd, conn, reads, prefix, separator, count, opts)
+				return printKeys(cmd, conn, c, reads, prefix, separator, count, opts)
 			}
-			return printRecords(cmd, conn, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
+			return printRecords(cmd, conn, c, reads, prefix, opts, func(w io.Writer, records []command.Record) error {
 				rows := [][]string{{"KEY", "FLAGS", "SIZE", "CREATED", "MODIFIED", "SESSION"}}
 				for _, r := range records {
 					rows = append(rows, []string{
@@ -168,11 +164,7 @@ how many there are.`,
 	return cmd
 }
 
-func printKeys(cmd *cobra.Command, conn cliutil.Conn, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
-	c, err := conn.Open()
-	if err != nil {
-		return err
-	}
+func printKeys(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads readFlags, prefix, separator string, count bool, opts []client.ReadOption) error {
 	if count && separator == "" {
 		n, meta, err := c.Count(cmd.Context(), prefix, opts...)
 		if err != nil {
@@ -205,13 +197,9 @@ func printKeys(cmd *cobra.Command, conn cliutil.Conn, reads readFlags, prefix, s
 	})
 }
 
-func printRecords(cmd *cobra.Command, conn cliutil.Conn, reads readFlags, prefix string, opts []client.ReadOption,
+func printRecords(cmd *cobra.Command, conn cliutil.Conn, c *client.Client, reads readFlags, prefix string, opts []client.ReadOption,
 	print func(io.Writer, []command.Record) error,
 ) error {
-	c, err := conn.Open()
-	if err != nil {
-		return err
-	}
 	records, meta, err := c.List(cmd.Context(), prefix, opts...)
 	if err != nil {
 		return err

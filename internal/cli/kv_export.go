@@ -38,16 +38,12 @@ contains only those that the token may read.`,
 			if format != "json" && format != "ndjson" {
 				return problem.Refuse("give json or ndjson", "--format %q is not known", format)
 			}
-			opts, err := reads.options(cmd)
+			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
 			}
 			if partial {
 				opts = append(opts, client.Partial())
-			}
-			c, err := conn.Open()
-			if err != nil {
-				return err
 			}
 			toFile := output != "" && output != "-"
 			if conn.JSON && !toFile {

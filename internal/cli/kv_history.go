@@ -53,11 +53,7 @@ store as it was at one of the changes, give its index to --rev of kv get or kv l
 			if span.Limit < 1 {
 				return problem.Refuse("give 1 or more", "--limit %d shows nothing", span.Limit)
 			}
-			opts, err := reads.options(cmd)
-			if err != nil {
-				return err
-			}
-			c, err := conn.Open()
+			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
 			}

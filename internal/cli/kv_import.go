@@ -183,20 +183,14 @@ func parsePairs(r io.Reader) iter.Seq2[client.Pair, error] {
 		if errors.Is(err, io.EOF) {
 			return // nothing to import
 		}
+		if err == nil && inArray {
+			_, err = d.Token()
+		}
 		if err != nil {
 			fail(err)
 			return
 		}
-		if inArray {
-			if _, err := d.Token(); err != nil {
-				fail(err)
-				return
-			}
-		}
-		for {
-			if inArray && !d.More() {
-				break
-			}
+		for !inArray || d.More() {
 			var raw json.RawMessage
 			if err := d.Decode(&raw); err != nil {
 				if !inArray && errors.Is(err, io.EOF) {

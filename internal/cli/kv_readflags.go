@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-db/holdfast/client"
+	"github.com/holdfast-db/holdfast/internal/cli/cliutil"
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
@@ -40,6 +41,16 @@ func (f *readFlags) addMode(cmd *cobra.Command) {
 // addRev adds --rev, for commands that can also read history.
 func (f *readFlags) addRev(cmd *cobra.Command) {
 	cmd.Flags().Uint64Var(&f.rev, "rev", 0, "read the state exactly as it was at this revision")
+}
+
+// open validates the read flags, and returns a client and the options for its reads.
+func (f *readFlags) open(cmd *cobra.Command, conn *cliutil.Conn) (*client.Client, []client.ReadOption, error) {
+	opts, err := f.options(cmd)
+	if err != nil {
+		return nil, nil, err
+	}
+	c, err := conn.Open()
+	return c, opts, err
 }
 
 func (f *readFlags) options(cmd *cobra.Command) ([]client.ReadOption, error) {

@@ -44,11 +44,7 @@ follows as with --init.`,
 			if start.Init && start.From > 0 {
 				return problem.Refuse("drop one of them", "--init begins with what there is now and does not go with --from")
 			}
-			opts, err := reads.options(cmd)
-			if err != nil {
-				return err
-			}
-			c, err := conn.Open()
+			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
 			}

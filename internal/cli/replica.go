@@ -117,11 +117,8 @@ func secondsOrUnknown(s float64) string {
 // formatTimestamp formats an RFC 3339 timestamp in local time. It returns "never" if the timestamp
 // is empty or invalid.
 func formatTimestamp(timestamp string) string {
-	at, err := time.Parse(time.RFC3339Nano, timestamp)
-	if err != nil {
-		return "never"
-	}
-	return at.Local().Format(time.DateTime)
+	at, _ := time.Parse(time.RFC3339Nano, timestamp) // zero on error
+	return formatTime(at)
 }
 
 func logUsed(p command.LogPlace) string {

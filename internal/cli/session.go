@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -27,11 +28,7 @@ func newSessionList() *cobra.Command {
 		Short: "List all sessions",
 		Args:  cliutil.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			opts, err := reads.options(cmd)
-			if err != nil {
-				return err
-			}
-			c, err := conn.Open()
+			c, opts, err := reads.open(cmd, &conn)
 			if err != nil {
 				return err
 			}
@@ -51,10 +48,7 @@ func newSessionList() *cobra.Command {
 func sessionRows(sessions []client.Session) [][]string {
 	rows := [][]string{{"ID", "NAME", "NODE", "TTL", "BEHAVIOR", "LOCK DELAY", "CREATED AT"}}
 	for _, s := range sessions {
-		ttl, delay := s.TTL, "0s"
-		if ttl == "" {
-			ttl = "none"
-		}
+		ttl, delay := cmp.Or(s.TTL, "none"), "0s"
 		if s.LockDelay != nil {
 			delay = s.LockDelay.String()
 		}

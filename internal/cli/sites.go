@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -40,7 +41,7 @@ func siteRows(sites []command.Site) [][]string {
 		}
 		for _, s := range site.Servers {
 			rows = append(rows, []string{
-				name, s.Name, string(s.Role), serverState(s), diskState(s), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version,
+				name, s.Name, string(s.Role), serverState(s), cmp.Or(string(s.Disk), "unknown"), appliedRevision(s), shortLineage(s.Lineage), serverLag(s), s.LastContact, s.HTTP, s.Address, s.Version,
 			})
 		}
 	}
@@ -54,14 +55,6 @@ func serverState(s command.Server) string {
 		return s.State + " (degraded)"
 	}
 	return s.State
-}
-
-// diskState returns the disk health that a server has reported.
-func diskState(s command.Server) string {
-	if s.Disk == "" {
-		return "unknown"
-	}
-	return string(s.Disk)
 }
 
 // shortLineage returns a prefix of a lineage that is long enough to tell two lineages apart.

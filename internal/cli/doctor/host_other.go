@@ -4,5 +4,5 @@ package doctor
 
 // These checks are implemented only for Linux.
 
-func clockUnsynchronized() bool     { return false }
+func clockUnsynchronized() bool          { return false }
 func unsuitableFileSystem(string) string { return "" }
