@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// SettingsOfLockouts holds each Lockout under its Name, and SettingsOfJoinTokens each JoinTokenRecord under its ID.
+// SettingsOfLockouts and SettingsOfJoinTokens are prefixes of setting names. The first holds each
+// Lockout under its Name, and the second each JoinTokenRecord under its ID.
 const (
 	SettingsOfLockouts   = "sites/lockout/"
 	SettingsOfJoinTokens = "sites/join/"
@@ -45,7 +46,8 @@ type Enrollment struct {
 	Cleared time.Time
 	// Predecessor is the member whose certificate was used to obtain this one for a different node ID.
 	Predecessor string
-	// Token is the ID of the join token that the certificate goes back to. Renewals keep it until the node is a member.
+	// Token is the ID of the join token with which the certificate was first obtained. Renewals
+	// keep it until the node is a member.
 	Token string
 }
 
@@ -55,8 +57,9 @@ func (l Lockout) Covers(c Credential, e Enrollment) bool {
 	case c.Site != l.Site:
 		return false
 	case slices.Contains(l.Removed, c.Node) || slices.Contains(l.Removed, e.Predecessor):
-		// An ID is never reused, so the date does not matter. A rebuilt cluster has not barred these IDs, and may have
-		// renewed their certificates before the restore brought the lockout back.
+		// An ID is never reused, so the date does not matter. A rebuilt cluster has not permanently
+		// removed these IDs, and may have renewed their certificates before the restore brought the
+		// lockout back.
 		return true
 	case !e.Cleared.Before(l.Time):
 		return false
@@ -77,7 +80,7 @@ type LockoutRequest struct {
 	Force bool `json:",omitempty"`
 }
 
-// LockoutResult is a lockout that is in force, and its limits.
+// LockoutResult describes a lockout that is in force, and what it does not protect against.
 type LockoutResult struct {
 	Lockout
 	// Gaps lists the ways in which the host can still get into the cluster, each with its remedy.

@@ -14,24 +14,25 @@ import (
 	"unicode/utf8"
 )
 
-// Author says who asked for a change, and why. History keeps it with what was changed.
+// Author identifies the client that requested a change, and the reason for it. History stores it
+// with the change.
 type Author struct {
-	// Accessor and Token are the accessor and the description of the client's token; zero
-	// without access control.
+	// Accessor and Token are the accessor ID and the description of the client's ACL token. They
+	// are zero if ACLs are disabled.
 	Accessor UUID   `json:"AccessorID,omitzero"`
 	Token    string `json:",omitempty"`
-	// Address is the client's.
+	// Address is the client's IP address.
 	Address netip.Addr `json:",omitzero"`
-	// Reason is what the client gave, up to MaxReason bytes.
+	// Reason is the client's explanation of the change, at most MaxReason bytes long.
 	Reason string `json:",omitempty"`
-	// Written is when the change was first made, for one that a job has brought from another cluster.
+	// Written is the time of the original write if a job copied the change from another cluster.
 	Written time.Time `json:",omitzero"`
-	// Node and Site are those of the node that the change came through, as the leader has verified them.
+	// Node and Site name the node that received the request. The leader has verified them.
 	Node string `json:",omitempty"`
 	Site string `json:",omitempty"`
 }
 
-// CheckReason says what is wrong with a reason; nil when it can be kept.
+// CheckReason returns an error if reason is too long or is not a single line of UTF-8 text.
 func CheckReason(reason string) error {
 	switch {
 	case len(reason) > MaxReason:
@@ -45,13 +46,15 @@ func CheckReason(reason string) error {
 }
 
 const (
-	// MaxReason is the longest reason in bytes.
+	// MaxReason is the maximum length of a reason in bytes.
 	MaxReason = 256
-	// maxTokenName is how much of a token's description is kept with each change.
+	// maxTokenName is the number of bytes of a token's description that are stored with each
+	// change.
 	maxTokenName = 64
 )
 
-// WithAuthor has the writes that are proposed with the context carry who asked for them.
+// WithAuthor returns a context that attributes the writes proposed with it to a. If a is nil, those
+// writes have no author, even if ctx has one.
 func WithAuthor(ctx context.Context, a *Author) context.Context {
 	if a == nil {
 		return context.WithValue(ctx, contextKey[Author]{}, nil)
@@ -62,12 +65,14 @@ func WithAuthor(ctx context.Context, a *Author) context.Context {
 // AuthorIn returns the author that the context carries, or nil.
 func AuthorIn(ctx context.Context) *Author { return valueIn[Author](ctx) }
 
-// AuthorOf is the author that the context carries, encoded; nil when it has none.
+// AuthorOf returns the encoded author that the context carries, or nil.
 func AuthorOf(ctx context.Context) []byte { return AuthorIn(ctx).Encode() }
 
-// Encode returns the author as the log and history keep it; nil for nil. That is the accessor, the token's name, the address
-// (0, 4 or 16 bytes) and the reason, each as a uvarint length and its bytes. Written may follow as a varint, and after that
-// the node and the site. Older versions ignore the fields that they do not know.
+// Encode returns the author in the form that the log and history store, or nil if a is nil.
+//
+// The encoding consists of the accessor, the token's description, the address (0, 4 or 16 bytes)
+// and the reason, each as a uvarint length followed by the bytes. Written may follow as a varint,
+// and after it the node and the site. Older versions ignore the fields that they do not know.
 func (a *Author) Encode() []byte {
 	if a == nil {
 		return nil
@@ -97,7 +102,8 @@ func (a *Author) Encode() []byte {
 	return b
 }
 
-// WithWritten returns an encoded author, or none, with Written set to nanoseconds since 1970. Zero sets nothing.
+// WithWritten returns the encoded author, which may be nil, with its Written field set. written is
+// in nanoseconds since 1970. If it is zero, the author is returned unchanged.
 func WithWritten(author []byte, written int64) []byte {
 	if written == 0 {
 		return author
@@ -107,7 +113,7 @@ func WithWritten(author []byte, written int64) []byte {
 	return a.Encode()
 }
 
-// DecodeAuthor is the inverse of AuthorOf; nil when there is no author.
+// DecodeAuthor is the inverse of [Author.Encode]. It returns nil if b is empty.
 func DecodeAuthor(b []byte) *Author {
 	if len(b) == 0 {
 		return nil
@@ -125,10 +131,10 @@ func DecodeAuthor(b []byte) *Author {
 	return a
 }
 
-// UUID is an id of 16 bytes; zero is none.
+// UUID is a 16-byte identifier. The zero value means that there is no identifier.
 type UUID [16]byte
 
-// ParseUUID reads the usual text of a UUID; zero when it is none.
+// ParseUUID parses the usual text form of a UUID. It returns the zero UUID if text is not valid.
 func ParseUUID(text string) (id UUID) {
 	b, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
 	if err != nil || len(b) != len(id) {
@@ -146,7 +152,7 @@ func (id *UUID) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// String is empty for none.
+// String returns the usual text form of the UUID, or an empty string for the zero UUID.
 func (id UUID) String() string {
 	if id == (UUID{}) {
 		return ""

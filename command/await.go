@@ -6,11 +6,13 @@ const (
 	AwaitTimeout = "timeout"
 )
 
-// Awaited is the outcome of the parameters await and journaled, as the last line of an import or undo reports it.
+// Awaited is the outcome of waiting for sites (the await parameter) and journals (the journaled
+// parameter). The last line of the response to an import or an undo contains it.
 type Awaited struct {
-	// Await is AwaitDone or AwaitTimeout. It is empty if the node did not wait, which is also true of a node that is too
-	// old to support waiting there. The writes are committed in any case.
+	// Await is AwaitDone or AwaitTimeout. It is empty if the node did not wait, for example because
+	// it is too old to support waiting for this kind of request. The writes are committed in any
+	// case.
 	Await string `json:",omitempty"`
-	// Journaled lists, separated by commas, those of the requested journals that have the writes on disk.
+	// Journaled is a comma-separated list of the requested journals that have the writes on disk.
 	Journaled string `json:",omitempty"`
 }

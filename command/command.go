@@ -1,41 +1,44 @@
 package command
 
-// Level is the highest command level this build knows. It goes up by one
-// whenever a kind of command, or a field that changes what a command does, is
-// added. A cluster's level is the lowest of its members', and a node below it is
-// refused. Nobody proposes what is above the cluster's.
+// Level is the highest command level that this build supports. The command level is the version of
+// the log's command set. It increases by one whenever a new kind of command is added, or a field
+// that changes what a command does.
+//
+// The level of a cluster is the lowest level of its members. The cluster rejects a joining node
+// with a lower level, and no node proposes a command that needs a higher one.
 const Level = 4
 
-// LevelSites is the lowest protocol version in which the leader enforces restrictions on remote sites.
+// LevelSites is the lowest command level at which the leader enforces restrictions on remote sites.
 const LevelSites = 4
 
-// LevelTokens is the level that has SettingsChange, and commands with an Author.
+// LevelTokens is the lowest command level that supports SettingsChange and commands with an Author.
 const LevelTokens = 3
 
-// LevelTraces is the level from which on members take the traces of writes from each other.
+// LevelTraces is the lowest command level at which members accept trace contexts with forwarded
+// writes.
 const LevelTraces = 3
 
-// Limits that are part of the contract with every node. They are judged before
-// a command is proposed, never inside the state machine.
+// Size limits that all nodes agree on. They are checked before a command is proposed, never in the
+// state machine.
 const (
-	// MaxKey is the longest key in bytes.
+	// MaxKey is the maximum length of a key in bytes.
 	MaxKey = 2 << 10
-	// DefaultMaxValue is the largest value in bytes unless configured.
+	// DefaultMaxValue is the default maximum size of a value in bytes.
 	DefaultMaxValue = 512 << 10
-	// MaxEntry bounds the bytes of writes that share one log entry. A single
-	// command may be larger. Entries of that size fill a disk's bandwidth, and
-	// several of them are held in memory for each member that is behind.
+	// MaxEntry limits the total size in bytes of the writes that share one log entry. A single
+	// command may be larger. Entries of this size are enough to saturate a disk, and the leader
+	// holds several of them in memory for each member that is behind.
 	MaxEntry = 256 << 10
-	// MaxAnswer bounds what a transaction that also writes may give, by the Cost of the
-	// records: it is gathered while nobody else's write is applied, and held until it
-	// is sent.
+	// MaxAnswer limits the records that a transaction with writes may return, measured by
+	// [Record.Cost]. The limit exists because no other write is applied while the records are
+	// collected, and they stay in memory until they are sent.
 	MaxAnswer = 128 << 20
 )
 
-// Kind names a command in the log.
+// Kind identifies the type of a command in the log.
 type Kind uint8
 
-// The kinds. Numbers are part of the log format and never reused.
+// The kinds of commands. The numbers are part of the log format and are never reused.
 const (
 	KindTerm         Kind = 1
 	KindInit         Kind = 2
@@ -46,7 +49,7 @@ const (
 	KindDeleteTree   Kind = 7
 	KindPutMany      Kind = 8
 	KindCompact      Kind = 9
-	// KindSessionCreate and those below came with level 2.
+	// KindSessionCreate and the following kinds were added in command level 2.
 	KindSessionCreate  Kind = 10
 	KindSessionDestroy Kind = 11
 	KindTxn            Kind = 12
@@ -54,7 +57,7 @@ const (
 	KindSetting        Kind = 14
 	KindStage          Kind = 15
 	KindRestore        Kind = 16
-	// KindSettings and those below came with level 3, as authors of commands did.
+	// KindSettings and the following kinds were added in command level 3, together with authors.
 	KindSettings  Kind = 17
 	KindTransfer  Kind = 18
 	KindMirrorSet Kind = 19
@@ -83,78 +86,78 @@ type Command interface {
 	traits() Traits
 }
 
-// Term is the first command a new leader proposes. Until the state machine has
-// applied it, the leader answers no read index. It carries nothing: the term
-// is that of its entry.
+// Term is the first command that a new leader proposes. The leader serves no read index until its
+// state machine has applied this command. It has no fields, because the log entry already holds the
+// term.
 type Term struct{}
 
-// Init gives the cluster its identity and its first members. It is proposed
-// once, by the node that bootstrapped; a second Init changes nothing.
+// Init sets the identity and the first members of the cluster. The node that bootstraps the cluster
+// proposes it once. A second Init changes nothing.
 type Init struct {
 	Cluster Cluster
 	Members []Member
 }
 
-// MemberSet adds a member or replaces the one with the same ID. One that was removed
-// for good gets ErrRemoved.
+// MemberSet adds a member, or replaces the member with the same ID. The result is ErrRemoved if
+// that ID was permanently removed.
 type MemberSet struct{ Member Member }
 
-// MemberRemove removes a member; Barred also keeps it from coming back under its
-// ID. Removing an unknown one changes nothing else.
+// MemberRemove removes a member, if it exists. If Barred is set, the removal is permanent: no node
+// can join with that ID again.
 type MemberRemove struct {
 	ID     string
 	Barred bool
 }
 
-// PutMode says under which condition a Put happens.
+// PutMode is the condition under which a Put takes effect.
 type PutMode uint8
 
 // The put modes.
 const (
 	PutAlways  PutMode = iota
-	PutCAS             // only if ModifyRevision equals Index; 0: only if absent
-	PutAcquire         // take the lock for Session
-	PutRelease         // give the lock of Session back
+	PutCAS             // only if ModifyRevision equals Index, or Index is 0 and the key is absent
+	PutAcquire         // acquire the key's lock for Session
+	PutRelease         // release the lock that Session holds
 )
 
-// Put sets a key. Its result is false when the condition failed.
+// Put sets a key. Result.OK is false if the condition of its Mode does not hold.
 type Put struct {
 	Key     string
 	Value   []byte
 	Flags   uint64
 	Mode    PutMode
-	Index   uint64 // PutCAS
-	Session string // PutAcquire, PutRelease
+	Index   uint64 // used by PutCAS
+	Session string // used by PutAcquire and PutRelease
 }
 
-// Delete removes a key. With CAS it does so only if ModifyRevision equals
-// Index. Removing an absent key succeeds and changes nothing.
+// Delete removes a key. If CAS is set, it does so only if the key's ModifyRevision equals Index.
+// Deleting an absent key succeeds and changes nothing.
 type Delete struct {
 	Key   string
 	CAS   bool
 	Index uint64
 }
 
-// DeleteTree removes all keys that start with Prefix, in one step.
+// DeleteTree atomically removes all keys that start with Prefix.
 type DeleteTree struct{ Prefix string }
 
-// KV is one pair of a PutMany.
+// KV is a key with its value and flags.
 type KV struct {
 	Key   string
 	Value []byte
 	Flags uint64
 }
 
-// PutMany sets many keys in one step: all of them share one revision.
+// PutMany atomically sets many keys, all in one revision.
 type PutMany struct{ KVs []KV }
 
-// Compact forgets history: from now on no revision below Revision can be read.
-// It never goes back and steps no revision. A revision that is not reached yet
-// counts as the newest.
+// Compact discards history, so that revisions below Revision can no longer be read. The compaction
+// point never moves back, and compacting does not create a revision. A Revision in the future is
+// treated as the current revision.
 type Compact struct{ Revision uint64 }
 
-// SettingPut sets one of the cluster's own settings, such as that of autopilot.
-// With CAS it does so only if the setting's revision equals Index.
+// SettingPut sets a cluster setting, such as the autopilot configuration. If CAS is set, it does so
+// only if the setting's revision equals Index.
 type SettingPut struct {
 	Name  string
 	Value []byte // JSON
@@ -162,19 +165,20 @@ type SettingPut struct {
 	Index uint64
 }
 
-// Stage puts a piece of an archive aside, to be restored by Restore: the pieces of
-// an ID are numbered from 0. An empty Data drops all that was staged under the ID.
+// Stage stores one chunk of a snapshot file for a later Restore. Piece numbers the chunks with the
+// same ID, starting at 0. A Stage with empty Data discards all chunks of the ID.
 type Stage struct {
 	ID    string
 	Piece uint64
 	Data  []byte
 }
 
-// Restore replaces all keys and sessions by those of the archive that was staged
-// under the ID: Pieces pieces, whose bytes together have the checksum. On every
-// node the revision goes on above both the present one and the archive's; history
-// and lineage begin anew there. If the pieces are not all there, or do not match,
-// nothing changes and the result is ErrArchive.
+// Restore replaces all keys and sessions with the contents of the snapshot file that was staged
+// under ID. Pieces is the number of chunks, and SHA256 the checksum of the whole file. If a chunk
+// is missing or the checksum does not match, nothing changes and the result is ErrArchive.
+//
+// On every node, the revision continues above both the current revision and the revision of the
+// snapshot file. History and lineage restart at that point.
 type Restore struct {
 	ID     string
 	Pieces uint64
@@ -195,23 +199,25 @@ func (*SettingPut) Kind() Kind   { return KindSetting }
 func (*Stage) Kind() Kind        { return KindStage }
 func (*Restore) Kind() Kind      { return KindRestore }
 
-// Result is what one command came to.
+// Result is the outcome of applying one command.
 type Result struct {
-	// OK is false when the command's condition did not hold.
+	// OK is false if the command's condition did not hold.
 	OK bool
-	// Revision is the revision the command made, or, when it changed nothing,
-	// the one at which that was decided.
+	// Revision is the revision that the command created. If the command changed nothing, it is the
+	// revision at which the command was evaluated.
 	Revision uint64
-	// Err is a refusal by the state machine itself, e.g. ErrInvalidSession.
+	// Err is set if the state machine rejected the command, for example with ErrInvalidSession.
 	Err error
-	// Txn is what a transaction came to; nil for other commands.
+	// Txn is the outcome of a transaction. It is nil for other commands, except that a Transfer
+	// uses it to list failed writes.
 	Txn *TxnResult
-	// Entry is the log entry that decided it, and Term that entry's term, on the node that
-	// received the command; 0 where that is not known. A refusal that is an Err has none.
+	// Entry and Term are the index and term of the log entry that contained the command. They are
+	// set on the node that received the command from the client. They are 0 if they are unknown or
+	// Err is set.
 	Entry, Term uint64
 }
 
-// ID names a write: the run of the process that received it from a client, drawn
-// at random, and a number which that run gives out once. The zero ID names none.
-// Whoever applies an entry learns by it which of its own writes have happened.
+// ID identifies a write. Run is a random number that identifies the process that received the write
+// from a client, and Seq is unique within that process. A node that applies an entry uses the IDs
+// to recognize its own writes. The zero ID identifies no write.
 type ID struct{ Run, Seq uint64 }

@@ -14,16 +14,19 @@ const (
 	SourceJournal = "journal"
 )
 
-// Interval is a range of revisions of one timeline, each of which one source can restore.
+// Interval is a range of revisions in one timeline that can all be restored from one source. A
+// timeline is an unbroken sequence of revisions; a new one begins when a cluster is restored or
+// rolled back, or a site is promoted.
 type Interval struct {
 	// Source is SourceHistory, SourceBackup or SourceJournal. Name is the name of the journal, if it is known.
 	Source string `json:",omitempty"`
 	Name   string `json:",omitempty"`
-	// Timeline is the number of the timeline in its backup or journal; 0 for history. Start is the revision at which
-	// the timeline began, which tells apart timelines with the same number.
+	// Timeline is the number of the timeline in its backup or journal, or 0 for history. Start is
+	// the revision at which the timeline began, which distinguishes timelines with the same number.
 	Timeline uint64 `json:",omitempty"`
 	Start    uint64 `json:",omitempty"`
-	// Follows is the revision that preceded First in the cluster. Revisions can leap at a restore or a site promotion.
+	// Follows is the revision that preceded First in the cluster. A restore or a site promotion can
+	// skip revisions.
 	Follows     uint64 `json:",omitempty"`
 	First, Last Moment
 	// Until is the latest time at which Last is known to have been the current state. A journal that has stopped
@@ -37,7 +40,7 @@ func (i *Interval) sameTimeline(o *Interval) bool {
 	return i.Source == o.Source && i.Name == o.Name && i.Timeline == o.Timeline && i.Start == o.Start && i.First.Epoch == o.First.Epoch
 }
 
-// Label names the source and the timeline.
+// Label returns the source and the timeline as text for a message.
 func (i *Interval) Label() string {
 	words := strings.Fields(i.Source + " " + i.Name)
 	if i.Source == SourceBackup {
@@ -56,9 +59,11 @@ func (i *Interval) Describe() string {
 
 func messageTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999Z") }
 
-// Coverage lists what can be restored. The intervals of one source are in the order in which they were written.
+// Coverage lists the intervals that can be restored. The intervals of one source are in the order
+// in which they were written.
 //
-// It is the only place that decides whether a time or revision can be restored, and whether something has been lost.
+// Its methods are the only code that decides whether a time or revision can be restored, and
+// whether an interval has been lost.
 type Coverage []Interval
 
 // Describe returns the intervals as text for a message.
@@ -74,7 +79,7 @@ func (c Coverage) Describe() string {
 	return strings.Join(texts, "; ")
 }
 
-// BySource splits a coverage into those of its sources.
+// BySource splits c into one Coverage per source.
 func (c Coverage) BySource() (all []Coverage) {
 	for i := range c {
 		if i == 0 || c[i].Source != c[i-1].Source || c[i].Name != c[i-1].Name {
@@ -104,23 +109,25 @@ func (s Selector) describe() string {
 	return text
 }
 
-// Searcher reads the intervals of a Coverage, which it knows by their index.
+// Searcher reads the contents of the intervals of a Coverage. Its methods identify an interval by
+// its index.
 type Searcher interface {
-	// MomentAt returns a revision that lies within an interval.
+	// MomentAt returns the Moment of a revision that lies within an interval.
 	MomentAt(interval int, revision uint64) (Moment, error)
 	// Crossings returns each revision of an interval that was made at or before t and whose successor was made after t.
 	// There are several if the clock has jumped. It returns none for an interval that it cannot read.
 	Crossings(interval int, t time.Time) ([]Crossing, error)
 }
 
-// choice is one state that a Selector may mean.
+// choice is one state that matches a Selector.
 type choice struct {
 	Found
 	interval int
 }
 
-// Find returns the state that a selector names, and the index of its interval. It fails with ErrNoMoment, which lists the
-// choices, if no interval covers the selector or if it fits different states on two timelines.
+// Find returns the state that a selector names, and the index of its interval. It returns
+// ErrNoMoment, with a list of the alternatives, if no interval covers the selector or if the
+// selector matches different states on two timelines.
 func (c Coverage) Find(want Selector, in Searcher) (Found, int, error) {
 	var choices []choice
 	for i := range c {
@@ -170,8 +177,9 @@ func (i *Interval) endsAt(t time.Time) bool {
 	return t.Equal(i.Last.Time) && !i.Until.IsZero() || t.After(i.Last.Time) && t.Before(i.Until)
 }
 
-// rivals returns the ends of the intervals that had a change while a choice claims that nothing changed. That happens when
-// a cluster was rolled back: its new timeline looks idle for all the time in which the old one was in use.
+// rivals returns the final states of the other intervals that had a change during a period in
+// which, according to one of the choices, nothing changed. That happens after a rollback: the new
+// timeline looks idle for the whole time in which the old one was in use.
 func (c Coverage) rivals(t time.Time, choices []choice) (rivals []choice) {
 	for i := range c {
 		end := c[i].Last.Time

@@ -6,11 +6,13 @@ import (
 	"time"
 )
 
-// Lost returns the parts of an earlier coverage of the same source that c, which is not empty, no longer has. Parts that
-// ended before the time from which the retention keeps everything do not count.
+// Lost returns the parts of before, an earlier coverage of the same source, that are missing from
+// c. c must not be empty. Parts that ended before retainedFrom have expired normally and do not
+// count.
 //
-// The last interval of before was still growing. It is expected to reach the interval that has come after it, so changes
-// that were dropped from history before a journal had them count as lost too.
+// The last interval of before was still growing, and is expected to extend up to the next interval
+// in c. So changes that were dropped from history before a journal had copied them count as lost
+// too.
 func (c Coverage) Lost(before Coverage, retainedFrom time.Time) (lost Coverage) {
 	for i, rest := range before {
 		if i == len(before)-1 {
@@ -65,31 +67,36 @@ func (c Coverage) SameShape(o Coverage) bool {
 	return len(c) == len(o)
 }
 
-// Loss is an interval that can no longer be restored from its source, though its retention had not ended.
+// Loss is an interval that can no longer be restored from its source, although its retention period
+// had not ended.
 type Loss struct {
 	Interval
-	// Noticed is when the cluster found out.
+	// Noticed is when the cluster detected the loss.
 	Noticed time.Time
 }
 
-// SettingsOfCoverage holds a CoverageRecord for each journal, under its name, and one for history. It is not under
-// SettingsOfBackups, where released versions would take a record for a second backup. A restore leaves it as it is.
+// SettingsOfCoverage is the prefix of the settings that hold a CoverageRecord for each journal,
+// under its name, and one for history. It is not under SettingsOfBackups, where released versions
+// would mistake a record for a second backup. A restore does not change these settings.
 const (
 	SettingsOfCoverage     = "coverage/"
 	SettingHistoryCoverage = SettingsOfCoverage + ".history" // no journal's name begins with a dot
 )
 
-// CoverageRecord is what the cluster remembers of a source, so that it notices when the source shrinks.
+// CoverageRecord is the last known coverage of a source. The cluster stores it in order to detect
+// losses.
 type CoverageRecord struct {
 	Location string   `json:",omitempty"`
 	Coverage Coverage `json:",omitempty"`
-	// Off is true while the backup is turned off. What it misses meanwhile is not a loss.
+	// Off is true while the backup is turned off. Changes made during that time do not count as
+	// lost.
 	Off bool `json:",omitempty"`
 	// Losses stay until an operator acknowledges them.
 	Losses []Loss `json:",omitempty"`
 }
 
-// ReadCoverageRecord returns the record in a setting and the revision of its last change; zero values if there is none.
+// ReadCoverageRecord returns the record in a setting and the revision of its last change. It
+// returns zero values if the setting does not exist.
 func ReadCoverageRecord(v View, setting string) (r CoverageRecord, revision uint64, err error) {
 	value, revision, err := v.Setting(setting)
 	if err == nil && len(value) > 0 {
@@ -98,14 +105,14 @@ func ReadCoverageRecord(v View, setting string) (r CoverageRecord, revision uint
 	return r, revision, err
 }
 
-// Put returns the command that stores the record, on the condition that the setting is still at a revision.
+// Put returns a command that stores the record if the setting is still at the given revision.
 func (r *CoverageRecord) Put(setting string, revision uint64) *SettingPut {
 	value, _ := json.Marshal(r) // it has only plain fields
 	return &SettingPut{Name: setting, Value: value, CAS: true, Index: revision}
 }
 
-// Update replaces the record's coverage with what its source reports now, and returns the new losses. A repair counts as
-// the acknowledgement of the gaps that it has accepted.
+// Update replaces the record's coverage with c, which its source has just reported, and returns the
+// new losses. Repairing a journal acknowledges the gaps that the repair accepted.
 func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now time.Time) (lost Coverage) {
 	if r.Location == location {
 		lost = c.Lost(r.Coverage, retainedFrom)
@@ -130,10 +137,11 @@ func (r *CoverageRecord) Update(location string, c Coverage, retainedFrom, now t
 	return lost
 }
 
-// maxLosses bounds a CoverageRecord.
+// maxLosses is the maximum number of losses in a CoverageRecord.
 const maxLosses = 32
 
-// AddLosses records lost intervals. The last entry grows to include one that continues it, and all once the record is full.
+// AddLosses records lost intervals. An interval is merged into the last loss if it directly follows
+// that loss, or if the record is full.
 func (r *CoverageRecord) AddLosses(lost Coverage, now time.Time) {
 	for _, gap := range lost {
 		n := len(r.Losses)

@@ -10,7 +10,7 @@ import (
 
 func minute(n uint64) time.Time { return time.Date(2026, 3, 1, 0, int(n), 0, 0, time.UTC) }
 
-// timeline is a test timeline: the minute at which each of its revisions was made.
+// timeline is a test timeline. minutes holds the minute at which each of its revisions was made.
 type timeline struct {
 	number, first, follows uint64
 	minutes                []uint64
@@ -44,7 +44,7 @@ func (all timelines) Crossings(i int, t time.Time) (found []Crossing, err error)
 	return found, nil
 }
 
-func TestCoverageFind_RejectsWhatIsUncoveredOrAmbiguous(t *testing.T) {
+func TestCoverageFind_RejectsUncoveredOrAmbiguousSelectors(t *testing.T) {
 	// The cluster was rolled back to revision 2 after minute 30, and made another revision 3 at minute 50.
 	all := timelines{{1, 1, 0, []uint64{5, 10, 20, 30}}, {2, 2, 1, []uint64{10, 50, 60}}}
 	for _, test := range []struct {

@@ -2,44 +2,43 @@ package command
 
 import "time"
 
-// DiskState says how a node's disk does. The empty state is unknown.
+// DiskState is the health of a node's disk. The empty string means that it is unknown.
 type DiskState string
 
-// The states of a disk, the best first.
+// The states of a disk, from best to worst.
 const (
 	DiskOK DiskState = "ok"
-	// DiskUnsteady: it answers, and hung a short while ago. Such a node leads only if no
-	// other voter is better off.
+	// DiskUnsteady means that the disk responds, but stalled recently. The node leads only if no
+	// other voter has a healthier disk.
 	DiskUnsteady DiskState = "unsteady"
-	// DiskSlow: it answers, and takes long for it. This too is a reason to prefer
-	// another leader.
+	// DiskSlow means that the disk responds slowly. Here too, another voter is preferred as the
+	// leader.
 	DiskSlow DiskState = "slow"
-	// DiskFull: what is left is kept for votes, deletes and the next flush. Writes
-	// that add data are refused by a leader whose disk is full.
+	// DiskFull means that the remaining space is reserved for votes, deletes and the next flush. A
+	// leader whose disk is full rejects writes that add data.
 	DiskFull DiskState = "full"
-	// DiskStalled: a call has been under way for longer than the limit. It may end
-	// any moment, or never.
+	// DiskStalled means that a disk operation has been running for longer than the limit. It may
+	// finish at any time, or never.
 	DiskStalled DiskState = "stalled"
-	// DiskFailed: a write failed, and the process writes nothing more.
+	// DiskFailed means that a write has failed. The process makes no further writes.
 	DiskFailed DiskState = "failed"
 )
 
-// Well reports whether a node with such a disk may be preferred as the leader.
+// Well reports whether a node whose disk is in this state may be preferred as the leader.
 func (s DiskState) Well() bool { return s == DiskOK || s == "" }
 
-// Down reports whether nothing can be written now.
+// Down reports whether the disk currently accepts no writes.
 func (s DiskState) Down() bool { return s == DiskStalled || s == DiskFailed }
 
-// Disk is what a node knows of its disk right now.
+// Disk is the current status of a node's disk.
 type Disk struct {
 	State DiskState
-	// Stalled is how long the oldest call under way has been running.
+	// Stalled is how long the oldest unfinished disk operation has been running.
 	Stalled time.Duration
-	// Call names it.
+	// Call is the name of that operation.
 	Call string
-	// Latency is a moving mean of the time that an append to the Raft log takes.
+	// Latency is a moving average of the time that an append to the Raft log takes.
 	Latency time.Duration
-	// Free is the space in bytes that is left, Reserve below how much the disk counts
-	// as full.
+	// Free is the free space in bytes. The disk counts as full when Free is below Reserve.
 	Free, Reserve uint64
 }

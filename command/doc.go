@@ -1,6 +1,23 @@
-// Package command holds the words every layer of Holdfast shares: the writes
-// and how they are encoded in a Raft log entry, their results, the records
-// reads return, the ways a read can be asked for, and the errors all layers
-// recognise. It imports nothing else of this module, so every other package
-// may import it.
+// Package command defines the types that all layers of Holdfast share, including the Go client.
+//
+//   - Write commands ([Command]), their encoding in a Raft log entry ([Entry]), and their results
+//     ([Result]).
+//   - The data that reads return ([Record], [Change], [Session]), and the consistency options of a
+//     read ([ReadOptions]).
+//   - Errors that keep their identity across the network ([Error]), such as [ErrNoLeader] and
+//     [ErrKeyNotFound]. Test for them with errors.Is.
+//   - The JSON types of the HTTP API for status, jobs, backups and other operations.
+//
+// Applications mostly need the errors, and the types that package client returns. The commands and
+// their encoding are used between nodes.
+//
+// A few terms appear throughout. A revision is the value of a cluster-wide counter that increases
+// with each change. A site is a location with one or more nodes. All voters are at the home site,
+// and other sites have learners, which replicate the data but do not vote. The epoch increases when
+// another site is promoted to home site. A setting is a named, replicated value that the cluster
+// stores for its own use, separately from user keys. A journal is a copy of history in files
+// outside the cluster.
+//
+// The package imports only one small utility package of this module, so every other package may
+// import it.
 package command

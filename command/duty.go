@@ -2,14 +2,15 @@ package command
 
 import "time"
 
-// Duty is work that one node does for the cluster, as the leader sees it.
+// Duty is the leader's view of a task lease: a background task, such as a backup or a job, that one
+// node runs for the whole cluster.
 type Duty struct {
 	Name string
-	// Node and Site are of the member that holds it, or held it last.
+	// Node and Site name the member that holds the lease, or held it last.
 	Node, Site string
-	// Held is false once the holder has been silent for so long that another may take over.
+	// Held is false once the holder has been silent for so long that another member may take over.
 	Held   bool
 	Silent time.Duration
-	// Report is what a holder said of its work last.
+	// Report is the latest progress report from a holder.
 	Report []byte
 }

@@ -9,52 +9,51 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A log entry is
+// A log entry has the format
 //
 //	version (1 byte) | term (8) | stamp (8) | wall (8) | commands
 //
-// and each command
+// and each command has the format
 //
 //	kind (1 byte) | length of body (uvarint) | body
 //
-// With kind | 0x80, the ID's run (8) and number (uvarint) follow the kind; with kind | 0x40,
-// length (uvarint) and bytes of the author come behind those.
+// If bit 0x80 of the kind is set, the ID's Run (8 bytes) and Seq (uvarint) follow the kind. If bit
+// 0x40 is set, the length (uvarint) and the bytes of the author come next.
 //
-// Integers are big endian or uvarint; strings and byte slices are a uvarint
-// length and the bytes. Bodies of rare commands are JSON.
+// Integers are big endian or uvarints. Strings and byte slices are a uvarint length followed by the
+// bytes. The bodies of rare commands are JSON.
 const (
-	entryVersion = 2 // no older one was ever released
+	entryVersion = 2 // no older version was ever released
 	entryHeader  = 1 + 8 + 8 + 8
 	kindHasID    = 0x80
-	// kindHasAuthor came with level 3.
+	// kindHasAuthor was added in command level 3.
 	kindHasAuthor = 0x40
 )
 
-// Stamp is a moment of cluster time in nanoseconds. Cluster time starts at 0
-// with the cluster, is set by leaders from a steady clock and continues over
-// leader changes from the last applied stamp, so it never goes back and no
-// wall clock can move it.
+// Stamp is a point in cluster time, in nanoseconds. Cluster time starts at 0 when the cluster is
+// created. The leader advances it with a monotonic clock, and a new leader continues from the last
+// applied stamp. So it never goes back, and changes of the wall clock do not affect it.
 type Stamp int64
 
-// Entry is the data of one Raft log entry: writes that share it, and when it
-// was proposed.
+// Entry is the decoded data of one Raft log entry: a batch of commands and the time at which it was
+// proposed.
 type Entry struct {
-	// Term is the Raft term it was proposed for. In a log entry of another term
-	// nothing of it is carried out: so a write that was meant for one leader
-	// cannot happen under a later one, after its sender took it for lost. 0 is
-	// any term.
+	// Term is the Raft term for which the entry was proposed, or 0 for any term. If the entry is
+	// committed in another term, none of its commands are applied. This keeps a write that was
+	// meant for one leader from taking effect under a later leader, after its sender has concluded
+	// that it was lost.
 	Term  uint64
 	Stamp Stamp
 	// Wall is the proposer's wall clock, for display only.
 	Wall     time.Time
 	Commands []Command
-	// IDs are those of the commands.
+	// IDs holds the ID of each command.
 	IDs []ID
-	// Authors, encoded, are those of the commands; nil when none has one.
+	// Authors holds the encoded author of each command. It is nil if no command has an author.
 	Authors [][]byte
 }
 
-// Author is the encoded author of a command; nil when it has none.
+// Author returns the encoded author of the command with the given index, or nil if it has none.
 func (e *Entry) Author(command int) []byte {
 	if e.Authors == nil {
 		return nil
@@ -62,24 +61,25 @@ func (e *Entry) Author(command int) []byte {
 	return e.Authors[command]
 }
 
-// NewEntry returns the header of an entry, to which Append adds commands.
+// NewEntry returns the header of an encoded entry, with capacity for size more bytes. Use Append to
+// add commands.
 func NewEntry(size int) []byte {
 	b := make([]byte, entryHeader, entryHeader+size)
 	b[0] = entryVersion
 	return b
 }
 
-// SetTerm writes the term an encoded entry is proposed for.
+// SetTerm sets [Entry.Term] in an encoded entry.
 func SetTerm(entry []byte, term uint64) { binary.BigEndian.PutUint64(entry[1:], term) }
 
-// SetTime writes stamp and wall clock into an encoded entry.
+// SetTime sets [Entry.Stamp] and [Entry.Wall] in an encoded entry.
 func SetTime(entry []byte, stamp Stamp, wall time.Time) {
 	binary.BigEndian.PutUint64(entry[9:], uint64(stamp))
 	binary.BigEndian.PutUint64(entry[17:], uint64(wall.UnixNano()))
 }
 
-// Append adds an encoded command to an entry, or to an empty slice to get the
-// command's own encoding (as a forwarded write travels).
+// Append appends the encoding of c to an entry. With an empty entry, it returns the encoding of c
+// alone.
 func Append(entry []byte, c Command) []byte {
 	entry = append(entry, byte(c.Kind()))
 	body := c.append(nil)
@@ -87,11 +87,11 @@ func Append(entry []byte, c Command) []byte {
 	return bytesutil.AppendLarge(entry, body)
 }
 
-// AppendEncoded adds a command that is encoded already.
+// AppendEncoded appends a command that is already encoded to an entry.
 func AppendEncoded(entry, encoded []byte) []byte { return bytesutil.AppendLarge(entry, encoded) }
 
-// DecodeEntry is the inverse of NewEntry and Append. Values and keys share
-// memory with b.
+// DecodeEntry decodes an entry that was built with NewEntry and Append. The byte slices in the
+// result share memory with b.
 func DecodeEntry(b []byte) (Entry, error) {
 	if len(b) < entryHeader {
 		return Entry{}, fmt.Errorf("entry of %d bytes is shorter than its header", len(b))
@@ -122,7 +122,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 	return e, nil
 }
 
-// KindOf is the kind of an encoded command or proposal; 0 when there is none.
+// KindOf returns the kind of an encoded command or proposal, or 0 if encoded is empty.
 func KindOf(encoded []byte) Kind {
 	if len(encoded) == 0 {
 		return 0
@@ -130,7 +130,8 @@ func KindOf(encoded []byte) Kind {
 	return Kind(encoded[0] &^ (kindHasID | kindHasAuthor))
 }
 
-// Decode reads the first command of b, which has neither ID nor author, and returns what follows it.
+// Decode decodes the first command in b, and returns it and the remaining bytes. The command must
+// have neither an ID nor an author.
 func Decode(b []byte) (c Command, rest []byte, err error) {
 	r := fieldsOf(b)
 	kind := Kind(r.Byte())
@@ -140,7 +141,8 @@ func Decode(b []byte) (c Command, rest []byte, err error) {
 	return decode(kind, r.Left)
 }
 
-// decode reads a command of a kind from what follows kind, ID and author.
+// decode decodes a command of the given kind. b starts after the kind, the ID and the author.
+// Unknown kinds are an error.
 func decode(kind Kind, b []byte) (c Command, rest []byte, err error) {
 	r := fieldsOf(b)
 	body := fieldsOf(r.Bytes())
@@ -296,12 +298,13 @@ func (c *Restore) append(b []byte) []byte {
 	return appendBytes(b, c.SHA256[:])
 }
 
-// What the first byte of an encoded result says.
+// The flags in the first byte of an encoded result.
 const (
 	resultOK  = 1 << 0
 	resultTxn = 1 << 1
 	resultErr = 1 << 2
-	// resultEntry: entry and term come last. Who does not know them leaves them unread.
+	// resultEntry means that the entry's index and term come last. Older versions leave them
+	// unread.
 	resultEntry = 1 << 3
 )
 
@@ -374,7 +377,7 @@ func appendJSON(b []byte, v any) []byte {
 	return append(b, j...)
 }
 
-// reader is Fields with what only commands have.
+// reader extends bytesutil.Fields with the field types that only commands use.
 type reader struct{ bytesutil.Fields }
 
 func fieldsOf(b []byte) reader { return reader{bytesutil.Fields{Left: b}} }

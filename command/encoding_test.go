@@ -50,7 +50,7 @@ var everyCommand = []Command{
 	&Restore{ID: "a", Pieces: 8, SHA256: [32]byte{3, 31: 4}},
 }
 
-// everyOp has an operation of each verb.
+// everyOp holds one operation for each verb.
 var everyOp = func() (ops []TxnOp) {
 	for v := Verb(1); v < verbEnd; v++ {
 		ops = append(ops, TxnOp{Verb: v, Key: "a/b", Value: []byte("v"), Flags: 1 << 60, Index: uint64(v), Session: "s"})
@@ -73,7 +73,7 @@ var everyResult = []Result{
 	{OK: true, Revision: 9, Txn: &TxnResult{Records: []Record{{Key: "a", Value: []byte("v")}}}, Entry: 12, Term: 1},
 }
 
-func TestEntryReadsBackAsItWasWritten(t *testing.T) {
+func TestEntry_RoundTrips(t *testing.T) {
 	b := NewEntry(0)
 	for _, c := range everyCommand {
 		b = Append(b, c)
@@ -93,10 +93,9 @@ func TestEntryReadsBackAsItWasWritten(t *testing.T) {
 	}
 }
 
-// A cut or changed entry must be an error or another command, never a panic or
-// an endless allocation: the log is read at start, before anything can be done
-// about it.
-func TestDamagedEntriesAreErrors(t *testing.T) {
+// A truncated or corrupt entry must decode to an error or to another command. It must never cause a
+// panic or a huge allocation, because the log is read at startup, before an operator can intervene.
+func TestDecodeEntry_RejectsTruncatedEntries(t *testing.T) {
 	for _, c := range everyCommand {
 		whole := Append(NewEntry(0), c)
 		for n := range whole {
@@ -107,7 +106,7 @@ func TestDamagedEntriesAreErrors(t *testing.T) {
 	}
 }
 
-// What was decoded once is encoded and decoded without a change.
+// An entry that decodes successfully must survive another round trip unchanged.
 func FuzzDecodeEntry(f *testing.F) {
 	for _, c := range everyCommand {
 		f.Add(Append(NewEntry(0), c))
@@ -136,7 +135,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-func TestAForwardedCommandKeepsItsIDAndAuthor(t *testing.T) {
+func TestProposal_RoundTripsWithIDAndAuthor(t *testing.T) {
 	for _, c := range everyCommand {
 		for _, p := range []Proposal{{}, {ID: ID{1 << 60, 9}}, {Author: []byte("who")}, {ID: ID{1, 200}, Author: []byte("who")}} {
 			p.Command = c
@@ -152,7 +151,7 @@ func TestAForwardedCommandKeepsItsIDAndAuthor(t *testing.T) {
 	}
 }
 
-func TestAnAuthorReadsBackAsHeWasWritten(t *testing.T) {
+func TestAuthor_RoundTrips(t *testing.T) {
 	if a := AuthorOf(t.Context()); a != nil || DecodeAuthor(a) != nil {
 		t.Errorf("nobody is %q", a)
 	}
@@ -180,7 +179,7 @@ func TestAnAuthorReadsBackAsHeWasWritten(t *testing.T) {
 	}
 }
 
-func TestErrorsKeepTheirIdentityOverTheWire(t *testing.T) {
+func TestError_KeepsItsIdentityThroughEncoding(t *testing.T) {
 	for code, s := range sentinels {
 		if got := DecodeError(EncodeError(s)); !errors.Is(got, s) {
 			t.Errorf("%s comes back as %v", code, got)
@@ -202,7 +201,7 @@ func TestErrorsKeepTheirIdentityOverTheWire(t *testing.T) {
 	}
 }
 
-func TestResultReadsBackAsItWasWritten(t *testing.T) {
+func TestResult_RoundTrips(t *testing.T) {
 	for _, r := range everyResult {
 		if got, err := DecodeResult(AppendResult(nil, r)); err != nil || !reflect.DeepEqual(got, r) {
 			t.Errorf("%+v %+v comes back as %+v %+v, %v", r, r.Txn, got, got.Txn, err)
@@ -223,7 +222,7 @@ func BenchmarkDecodeEntryOf64Puts(b *testing.B) {
 	}
 }
 
-func TestWhatNoStateCanHoldIsRefusedBeforeItIsProposed(t *testing.T) {
+func TestValidate_RejectsInvalidCommands(t *testing.T) {
 	long := string(make([]byte, MaxKey+1))
 	for _, c := range []Command{&Put{}, &Put{Key: long}, &Delete{}, &Delete{Key: long}, &DeleteTree{Prefix: long}, &PutMany{KVs: []KV{{Key: "a"}, {}}},
 		&Put{Key: "\x00s/"}, &DeleteTree{Prefix: "\x00"},
@@ -244,7 +243,7 @@ func TestWhatNoStateCanHoldIsRefusedBeforeItIsProposed(t *testing.T) {
 	}
 }
 
-func TestEveryVerbIsFoundByItsName(t *testing.T) {
+func TestVerbNamed_FindsEveryVerb(t *testing.T) {
 	for v := Verb(1); v < verbEnd; v++ {
 		if got, ok := VerbNamed(v.String()); !ok || got != v {
 			t.Errorf("%v is found as %v", v, got)

@@ -4,16 +4,16 @@ import (
 	"context"
 )
 
-// Proof is what a client has shown to a node. The node passes it on with the client's request, so that the leader can
-// authorize the request itself. It is never stored.
+// Proof holds the credentials that a client presented to a node. The node forwards it with the
+// client's request, so that the leader can authorize the request itself. It is never stored.
 type Proof struct {
-	// Secret is the secret of the client's token; empty if it has shown none.
+	// Secret is the secret of the client's token, or empty if the client presented none.
 	Secret string
-	// Restore says that the request is part of the restore of a snapshot file.
+	// Restore is true if the request is part of restoring a snapshot file.
 	Restore bool
-	// Operator says that the request is for a route that only operators may use.
+	// Operator is true if the request is for a route that only operators may use.
 	Operator bool
-	// Checked says that the node runs with ACLs, and has authorized the request itself.
+	// Checked is true if the forwarding node runs with ACLs and has authorized the request itself.
 	Checked bool
 }
 
@@ -30,11 +30,12 @@ type Action uint8
 const (
 	// ActionWrite proposes Forwarded.Command.
 	ActionWrite Action = iota
-	// ActionRenew renews the session that Forwarded.Command, a SessionDestroy, names.
+	// ActionRenew renews a session. Forwarded.Command is a SessionDestroy that only serves to name
+	// the session.
 	ActionRenew
 	// ActionOperate transfers leadership, removes a member, or changes lockouts or join tokens.
 	ActionOperate
-	// ActionJournal reports what a journal has on disk.
+	// ActionJournal reports which revisions a journal has on disk.
 	ActionJournal
 )
 
@@ -42,14 +43,15 @@ const (
 type Forwarded struct {
 	Action  Action
 	Command Command
-	// Author is who the node says has asked; nil if it names nobody.
+	// Author is the client according to the forwarding node, or nil if the node named none.
 	Author *Author
-	// Proof is nil if the node has sent none.
+	// Proof is nil if the forwarding node sent none.
 	Proof *Proof
-	// Node and Site are those of the node, as its connection shows them.
+	// Node and Site identify the forwarding node. They are taken from its connection.
 	Node, Site string
-	// Voter is true for a node that may vote at the home site. It could lead, so there is no point in doubting its word.
+	// Voter is true if the forwarding node may vote at the home site. Such a node could become the
+	// leader itself, so the leader trusts its claims.
 	Voter bool
-	// Lenient is true until all members forward proofs.
+	// Lenient is true until all members run a version that forwards proofs.
 	Lenient bool
 }

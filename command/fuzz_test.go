@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func FuzzCommandReadsBackAsItWasWritten(f *testing.F) {
+func FuzzCommand_RoundTrips(f *testing.F) {
 	f.Add(byte(KindPut), byte(PutCAS), "a/b", []byte("v"), uint64(1), uint64(1)<<63, "s")
 	f.Add(byte(KindPut), byte(PutAcquire), "", []byte{}, uint64(0), uint64(0), "\xff\x00")
 	f.Add(byte(KindDelete), byte(1), "a", []byte(nil), uint64(0), uint64(9), "")
@@ -50,7 +50,7 @@ func FuzzCommandReadsBackAsItWasWritten(f *testing.F) {
 		case KindCompact:
 			c = &Compact{Revision: index}
 		case KindSessionCreate:
-			text := func(s string) string { return strings.ToValidUTF8(s, "?") } // it is JSON
+			text := func(s string) string { return strings.ToValidUTF8(s, "?") } // a session is encoded as JSON, which needs valid UTF-8
 			c = &SessionCreate{Session: Session{
 				ID: text(key), Name: text(session), Node: text(session + key), LockDelay: time.Duration(index), Behavior: Behavior(text(session)), TTL: text(key),
 			}}
@@ -88,7 +88,7 @@ func FuzzCommandReadsBackAsItWasWritten(f *testing.F) {
 		default:
 			return
 		}
-		// Twice, so that a command that takes too much is noticed.
+		// The command is appended twice, so that the test notices a decoder that reads too far.
 		entry := Append(Append(NewEntry(0), c), c)
 		SetTime(entry, Stamp(index), time.Unix(0, int64(flags)))
 		e, err := DecodeEntry(entry)
@@ -108,7 +108,7 @@ func FuzzCommandReadsBackAsItWasWritten(f *testing.F) {
 	})
 }
 
-func FuzzResultReadsBackAsItWasWritten(f *testing.F) {
+func FuzzResult_RoundTrips(f *testing.F) {
 	f.Add(byte(7), uint64(9), byte(3), byte(2), "key", []byte("value"), uint64(1)<<63, "session")
 	f.Fuzz(func(t *testing.T, has byte, revision uint64, records, errs byte, text string, value []byte, n uint64, session string) {
 		r := Result{OK: has&resultOK != 0, Revision: revision}
@@ -139,8 +139,8 @@ func FuzzResultReadsBackAsItWasWritten(f *testing.F) {
 	})
 }
 
-// Whatever arrives, decoding takes memory in proportion to it.
-func FuzzDecodingTakesNoMoreMemoryThanWhatArrived(f *testing.F) {
+// For any input, decoding must allocate memory only in proportion to the size of the input.
+func FuzzDecode_AllocatesInProportionToInput(f *testing.F) {
 	for _, c := range everyCommand {
 		f.Add(Append(NewEntry(0), c))
 	}

@@ -1,26 +1,26 @@
 package command
 
-// Waiter is a client that waits for a lock. A lock has no queue: nodes know of waiters by what they
-// ask, and for display only.
+// Waiter is a client that waits for a lock. Locks have no queue. Nodes infer the waiters from the
+// requests that they receive, and use them for display only.
 type Waiter struct {
-	// Session is empty for a client that watches the key and has not said for whom.
+	// Session is empty if the client watches the key without naming a session.
 	Session string `json:",omitempty"`
-	Address string // of the client
-	Node    string // the name of the one it asks
+	Address string // the client's address
+	Node    string // the name of the node that the client is connected to
 }
 
-// Waiters are those of some nodes.
+// Waiters lists the waiters that one or more nodes know, by key.
 type Waiters struct {
 	ByKey map[string][]Waiter
-	// Partial: a member has not answered, or has more waiters than it keeps.
+	// Partial is true if a member did not respond, or has more waiters than it records.
 	Partial bool
 }
 
-// LagHistory is how old the copies were during the last hour, as /v1/lag shows it.
+// LagHistory holds the staleness of each replica during the last hour, as /v1/lag returns it.
 type LagHistory struct {
-	// Times are those of the samples, in seconds since 1970, the oldest first.
+	// Times holds the time of each sample in seconds since 1970, oldest first.
 	Times []int64
-	// Staleness has, by member's name and for each of Times, an upper bound of its copy's age in
-	// milliseconds; -1 where none is known.
+	// Staleness maps the name of each member to one value per element of Times. The value is an
+	// upper bound on the age of the member's replica in milliseconds, or -1 if no bound is known.
 	Staleness map[string][]int64
 }

@@ -5,42 +5,45 @@ import (
 	"time"
 )
 
-// System is the make of a store.
+// System is the kind of key-value store that an Endpoint refers to.
 type System string
 
-// The systems that keys move between. The empty one is Holdfast.
+// The other systems that jobs can copy keys to and from. The empty System is Holdfast.
 const (
 	SystemConsul System = "consul"
 	SystemEtcd   System = "etcd"
 )
 
-// Endpoint is one side of a job: a prefix in some store.
+// Endpoint is the source or a target of a job: a key prefix in a store.
 type Endpoint struct {
 	System System `json:",omitempty"`
-	// Addresses are servers of the store, as http(s)://host:port. Without any it is the cluster that runs the job.
+	// Addresses lists the store's servers as http(s)://host:port. If it is empty, the store is the
+	// cluster that runs the job.
 	Addresses []string `json:",omitempty"`
 	Prefix    string
-	// CA has the authorities of the servers in PEM; empty trusts those of the system. ServerName is what their
-	// certificates must name, where that is not the host of the address.
+	// CA holds the CA certificates of the servers in PEM format. If it is empty, the system's CAs
+	// are trusted. ServerName is the name that the servers' certificates must contain, if it
+	// differs from the host in the address.
 	CA         string `json:",omitempty"`
 	ServerName string `json:",omitempty"`
-	// Credentials are given when a job is made or resumed, and never shown.
+	// Credentials are supplied when a job is created or resumed. The API never returns them.
 	Credentials Credentials `json:",omitzero"`
 }
 
-// Credentials are what a job shows to another store.
+// Credentials authenticate a job to another store.
 type Credentials struct {
-	// Token is a token's secret, or for etcd USER:PASSWORD.
+	// Token is the secret of an ACL token, or USER:PASSWORD for etcd.
 	Token string `json:",omitempty"`
-	// Certificate and Key are a client certificate and its key in PEM.
+	// Certificate and Key are a client certificate and its private key in PEM format.
 	Certificate string `json:",omitempty"`
 	Key         string `json:",omitempty"`
 }
 
-// JobRenewal replaces what a job uses to reach another store. Empty fields keep their values.
+// JobRenewal replaces the credentials and TLS settings that a job uses to connect to another store.
+// An empty field leaves the current value unchanged.
 type JobRenewal struct {
 	Credentials
-	// CA and ServerName replace those of the store's Endpoint.
+	// CA and ServerName replace the fields of the same names in the store's Endpoint.
 	CA         string `json:",omitempty"`
 	ServerName string `json:",omitempty"`
 	// OwnerCA replaces the CA of a forwarding mirror's Owner.
@@ -50,7 +53,8 @@ type JobRenewal struct {
 // Local reports whether the endpoint is the cluster that runs the job.
 func (e Endpoint) Local() bool { return len(e.Addresses) == 0 }
 
-// String gives the endpoint as the command line takes it, such as https://a:8501,b:8501/app/.
+// String returns the endpoint in the syntax of the command line, such as
+// https://a:8501,b:8501/app/.
 func (e Endpoint) String() string {
 	if e.Local() {
 		return "here/" + e.Prefix
@@ -66,99 +70,106 @@ func (e Endpoint) String() string {
 	return scheme + "://" + strings.Join(hosts, ",") + "/" + e.Prefix
 }
 
-// JobKind says what a job does.
+// JobKind is the type of a job.
 type JobKind string
 
 // The kinds of jobs.
 const (
 	JobSend    JobKind = "send"    // copies keys once
 	JobMirror  JobKind = "mirror"  // keeps the target equal to the source
-	JobCompare JobKind = "compare" // names what differs, and changes nothing
+	JobCompare JobKind = "compare" // reports differences and changes nothing
 )
 
-// SendMode says what a send does about keys that the target has, and with those that it has sent.
+// SendMode decides how a send job treats keys that already exist at the target, and whether it
+// deletes keys from the source.
 type SendMode string
 
-// The modes of a send.
+// The modes of a send job.
 const (
 	ModeKeep      SendMode = "keep"      // writes only keys that the target lacks
-	ModeOverwrite SendMode = "overwrite" // also replaces those that differ
-	ModeRepair    SendMode = "repair"    // also deletes those that the source lacks
-	ModeMove      SendMode = "move"      // as keep, then deletes at the source what all targets have
+	ModeOverwrite SendMode = "overwrite" // also replaces keys that differ
+	ModeRepair    SendMode = "repair"    // also deletes keys that the source lacks
+	ModeMove      SendMode = "move"      // like ModeKeep, then deletes from the source the keys that all targets have
 )
 
-// JobSpec is what a job is asked to do. Keys are named without the prefixes of the endpoints.
+// JobSpec describes a job, which copies or compares keys between stores. The keys in it are
+// relative to the prefixes of the endpoints.
 type JobSpec struct {
-	// ID names the job; the cluster draws one when it is empty.
+	// ID identifies the job. If it is empty, the cluster generates one.
 	ID   string
 	Kind JobKind
-	// Mode is that of a send, ModeKeep by default. A comparison with a mode previews such a send: it takes the fields of
-	// a send, and reports each change that the send would make as OutcomeDifferent.
+	// Mode is the mode of a send job, ModeKeep by default. A compare job with a mode previews that
+	// send: it accepts the same fields as a send job, and reports each change that the send would
+	// make as OutcomeDifferent.
 	Mode SendMode `json:",omitempty"`
 	From Endpoint
-	To   []Endpoint // only a send may have several
-	// Except are prefixes that the job leaves alone, on both sides.
+	To   []Endpoint // only a send job may have several targets
+	// Except lists prefixes that the job ignores on both sides.
 	Except []string `json:",omitempty"`
 
-	// Keys restricts a send to these, and FirstRevision to those that changed from that revision on. LastRevision is
-	// the revision whose state it sends; 0 is the newest.
+	// Keys restricts a send job to the listed keys. FirstRevision restricts it to keys that changed
+	// at or after that revision. LastRevision is the revision whose state is sent, or 0 for the
+	// current state.
 	Keys          []string `json:",omitempty"`
 	FirstRevision uint64   `json:",omitempty"`
 	LastRevision  uint64   `json:",omitempty"`
 
-	// Replace lets a mirror take over a target that has keys.
+	// Replace allows a mirror to take over a target that already has keys.
 	Replace bool `json:",omitempty"`
-	// Forward has the target of a mirror send writes to the owner. Owner is how it reaches the owner, and what it tells
-	// clients; by default From, or the addresses that this cluster's voters advertise.
+	// Forward makes the target of a mirror forward writes to the owner of the keys, which is the
+	// source. Owner is the endpoint at which the target reaches the owner, and which it reports to
+	// clients. It defaults to From, or to the addresses that this cluster's voters advertise.
 	Forward bool     `json:",omitempty"`
 	Owner   Endpoint `json:",omitzero"`
 
-	// Rate bounds the bytes per second on the job's connections; 0 is no bound.
+	// Rate limits the traffic on the job's connections, in bytes per second. 0 means no limit.
 	Rate int64 `json:",omitempty"`
-	// Reason is kept in history with what the job changes.
+	// Reason is stored in history with each change that the job makes.
 	Reason string `json:",omitempty"`
 }
 
 // IsPreview reports whether the job is a comparison that previews a send.
 func (s *JobSpec) IsPreview() bool { return s.Kind == JobCompare && s.Mode != "" }
 
-// JobState says how far a job is.
+// JobState is the stage that a job is in.
 type JobState string
 
 // The states of a job.
 const (
-	JobPending   JobState = "pending"   // no node runs it yet
-	JobRunning   JobState = "running"   // it compares and copies
-	JobFollowing JobState = "following" // a mirror passes changes on
-	JobSwitching JobState = "switching" // a mirror ends as soon as both sides are equal
-	JobWaiting   JobState = "waiting"   // Problem says for what; it keeps trying
+	JobPending   JobState = "pending"   // no node runs the job yet
+	JobRunning   JobState = "running"   // the job compares and copies keys
+	JobFollowing JobState = "following" // a mirror copies new changes as they happen
+	JobSwitching JobState = "switching" // a mirror stops as soon as both sides are equal
+	JobWaiting   JobState = "waiting"   // the job keeps retrying; Problem has the reason
 	JobPaused    JobState = "paused"
 	JobDone      JobState = "done"
-	JobFailed    JobState = "failed" // Problem says why
+	JobFailed    JobState = "failed" // Problem has the reason
 )
 
-// Over reports whether the job does nothing more unless it is resumed.
+// Over reports whether the job has finished or failed. Such a job does nothing more unless it is
+// resumed.
 func (s JobState) Over() bool { return s == JobDone || s == JobFailed }
 
-// Job is a job as it stands.
+// Job is the specification and the current progress of a job.
 type Job struct {
 	JobSpec
 	Created time.Time
 	JobProgress
 }
 
-// JobProgress is what the node that runs a job reports.
+// JobProgress is the progress of a job, as reported by the node that runs it.
 type JobProgress struct {
 	State JobState
 	Node  string `json:",omitempty"`
-	// Run names this run of the job. After a pause, and at another node, a new run counts from zero, and finds equal
-	// what earlier ones have sent.
+	// Run identifies the current run of the job. A new run starts after a pause or when another
+	// node takes over. It counts from zero, and counts the keys that earlier runs sent as equal.
 	Run     string `json:",omitempty"`
 	Problem string `json:",omitempty"`
 	Counts  JobCounts
-	Seconds float64    // that the run has taken
+	Seconds float64    // duration of the run so far
 	Lag     *MirrorLag `json:",omitempty"`
-	// Notes say what has no counterpart at the target, and why a mirror last compared all keys.
+	// Notes lists the features that the target cannot represent, and the reason why a mirror last
+	// compared all keys.
 	Notes []string `json:",omitempty"`
 }
 
@@ -166,64 +177,67 @@ type JobProgress struct {
 type JobCounts struct {
 	Equal, Sent, Deleted, Moved            uint64
 	Different, Conflicts, Refused, Missing uint64
-	// Bytes are those of the keys and values sent, WireBytes all on the job's connections in both directions.
+	// Bytes is the size of the keys and values that were sent. WireBytes is the total traffic on
+	// the job's connections in both directions.
 	Bytes, WireBytes uint64
 }
 
-// Unsettled counts the keys that are not equal on both sides.
+// Unsettled returns the number of keys that are not equal on both sides.
 func (c JobCounts) Unsettled() uint64 { return c.Different + c.Conflicts + c.Refused + c.Missing }
 
-// MirrorLag says how far the target of a mirror is behind.
+// MirrorLag describes how far the target of a mirror is behind the source.
 type MirrorLag struct {
-	// Revision is the source's revision that the target shows.
+	// Revision is the revision of the source that the target reflects.
 	Revision uint64
-	// Changes counts those that the target lacks; -1 when that is not known.
+	// Changes is the number of changes that the target lacks, or -1 if it is unknown.
 	Changes int64
-	// Seconds is the time since the target was last known to have all; 0 when it has.
+	// Seconds is the time since the target was last known to be caught up. It is 0 while the target
+	// is caught up.
 	Seconds float64
 }
 
-// Outcome is what a job did about a key.
+// Outcome is the result of a job for one key.
 type Outcome string
 
-// The outcomes. Keys that are equal have none.
+// The outcomes. A key that was already equal has no outcome.
 const (
 	OutcomeSent      Outcome = "sent"
-	OutcomeDeleted   Outcome = "deleted"   // at the target
+	OutcomeDeleted   Outcome = "deleted"   // deleted at the target
 	OutcomeMoved     Outcome = "moved"     // deleted at the source
 	OutcomeDifferent Outcome = "different" // found by a comparison
-	OutcomeConflict  Outcome = "conflict"  // left as it is, since somebody else has written it
+	OutcomeConflict  Outcome = "conflict"  // left unchanged because another client wrote it
 	OutcomeRefused   Outcome = "refused"
-	OutcomeMissing   Outcome = "missing" // listed, and not at the source
+	OutcomeMissing   Outcome = "missing" // listed in JobSpec.Keys, but absent at the source
 )
 
-// KeyResult is what a job did about one key at one target.
+// KeyResult is the result of a job for one key at one target.
 type KeyResult struct {
-	Key     string // without the prefix
-	Target  int    `json:",omitempty"` // index into To
+	Key     string // relative to the endpoint's prefix
+	Target  int    `json:",omitempty"` // index into JobSpec.To
 	Outcome Outcome
 	Detail  string `json:",omitempty"`
-	// From and To are what the two sides of a difference or conflict have; nil for one that lacks the key.
+	// From and To describe the key at the source and at the target, for a difference or a conflict.
+	// Each is nil if that side lacks the key.
 	From *KeyVersion `json:",omitempty"`
 	To   *KeyVersion `json:",omitempty"`
 }
 
-// Plain reports whether the result is a success about which there is nothing to say.
+// Plain reports whether the result is a success without further details.
 func (r *KeyResult) Plain() bool {
 	return r.Detail == "" && (r.Outcome == OutcomeSent || r.Outcome == OutcomeDeleted || r.Outcome == OutcomeMoved)
 }
 
-// KeyVersion describes a key on one side.
+// KeyVersion describes the state of a key at the source or the target.
 type KeyVersion struct {
 	Index, Size, Flags uint64
-	Time               time.Time `json:",omitzero"` // when it was first written, where the store knows that
+	Time               time.Time `json:",omitzero"` // time of the original write, if the store knows it
 }
 
-// JobResults is a page of the results of a run.
+// JobResults is one page of the results of a job's run.
 type JobResults struct {
 	Results []KeyResult
-	// Next is where the following page begins.
+	// Next is the cursor for requesting the following page.
 	Next string
-	// Omitted counts the results that the node had no room for.
+	// Omitted is the number of results that the node had no room to keep.
 	Omitted uint64 `json:",omitempty"`
 }

@@ -2,56 +2,65 @@ package command
 
 import "time"
 
-// Moment names the state of a cluster at one revision.
+// Moment identifies a point in time: the state of a cluster at one revision.
 type Moment struct {
-	// Cluster is the beginning of the cluster's id: see ShortID.
+	// Cluster is the cluster's ID, shortened by ShortID.
 	Cluster  string `json:",omitempty"`
 	Epoch    uint64 `json:",omitempty"`
 	Revision uint64
-	// Lineage is in hexadecimal digits.
+	// Lineage is the [Lineage] at the revision, in hexadecimal.
 	Lineage string `json:",omitempty"`
-	// Time is what the leader's clock showed when the revision was made. Stamp is the cluster time, which never jumps.
+	// Time is the leader's wall-clock time when the revision was created. Stamp is the cluster
+	// time, which never jumps.
 	Time  time.Time `json:",omitzero"`
 	Stamp Stamp     `json:",omitempty"`
 }
 
-// Brief returns the moment without what only journals need.
+// Brief returns a copy of m with only the epoch, the revision and the time. Only journals need the
+// other fields.
 func (m Moment) Brief() Moment { return Moment{Epoch: m.Epoch, Revision: m.Revision, Time: m.Time} }
 
-// ShortID is as much of a cluster's id as names of files carry. The lineage covers all of it.
+// ShortID returns the prefix of a cluster's ID that is used in file names. The lineage depends on
+// the whole ID.
 func ShortID(cluster string) string { return cluster[:min(len(cluster), 8)] }
 
-// BaseRequest says of which moment a journal wants an archive; the zero value asks for the newest.
+// BaseRequest selects the revision of a base, which is the snapshot file that a journal starts
+// from. The zero value selects the current revision.
 type BaseRequest struct {
 	Revision uint64
-	// Earliest asks for the last restore or the beginning of the epoch, whichever came later, if history still has it.
+	// Earliest selects the last restore or the start of the epoch, whichever is later, if it is
+	// still in history.
 	Earliest bool
 }
 
-// Base says what an archive for a journal holds.
+// Base describes the snapshot file that a journal starts from.
 type Base struct {
 	Moment
-	// Follows is the revision before it: revisions leap where an epoch begins, and may at a restore.
+	// Follows is the revision that preceded the base. The start of an epoch skips revisions, and a
+	// restore may.
 	Follows uint64
 }
 
-// Found is the moment at which the cluster stood at some time of day.
+// Found is the result of looking up the state of the cluster at a wall-clock time.
 type Found struct {
 	Moment
-	// Also are other revisions after which the clock passed that time, since it has jumped.
+	// Also lists other revisions that match the same time because the clock jumped.
 	Also []uint64 `json:",omitempty"`
-	// Until is when the next revision was made, if it was found by a time. It is not part of the API.
+	// Until is when the next revision was created. It is set only by a lookup by time, and is not
+	// part of the API.
 	Until time.Time `json:"-"`
 }
 
-// Crossing is a moment that lasted over a time that is looked for.
+// Crossing is a revision that was current at a requested time. Until is when the next revision was
+// created.
 type Crossing struct {
 	Moment
 	Until time.Time
 }
 
-// Narrowest chooses among crossings, of which there is at least one. A clock that jumps passes over a long time between two
-// revisions, so the shortest is the one at which it ran.
+// Narrowest returns the crossing with the shortest duration. all must not be empty. When a clock
+// jumps, a long time appears to pass between two revisions, so the shortest crossing is the one
+// during which the clock ran normally.
 func Narrowest(all []Crossing) (f Found) {
 	best := 0
 	for i := range all {
@@ -68,48 +77,54 @@ func Narrowest(all []Crossing) (f Found) {
 	return f
 }
 
-// The settings about copies outside the cluster. A restore leaves them as they are: a copy of a cluster must not write into
-// the backup of the original.
+// The names of the settings for backups and journals. A restore does not change them, because a
+// cluster that is restored from a copy must not write into the backup of the original.
 const (
 	SettingsOfBackups  = "backup/"
 	SettingBackup      = SettingsOfBackups + "settings"
 	SettingsOfJournals = SettingsOfBackups + "journal/"
 )
 
-// BackupJournal is the name of the journal that the cluster keeps itself.
+// BackupJournal is the name of the backup, which is the journal that the cluster writes itself.
 const BackupJournal = "backup"
 
-// JournalAck is what a journal tells the cluster of itself.
+// JournalAck is the status that the writer of a journal reports to the cluster.
 type JournalAck struct {
-	// Location says to people where the files are.
+	// Location describes where the files are, for display.
 	Location string
-	// Each revision from Since to Durable is on its disk.
+	// The journal has all revisions from Since to Durable on disk.
 	Since   uint64
 	Durable Moment
-	// Oldest is the time of the first moment that it can restore.
+	// Oldest is the earliest time that the journal can restore.
 	Oldest       time.Time `json:",omitzero"`
 	Files, Bytes uint64
 	Problem      string `json:",omitempty"`
-	// Coverage is what its files can restore; the newest intervals, if there are very many. It promises to keep
-	// everything from RetainedFrom on, or for ever if that is zero.
+	// Coverage lists the intervals that the journal's files can restore, or only the newest ones if
+	// there are very many. The journal promises to keep everything from RetainedFrom on, or forever
+	// if RetainedFrom is zero.
 	Coverage     Coverage  `json:",omitempty"`
 	RetainedFrom time.Time `json:",omitzero"`
 }
 
-// Journal is a journal as the leader sees it.
+// Journal is the leader's view of a journal.
 type Journal struct {
 	Name string
-	// State is "level", "behind" (by more than 10 s), "failing" (see Problem) or "silent" (for more than 10 s, or ever since
-	// this leader leads).
+	// State is one of:
+	//
+	//   - "level": the journal is caught up.
+	//   - "behind": it lags by more than 10 s.
+	//   - "failing": see Problem.
+	//   - "silent": it has not reported for more than 10 s, or not since this leader was elected.
 	State string
 	JournalAck
-	// Lag counts the revisions that it lacks, and LagSeconds is the age of the first of them; -1 is not known.
+	// Lag is the number of revisions that the journal lacks, and LagSeconds the age of the first of
+	// them. -1 means unknown.
 	Lag           int64
 	LagSeconds    float64
 	SilentSeconds float64
 }
 
-// CheckJournalName says what is wrong with the name of a journal; nil when it can have it.
+// CheckJournalName returns an error if name is not a valid name for a journal.
 func CheckJournalName(name string) error {
 	ok := name != "" && len(name) <= 64 && name[0] != '.'
 	for _, r := range name {
@@ -121,7 +136,7 @@ func CheckJournalName(name string) error {
 	return nil
 }
 
-// KnowsJournals returns ErrUnknownJournal unless a state has journals of all the names.
+// KnowsJournals returns ErrUnknownJournal unless each of the named journals exists in v.
 func KnowsJournals(v View, names []string) error {
 	for _, name := range names {
 		setting := SettingsOfJournals + name
@@ -137,36 +152,39 @@ func KnowsJournals(v View, names []string) error {
 	return nil
 }
 
-// BackupSettings say where and how the cluster keeps a journal of itself.
+// BackupSettings configures where and how the cluster writes its backup.
 type BackupSettings struct {
-	// To is a directory of the nodes' hosts, or s3://bucket/prefix.
+	// To is a directory on the nodes' hosts, or s3://bucket/prefix.
 	To string
-	// BaseEvery is the time between bases, and Keep for how long every moment can be restored, as in "24h" and "30d".
+	// BaseEvery is the time between full snapshot files, such as "24h". Keep is how long every
+	// point in time stays restorable, such as "30d".
 	BaseEvery, Keep string
-	// CheckAt is the time of day, in UTC, at which the backup is restored on trial, as in "03:00".
+	// CheckAt is the time of day in UTC, such as "03:00", at which the cluster tests the backup
+	// with a trial restore.
 	CheckAt string
-	// Recipients are public age keys for which the files are encrypted. IdentityFile names a file on the nodes' hosts with
-	// the secret key to one of them.
+	// Recipients lists the public keys, in the format of the age encryption tool, for which the
+	// files are encrypted. IdentityFile names a file on the nodes' hosts that holds the secret key
+	// for one of them.
 	Recipients   []string `json:",omitempty"`
 	IdentityFile string   `json:",omitempty"`
-	// Override allows this one change to take the location over from another writer, to shorten its retention, or to
-	// end its encryption.
+	// Override allows this one update to take over the location from another writer, to shorten its
+	// retention, or to turn off its encryption.
 	Override bool `json:",omitempty"`
 	// Updated is when the settings were last set. The cluster fills it in.
 	Updated time.Time `json:",omitzero"`
 }
 
-// Backup is how the cluster's own journal stands.
+// Backup is the status of the cluster's backup.
 type Backup struct {
-	// Settings are nil while there is no backup.
+	// Settings is nil if no backup is configured.
 	Settings *BackupSettings
-	// Node and Site are of the member that writes it; empty while none does.
+	// Node and Site name the member that writes the backup. They are empty while no member does.
 	Node, Site string
 	Journal    *Journal     `json:",omitempty"`
 	Check      *BackupCheck `json:",omitempty"`
-	// Coverage is what history, the backup and all journals can restore.
+	// Coverage lists the intervals that history, the backup and all journals can restore.
 	Coverage Coverage `json:",omitempty"`
-	// Losses are those that no operator has acknowledged yet.
+	// Losses lists the losses that no operator has acknowledged yet.
 	Losses []Loss `json:",omitempty"`
 }
 
@@ -176,7 +194,8 @@ type BackupCheck struct {
 	Seconds  float64
 	Revision uint64
 	Keys     uint64
-	// Restored is false when the node has no key to the files, and has only verified their checksums and their ends.
+	// Restored is false if the node has no key to decrypt the files. It has then verified only
+	// their checksums and their ends.
 	Restored bool
 	Problem  string `json:",omitempty"`
 }

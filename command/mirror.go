@@ -5,51 +5,57 @@ import (
 	"time"
 )
 
-// LevelMirrors is the level that has Transfer and MirrorSet.
+// LevelMirrors is the lowest command level that supports Transfer and MirrorSet.
 const LevelMirrors = 3
 
-// The settings about other clusters. They speak of what runs now, so a restore leaves them as they are.
+// The names of the settings for jobs and mirrors. They describe work that is running now, so a
+// restore does not change them.
 const (
 	SettingsOfMoves = "move/"
-	// SettingMirrors lists each Mirror that this cluster is the target of.
+	// SettingMirrors holds the list of all mirrors whose target is this cluster.
 	SettingMirrors = SettingsOfMoves + "mirrors"
-	// SettingsOfJobs has each job under its ID, and SettingsOfOutcomes what came of it. The node that ran a job writes
-	// the latter, which may be a learner.
+	// SettingsOfJobs holds each job under its ID, and SettingsOfOutcomes the job's outcome. The
+	// outcome is written by the node that ran the job, which may be a learner.
 	SettingsOfJobs     = SettingsOfMoves + "jobs/"
 	SettingsOfOutcomes = SettingsOfMoves + "outcomes/"
 )
 
-// MaxMirrors is how many mirrors a cluster may be the target of. Each write is checked against all.
+// MaxMirrors is the maximum number of mirrors with the same target cluster. Each write is checked
+// against all of them.
 const MaxMirrors = 256
 
-// Mirror says that the keys of a scope belong to another store. Only a Transfer with its ID changes them.
+// Mirror marks the keys of a scope as a read-only copy of another store, their owner. Only a
+// Transfer with the mirror's ID can change them.
 type Mirror struct {
 	ID string
 	Scope
-	// Owner is where the keys can be written, and OwnerCluster the identity of that store, if it has one.
+	// Owner is the store in which the keys can be written. OwnerCluster is the cluster ID of that
+	// store, if it has one.
 	Owner        Endpoint
 	OwnerCluster string `json:",omitempty"`
-	// Forward has nodes send plain puts and deletes to the owner instead of refusing them.
+	// Forward makes nodes forward unconditional puts and deletes to the owner instead of rejecting
+	// them.
 	Forward bool `json:",omitempty"`
 }
 
-// Refusal is the error of a write to the mirror's keys.
+// Refusal returns the error for a write to the mirror's keys.
 func (m *Mirror) Refusal() *Error {
 	return ErrMirrored.With("%q belongs to %s (mirror %s)", m.Prefix, m.Owner, m.ID)
 }
 
-// MirrorStatus is a mirror as its target knows it.
+// MirrorStatus is the status of a mirror in its target cluster.
 type MirrorStatus struct {
 	Mirror
-	// Revision is the owner's revision that the keys show; 0 while they are being copied.
+	// Revision is the revision of the owner that the keys reflect. It is 0 while they are being
+	// copied.
 	Revision uint64
-	// Updated is when the mirror last wrote here.
+	// Updated is when the mirror last wrote to this cluster.
 	Updated time.Time `json:",omitzero"`
-	// Incomplete: the target has refused some keys.
+	// Incomplete is true if the target has rejected some keys.
 	Incomplete bool `json:",omitempty"`
 }
 
-// DecodeMirrors reads the value of SettingMirrors.
+// DecodeMirrors decodes the value of SettingMirrors.
 func DecodeMirrors(setting []byte) (mirrors []Mirror, err error) {
 	if len(setting) > 0 {
 		err = json.Unmarshal(setting, &mirrors)
@@ -57,8 +63,9 @@ func DecodeMirrors(setting []byte) (mirrors []Mirror, err error) {
 	return mirrors, err
 }
 
-// MirrorSet makes the cluster the target of a mirror, or with Release ends that: the keys stay, and clients may write
-// them again. The result is ErrMirrored when another mirror has some of the keys, or the ID with other keys.
+// MirrorSet makes the cluster the target of a mirror. With Release it removes the mirror instead:
+// the keys stay, and clients may write them again. The result is ErrMirrored if another mirror
+// overlaps the scope, or if the ID is in use for a different scope.
 type MirrorSet struct {
 	Mirror  Mirror
 	Release bool

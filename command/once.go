@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// Once carries out a command unless one was with the same key within the
-// retention: then its result is given again and nothing is changed. A key that
-// was used for another request gives ErrKeyReused.
+// Once makes a command idempotent. It applies the command and stores the result under an
+// idempotency key. If a result for the key is already stored, it returns that result and changes
+// nothing. The result is ErrKeyReused if the key was used for a different request.
 type Once struct {
-	// Key is the client's, 1 to MaxOnceKey bytes.
+	// Key is the idempotency key that the client chose, 1 to MaxOnceKey bytes long.
 	Key string
-	// Request is a hash of all that the client asked for.
+	// Request is a hash of the client's whole request.
 	Request [16]byte
-	// Retention is how long the result is to be kept, by cluster time. Limit bounds
-	// the bytes of all results kept; beyond it the command is refused with
-	// ErrOnceFull. Both travel with the command, so that all nodes decide alike.
+	// Retention is how long the result is stored, in cluster time. Limit is the maximum size in
+	// bytes of all stored results; once it is reached, the command fails with ErrOnceFull. Both are
+	// part of the command so that all nodes make the same decision.
 	Retention time.Duration
 	Limit     uint64
-	Command   Command // none that is a Once itself
+	Command   Command // must not be another Once
 }
 
-// MaxOnceKey is the longest idempotency key in bytes.
+// MaxOnceKey is the maximum length of an idempotency key in bytes.
 const MaxOnceKey = 128
 
 // Kind implements Command.

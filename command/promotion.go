@@ -6,46 +6,46 @@ import (
 	"time"
 )
 
-// Fork is where an epoch of the cluster began: the last of the epoch before it that
-// the new home has. Every copy of the state has all forks.
+// Fork records the start of an epoch, when a site was promoted to home site. It identifies the last
+// entry of the previous epoch that the new home site has. Every replica stores all forks.
 type Fork struct {
-	// Epoch is the one that began, and Site its home.
+	// Epoch is the epoch that began, and Site its home site.
 	Epoch uint64 `json:"epoch"`
 	Site  string `json:"site"`
-	// Index and Term are of the last log entry of the epoch before that the new home
-	// has. Whoever holds nothing behind it holds no write that was ever acknowledged
-	// and that the new home lacks.
+	// Index and Term identify the last log entry of the previous epoch that the new home site has.
+	// A node with no later entry holds no acknowledged write that the new home site lacks.
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// Revision and Lineage are what that entry led to. Begins is the first revision of
-	// the new epoch; those in between were never given here.
+	// Revision and Lineage describe the state after that entry. Begins is the first revision of the
+	// new epoch. The new home site never assigned the revisions in between.
 	Revision uint64  `json:"revision"`
 	Lineage  Lineage `json:"lineage"`
 	Begins   uint64  `json:"begins"`
-	// Committed is the last revision that was known, at the new home, to be decided
-	// by a majority of the old one. Up to it the histories of the two are equal.
+	// Committed is the last revision that the new home site knew to be committed by the old one.
+	// The histories of the two sites are equal up to this revision.
 	Committed uint64 `json:"committed"`
-	// At is the moment it happened, by the wall clock of the new home.
+	// At is the time of the promotion, by the wall clock of the new home site.
 	At time.Time `json:"at"`
 }
 
-// Has reports whether the new home has all that was ever acknowledged by entries up
-// to the one of that index and term, the last of some member's log. A leader has what
-// was committed before its term, and each of its entries follows that; so of two logs
-// the one that ends with the higher term, or in the same term with the higher index,
-// holds every committed entry of the other.
+// Has reports whether the new home site has every acknowledged write in a log that ends with the
+// given index and term.
+//
+// This is Raft's comparison of logs. A leader has all entries that were committed before its term,
+// and its own entries follow them. So of two logs, the one that ends with the higher term, or with
+// the higher index in the same term, holds every committed entry of the other.
 func (f *Fork) Has(index, term uint64) bool {
 	return term < f.Term || term == f.Term && index <= f.Index
 }
 
-// SameFork reports whether two nodes that know of a beginning of one epoch mean the
-// same one. If not, two sites were made home, each without the other.
+// SameFork reports whether a and b record the same promotion. If two forks of one epoch differ, two
+// sites were promoted independently.
 func SameFork(a, b Fork) bool {
 	return a.Epoch == b.Epoch && a.Site == b.Site && a.Begins == b.Begins && a.Lineage == b.Lineage && a.At.Equal(b.At)
 }
 
-// ForkAfter is the first fork behind an epoch, where those who live in it and the
-// others parted; ok is false when they did not.
+// ForkAfter returns the first fork after the given epoch, which is where the nodes that are still
+// in that epoch diverged from the others. ok is false if there is no such fork.
 func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 	for _, f := range forks {
 		if f.Epoch > epoch && (!ok || f.Epoch < first.Epoch) {
@@ -55,8 +55,8 @@ func ForkAfter(forks []Fork, epoch uint64) (first Fork, ok bool) {
 	return first, ok
 }
 
-// AllForks are those a node knows: of its state, and what it has learned before that
-// had them.
+// AllForks returns all forks that a node knows: the forks in its state, plus the forks that it has
+// learned from other nodes for epochs that its state does not have yet.
 func AllForks(state, learned []Fork) []Fork {
 	all := slices.Clone(state)
 	for _, f := range learned {
@@ -67,9 +67,10 @@ func AllForks(state, learned []Fork) []Fork {
 	return all
 }
 
-// Parting is where a node that lives in an epoch, and knows the forks own, parted from
-// the home that knows theirs: before an epoch that began for each of them apart, or else
-// behind its own. ok is false when they did not part.
+// Parting returns the fork at which a node diverged from a home site. own holds the node's forks,
+// epoch is its epoch, and theirs holds the forks of the home site. The result is the first epoch
+// that the two began with different forks, or else the first fork after the node's epoch. ok is
+// false if they have not diverged.
 func Parting(own, theirs []Fork, epoch uint64) (at Fork, ok bool) {
 	for _, t := range theirs {
 		for _, o := range own {
@@ -85,81 +86,85 @@ func Parting(own, theirs []Fork, epoch uint64) (at Fork, ok bool) {
 	return ForkAfter(theirs, epoch)
 }
 
-// EpochStart says how an epoch begins in the state of its seed.
+// EpochStart describes how the seed, which is the first voter of a new home site, starts an epoch
+// in its state.
 type EpochStart struct {
-	// Fork has the epoch's number, its home site, the last entry of the log, which the
-	// state holds, and Committed and At. The rest of it follows from the state.
+	// Fork has its Epoch, Site, Index, Term, Committed and At fields set. The state must already
+	// include the entry at Index. The other fields are derived from the state.
 	Fork Fork
-	// Term is above that of the last entry and of any vote of this node.
+	// Term is higher than the term of the last entry and of any vote by this node.
 	Term uint64
-	// Voter is the only voter, a member.
+	// Voter is the member that becomes the only voter.
 	Voter string
 }
 
-// Promotion is the order to be the seed of a new home, as it is kept with the
-// identity of the node that was given it.
+// Promotion is an operator's request to make a node the seed, or first voter, of a new home site.
+// The node stores it with its identity.
 type Promotion struct {
-	Epoch uint64 `json:"epoch"` // that begins with it
-	// Source is the member whose log goes furthest; empty when it is the seed.
+	Epoch uint64 `json:"epoch"` // the epoch that the promotion starts
+	// Source is the member with the most recent log. It is empty if that member is the seed.
 	Source     string `json:"source,omitempty"`
 	SourceAddr string `json:"source_addr,omitempty"`
-	// Index and Term are of the last entry of that log.
+	// Index and Term identify the last entry of that log.
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// Sealed: the seed has all of it. From here on the promotion is completed, unless
-	// another home was begun meanwhile; before, the node may still be what it was.
+	// Sealed is true once the seed has all of that log. From then on the promotion will be
+	// completed, unless another site was promoted in the meantime. Until then, the node can still
+	// return to its old role.
 	Sealed bool `json:"sealed,omitempty"`
-	// Committed is as of Fork.
+	// Committed has the same meaning as in Fork.
 	Committed uint64 `json:"committed,omitempty"`
 }
 
-// Standing is where a member says that it stands when the home site is lost.
+// Standing is the status that a member reports for a promotion plan, after the home site is lost.
 type Standing struct {
 	ID, Name, Site, Address string
 	Role                    Role
-	Voter                   bool // at the home that is lost
-	// Reachable: it answered. The fields below are known of such a member only.
+	Voter                   bool // it was a voter at the lost home site
+	// Reachable is true if the member responded. Otherwise the following fields are not set.
 	Reachable           bool
-	LastTerm, LastIndex uint64 // of its log
-	Revision            uint64 // applied
-	// Certified is the wall-clock moment up to which it is known to hold every write
-	// that was acknowledged, zero when it never was.
+	LastTerm, LastIndex uint64 // the last entry of its log
+	Revision            uint64 // the last applied revision
+	// Certified is the wall-clock time up to which the member is known to hold every acknowledged
+	// write. It is zero if there is no such time.
 	Certified time.Time
-	// CutOff is how long ago it last heard of a leader, in Go duration syntax; "never"
-	// when it has not since its start.
+	// CutOff is the time since the member last heard from a leader, in Go duration syntax. It is
+	// "never" if it has not heard from one since it started.
 	CutOff string
-	// Reaches lists the leader and the voters of the home site that it reaches.
+	// Reaches lists the leader and the voters of the home site that the member can reach.
 	Reaches []string
-	// Unfit is why its contents cannot be a new home's, empty when they can.
+	// Unfit is the reason why a new home site cannot start from the member's data. It is empty if
+	// the data is eligible.
 	Unfit string
 	// MayOnlyLearn is true if the member has a learner's certificate, and so cannot be the seed.
 	MayOnlyLearn bool `json:",omitempty"`
 }
 
-// PromotionPlan is what making a site the home would do.
+// PromotionPlan describes the effects of promoting a site to home site.
 type PromotionPlan struct {
-	Site     string // to become home
-	HomeSite string // that is lost
-	Epoch    uint64 // that would begin
+	Site     string // the site to promote
+	HomeSite string // the lost home site
+	Epoch    uint64 // the epoch that would begin
 	Members  []Standing
-	// Seed is the node of the site that becomes the only voter, and Source the one
-	// whose contents it goes on with: those that go furthest.
+	// Seed is the node of the promoted site that becomes the only voter. Source is the node with
+	// the most recent data, from which the seed continues.
 	Seed, Source string
-	// Revision and Certified are those of the source. What was acknowledged at home
-	// after that moment may be lost to the cluster.
+	// Revision and Certified are copied from the Standing of the source. Writes that the old home
+	// site acknowledged after that time may be lost.
 	Revision  uint64
 	Certified time.Time
-	// Unreachable names the members that did not answer, and HomeReached the voters of
-	// the home site that do.
+	// Unreachable lists the members that did not respond. HomeReached lists the voters of the old
+	// home site that did.
 	Unreachable, HomeReached []string
 	// Confirm is the text that confirms exactly this plan.
 	Confirm string
-	// Started: it was confirmed and is under way; the seed completes it, also over a
-	// crash.
+	// Started is true if the plan was confirmed and is in progress. The seed completes it even
+	// after a crash.
 	Started bool
 }
 
-// ConfirmText is the text that confirms a plan: it names what would be there.
+// ConfirmText returns the text that confirms the plan. It names the site, the revision and the
+// epoch, so it stops matching if any of them changes.
 func (p *PromotionPlan) ConfirmText() string {
 	return fmt.Sprintf("%s-at-%d-epoch-%d", p.Site, p.Revision, p.Epoch)
 }

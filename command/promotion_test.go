@@ -2,7 +2,7 @@ package command
 
 import "testing"
 
-func TestAForkHasWhatIsNotBehindItsLastEntry(t *testing.T) {
+func TestForkHas_ComparesLogsByTermThenIndex(t *testing.T) {
 	f := Fork{Index: 10, Term: 3}
 	for _, c := range []struct {
 		index, term uint64
@@ -14,7 +14,7 @@ func TestAForkHasWhatIsNotBehindItsLastEntry(t *testing.T) {
 	}
 }
 
-func TestTheFirstForkBehindAnEpochIsFound(t *testing.T) {
+func TestForkAfter_FindsTheFirstLaterFork(t *testing.T) {
 	forks := []Fork{{Epoch: 4}, {Epoch: 2}, {Epoch: 3}}
 	for epoch, want := range map[uint64]uint64{1: 2, 2: 3, 3: 4, 4: 0} {
 		if f, ok := ForkAfter(forks, epoch); f.Epoch != want || ok != (want > 0) {
@@ -23,7 +23,7 @@ func TestTheFirstForkBehindAnEpochIsFound(t *testing.T) {
 	}
 }
 
-func TestWhatTheStateSaysOfAForkCounts(t *testing.T) {
+func TestAllForks_PrefersForksFromTheState(t *testing.T) {
 	all := AllForks([]Fork{{Epoch: 2, Site: "east"}}, []Fork{{Epoch: 2, Site: "other"}, {Epoch: 3, Site: "west"}})
 	if len(all) != 2 || all[0].Site != "east" || all[1].Site != "west" {
 		t.Errorf("%+v", all)

@@ -6,17 +6,17 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// A Proposal is a command on its way to the log.
+// A Proposal is a command with the ID and the author that are stored with it in the log.
 type Proposal struct {
-	// ID is the zero ID when nobody waits for the command.
+	// ID is zero if no node waits for the result.
 	ID ID
-	// Author is encoded; nil when nobody has said who asks.
+	// Author is the encoded author, or nil if the author is unknown.
 	Author  []byte
 	Command Command
 }
 
-// AppendProposal adds a proposal to an entry, or to an empty slice to get its own encoding, as
-// a forwarded write travels.
+// AppendProposal appends the encoding of p to an entry. With an empty entry, it returns the
+// encoding of p alone, which is how a write is forwarded to the leader.
 func AppendProposal(entry []byte, p *Proposal) []byte {
 	const mostFixed = 1 + 8 + 3*binary.MaxVarintLen64
 	mostHead := mostFixed + len(p.Author)
@@ -38,7 +38,7 @@ func AppendProposal(entry []byte, p *Proposal) []byte {
 		head = appendBytes(head, p.Author)
 	}
 	head = binary.AppendUvarint(head, uint64(len(body)))
-	if len(entry) == 0 { // the head goes right before the body, which need not be copied
+	if len(entry) == 0 { // put the head right before the body, to avoid copying the body
 		b := full[mostHead-len(head):]
 		copy(b, head)
 		return b
@@ -46,8 +46,8 @@ func AppendProposal(entry []byte, p *Proposal) []byte {
 	return bytesutil.AppendLarge(append(entry, head...), body)
 }
 
-// DecodeProposal reads the first proposal of b and returns what follows it. Author, keys and
-// values share memory with b.
+// DecodeProposal decodes the first proposal in b, and returns it and the remaining bytes. The
+// author and the values share memory with b.
 func DecodeProposal(b []byte) (p Proposal, rest []byte, err error) {
 	f := fieldsOf(b)
 	kind := f.Byte()

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Scope is the keys that begin with Prefix, but for those that go on with one of Except.
+// Scope is the set of keys that begin with Prefix, except those in which Prefix is followed by one
+// of the strings in Except.
 type Scope struct {
 	Prefix string
 	Except []string `json:",omitempty"`
@@ -17,12 +18,13 @@ func (s Scope) Contains(key string) bool {
 	return ok && !s.Excepts(rest)
 }
 
-// Excepts reports whether a key, named without Prefix, is left out.
+// Excepts reports whether Except excludes a key. rest is the key without Prefix.
 func (s Scope) Excepts(rest string) bool {
 	return slices.ContainsFunc(s.Except, func(e string) bool { return strings.HasPrefix(rest, e) })
 }
 
-// Intersect returns the keys that are in both scopes; ok is false when there can be none.
+// Intersect returns the scope of the keys that are in both s and o. ok is false if no key can be in
+// both.
 func (s Scope) Intersect(o Scope) (both Scope, ok bool) {
 	if len(s.Prefix) > len(o.Prefix) {
 		s, o = o, s

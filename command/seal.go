@@ -7,33 +7,34 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// The checksum of a log entry travels with it, as an extension that Raft keeps beside the
-// data on every disk and line:
+// A seal is the checksum of a log entry. It is stored in the entry's Extensions field, so
+// hashicorp/raft keeps it with the data on every disk and connection. Its format is
 //
-//	sealCRC32C (1) | CRC32C of the data (4)
+//	sealCRC32C (1 byte) | CRC32C of the data (4)
 //
-// The leader makes it with the entry, and whoever takes the entry, stores, sends or applies
-// it looks at it. So no copy can differ from what was proposed, wherever a bit was changed:
-// also in the memory of a node, whose other checksums would be right for the wrong bytes.
-// Entries of Raft's own, and of earlier releases, have none.
+// The leader computes the seal when it creates the entry. Every node checks it when it receives,
+// stores, sends or applies the entry. This detects a flipped bit anywhere on the way, even in a
+// node's memory, where other checksums would be computed over the wrong bytes. Raft's own entries,
+// and entries from earlier releases, have no seal.
 const (
 	sealCRC32C = 1
 	sealSize   = 1 + 4
 )
 
-// ErrUnsealed says that the data of a log entry are not those that were proposed.
+// ErrUnsealed means that the data of a log entry differs from the data that was proposed.
 var ErrUnsealed = errors.New("a log entry was changed since it was proposed")
 
-// Seal gives the extension for the data of a log entry.
+// Seal returns the checksum to store in the Extensions field of a log entry with the given data.
 func Seal(data []byte) []byte {
 	b := append(make([]byte, 0, sealSize), sealCRC32C)
 	return binary.BigEndian.AppendUint32(b, bytesutil.CRC32C(0, data))
 }
 
-// CheckSeal returns ErrUnsealed when data do not fit their seal.
+// CheckSeal returns ErrUnsealed if data does not match its seal. It accepts an entry without a
+// seal.
 func CheckSeal(data, seal []byte) error {
 	if len(seal) != sealSize || seal[0] != sealCRC32C {
-		return nil // there is none, or of another kind
+		return nil // no seal, or an unknown kind of seal
 	}
 	if binary.BigEndian.Uint32(seal[1:]) != bytesutil.CRC32C(0, data) {
 		return ErrUnsealed

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestASealFindsEachChangedBit(t *testing.T) {
+func TestCheckSeal_DetectsEveryFlippedBit(t *testing.T) {
 	data := []byte("what was proposed")
 	seal := Seal(data)
 	if err := CheckSeal(data, seal); err != nil {
@@ -27,7 +27,7 @@ func TestASealFindsEachChangedBit(t *testing.T) {
 	}
 }
 
-// BenchmarkSeal is one check of an entry's checksum.
+// BenchmarkSeal measures one check of an entry's checksum.
 func BenchmarkSeal(b *testing.B) {
 	for _, size := range []int{300, 16 << 10, 1 << 20} {
 		b.Run(strconv.Itoa(size), func(b *testing.B) {

@@ -5,38 +5,42 @@ import (
 	"time"
 )
 
-// Behavior says what the end of a session does to the keys it holds.
+// Behavior decides what happens to the keys that a session has locked when it expires or is
+// destroyed.
 type Behavior string
 
 // The behaviors.
 const (
-	BehaviorRelease Behavior = "release" // the lock is given back, the key stays
+	BehaviorRelease Behavior = "release" // the lock is released and the key stays
 	BehaviorDelete  Behavior = "delete"  // the key is deleted
 )
 
-// Session is what a lock belongs to. It lives until it is destroyed or, with a
-// TTL, until the leader has not heard of it for twice as long.
+// Session is the owner of locks. It lives until it is destroyed. A session with a TTL also expires
+// if it is not renewed for twice that time.
 type Session struct {
-	// ID is a UUID, made before the session is proposed; it has no slash.
+	// ID is a UUID that is generated before the session is proposed. It contains no slash.
 	ID   string `json:"id"`
 	Name string `json:"name,omitempty"`
 	Node string `json:"node,omitempty"`
-	// LockDelay is for how long, by cluster time, the keys it held cannot be locked
-	// after its end.
+	// LockDelay is how long, in cluster time, the session's keys cannot be locked again after the
+	// session has expired or been destroyed.
 	LockDelay time.Duration `json:"lock_delay,omitempty"`
 	Behavior  Behavior      `json:"behavior"`
-	// TTL is as its creator wrote it, a Go duration; empty is for ever.
+	// TTL is a Go duration, exactly as the client wrote it. If it is empty, the session never
+	// expires.
 	TTL string `json:"ttl,omitempty"`
-	// Checks are kept and shown, and decide nothing.
+	// NodeChecks and ServiceChecks are stored and returned for compatibility with Consul. They have
+	// no effect.
 	NodeChecks    []string        `json:"node_checks,omitempty"`
 	ServiceChecks json.RawMessage `json:"service_checks,omitempty"`
-	// Root is that of the token that made it, and who has another one knows nothing of it.
+	// Root is the root prefix of the token that created the session. The session is hidden from
+	// tokens with a different root prefix.
 	Root string `json:"root,omitempty"`
 	// CreateRevision is set by the state machine. A session never changes.
 	CreateRevision uint64 `json:"-"`
 }
 
-// Lifetime is the session's TTL; 0 is for ever.
+// Lifetime returns the session's TTL as a duration, or 0 if the session never expires.
 func (s *Session) Lifetime() time.Duration {
 	d, err := time.ParseDuration(s.TTL)
 	if err != nil {
@@ -45,12 +49,12 @@ func (s *Session) Lifetime() time.Duration {
 	return d
 }
 
-// SessionCreate makes a session. One with the same ID is left as it is.
+// SessionCreate creates a session. If a session with the same ID exists, it is left unchanged.
 type SessionCreate struct{ Session Session }
 
-// SessionDestroy ends a session: in one step it is removed, its keys are
-// released or deleted, and those cannot be locked for its lock-delay. Ending an
-// unknown one succeeds and changes nothing.
+// SessionDestroy atomically removes a session and releases or deletes its keys. Those keys cannot
+// be locked again until the session's LockDelay has passed. Destroying an unknown session succeeds
+// and changes nothing.
 type SessionDestroy struct{ ID string }
 
 // Kind implements Command.
@@ -60,8 +64,8 @@ func (*SessionDestroy) Kind() Kind { return KindSessionDestroy }
 func (c *SessionCreate) append(b []byte) []byte  { return appendJSON(b, &c.Session) }
 func (c *SessionDestroy) append(b []byte) []byte { return append(b, c.ID...) }
 
-// Held says which sessions there were, and what they held, once the entries of the log up
-// to one were applied.
+// Held lists the sessions, and the keys that they had locked, after the log was applied up to the
+// index Applied.
 type Held struct {
 	Applied  uint64
 	Sessions []string

@@ -4,12 +4,12 @@ import (
 	"encoding/binary"
 )
 
-// SettingsChange changes several of the cluster's settings in one step: all of them, or, when a condition does not
-// hold, none.
+// SettingsChange atomically changes several cluster settings. If the condition of any change does
+// not hold, it changes none.
 type SettingsChange struct{ Changes []SettingChange }
 
-// SettingChange sets or deletes one setting. With CAS the setting's revision must be Index, 0 for one that is not
-// there.
+// SettingChange sets or deletes one setting. If CAS is set, the setting's revision must equal
+// Index, where 0 means that the setting must not exist.
 type SettingChange struct {
 	Name   string
 	Value  []byte
@@ -18,17 +18,17 @@ type SettingChange struct {
 	Index  uint64
 }
 
-// Setting is one of the cluster's settings as it stands.
+// Setting is the current state of a cluster setting.
 type Setting struct {
 	Name                           string
-	Value                          []byte // not to be modified
+	Value                          []byte // must not be modified
 	CreateRevision, ModifyRevision uint64
 }
 
 // Kind implements Command.
 func (*SettingsChange) Kind() Kind { return KindSettings }
 
-// What the first byte of an encoded change says.
+// The flags in the first byte of an encoded SettingChange.
 const (
 	settingCAS    = 1 << 0
 	settingDelete = 1 << 1
@@ -68,8 +68,8 @@ func decodeSettings(body *reader) *SettingsChange {
 	return c
 }
 
-// SettingsOfTokens begins the names of the settings about access control, and SettingsOfUses those among them that say
-// when a token was used last.
+// SettingsOfTokens is the prefix of the names of all ACL settings. SettingsOfUses is the prefix of
+// the ACL settings that record when each token was last used.
 const (
 	SettingsOfTokens = "acl/"
 	SettingsOfUses   = SettingsOfTokens + "use/"

@@ -8,14 +8,16 @@ import (
 	"strings"
 )
 
-// The settings about remote sites. A restore only adds those that the cluster lacks, so that an old snapshot cannot lift a
-// restriction.
+// The names of the settings for remote sites. A restore only adds settings that the cluster lacks,
+// so that an old snapshot file cannot lift a restriction.
 const (
 	SettingsOfSites = "sites/"
-	// SettingsOfSitePolicies holds each SitePolicy under its Site. An empty value is a policy that was removed.
+	// SettingsOfSitePolicies holds each SitePolicy under its Site. An empty value marks a policy
+	// that was removed.
 	SettingsOfSitePolicies = SettingsOfSites + "policy/"
-	// SettingProofsRequired exists once a cluster with ACLs has only members that forward the secrets of tokens. From then
-	// on, the leader takes a remote node's word for a token no longer.
+	// SettingProofsRequired is created once all members of a cluster with ACLs forward the secrets
+	// of tokens. From then on, the leader no longer trusts a remote node's claim about a token
+	// without the secret.
 	SettingProofsRequired = SettingsOfSites + "proofs-required"
 )
 
@@ -88,7 +90,8 @@ func (p *SitePolicy) AllowsPrefix(site, prefix string) bool {
 	})
 }
 
-// Describe returns what the policy allows, in words. Unless site is empty, it takes the place of {site}.
+// Describe returns a short description of what the policy allows. If site is not empty, it replaces
+// {site}.
 func (p *SitePolicy) Describe(site string) string {
 	switch {
 	case p.ReadOnly:
@@ -103,10 +106,10 @@ func (p *SitePolicy) Describe(site string) string {
 	return strings.ReplaceAll(text, sitePlaceholder, site)
 }
 
-// SitePolicies are all policies of a cluster, in the order of their names.
+// SitePolicies holds all policies of a cluster, ordered by name.
 type SitePolicies []SitePolicy
 
-// ReadSitePolicies returns the policies in a state.
+// ReadSitePolicies returns the policies in v.
 func ReadSitePolicies(v View) (SitePolicies, error) {
 	all, invalid := SitePolicies{}, error(nil)
 	err := v.Settings(SettingsOfSitePolicies, "", func(s Setting) bool {
@@ -119,8 +122,9 @@ func ReadSitePolicies(v View) (SitePolicies, error) {
 	return all, errors.Join(err, invalid)
 }
 
-// For returns the policy that applies to a remote site, or nil. A policy with the site's own name wins. Otherwise the pattern
-// with the most characters other than * does, and among equals the first.
+// For returns the policy that applies to a remote site, or nil. A policy with the site's exact name
+// takes precedence. Otherwise For chooses the matching pattern with the most characters other than
+// *, and the first one if several tie.
 func (all SitePolicies) For(site string) (best *SitePolicy) {
 	literals := func(p *SitePolicy) int { return len(p.Site) - strings.Count(p.Site, "*") }
 	for i := range all {

@@ -20,7 +20,7 @@ func TestSitePolicies_TheMostSpecificOneApplies(t *testing.T) {
 	}
 }
 
-func TestSitePolicy_RejectsWhatWouldNotWorkAsWritten(t *testing.T) {
+func TestSitePolicy_RejectsInvalidPolicies(t *testing.T) {
 	prefix := func(p string) SitePolicy { return SitePolicy{Site: "east", WritePrefixes: []string{p}} }
 	for _, p := range []SitePolicy{
 		{Site: "east"}, {Site: "", ReadOnly: true}, {Site: "shop-?", ReadOnly: true}, {Site: "east", ReadOnly: true, WritePrefixes: []string{"a"}},

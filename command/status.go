@@ -2,45 +2,47 @@ package command
 
 import "time"
 
-// Hello is how two nodes introduce themselves on every connection between
-// them. A connection names the node it wants, and either side refuses when
-// cluster, epoch or identity do not fit.
+// Hello is the handshake message that each node sends on every connection to another node. The
+// dialing node also names the node that it expects. Either side rejects the connection if the
+// cluster, the epoch or the identity does not match.
 type Hello struct {
-	ClusterID string `json:"cluster_id"` // empty on a node that never met a cluster
+	ClusterID string `json:"cluster_id"` // empty if the node has never joined a cluster
 	Epoch     uint64 `json:"epoch"`
 	ID        string `json:"id"`
 	Name      string `json:"name"`
 	Site      string `json:"site"`
-	RaftAddr  string `json:"raft_addr"` // as other nodes dial it
-	// Revision is that of the node's state; 0 while it is not open.
+	RaftAddr  string `json:"raft_addr"` // the address that other nodes dial
+	// Revision is the revision of the node's state, or 0 if the state is not open yet.
 	Revision uint64 `json:"revision,omitempty"`
-	// Starts counts the starts of the node's data directory; 0 while the node
-	// only asks and has not opened it.
+	// Starts counts how often a node has started with this data directory. It is 0 while the node
+	// only queries its peers and has not opened the directory.
 	Starts uint64 `json:"starts"`
-	// Incarnation is drawn at random by each process: two connections with
-	// equal ones come from the same run.
+	// Incarnation is a random value that each process generates. Two connections with the same
+	// value come from the same process.
 	Incarnation string `json:"incarnation"`
-	// LastIndex is the last Raft index the node has durably.
+	// LastIndex is the last Raft index that the node has stored durably.
 	LastIndex uint64 `json:"last_index"`
-	// Applied is the highest Raft index the node's state machine has seen. It
-	// is committed, so LastIndex may never be below it again.
+	// Applied is the highest Raft index that the node's state machine has seen. That entry is
+	// committed, so LastIndex must never drop below it.
 	Applied uint64 `json:"applied"`
-	// TLS: it has a certificate, and speaks plainly only with who has none.
+	// TLS is true if the node has a certificate. It then uses plaintext only with peers that have
+	// none.
 	TLS bool `json:"tls,omitempty"`
-	// MayOnlyLearn: its certificate allows it neither to vote nor to lead. The receiving side finds that out.
+	// MayOnlyLearn is true if the node's certificate does not allow it to vote or lead. It is not
+	// sent; the receiver derives it from the certificate.
 	MayOnlyLearn bool `json:"-"`
 }
 
-// Outdated is why a data directory is no longer that of a member: its node takes part again
-// only as a new one.
+// Outdated records why a data directory is no longer valid for its member. The node can only join
+// again as a new member.
 type Outdated struct {
 	Why string `json:"why"`
-	// Ahead: it holds what the cluster does not, as after the voters were put back to a
-	// backup. Else it went back itself.
+	// Ahead is true if the directory holds entries that the cluster lacks, for example after the
+	// voters were rolled back to a backup. Otherwise the directory itself was rolled back.
 	Ahead bool `json:"ahead,omitempty"`
 }
 
-// Err is that as an error.
+// Err returns ErrAhead or ErrWentBack, with the reason as its detail.
 func (o *Outdated) Err() error {
 	if o.Ahead {
 		return ErrAhead.With("%s", o.Why)
@@ -48,17 +50,17 @@ func (o *Outdated) Err() error {
 	return ErrWentBack.With("%s", o.Why)
 }
 
-// Site is one place and its servers, as /v1/sites shows it.
+// Site is one location and its servers, as /v1/sites returns it.
 type Site struct {
 	Name    string
 	Home    bool
 	Leader  bool // the leader is at this site
 	Servers []Server
-	// Policy is the one that applies to the site; nil if there is none.
+	// Policy is the site policy that applies to the site, or nil.
 	Policy *SitePolicy `json:",omitempty"`
 }
 
-// Server is one member and what the answering node knows of it.
+// Server is the status of one member, as far as the responding node knows it.
 type Server struct {
 	ID      string
 	Name    string
@@ -67,179 +69,192 @@ type Server struct {
 	Role    Role
 	Voter   bool
 	Leader  bool
-	// Priority is how much a voter is to lead rather than others; 0 while the
-	// answering node has not been told.
+	// Priority is the voter's preference for becoming the leader; higher values are preferred. It
+	// is 0 if the responding node does not know it.
 	Priority int
-	// State is "leader", "voter", "learner", "spare" for one that does not vote,
-	// "catching-up", "unreachable", "paused", "failed" when its disk failed, "stalled"
-	// when that hangs, "fenced" (said by the node itself only), or "unknown" when the
-	// answering node is not told by a leader, or the leader by the server yet.
+	// State is one of:
+	//
+	//   - "leader", "voter" or "learner".
+	//   - "spare": a spare that does not currently vote.
+	//   - "catching-up", "unreachable" or "paused".
+	//   - "failed": its disk has failed.
+	//   - "stalled": its disk does not respond.
+	//   - "fenced": see ErrFenced. Only the node itself reports this state.
+	//   - "unknown": the responding node has no report from a leader, or the leader has none from
+	//     the server yet.
 	State string
-	// Disk is how its disk does, as far as it said.
+	// Disk is the state of the server's disk, as it last reported.
 	Disk DiskState
-	// DiskFree is the space left on it in bytes; 0 when it has not said.
+	// DiskFree is the free space on that disk in bytes, or 0 if the server has not reported it.
 	DiskFree uint64 `json:",omitempty"`
-	// Degraded is why it cannot get writes committed or read the current state, as far as it said.
+	// Degraded is the reason, as the server last reported it, why it cannot commit writes or read
+	// the current state.
 	Degraded string `json:",omitempty"`
 	// Applied is the revision the server last reported.
 	Applied uint64
-	Lineage string // hex, at Applied; empty when it reported nothing
+	Lineage string // in hex, at Applied; empty if the server has not reported
 	Lag     Lag
-	// LastContact is the time since the leader heard from the server, in Go
-	// duration syntax; "never" when it has not.
+	// LastContact is the time since the leader last heard from the server, in Go duration syntax,
+	// or "never".
 	LastContact string
 	Version     string
-	// Level is the highest command level that the server's program knows. The cluster uses none that one of its members
-	// does not know.
+	// Level is the highest command level that the server's binary supports. The cluster uses only
+	// commands that all of its members support.
 	Level uint32
 }
 
-// Lag is how far a copy is behind the leader.
+// Lag describes how far a replica is behind the leader.
 type Lag struct {
 	Entries uint64
 	Bytes   uint64
-	// Seconds is an upper bound of the copy's age; -1 when the lag is not known.
+	// Seconds is an upper bound on the age of the replica, or -1 if the lag is unknown.
 	Seconds float64
-	// ETA is the expected time in seconds until the copy is level; -1 unknown.
+	// ETA is the estimated number of seconds until the replica has caught up, or -1 if it is
+	// unknown.
 	ETA float64
-	// Stalled is for how many seconds the copy has come no further though its node answers;
-	// 0 while that is not long.
+	// Stalled is the number of seconds for which the replica has made no progress although its node
+	// responds. It is 0 until that has lasted a while.
 	Stalled float64 `json:",omitempty"`
 }
 
-// ReplicaStatus is what a copy says of itself in /v1/replica/status.
+// ReplicaStatus is a node's own report on its replica, as /v1/replica/status returns it.
 type ReplicaStatus struct {
-	// Running: it is kept in step, as long as the leader can be reached. Not while it
-	// is paused or takes part no longer.
+	// Running is true if the replica follows the leader whenever the leader is reachable. It is
+	// false if replication is paused or the node no longer takes part in the cluster.
 	Running bool
 	// Mode is "voter", "learner" or "leader".
 	Mode string
-	// Status is "level", "catching-up", "cut-off", "starting", "paused",
-	// "diverged", "damaged", "stalled" (its disk hangs), "fenced" (another site
-	// has become home) or "failed".
+	// Status is "level" (caught up), "catching-up", "cut-off", "starting", "paused", "diverged",
+	// "damaged", "stalled" (its disk does not respond), "fenced" (another site was promoted to home
+	// site) or "failed".
 	Status string
 	// FailedRequests counts consecutive failed freshness probes.
 	FailedRequests uint64
-	// SecondsSinceLastSuccess is -1 when no probe ever succeeded.
+	// SecondsSinceLastSuccess is the time since the last successful probe, or -1 if none has
+	// succeeded.
 	SecondsSinceLastSuccess int64
 	Applied                 uint64 // revision
 	AppliedIndex            uint64 // Raft index
-	Lineage                 string // hex, at Applied
-	// Staleness is an upper bound in milliseconds; -1 when unknown.
+	Lineage                 string // in hex, at Applied
+	// Staleness is an upper bound on the age of the replica in milliseconds, or -1 if it is
+	// unknown.
 	Staleness int64
-	// FreshAsOf is the wall-clock moment of the last certificate (RFC 3339),
-	// empty when there never was one.
+	// FreshAsOf is the wall-clock time (RFC 3339) of the last freshness proof, which is the
+	// leader's confirmation that the replica was up to date. It is empty if there has been none.
 	FreshAsOf   string
 	LastCatchUp CatchUp
-	// HistoryFrom is the revision from which on a new copy has all of history while what
-	// was before is still being fetched, else 0.
+	// HistoryFrom is set while a new replica is still fetching older history. The replica has all
+	// of history at and above this revision. Otherwise it is 0.
 	HistoryFrom uint64
-	// Diverged is the first revision at which the contents differ from the
-	// leader's, 0 while they do not.
+	// Diverged is the first revision at which the data differs from the leader's, or 0 if it does
+	// not differ.
 	Diverged uint64
-	// Damaged lists what was found bad and is not repaired yet.
+	// Damaged lists the corruption that was detected and has not been repaired yet.
 	Damaged []Damage
-	// Disk is how the disk does.
+	// Disk is the state of the node's disk.
 	Disk DiskState
-	// Unguarded: the cluster has tokens, and this node does not ask for them.
+	// Unguarded is true if the cluster uses ACL tokens but this node does not enforce them.
 	Unguarded bool `json:",omitempty"`
-	// Refused is why another node does not talk to this one; empty when none did refuse it lately.
+	// Refused is the reason why another node recently rejected this node's connection, or empty.
 	Refused string `json:",omitempty"`
-	// Degraded is why the node cannot get writes committed or read the current state. It is empty
-	// while the node can.
+	// Degraded is the reason why the node cannot commit writes or read the current state. It is
+	// empty if the node can do both.
 	Degraded string `json:",omitempty"`
-	// FaultyLinks are the node's links that do not carry full-size messages.
+	// FaultyLinks lists the node's links that do not carry full-size messages.
 	FaultyLinks []FaultyLink `json:",omitempty"`
-	// TLS is how the node's certificate does; nil without one.
+	// TLS is the status of the node's certificate, or nil if it has none.
 	TLS *TLSState `json:",omitempty"`
 }
 
-// CatchUp describes how a member last got level.
+// CatchUp describes how a member last caught up with the leader.
 type CatchUp struct {
-	Kind    string // empty when it never had to; else one of the following
-	Records uint64 // log: entries; else changes of history
+	Kind    string // CatchUpLog or a Copy constant; empty if the member never had to catch up
+	Records uint64 // log entries for CatchUpLog, otherwise changes of history
 	Bytes   uint64
 	Seconds float64
 }
 
-// How a member gets level: from the leader's log, or by a copy of a kind.
+// The ways in which a member catches up: from the leader's log, or by one of three kinds of state
+// transfer.
 const (
 	CatchUpLog = "log"
-	CopyDelta  = "delta" // what changed since its revision
-	CopyRange  = "range" // what was damaged
-	CopyFull   = "full"  // everything
+	CopyDelta  = "delta" // incremental: the changes since the member's revision
+	CopyRange  = "range" // repair: only the corrupt ranges
+	CopyFull   = "full"  // the whole state
 )
 
-// Link is what a node has seen of another one on the wire.
+// Link holds a node's statistics about its connection to another node, the peer.
 type Link struct {
 	Connected   bool
-	LastContact time.Time // bytes of it last arrived; zero when never
-	RemoteAddr  string    // far end of the newest connection, host:port
+	LastContact time.Time // when data last arrived from the peer; zero if never
+	RemoteAddr  string    // remote host:port of the newest connection
 	BytesSent   uint64
-	EntriesSent uint64 // entries it has taken of this node as leader
-	Paused      bool   // it told this node as leader that it takes no replication
-	// Taken is the last entry it has taken of this node as leader, and Pace how many bytes of
-	// entries it lately takes in a second; 0 while that is not known. Of what follows Taken,
-	// UnderWay bytes are there already, by that pace.
+	EntriesSent uint64 // entries that the peer has accepted from this node as leader
+	Paused      bool   // the peer has told this node, as leader, that its replication is paused
+	// Taken is the index of the last entry that the peer has accepted from this node as leader.
+	// Pace is the recent replication rate in bytes of entries per second, or 0 if it is unknown.
+	// UnderWay estimates, from that rate, how many bytes of the entries after Taken have already
+	// reached the peer.
 	Taken          uint64
 	Pace, UnderWay float64
-	// TransferError is why this node has lately failed to connect to it for a state transfer.
+	// TransferError is the reason why this node recently failed to connect to the peer for a state
+	// transfer.
 	TransferError string
 }
 
-// Replica is how the leader sees one learner, as /v1/replicas shows it. Counts are
-// those of the present leader since its process started.
+// Replica is the leader's view of one learner, as /v1/replicas returns it. The counters cover the
+// time since the current leader's process started.
 type Replica struct {
 	ID, Name, Site string
-	// Status is "level", "catching-up", "paused" or "unreachable".
+	// Status is "level" (caught up), "catching-up", "paused" or "unreachable".
 	Status string
-	// LastSeenTimestamp is when anything of it last arrived (RFC 3339), empty when
-	// nothing has; LastRequest what it last asked for: "probe", "read", "write",
-	// "renew", "join", "compare" or "copy".
+	// LastSeenTimestamp is when data last arrived from the learner (RFC 3339), or empty if none
+	// has. LastRequest is the kind of its last request: "probe", "read", "write", "renew", "join",
+	// "compare" or "copy".
 	LastSeenTimestamp string
 	LastRequest       string
-	// RemoteAddress and RemotePort are the far end of the newest connection.
+	// RemoteAddress and RemotePort are the learner's end of the newest connection.
 	RemoteAddress string
 	RemotePort    int
-	// TransferredEntries counts log entries it has taken, TransferredBytes all that was
-	// sent to it, as it travelled.
+	// TransferredEntries counts the log entries that the learner has accepted. TransferredBytes
+	// counts all bytes that were sent to it over the network.
 	TransferredEntries, TransferredBytes uint64
-	// SnapshotsSent and DeltasSent count full copies and deltas.
+	// SnapshotsSent and DeltasSent count full and incremental state transfers.
 	SnapshotsSent, DeltasSent uint64
-	// Applied is the revision it last reported, 0 when it has not; AppliedIndex the
-	// last Raft entry it is known to have applied.
+	// Applied is the revision that the learner last reported, or 0 if it has not reported.
+	// AppliedIndex is the last Raft index that it is known to have applied.
 	Applied, AppliedIndex uint64
-	// HistoryFrom is as in ReplicaStatus, when it last reported.
+	// HistoryFrom is the last reported value of [ReplicaStatus.HistoryFrom].
 	HistoryFrom uint64
-	// Lag has -1 for seconds and ETA that are not known.
+	// In Lag, Seconds and ETA are -1 if they are unknown.
 	Lag Lag
 	Log LogPlace
 }
 
-// LogPlace is where a member stands in the leader's log.
+// LogPlace describes a member's position in the leader's log.
 type LogPlace struct {
-	// First is the first entry of the log. Distance is how many entries lie between it
-	// and the first one that the member lacks; negative: that one is gone, and the
-	// member needs a delta or a full copy.
+	// First is the index of the first entry in the log. Distance is the number of entries between
+	// that entry and the first entry that the member lacks. If it is negative, the log no longer
+	// has that entry, and the member needs a state transfer.
 	First    uint64
 	Distance int64
-	// Used is which part of what the log keeps the member lacks, by bytes or by time,
-	// whichever is more: at 1 it needs a copy. ExpiresIn is in how many seconds that is
-	// expected, -1 when it is not.
+	// Used is the member's lag as a fraction of the log's retention, by bytes or by time, whichever
+	// is greater. At 1 the member needs a state transfer. ExpiresIn is the estimated number of
+	// seconds until that happens, or -1 if it is not expected to happen.
 	Used      float64
 	ExpiresIn float64
-	// Warning: Used is 0.8 or more.
+	// Warning is true if Used is 0.8 or more.
 	Warning bool
 }
 
-// NodeStatus is what a node knows of itself and of the cluster right now.
+// NodeStatus is a node's current view of itself and of the cluster.
 type NodeStatus struct {
 	ID, Name, Site  string
 	HTTPAddr        string
 	RaftAddr        string
 	Cluster         Cluster
 	State           string // "Leader", "Follower", "Candidate", "Learner", "Shutdown"
-	Leader          string // name of the leader, "" when unknown
+	Leader          string // name of the leader; empty if unknown
 	LeaderID        string
 	LeaderRaftAddr  string
 	VoterRaftAddrs  []string
@@ -250,77 +265,79 @@ type NodeStatus struct {
 	Revision        uint64
 	Lineage         Lineage
 	LastContact     time.Duration
-	RoundTrip       time.Duration // to the home site; 0 there
+	RoundTrip       time.Duration // to the home site; 0 at the home site
 	Ready           bool
 	NotReadyBecause string // why Ready is false
-	// Degraded and FaultyLinks are as in ReplicaStatus. A degraded learner is still ready.
+	// Degraded and FaultyLinks have the same meaning as in ReplicaStatus. A degraded learner is
+	// still ready.
 	Degraded    string
 	FaultyLinks []FaultyLink
 	Disk        Disk
 	Started     time.Time
 	Version     string
-	// LeaderChanges counts the leaders this process has seen follow one another, and
-	// ElectionsForced how often it had itself elected because the voters found that
-	// nobody leads.
+	// LeaderChanges counts the changes of leader that this process has seen. ElectionsForced counts
+	// how often this node forced its own election because the voters found that there was no
+	// leader.
 	LeaderChanges, ElectionsForced uint64
 }
 
-// SilentAfter is how long after its last report to the leader a member is called
+// SilentAfter is the time without a liveness report after which the leader considers a member
 // unreachable. Members report twice a second.
 const SilentAfter = 3 * time.Second
 
-// Health is how the leader sees the cluster.
+// Health is the leader's view of the cluster's health.
 type Health struct {
-	// Healthy: every member is. FailureTolerance is how many voters may fail before
-	// there is no majority of healthy ones.
+	// Healthy is true if every member is healthy. FailureTolerance is the number of voters that may
+	// fail without losing a healthy majority.
 	Healthy          bool
 	FailureTolerance int
-	Leader           string // id
-	// Configuration is the index of the Raft configuration the members are from.
+	Leader           string // the leader's ID
+	// Configuration is the log index of the Raft configuration from which Members was built.
 	Configuration uint64
-	Members       []MemberHealth // in the order of their names
+	Members       []MemberHealth // ordered by name
 }
 
-// MemberHealth is how the leader sees one member.
+// MemberHealth is the leader's view of one member's health.
 type MemberHealth struct {
 	ID, Name, Site, Address, Version string
 	Role                             Role
 	Voter, Leader                    bool
-	// LastContact is the time since the member reported to the leader; negative when
-	// it has not.
+	// LastContact is the time since the member last reported to the leader. It is negative if the
+	// member has not reported.
 	LastContact time.Duration
-	// RoundTrip is the round trip to a member at another site. It reports that much less often.
+	// RoundTrip is the round-trip time to a member at another site. The interval between its
+	// reports is longer by that time.
 	RoundTrip           time.Duration `json:",omitempty"`
-	LastTerm, LastIndex uint64        // of the last entry in its log
+	LastTerm, LastIndex uint64        // the last entry in its log
 	Disk                DiskState
 	Healthy             bool
-	// StableSince is since when Healthy is what it is, as this leader has seen it.
+	// StableSince is when Healthy last changed, as far as this leader has seen.
 	StableSince time.Time
-	// UnhealthyBecause is empty for a healthy member.
+	// UnhealthyBecause is the reason why the member is unhealthy. It is empty for a healthy member.
 	UnhealthyBecause string
 }
 
-// Autopilot is the cluster's setting of that name.
+// Autopilot configures how the leader promotes, replaces and removes members automatically.
 type Autopilot struct {
-	// CleanupDeadServers removes members that have been dead for VoterCleanupTime,
-	// voters and spares, or for LearnerCleanupTime, but voters only down to MinQuorum, or
-	// to three when that is 0. One that comes back enters by itself.
+	// CleanupDeadServers enables the removal of dead members: voters and spares after
+	// VoterCleanupTime, and learners after LearnerCleanupTime. Voters are removed only down to
+	// MinQuorum, or down to three if MinQuorum is 0. A removed member that returns joins again
+	// automatically.
 	CleanupDeadServers bool
-	// LastContactThreshold and MaxTrailingLogs are how long a healthy member may
-	// have been silent, beyond the half second between its reports, and how many
-	// entries it may lack.
+	// LastContactThreshold is how long a healthy member may be silent, in addition to the half
+	// second between its reports. MaxTrailingLogs is how many log entries it may lack.
 	LastContactThreshold time.Duration
 	MaxTrailingLogs      uint64
 	MinQuorum            uint64
 	// ServerStabilizationTime is how long a member must have been healthy before it
 	// becomes a voter.
 	ServerStabilizationTime time.Duration
-	// The next three have no effect.
+	// The next three fields exist for compatibility with Consul, and have no effect.
 	RedundancyZoneTag       string
 	DisableUpgradeMigration bool
 	UpgradeVersionTag       string
-	// DeadServerTime is how long after its last report a voter is dead, and a spare
-	// takes its place.
+	// DeadServerTime is the time without a report after which a voter is considered dead, and a
+	// spare replaces it.
 	DeadServerTime     time.Duration
 	VoterCleanupTime   time.Duration
 	LearnerCleanupTime time.Duration
@@ -329,9 +346,9 @@ type Autopilot struct {
 // SettingAutopilot names the setting that holds an Autopilot as JSON.
 const SettingAutopilot = "autopilot"
 
-// DefaultAutopilot is what holds while the setting was never set. Dead members are not
-// removed: a site that is cut off for days is to be seen. The times let a host be
-// repaired and restarted first.
+// DefaultAutopilot applies until the setting is first set. It does not remove dead members, so that
+// a site that is cut off for days stays visible. If cleanup is enabled, the default times leave
+// room to repair and restart a host.
 var DefaultAutopilot = Autopilot{
 	LastContactThreshold: 200 * time.Millisecond, MaxTrailingLogs: 250,
 	DeadServerTime: 10 * time.Second, VoterCleanupTime: 15 * time.Minute, LearnerCleanupTime: 72 * time.Hour,

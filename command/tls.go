@@ -7,52 +7,60 @@ import (
 	"time"
 )
 
-// SettingTLS names the setting that says whether nodes of the cluster need TLS.
+// SettingTLS names the setting that decides whether connections between nodes require TLS.
 const SettingTLS = "tls"
 
-// What it says. Where it is not there, a leader requires TLS once all members have it.
+// The values of SettingTLS. If the setting does not exist, the leader requires TLS as soon as all
+// members support it.
 const (
 	TLSRequired = "required"
 	TLSOptional = "optional"
-	// TLSMoving: as without a setting, in a cluster that once required TLS.
+	// TLSMoving has the same effect as no setting. It is used in a cluster that once required TLS.
 	TLSMoving = "moving"
 )
 
-// Credential is what a certificate proves of the node at the other end of a connection.
+// Credential is the identity that a certificate proves for the node at the other end of a
+// connection.
 type Credential struct {
-	// Site is the node's; Node its id, or its name in certificates that others make.
+	// Site is the node's site. Node is its ID, or its name if the certificate comes from an
+	// external CA.
 	Site, Node string
-	// Votes: it may vote and lead. Who may not only learns.
+	// Votes is true if the node may vote and lead. Otherwise it may only be a learner.
 	Votes bool
 }
 
-// Is reports whether the credential is that of a node. Members are known by their ids, so a certificate for a name
-// holds only for ids made of that name and a random part.
+// Is reports whether the credential belongs to the node that sent h. Members are identified by
+// their IDs, so a certificate for a name is valid only for IDs that consist of that name and a
+// random part.
 func (c Credential) Is(h Hello) bool {
 	random, named := strings.CutPrefix(h.ID, h.Name+"-")
 	return c.Site == h.Site && (c.Node == h.ID || c.Node == h.Name && named && !strings.Contains(random, "-"))
 }
 
-// ErrLearnersCertificate says that a node cannot help its site to become home.
+// ErrLearnersCertificate returns the error for a node that cannot take part in promoting its site
+// because it has a learner's certificate.
 func ErrLearnersCertificate(node string) error {
 	return ErrWrongCertificate.With("that of %s is a learner's: a site that is to become home needs the cluster's secret, in --tls-secret-file", node)
 }
 
-// ErrOfAnotherSite refuses a node the name of a member that stands elsewhere.
+// ErrOfAnotherSite returns the error for a node that tries to use the name of m, a member at
+// another site.
 func ErrOfAnotherSite(m Member) error {
 	return ErrWrongCertificate.With("%s is a member at site %s: choose another --node, or remove that member first", m.Name, m.Site)
 }
 
-// TLSState is how a node's certificate does; the zero value of a node without TLS.
+// TLSState is the status of a node's certificate. It is the zero value for a node without TLS.
 type TLSState struct {
-	// Name is what the certificate says of the node.
+	// Name is the identity of the node according to the certificate.
 	Name    string    `json:",omitempty"`
 	Expires time.Time `json:",omitzero"`
-	// Authorities are the fingerprints of those that are trusted.
+	// Authorities lists the fingerprints of the trusted CAs.
 	Authorities []string `json:",omitempty"`
-	// Problem is why no newer certificate is in force, empty while none is due.
+	// Problem is the reason why the certificate could not be renewed. It is empty while no renewal
+	// is due.
 	Problem string `json:",omitempty"`
-	// Refused are the hosts of nodes that were refused in the last minute because they speak no TLS.
+	// Refused lists the hosts of the nodes that were rejected in the last minute because they do
+	// not use TLS.
 	Refused []string `json:",omitempty"`
 }
 

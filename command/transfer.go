@@ -9,11 +9,13 @@ import (
 
 // Transfer writes keys that come from another store.
 //
-// Without Mirror each write has a condition of its own, and the result lists those that failed in Txn.Errors. So a
-// transfer that arrives twice, or late, undoes nothing.
+// If Mirror is empty, each write has its own condition, and Result.Txn.Errors lists the writes
+// whose condition failed. So a transfer that arrives twice, or late, cannot overwrite newer
+// changes.
 //
-// With Mirror the whole has one condition: that the mirror's cursor is Expect. That fences a node which has lost the
-// job without knowing. Cursor, unless empty, is stored together with the writes; what it means is up to the sender.
+// If Mirror is set, the whole transfer has one condition: the mirror's stored cursor must equal
+// Expect. This fences a node that has lost the job without noticing. Cursor, unless it is empty, is
+// stored atomically with the writes. Only the sender interprets it.
 type Transfer struct {
 	Mirror         string
 	Expect, Cursor []byte
@@ -24,17 +26,20 @@ type Transfer struct {
 type TransferWrite struct {
 	KV
 	Delete bool
-	// Touch, without Delete and a mirror, gives a key that still has Revision a new one, and changes nothing else. Its
-	// only condition is that the key exists.
+	// Touch gives the key a new revision without changing anything else, if its ModifyRevision
+	// still equals Revision. A touch fails only if the key does not exist. It is ignored if Delete
+	// is set or the transfer belongs to a mirror.
 	Touch bool
-	// Revision, without a mirror, is the ModifyRevision that the key must have, 0 for an absent one. A key that is as
-	// wanted already passes, too. In a mirror it is the source's: where it changes, a new revision begins here.
+	// Revision has two meanings. Without a mirror, it is the ModifyRevision that the key must have,
+	// or 0 if the key must be absent; a key that is already in the desired state also passes. With
+	// a mirror, it is the revision at the source, and a new revision begins at the target wherever
+	// it changes from one write to the next.
 	Revision uint64
-	// Written is when the change was first made, in nanoseconds since 1970; 0 when that is not known.
+	// Written is the time of the original write in nanoseconds since 1970, or 0 if it is unknown.
 	Written int64
 }
 
-// What a TransferWrite does, as it is encoded.
+// The encoded actions of a TransferWrite.
 const (
 	transferSet byte = iota
 	transferDelete
@@ -51,7 +56,7 @@ func (w *TransferWrite) action() byte {
 	return transferSet
 }
 
-// MaxCursor is the longest cursor of a mirror in bytes.
+// MaxCursor is the maximum size of a mirror's cursor in bytes.
 const MaxCursor = 64 << 10
 
 // Kind implements Command.

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// Verb is what one operation of a transaction does. The numbers are part of the
-// log format.
+// Verb is the kind of one operation in a transaction. The numbers are part of the log format.
 type Verb uint8
 
 // The verbs.
@@ -37,7 +36,7 @@ var verbNames = [verbEnd]string{
 	VerbDelete: "delete", VerbDeleteCAS: "delete-cas", VerbDeleteTree: "delete-tree",
 }
 
-// String is the verb as the HTTP API spells it.
+// String returns the name of the verb in the HTTP API.
 func (v Verb) String() string {
 	if v == 0 || v >= verbEnd {
 		return fmt.Sprintf("verb %d", uint8(v))
@@ -45,7 +44,7 @@ func (v Verb) String() string {
 	return verbNames[v]
 }
 
-// VerbNamed is the inverse of String; ok is false for a name that is none.
+// VerbNamed is the inverse of [Verb.String]. ok is false if no verb has that name.
 func VerbNamed(name string) (v Verb, ok bool) {
 	for v := Verb(1); v < verbEnd; v++ {
 		if verbNames[v] == name {
@@ -55,11 +54,10 @@ func VerbNamed(name string) (v Verb, ok bool) {
 	return 0, false
 }
 
-// VerbNames lists all names that VerbNamed knows.
+// VerbNames returns all names that VerbNamed accepts.
 func VerbNames() []string { return slices.Clone(verbNames[1:]) }
 
-// Writes reports whether the verb may change something, so that it has to go
-// through the log.
+// Writes reports whether the verb may change data, so that it must go through the log.
 func (v Verb) Writes() bool { return v.Puts() || v.Deletes() }
 
 // Puts reports whether the verb may put a record.
@@ -73,43 +71,43 @@ func (v Verb) Deletes() bool { return v == VerbDelete || v == VerbDeleteCAS || v
 // IsTree reports whether the verb applies to all keys under a prefix instead of a single key.
 func (v Verb) IsTree() bool { return v == VerbGetTree || v == VerbDeleteTree }
 
-// Gets reports whether what the verb gives has a value.
+// Gets reports whether the records that the verb returns include their values.
 func (v Verb) Gets() bool { return v == VerbGet || v == VerbGetOrEmpty || v == VerbGetTree }
 
-// TxnOp is one operation of a transaction. Which fields count, the verb says.
+// TxnOp is one operation of a transaction. The verb decides which of the other fields are used.
 type TxnOp struct {
 	Verb    Verb
-	Key     string // a prefix of VerbGetTree and VerbDeleteTree
+	Key     string // a prefix for VerbGetTree and VerbDeleteTree
 	Value   []byte
 	Flags   uint64
 	Index   uint64
 	Session string
 }
 
-// Txn carries out operations in order, each seeing those before, in one step:
-// all of them or, when one fails, none.
+// Txn atomically applies operations in order. Each operation sees the effects of the earlier ones.
+// If any operation fails, none takes effect.
 type Txn struct{ Ops []TxnOp }
 
 // Kind implements Command.
 func (*Txn) Kind() Kind { return KindTxn }
 
-// TxnResult is what a transaction came to.
+// TxnResult is the outcome of a transaction.
 type TxnResult struct {
-	// Records are what the operations gave, in order; empty when one failed. Only
-	// what the get verbs give has a Value.
+	// Records holds the records that the operations returned, in order. It is empty if an operation
+	// failed. Only records from the get verbs have a Value.
 	Records []Record
-	// Errors has all operations that failed.
+	// Errors lists all operations that failed.
 	Errors []TxnError
 }
 
-// TxnError is why one operation of a transaction failed.
+// TxnError describes why one operation of a transaction failed.
 type TxnError struct {
-	Op   int // from 0
+	Op   int // index of the operation, starting at 0
 	What string
 }
 
-// Unchanged is the condition of check-and-set: the record is at the index, or, for
-// index 0, there is none.
+// Unchanged evaluates the condition of a check-and-set. It reports whether the key exists and was
+// last modified at index, or index is 0 and the key does not exist.
 func Unchanged(index, modified uint64, exists bool) bool {
 	if !exists {
 		return index == 0
@@ -117,9 +115,9 @@ func Unchanged(index, modified uint64, exists bool) bool {
 	return index != 0 && modified == index
 }
 
-// Check says why an operation fails on the record its key leads to; empty when
-// it does not. exists is false when there is none. What the rest of the state
-// decides, the existence of a session and a lock-delay, is not judged here.
+// Check returns the reason why the operation fails on rec, the current record of its key, or an
+// empty string if it does not fail. exists is false if the key has no record. Check does not cover
+// conditions that depend on other state, namely the existence of a session and the lock-delay.
 func (op *TxnOp) Check(rec *Record, exists bool) string {
 	missing := func() string { return fmt.Sprintf("key %q doesn't exist", op.Key) }
 	switch op.Verb {
@@ -165,9 +163,9 @@ func (op *TxnOp) Check(rec *Record, exists bool) string {
 	return ""
 }
 
-// Run carries out the operations in order by means of do, which says what an
-// operation gives or why it fails. One behind a failing one is still judged. The
-// error is the first that do returns.
+// Run calls do for each operation in order, and collects the results. do returns either the
+// operation's records or the reason why it fails. Run continues after a failed operation, but stops
+// and returns the error if do returns one.
 func (c *Txn) Run(do func(i int, op *TxnOp) (recs []Record, what string, err error)) (*TxnResult, error) {
 	t := &TxnResult{}
 	for i := range c.Ops {
@@ -187,22 +185,21 @@ func (c *Txn) Run(do func(i int, op *TxnOp) (recs []Record, what string, err err
 	return t, nil
 }
 
-// Read carries out a transaction that writes nothing on a view. Errors are those
-// of the view.
+// Read evaluates a read-only transaction on v. It returns an error only if v does.
 func (c *Txn) Read(v View) (*TxnResult, error) {
 	return c.Run(func(_ int, op *TxnOp) ([]Record, string, error) { return op.Read(viewReader{v}) })
 }
 
-// Cost is that of all records which the transaction would give, were it carried out on the
-// view. It stops counting beyond MaxAnswer.
+// Cost returns the total [Record.Cost] of the records that the transaction would return if it ran
+// on v. It stops counting once the total exceeds MaxAnswer.
 func (c *Txn) Cost(v View) (int64, error) {
 	cost := func(records, bytes uint64) int64 { return int64(records*recordCost + bytes) }
 	records, bytes, err := c.Gives(v, func(records, bytes uint64) bool { return cost(records, bytes) > MaxAnswer })
 	return cost(records, bytes), err
 }
 
-// Gives is how many records the transaction would give, were it carried out on the view, and
-// the bytes of their keys and values. It stops once enough says so.
+// Gives returns the number of records that the transaction would return if it ran on v, and the
+// total size of their keys and values. It stops counting once enough returns true.
 func (c *Txn) Gives(v View, enough func(records, bytes uint64) bool) (records, bytes uint64, err error) {
 	for i := range c.Ops {
 		var n, size uint64
@@ -224,17 +221,17 @@ func (c *Txn) Gives(v View, enough func(records, bytes uint64) bool) (records, b
 	return records, bytes, err
 }
 
-// deletedBefore reports whether an operation before the i-th deletes all that it reads.
+// deletedBefore reports whether an earlier operation deletes all keys that operation i reads.
 func (c *Txn) deletedBefore(i int) bool {
 	return slices.ContainsFunc(c.Ops[:i], func(op TxnOp) bool {
 		return op.Verb == VerbDeleteTree && strings.HasPrefix(c.Ops[i].Key, op.Key)
 	})
 }
 
-// TxnReader is what the operations of a transaction read: the state, as the
-// operations before have left it.
+// TxnReader provides the state that an operation of a transaction reads, including the effects of
+// the earlier operations.
 type TxnReader interface {
-	// Get returns the record of a key; ok is false when there is none.
+	// Get returns the record of a key. ok is false if the key does not exist.
 	Get(key string) (rec Record, ok bool, err error)
 	// Scan calls fn for each record whose key starts with prefix, in ascending byte
 	// order, until fn returns false.
@@ -255,8 +252,8 @@ func (r viewReader) Scan(prefix string, fn func(Record) bool) error {
 	return r.v.Scan(prefix, "", fn)
 }
 
-// Read carries out an operation that writes nothing: it returns the records that
-// the operation gives, or why it fails.
+// Read evaluates an operation that does not write. It returns the operation's records, or in what
+// the reason why it fails.
 func (op *TxnOp) Read(from TxnReader) (recs []Record, what string, err error) {
 	if op.Verb == VerbGetTree {
 		err = from.Scan(op.Key, func(rec Record) bool {
@@ -311,7 +308,7 @@ func decodeTxn(body *reader) (*Txn, error) {
 	return c, nil
 }
 
-// The result of a transaction as it travels behind the other fields of Result.
+// append appends the encoding of t, which follows the flags and the revision in an encoded Result.
 func (t *TxnResult) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(t.Records)))
 	for i := range t.Records {

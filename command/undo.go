@@ -5,29 +5,30 @@ import (
 	"time"
 )
 
-// UndoAction is what an undo does with a key.
+// UndoAction is the change that an undo makes to a key in order to return it to its earlier state.
 type UndoAction string
 
 // The actions.
 const (
-	UndoCreate UndoAction = "create" // it was deleted since
-	UndoRevert UndoAction = "revert" // it has another value or other flags
-	UndoDelete UndoAction = "delete" // it was made since
+	UndoCreate UndoAction = "create" // the key has since been deleted
+	UndoRevert UndoAction = "revert" // the key's value or flags have since changed
+	UndoDelete UndoAction = "delete" // the key has since been created
 )
 
-// Why an undo leaves a key as it is.
+// The reasons why an undo leaves a key unchanged.
 const (
 	ConflictOthers    = "changed by others"
 	ConflictLocked    = "locked"
 	ConflictMeanwhile = "changed meanwhile"
 )
 
-// UndoPlan says between which two states an undo finds the difference.
+// UndoPlan identifies the two states that an undo compares.
 type UndoPlan struct {
-	// To is the moment that keys go back to, and Source where it is read: "history", "backup", "archive" or "journal".
+	// To is the point in time that the keys return to. Source is where that state is read from:
+	// "history", "backup", "archive" (a snapshot file) or "journal".
 	To     Found
 	Source string
-	// Index is the revision of the present that it is compared with.
+	// Index is the revision of the current state with which it is compared.
 	Index uint64
 	// Selection is nil unless the undo selects changes by author or range.
 	Selection *UndoSelection `json:",omitempty"`
@@ -35,9 +36,10 @@ type UndoPlan struct {
 
 // UndoSelection chooses the changes that an undo reverts.
 type UndoSelection struct {
-	// First and Last are the range of revisions, both included.
+	// First and Last are the inclusive range of revisions.
 	First, Last uint64
-	// Author, unless empty, is a token's description or accessor ID, a client's IP address, or "reason:" and a reason.
+	// Author, if not empty, selects the changes of one author. It is a token's description or
+	// accessor ID, a client's IP address, or "reason:" followed by a reason.
 	Author string `json:",omitempty"`
 }
 
@@ -52,7 +54,7 @@ type UndoChange struct {
 	Author  *Author   `json:",omitempty"`
 }
 
-// UndoChangeOf converts a change for uploading.
+// UndoChangeOf converts a change to the form in which it is uploaded.
 func UndoChangeOf(c *Change) UndoChange {
 	return UndoChange{
 		Key: []byte(c.Record.Key), Index: c.At.Revision, Deleted: c.Deleted, Value: c.Record.Value, Flags: c.Record.Flags,
@@ -95,7 +97,8 @@ func (a *Author) Names() (names []string) {
 	return names
 }
 
-// Matches reports whether name is one of the author's Names, or a long description of which history keeps the beginning.
+// Matches reports whether name is one of the author's Names. It also matches a long token
+// description of which history stores only the beginning.
 func (a *Author) Matches(name string) bool {
 	if a != nil && len(name) > maxTokenName && a.Token == DecodeAuthor((&Author{Token: name}).Encode()).Token {
 		return true
@@ -103,16 +106,17 @@ func (a *Author) Matches(name string) bool {
 	return slices.Contains(a.Names(), name)
 }
 
-// UndoStep is the difference of one key.
+// UndoStep describes how an undo changes one key.
 type UndoStep struct {
 	Key    string
 	Action UndoAction
-	// Conflict, when not empty, is why the action is not taken.
+	// Conflict, if not empty, is the reason why the action is not taken.
 	Conflict string `json:",omitempty"`
-	// Then and Now are nil where the key does not exist.
+	// Then and Now are the earlier and the current value. Each is nil if the key does not exist in
+	// that state.
 	Then *UndoValue `json:",omitempty"`
 	Now  *UndoValue `json:",omitempty"`
-	// Index, Time and Author are of the key's last change, as far as they are known.
+	// Index, Time and Author describe the key's last change, as far as they are known.
 	Index  uint64    `json:",omitempty"`
 	Time   time.Time `json:",omitzero"`
 	Author *Author   `json:",omitempty"`
@@ -120,7 +124,7 @@ type UndoStep struct {
 
 // UndoValue describes a value.
 type UndoValue struct {
-	// Value is the first 256 bytes of Size.
+	// Value holds at most the first 256 bytes of the value. Size is its full length.
 	Value []byte
 	Size  int
 	Flags uint64
@@ -129,10 +133,11 @@ type UndoValue struct {
 // UndoSummary counts the steps of an undo.
 type UndoSummary struct {
 	Created, Reverted, Deleted, Conflicts uint64
-	// Transactions counts those that were made, and Index is the revision of the last.
+	// Transactions is the number of transactions that the undo committed, and Index the revision of
+	// the last one.
 	Transactions, Index uint64
 	Awaited
 }
 
-// Changes counts the keys that the undo changes.
+// Changes returns the number of keys that the undo changes.
 func (s UndoSummary) Changes() uint64 { return s.Created + s.Reverted + s.Deleted }

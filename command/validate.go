@@ -71,8 +71,8 @@ func (c *Transfer) validate() error {
 	return nil
 }
 
-// validate refuses names that no record can have, and two changes of one setting, whose order would have to mean
-// something.
+// validate rejects invalid names. It also rejects two changes of the same setting, so that the
+// order of the changes never matters.
 func (c *SettingsChange) validate() error {
 	seen := make(map[string]bool, len(c.Changes))
 	for i := range c.Changes {
@@ -98,8 +98,8 @@ func (c *MirrorSet) validate() error {
 	return validName("mirror", c.Mirror.ID)
 }
 
-// validKey refuses also what begins with a zero byte: the store keeps the system's
-// own records there.
+// validKey rejects keys that are empty or too long, and keys that begin with a zero byte, because
+// the store keeps its own records under that prefix.
 func validKey(key string) error {
 	if key == "" || len(key) > MaxKey || key[0] == 0 {
 		return ErrInvalidCommand.With("key of %d bytes", len(key))

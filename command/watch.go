@@ -1,19 +1,19 @@
 package command
 
-// Target is what a blocking read waits for a change of.
+// Target identifies the data whose change a blocking query waits for.
 type Target struct {
 	Kind TargetKind
-	Key  string // or the prefix
+	Key  string // the key for TargetKey, or the prefix for TargetPrefix
 }
 
-// TargetKind says what kind of thing is waited for.
+// TargetKind is the kind of data that a Target refers to.
 type TargetKind uint8
 
 // The kinds of targets.
 const (
 	TargetKey      TargetKind = iota // one key
-	TargetPrefix                     // all keys that start with Key; with an empty one, any key
-	TargetSessions                   // the creation and the end of sessions
-	TargetMembers                    // members and cluster
-	TargetSettings                   // the cluster's settings, tokens among them
+	TargetPrefix                     // all keys that start with Key, which may be empty
+	TargetSessions                   // the creation and destruction of sessions
+	TargetMembers                    // the members and the cluster's identity
+	TargetSettings                   // the cluster's settings, including ACL tokens
 )
