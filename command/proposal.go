@@ -18,15 +18,15 @@ type Proposal struct {
 // AppendProposal appends the encoding of p to an entry. With an empty entry, it returns the
 // encoding of p alone, which is how a write is forwarded to the leader.
 func AppendProposal(entry []byte, p *Proposal) []byte {
-	const mostFixed = 1 + 8 + 3*binary.MaxVarintLen64
-	mostHead := mostFixed + len(p.Author)
+	const maxFixed = 1 + 8 + 3*binary.MaxVarintLen64
+	maxHead := maxFixed + len(p.Author)
 	room := 64
 	if put, ok := p.Command.(*Put); ok {
 		room = 16 + len(put.Session) + len(put.Key) + len(put.Value)
 	}
-	full := p.Command.append(make([]byte, mostHead, mostHead+room))
-	body := full[mostHead:]
-	head := make([]byte, 1, mostHead)
+	full := p.Command.append(make([]byte, maxHead, maxHead+room))
+	body := full[maxHead:]
+	head := make([]byte, 1, maxHead)
 	head[0] = byte(p.Command.Kind())
 	if p.ID != (ID{}) {
 		head[0] |= kindHasID
@@ -39,7 +39,7 @@ func AppendProposal(entry []byte, p *Proposal) []byte {
 	}
 	head = binary.AppendUvarint(head, uint64(len(body)))
 	if len(entry) == 0 { // put the head right before the body, to avoid copying the body
-		b := full[mostHead-len(head):]
+		b := full[maxHead-len(head):]
 		copy(b, head)
 		return b
 	}

@@ -6,49 +6,49 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// answer gathers what a transaction gives. It is not state, but for what is kept with an
+// collector gathers what a transaction gives. It is not state, but for what is kept with an
 // idempotency key. So each node gathers only what somebody there waits for, and no more
 // than there is room for.
-type answer struct {
-	// waits says whether somebody on this node waits for the write of an ID; nil means
+type collector struct {
+	// awaited says whether somebody on this node waits for the write of an ID; nil means
 	// that somebody always does.
-	waits func(command.ID) bool
-	room  int64 // what the answers of the batch under way may still take
+	awaited func(command.ID) bool
+	budget  int64 // bytes that the results of the current batch may still use
 
-	// Of the command under way:
+	// The remaining fields describe the current command.
 
 	id      command.ID
 	wanted  bool
-	full    bool // there was no room: records is not complete
+	full    bool // the budget ran out, so records is incomplete
 	records []command.Record
-	// keeps: the records are kept in the state, each with the number of the operation
+	// stores: the records are kept in the state, each with the number of the operation
 	// that gave it in the place of its value.
-	keeps bool
-	kept  []command.Record
+	stores bool
+	stored []command.Record
 }
 
-// next turns to the command of an ID.
-func (a *answer) next(id command.ID) { *a = answer{waits: a.waits, room: a.room, id: id} }
+// next resets the collector for the command with the given ID.
+func (a *collector) next(id command.ID) { *a = collector{awaited: a.awaited, budget: a.budget, id: id} }
 
-// begin is called before anything is gathered.
-func (a *answer) begin() { a.wanted = a.waits == nil || a.waits(a.id) }
+// begin must be called before the first record of a command is added.
+func (a *collector) begin() { a.wanted = a.awaited == nil || a.awaited(a.id) }
 
-// take takes a record that an operation gives, and reports whether it wants more.
-func (a *answer) take(op int, rec command.Record) (more bool) {
+// add takes a record that an operation gives, and reports whether it wants more.
+func (a *collector) add(op int, rec command.Record) (more bool) {
 	if a.wanted && !a.full {
-		a.room -= rec.Cost()
-		if a.full = a.room < 0; a.full {
-			a.room += rec.Cost()
+		a.budget -= rec.Cost()
+		if a.full = a.budget < 0; a.full {
+			a.budget += rec.Cost()
 			a.records = nil
 		} else {
 			a.records = append(a.records, rec)
 		}
 	}
-	if a.keeps {
-		if len(rec.Value) > 0 { // nil or not, an empty one may be on another node
+	if a.stores {
+		if len(rec.Value) > 0 { // an empty value may be nil on one node and non-nil on another
 			rec.Value = binary.AppendUvarint(nil, uint64(op))
 		}
-		a.kept = append(a.kept, rec)
+		a.stored = append(a.stored, rec)
 	}
-	return a.wanted && !a.full || a.keeps
+	return a.wanted && !a.full || a.stores
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// large is a folder, and a transaction that reads it more often than an answer may hold,
-// and writes a key.
+// large returns entries that fill a prefix, and a transaction that writes one key and reads that
+// prefix so often that its result exceeds command.MaxAnswer.
 func large() (folder []*raft.Log, reads *command.Txn) {
 	for i := range 8 {
 		many := &command.PutMany{}
@@ -28,9 +28,9 @@ func large() (folder []*raft.Log, reads *command.Txn) {
 	return folder, reads
 }
 
-// A transaction changes the same whether anybody waits for what it reads or not, and
-// whether that fits or not.
-func TestWhatATransactionReadsIsGatheredForWhoWaits(t *testing.T) {
+// A transaction must make the same changes whether or not a caller waits for its records, and
+// whether or not they fit in the budget.
+func TestTxn_CollectsRecordsOnlyIfAwaited(t *testing.T) {
 	folder, reads := large()
 	small := txnOf(command.TxnOp{Verb: command.VerbGetTree, Key: "big/01/"}, command.TxnOp{Verb: command.VerbSet, Key: "small"})
 	index := uint64(len(folder))

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// One operation is what a member does that missed 200,000 overwrites of 256
-// bytes, spread over 1,000,000 keys: it opens its state and applies the entries,
-// 64 at a time. Making the rest durable, as the state is closed, is not counted.
+// One iteration is the catch-up of a member that missed 200,000 overwrites of 256 bytes, spread
+// over 1,000,000 keys. The member opens its state and applies the entries, 64 at a time. The final
+// flush on closing the state is not measured.
 func BenchmarkCatchUp(b *testing.B) {
 	const keys, missed, perEntry, perBatch = 1_000_000, 200_000, 40, 64
 	dir := b.TempDir()

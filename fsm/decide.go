@@ -5,15 +5,15 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// decide carries out one command on the batch and says what it came to. The
+// applyAndStep carries out one command on the batch and says what it came to. The
 // error is of the store, never of the command: what is wrong with a command is
 // in its result.
 //
 // A command that changes something makes exactly one revision (but see transferMirrored). One that leaves
 // everything equal makes none, and its result names the revision at which that
 // was decided. a gathers what a transaction gives.
-func decide(b *store.Batch, c command.Command, a *answer) (command.Result, error) {
-	res, err := carryOut(b, c, a)
+func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Result, error) {
+	res, err := applyCommand(b, c, a)
 	if err != nil {
 		return command.Result{}, err
 	}
@@ -24,10 +24,10 @@ func decide(b *store.Batch, c command.Command, a *answer) (command.Result, error
 	return res, nil
 }
 
-// carryOut is decide without closing the revision. A result that has a Revision
+// applyCommand is decide without closing the revision. A result that has a Revision
 // keeps it: a repeated command has that of the first.
-func carryOut(b *store.Batch, c command.Command, a *answer) (res command.Result, err error) {
-	switch m, err := mirrorInTheWay(b, c); {
+func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.Result, err error) {
+	switch m, err := blockingMirror(b, c); {
 	case err != nil:
 		return res, err
 	case m != nil:
@@ -37,10 +37,10 @@ func carryOut(b *store.Batch, c command.Command, a *answer) (res command.Result,
 	switch c := c.(type) {
 	case *command.Term:
 	case *command.Init:
-		initialise(b, c)
+		initialize(b, c)
 	case *command.MemberSet:
 		var gone bool
-		if gone, err = barred(b, c.Member.ID); gone {
+		if gone, err = wasRemoved(b, c.Member.ID); gone {
 			return command.Result{Err: command.ErrRemoved.With("%s", c.Member.Name)}, nil
 		}
 		setMember(b, c.Member)
@@ -49,7 +49,7 @@ func carryOut(b *store.Batch, c command.Command, a *answer) (res command.Result,
 			b.RemoveMember(c.ID)
 		}
 		if c.Barred {
-			err = bar(b, c.ID)
+			err = markRemoved(b, c.ID)
 		}
 	case *command.Put:
 		res, err = put(b, c)
@@ -83,14 +83,14 @@ func carryOut(b *store.Batch, c command.Command, a *answer) (res command.Result,
 		b.Compact(c.Revision)
 	case *command.Stage:
 		res, err = stage(b, c)
-	case *command.Restore: // comes last in its entry: see restore
+	case *command.Restore: // applied after the rest of its entry; see restore
 	default:
 		res = command.Result{Err: command.ErrInvalidCommand.With("kind %d", c.Kind())}
 	}
 	return res, err
 }
 
-func initialise(b *store.Batch, c *command.Init) {
+func initialize(b *store.Batch, c *command.Init) {
 	if b.Cluster().ID != "" {
 		return
 	}
@@ -107,21 +107,21 @@ func setMember(b *store.Batch, m command.Member) {
 	b.SetMember(m)
 }
 
-// bar keeps a member from coming back.
-func bar(b *store.Batch, id string) error {
-	done, err := barred(b, id)
+// markRemoved keeps a member from coming back.
+func markRemoved(b *store.Batch, id string) error {
+	done, err := wasRemoved(b, id)
 	if err == nil && !done {
 		b.Put(command.Record{Key: store.SpaceBarred + id, CreateRevision: b.NextRevision()})
 	}
 	return err
 }
 
-func barred(b *store.Batch, id string) (bool, error) {
+func wasRemoved(b *store.Batch, id string) (bool, error) {
 	_, ok, err := b.Get(store.SpaceBarred + id)
 	return ok, err
 }
 
-// putSetting is a put of the setting's record.
+// putSetting applies c as a put of the record that holds the setting.
 func putSetting(b *store.Batch, c *command.SettingPut) (command.Result, error) {
 	p := command.Put{Key: store.SpaceSettings + c.Name, Value: c.Value, Index: c.Index}
 	if c.CAS {
@@ -130,7 +130,7 @@ func putSetting(b *store.Batch, c *command.SettingPut) (command.Result, error) {
 	return put(b, &p)
 }
 
-// changeSettings carries out all changes if all conditions hold.
+// changeSettings applies all changes if all conditions hold, and otherwise none.
 func changeSettings(b *store.Batch, c *command.SettingsChange) (command.Result, error) {
 	for i := range c.Changes {
 		s := &c.Changes[i]

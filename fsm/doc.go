@@ -1,11 +1,10 @@
-// Package fsm is the replicated state machine: it turns committed Raft entries
-// into changes of the store, deterministically. Equal logs give equal stores,
-// revision by revision, on every node and in every order of restarts.
+// Package fsm is the replicated state machine. It deterministically turns committed Raft entries
+// into changes of the store. Equal logs produce equal stores, revision by revision, on every node
+// and regardless of restarts.
 //
-// Everything a command needs to be decided is in its entry or in the state
-// before it. The package reads no clock, draws no random number and knows no
-// local setting: limits are judged before a command is proposed, and time is
-// the entry's own stamp.
+// The outcome of a command depends only on its entry and on the state before it. The package reads
+// no clock, generates no random numbers and uses no local configuration. Limits are checked before
+// a command is proposed, and the current time is the stamp of the entry.
 //
-// The package runs no goroutine. Raft calls it from one goroutine of its own.
+// The package starts no goroutines. hashicorp/raft calls it from a single goroutine.
 package fsm

@@ -14,56 +14,55 @@ import (
 
 // FSM applies committed entries to a store. It implements raft.BatchingFSM.
 //
-// Raft calls Apply, ApplyBatch, Snapshot and Restore from one goroutine; Term
-// may be called from any.
+// Raft calls Apply, ApplyBatch, Snapshot and Restore from one goroutine. Term may be called from
+// any goroutine.
 type FSM struct {
 	state *store.State
-	// fail is told the first error of the store, once.
+	// fail is called once, with the first error of the store.
 	fail func(error)
-	// failed is that error. From then on nothing is applied: the state stays
-	// at the last entry it holds completely, and readers may go on with it.
-	failed error
-	term   atomic.Uint64
-	answer answer
+	// failed is that error. Once it is set, nothing more is applied. The state stays at the last
+	// entry that was applied completely, and can still be read.
+	failed  error
+	term    atomic.Uint64
+	records collector
 	observer
 }
 
-// New returns the state machine over state. fail is called once, with the
-// first error of the store, from the goroutine that applies; it must not block.
-// The node is expected to leave the cluster then: its state can no longer
-// follow the log.
+// New returns a state machine that applies entries to state. fail is called once, with the first
+// error of the store, on the goroutine that applies entries, and must not block. The node is then
+// expected to leave the cluster, because its state can no longer follow the log.
 func New(state *store.State, fail func(error)) *FSM {
 	return &FSM{state: state, fail: fail}
 }
 
-// Term is the Raft term of the last Term command applied since the process
-// started, 0 before the first. A leader whose current term equals it has
-// applied everything that earlier leaders committed.
+// Term returns the Raft term of the last Term command that was applied since the process started,
+// or 0 if there was none. A leader whose current term equals it has applied everything that earlier
+// leaders committed.
 func (f *FSM) Term() uint64 { return f.term.Load() }
 
 // Apply applies one entry; see ApplyBatch.
 func (f *FSM) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies committed entries and makes them visible to readers in one
-// step. Each response is a []command.Result with one result per command of the
-// entry, nil for a configuration and for an entry the state already holds
-// (Raft hands over again what follows the durable state after a restart), or
-// an error when the store failed.
+// ApplyBatch applies committed entries and atomically makes them visible to readers. It returns one
+// response per entry:
 //
-// On return the batch is visible and will be applied again after a crash of
-// the process; it is durable in the log, not necessarily in the state file.
+//   - A []command.Result with one result per command.
+//   - nil for a configuration entry, or for an entry that the state already includes. After a
+//     restart, Raft replays entries that may already have been applied.
+//   - An error if the store failed.
 //
-// Of an entry that was proposed for another term than it stands in, nothing is
-// carried out: the results of its commands are command.ErrNotLeader, on every
-// node.
+// When ApplyBatch returns, the batch is visible. It is durable in the log but not necessarily in
+// the state file, so it is applied again after a crash.
 //
-// When a record that a decision needs is damaged, every response is
-// command.ErrDamaged and nothing was applied, but for what is up to a restore: the
-// caller has the record mended and calls again with the same entries, before any
-// other.
+// If an entry was proposed for a different term than it was committed in, none of its commands are
+// applied. Their results are command.ErrNotLeader on every node.
 //
-// It panics on an entry it cannot decode: a replica that skipped it would
-// diverge from the others.
+// If a command needs a record that is corrupt, every response is command.ErrDamaged and nothing is
+// applied, except the entries up to and including a restore. The caller must have the record
+// repaired, and then pass the same entries again before any others.
+//
+// ApplyBatch panics on an entry that it cannot decode, because a replica that skipped the entry
+// would diverge from the others.
 func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	responses := make([]any, len(logs))
 	err := f.failed
@@ -85,14 +84,14 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 	b := f.state.Begin()
 	defer func() { b.Discard() }()
-	defer f.forget()
+	defer f.discard()
 	term := f.term.Load()
 	stamp, _ := f.state.Stamp()
-	f.answer.room = command.MaxAnswer
-	defer f.answer.next(command.ID{}) // and drop what it has gathered
+	f.records.budget = command.MaxAnswer
+	defer f.records.next(command.ID{}) // drop the collected records
 	for i, l := range logs {
 		if l.Index <= b.Applied() {
-			f.saw(l, nil, nil)
+			f.enqueue(l, nil, nil)
 			continue
 		}
 		switch l.Type {
@@ -106,15 +105,15 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 			if err != nil {
 				panic(fmt.Sprintf("fsm: entry %d of term %d: %v", l.Index, l.Term, err))
 			}
-			// Cluster time never goes back: a new leader's first entries may be
-			// stamped before it has applied its predecessor's last.
+			// Cluster time must never go back, but a new leader may stamp its first entries before
+			// it has applied the last entry of its predecessor.
 			stamp = max(stamp, entry.Stamp)
 			b.Entry(l.Index, l.Term, stamp, entry.Wall)
 			results := make([]command.Result, len(entry.Commands))
 			responses[i] = results
-			f.saw(l, &entry, results)
+			f.enqueue(l, &entry, results)
 			if entry.Term != 0 && entry.Term != l.Term {
-				void(results)
+				rejectAll(results)
 				continue
 			}
 			restores := false
@@ -125,9 +124,9 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 				case *command.Restore:
 					restores = true
 				}
-				f.answer.next(entry.IDs[k])
+				f.records.next(entry.IDs[k])
 				b.By(entry.Author(k))
-				if results[k], err = decide(b, c, &f.answer); err != nil {
+				if results[k], err = applyAndStep(b, c, &f.records); err != nil {
 					return fmt.Errorf("apply entry %d: %w", l.Index, err)
 				}
 			}
@@ -150,14 +149,14 @@ func (f *FSM) apply(logs []*raft.Log, responses []any) error {
 	return nil
 }
 
-// published notes that all entries so far are visible.
+// published is called when all entries so far have become visible.
 func (f *FSM) published(term uint64) {
 	f.term.Store(term)
-	f.tell()
+	f.notify()
 }
 
-// Snapshot returns at once: the state file is the snapshot. Raft's snapshot
-// store makes it durable up to the wanted index when the snapshot is closed.
+// Snapshot returns immediately, because the state file itself is the Raft snapshot. The snapshot
+// store flushes the file up to the required index when Raft closes the snapshot.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.failed != nil {
 		return nil, f.failed
@@ -170,10 +169,9 @@ type snapshot struct{}
 func (snapshot) Persist(raft.SnapshotSink) error { return nil }
 func (snapshot) Release()                        {}
 
-// Restore puts the copy that was staged beforehand in place of the state. The
-// reader carries only a descriptor; the data came over the store's own stream.
-// On return the new state is durable and visible; on error the old one is
-// untouched.
+// Restore replaces the state with the one that a full state transfer has already staged. r contains
+// only a descriptor, because the data arrived over the store's own stream. On success the new state
+// is durable and visible. On error the old state is unchanged.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return fmt.Errorf("read snapshot descriptor: %w", err)

@@ -34,7 +34,7 @@ func newFSM(t *testing.T) (*FSM, *store.State) {
 	return New(s, func(err error) { t.Errorf("the state machine failed: %v", err) }), s
 }
 
-// entry is a log entry that carries commands.
+// entry returns a log entry that contains the commands.
 func entry(index uint64, stamp command.Stamp, commands ...command.Command) *raft.Log {
 	b := command.NewEntry(0)
 	for _, c := range commands {
@@ -77,14 +77,14 @@ func putOf(key, value string, flags uint64) *command.Put {
 	return &command.Put{Key: key, Value: []byte(value), Flags: flags}
 }
 
-func TestCommandsAreDecidedAgainstTheStateBeforeThem(t *testing.T) {
+func TestApply_EvaluatesEachCommandAgainstThePrecedingState(t *testing.T) {
 	f, s := newFSM(t)
 	for i, step := range []struct {
 		name     string
 		command  command.Command
 		ok       bool
 		revision uint64
-		want     string // key=value after it; "" for not looked at
+		want     string // key=value after the command, or only the key if it must be absent
 	}{
 		{"a put makes a key", putOf("k", "1", 0), true, 1, "k=1"},
 		{"an equal put changes nothing", putOf("k", "1", 0), true, 1, "k=1"},
@@ -121,7 +121,7 @@ func TestCommandsAreDecidedAgainstTheStateBeforeThem(t *testing.T) {
 	}
 }
 
-func TestACompactedRevisionIsRefusedFromItsEntryOn(t *testing.T) {
+func TestCompact_RejectsReadsOfOlderRevisionsImmediately(t *testing.T) {
 	f, s := newFSM(t)
 	for i := range uint64(9) {
 		apply(t, f, entry(i+1, 0, putOf("k", string('0'+rune(i)), 0)))
@@ -160,7 +160,7 @@ func cut(s string) (key, value string, found bool) {
 	return s, "", false
 }
 
-func TestAcquireNamesTheSessionThatIsNotThere(t *testing.T) {
+func TestAcquire_ErrorNamesTheMissingSession(t *testing.T) {
 	f, s := newFSM(t)
 	res := apply(t, f, entry(1, 0, &command.Put{Key: "k", Value: []byte("x"), Mode: command.PutAcquire, Session: "s1"}))[0]
 	if !errors.Is(res.Err, command.ErrInvalidSession) || res.Err.Error() != `invalid session: "s1"` {
@@ -171,7 +171,7 @@ func TestAcquireNamesTheSessionThatIsNotThere(t *testing.T) {
 	}
 }
 
-func TestAKeyKeepsItsCreationUntilItIsDeleted(t *testing.T) {
+func TestPut_KeepsCreateRevisionUntilDelete(t *testing.T) {
 	f, s := newFSM(t)
 	apply(t, f, entry(1, 0, putOf("k", "1", 0)))
 	apply(t, f, entry(2, 0, putOf("k", "2", 0)))
@@ -185,9 +185,9 @@ func TestAKeyKeepsItsCreationUntilItIsDeleted(t *testing.T) {
 	}
 }
 
-// Two writes of one key in one entry need different revisions, or
-// check-and-set could not tell them apart.
-func TestWritesOfOneEntryHaveTheirOwnRevisions(t *testing.T) {
+// Two writes of one key in the same entry need different revisions. Otherwise check-and-set could
+// not distinguish them.
+func TestApply_GivesEachWriteInAnEntryItsOwnRevision(t *testing.T) {
 	f, _ := newFSM(t)
 	res := apply(t, f, entry(1, 0, putOf("k", "1", 0), putOf("k", "2", 0),
 		&command.Put{Key: "k", Value: []byte("3"), Mode: command.PutCAS, Index: 1},
@@ -200,8 +200,8 @@ func TestWritesOfOneEntryHaveTheirOwnRevisions(t *testing.T) {
 	}
 }
 
-// After a restart Raft hands over again what follows the durable state.
-func TestEntriesTheStateHoldsAreSkipped(t *testing.T) {
+// After a restart, Raft replays entries that the state may already include.
+func TestApplyBatch_SkipsEntriesThatWereAlreadyApplied(t *testing.T) {
 	f, s := newFSM(t)
 	logs := []*raft.Log{entry(1, 0, putOf("k", "1", 0)), entry(2, 0, putOf("k", "2", 0))}
 	f.ApplyBatch(logs)
@@ -220,7 +220,7 @@ func TestEntriesTheStateHoldsAreSkipped(t *testing.T) {
 	}
 }
 
-func TestClusterTimeNeverGoesBack(t *testing.T) {
+func TestClusterTime_NeverGoesBack(t *testing.T) {
 	f, s := newFSM(t)
 	for i, c := range []struct{ entry, want command.Stamp }{{10, 10}, {30, 30}, {20, 30}, {31, 31}} {
 		apply(t, f, entry(uint64(i+1), c.entry, putOf("k", fmt.Sprint(i), 0)))
@@ -230,7 +230,7 @@ func TestClusterTimeNeverGoesBack(t *testing.T) {
 	}
 }
 
-func TestTermIsThatOfTheLastTermCommand(t *testing.T) {
+func TestTerm_FollowsTheLastTermCommand(t *testing.T) {
 	f, _ := newFSM(t)
 	for i, term := range []uint64{2, 5} {
 		l := entry(uint64(i+1), 0, &command.Term{})
@@ -242,7 +242,7 @@ func TestTermIsThatOfTheLastTermCommand(t *testing.T) {
 	}
 }
 
-func TestTheFirstInitCounts(t *testing.T) {
+func TestInit_IgnoresASecondInit(t *testing.T) {
 	f, s := newFSM(t)
 	first := &command.Init{Cluster: command.Cluster{ID: "a", HomeSite: "home", Epoch: 1}, Members: []command.Member{{ID: "n1-0", Name: "n1"}}}
 	apply(t, f, entry(1, 0, first))
@@ -258,7 +258,7 @@ func TestTheFirstInitCounts(t *testing.T) {
 	}
 }
 
-func TestAMemberThatWasRemovedForGoodIsNotSetAgain(t *testing.T) {
+func TestMemberSet_RejectsAPermanentlyRemovedID(t *testing.T) {
 	f, s := newFSM(t)
 	m := command.Member{ID: "n1-x", Name: "n1"}
 	apply(t, f, entry(1, 0, &command.MemberSet{Member: m}))
@@ -276,7 +276,7 @@ func TestAMemberThatWasRemovedForGoodIsNotSetAgain(t *testing.T) {
 	}
 }
 
-func TestAnUnknownEntryStopsTheProcess(t *testing.T) {
+func TestApply_PanicsOnAnUndecodableEntry(t *testing.T) {
 	f, _ := newFSM(t)
 	defer func() {
 		if recover() == nil {
@@ -286,12 +286,12 @@ func TestAnUnknownEntryStopsTheProcess(t *testing.T) {
 	f.Apply(&raft.Log{Index: 1, Type: raft.LogCommand, Data: []byte{99}})
 }
 
-func TestAFailedStoreAppliesNothingMore(t *testing.T) {
+func TestApply_StopsAfterTheStoreFails(t *testing.T) {
 	s := openState(t, t.TempDir())
 	var failures []error
 	f := New(s, func(err error) { failures = append(failures, err) })
 	apply(t, f, entry(1, 0, putOf("k", "1", 0)))
-	// A key of this size passes no check before a proposal.
+	// A real proposal with a key of this size would fail validation.
 	if _, bad := f.Apply(entry(2, 0, putOf(string(make([]byte, 64<<10)), "x", 0))).(error); !bad {
 		t.Error("the store took a key that it cannot hold")
 	}
@@ -309,7 +309,7 @@ func TestAFailedStoreAppliesNothingMore(t *testing.T) {
 	}
 }
 
-func TestAnEntryThatWasChangedIsNotApplied(t *testing.T) {
+func TestApply_RejectsAnEntryWithABadChecksum(t *testing.T) {
 	s := openState(t, t.TempDir())
 	var failure error
 	f := New(s, func(err error) { failure = err })
@@ -327,9 +327,9 @@ func TestAnEntryThatWasChangedIsNotApplied(t *testing.T) {
 	}
 }
 
-// Equal logs give equal stores, however they are cut into batches and wherever
-// the process restarts.
-func TestEqualLogsGiveEqualLineage(t *testing.T) {
+// Equal logs must produce equal stores, however they are split into batches and whenever the
+// process restarts.
+func TestApplyBatch_EqualLogsGiveEqualLineage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var logs []*raft.Log
 	for i := range 400 {
@@ -376,7 +376,7 @@ func TestEqualLogsGiveEqualLineage(t *testing.T) {
 	}
 }
 
-func TestRestoreWithoutAStagedCopyLeavesTheStateAlone(t *testing.T) {
+func TestRestore_FailsWithoutAStagedStateAndChangesNothing(t *testing.T) {
 	f, s := newFSM(t)
 	apply(t, f, entry(1, 0, putOf("k", "1", 0)))
 	if err := f.Restore(io.NopCloser(bytes.NewReader([]byte("x")))); err == nil {

@@ -8,26 +8,30 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Lock-delays and the results of writes with idempotency keys are kept until a
-// moment of cluster time. Each lies in its space under "k/" and its name, the
-// moment (8 bytes) before its value, and an empty record under "t/", the moment and
-// the name makes a queue, so that what is over is found without looking at the
-// rest. Whether something still counts is judged by its moment, not by whether it
-// has been dropped.
+// Lock-delays and the results of writes with idempotency keys are expiring records: they are stored
+// until a deadline in cluster time. Each kind has its own key space, in which every item has two
+// records:
+//
+//	"k/" + name              the deadline (8 bytes), followed by the value
+//	"t/" + deadline + name   empty
+//
+// The "t/" records form a queue that is ordered by deadline, so expired items are found without
+// scanning the others. An item is valid until its deadline, regardless of when it is actually
+// deleted.
 
 func queueName(space string, until uint64, name string) string {
 	return string(binary.BigEndian.AppendUint64([]byte(space+"t/"), until)) + name
 }
 
-// now is the cluster time of the entry.
+// now returns the cluster time of the current entry.
 func now(b *store.Batch) uint64 {
 	stamp, _ := b.Stamp()
 	return uint64(stamp)
 }
 
-// keep puts a value in a space for some time, in place of one of the same name.
-func keep(b *store.Batch, space, name string, d time.Duration, value []byte) error {
-	if err := drop(b, space, name); err != nil {
+// putExpiring puts a value in a space for some time, in place of one of the same name.
+func putExpiring(b *store.Batch, space, name string, d time.Duration, value []byte) error {
+	if err := deleteExpiring(b, space, name); err != nil {
 		return err
 	}
 	until := now(b) + uint64(d)
@@ -38,8 +42,8 @@ func keep(b *store.Batch, space, name string, d time.Duration, value []byte) err
 	return nil
 }
 
-// kept returns a value that is not over yet. It is valid until the batch ends.
-func kept(b *store.Batch, space, name string) (value []byte, ok bool, err error) {
+// getExpiring returns a value that is not over yet. It is valid until the batch ends.
+func getExpiring(b *store.Batch, space, name string) (value []byte, ok bool, err error) {
 	rec, ok, err := b.Get(store.KeptName(space, name))
 	if err != nil || !ok || binary.BigEndian.Uint64(rec.Value) <= now(b) {
 		return nil, false, err
@@ -47,8 +51,8 @@ func kept(b *store.Batch, space, name string) (value []byte, ok bool, err error)
 	return rec.Value[8:], true, nil
 }
 
-// drop removes what is kept under a name, over or not.
-func drop(b *store.Batch, space, name string) error {
+// deleteExpiring removes what is kept under a name, over or not.
+func deleteExpiring(b *store.Batch, space, name string) error {
 	rec, ok, err := b.Get(store.KeptName(space, name))
 	if err != nil || !ok {
 		return err
@@ -59,11 +63,11 @@ func drop(b *store.Batch, space, name string) error {
 	return nil
 }
 
-// dropExpired removes what is over, the oldest first, up to a number.
-func dropExpired(b *store.Batch, space string, most int) error {
+// deleteExpired removes what is over, the oldest first, up to a number.
+func deleteExpired(b *store.Batch, space string, most int) error {
 	queue := space + "t/"
 	var names []string
-	// Collected first: the batch must not change under its own scan.
+	// Collect the names first, because the batch must not change during its own scan.
 	err := b.ScanKeys(queue, func(key string) bool {
 		until := binary.BigEndian.Uint64([]byte(key[len(queue):][:8]))
 		if until > now(b) || len(names) == most {
@@ -74,7 +78,7 @@ func dropExpired(b *store.Batch, space string, most int) error {
 	})
 	for _, name := range names {
 		if err == nil {
-			err = drop(b, space, name)
+			err = deleteExpiring(b, space, name)
 		}
 	}
 	return err

@@ -18,14 +18,14 @@ func put(b *store.Batch, c *command.Put) (command.Result, error) {
 	case command.PutAcquire:
 		return acquire(b, c)
 	case command.PutRelease:
-		return alone(b, command.VerbUnlock, c)
+		return applyAsTxn(b, command.VerbUnlock, c)
 	default:
 		return command.Result{Err: command.ErrInvalidCommand.With("put mode %d", c.Mode)}, nil
 	}
 }
 
-// remove deletes a key. Deleting an absent one succeeds, with any condition;
-// a condition on 0 never fits an existing key.
+// remove applies a Delete. Deleting an absent key succeeds under any condition. A check-and-set
+// with index 0 never matches an existing key.
 func remove(b *store.Batch, c *command.Delete) (bool, error) {
 	modified, exists, err := b.Modified(c.Key)
 	switch {
@@ -39,7 +39,7 @@ func remove(b *store.Batch, c *command.Delete) (bool, error) {
 	return true, erase(b, c.Key)
 }
 
-// erase deletes a key, locked or not.
+// erase deletes a key, even if it is locked.
 func erase(b *store.Batch, key string) error {
 	session, _, err := b.Holder(key)
 	if err != nil {
@@ -47,18 +47,19 @@ func erase(b *store.Batch, key string) error {
 	}
 	b.Delete(key)
 	if session != "" {
-		b.Delete(hold(session, key))
+		b.Delete(lockIndexKey(session, key))
 	}
 	return nil
 }
 
-// removeTree deletes all keys that start with prefix, locked or not.
+// removeTree deletes all keys that start with prefix, even if they are locked.
 func removeTree(b *store.Batch, prefix string) error { return eraseRange(b, prefix, "", "") }
 
-// eraseRange deletes the keys under prefix that lie between two others, locked or not.
+// eraseRange deletes the keys under prefix that sort strictly between after and before, even if
+// they are locked. An empty bound means no bound.
 func eraseRange(b *store.Batch, prefix, after, before string) error {
 	return b.DeleteRange(prefix, after, before, func(key, session string) error {
-		b.Delete(hold(session, key))
+		b.Delete(lockIndexKey(session, key))
 		return nil
 	})
 }

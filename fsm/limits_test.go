@@ -13,16 +13,16 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// What the API lets into the log at most.
+// The largest writes that the API accepts into the log.
 const (
-	mostOps      = 128
-	mostCommands = 1024 // of an entry
-	mostTxn      = 512 << 10
+	maxOps      = 128
+	maxCommands = 1024 // per entry
+	maxTxnBytes = 512 << 10
 )
 
-// atLimits makes commands that are as large as they are let in, of a kind and a shape. The
-// first byte of the shape says how many operations a transaction has; each one after it is an
-// operation, a key or a size, over and over.
+// atLimits generates commands of one kind that are as large as the API allows. shape drives its
+// choices. The first byte decides how many operations a transaction has. The other bytes are used
+// in a cycle, and each selects a verb, a key or a size.
 type atLimits struct {
 	kind  byte
 	shape []byte
@@ -37,7 +37,8 @@ func (l *atLimits) next(n int) int {
 	return int(l.shape[1+(l.at-1)%(len(l.shape)-1)]) % n
 }
 
-// longKey is a key of the folder that readies has made, or one beside it.
+// longKey returns a key of nearly the maximum length. The fuzz target creates the keys for i below
+// 256.
 func longKey(i int) string {
 	return fmt.Sprintf("t/%04d/", i) + strings.Repeat("d/", (command.MaxKey-7)/2)
 }
@@ -51,7 +52,7 @@ func (l *atLimits) prefix() string {
 func (l *atLimits) value(most int) []byte { return make([]byte, most>>(8*l.next(3))) }
 
 func (l *atLimits) txn() *command.Txn {
-	c, ops := &command.Txn{}, mostOps
+	c, ops := &command.Txn{}, maxOps
 	if len(l.shape) > 0 {
 		ops >>= l.shape[0] % 8
 	}
@@ -61,7 +62,7 @@ func (l *atLimits) txn() *command.Txn {
 		case op.Verb == command.VerbGetTree || op.Verb == command.VerbDeleteTree:
 			op.Key = l.prefix()
 		case op.Verb.Puts():
-			op.Value = l.value((mostTxn/mostOps - command.MaxKey) * 3 / 4)
+			op.Value = l.value((maxTxnBytes/maxOps - command.MaxKey) * 3 / 4)
 		}
 		c.Ops = append(c.Ops, op)
 	}
@@ -117,21 +118,22 @@ func (l *atLimits) command() command.Command {
 	}
 }
 
-// entry are as many commands as one entry holds.
+// entry returns as many commands as fit in one entry.
 func (l *atLimits) entry(t *testing.T, s *store.State) (commands []command.Command) {
 	v, err := s.View()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer v.Close()
-	for size := 0; len(commands) < mostCommands; {
+	for size := 0; len(commands) < maxCommands; {
 		c := l.command()
 		if err := command.Validate(c); err != nil {
 			t.Fatalf("%T: %v", c, err)
 		}
 		if once, ok := c.(*command.Once); ok {
-			// What is kept with an idempotency key is state. So no node may bound it, but the
-			// leader does, and lets in one large answer at a time.
+			// A result that is stored under an idempotency key is replicated state, so the state
+			// machine must not limit it. The leader limits it instead, and admits one large result
+			// at a time.
 			switch size, err := once.Command.(*command.Txn).Cost(v); {
 			case err != nil:
 				t.Fatal(err)
@@ -149,14 +151,14 @@ func (l *atLimits) entry(t *testing.T, s *store.State) (commands []command.Comma
 	return commands
 }
 
-// heap is how much memory objects take, dead ones included.
+// heap returns the memory that heap objects occupy, including unreachable ones.
 func heap() int64 {
 	m := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(m)
 	return int64(m[0].Value.Uint64())
 }
 
-// peak is how much memory fn has taken at the most.
+// peak returns the highest additional memory use while fn runs.
 func peak(fn func()) int64 {
 	runtime.GC()
 	before, most, ended := heap(), int64(0), make(chan struct{})
@@ -179,9 +181,9 @@ func peak(fn func()) int64 {
 	return most - before
 }
 
-// FuzzEntriesAtTheirLimits: whatever is let into the log is applied within bounds of memory
-// and time, on a node where somebody waits for it and on all others. An entry that ends a
-// node would end all of them, and again at each start.
+// Every entry that the API admits to the log must be applied within bounded memory and time,
+// whether or not a caller on the node waits for it. An entry that crashed one node would crash all
+// of them, and again on every restart.
 func FuzzEntriesAtTheirLimits(f *testing.F) {
 	get, set, remove := byte(command.VerbGetTree-1), byte(command.VerbSet-1), byte(command.VerbDeleteTree-1)
 	for kind := command.KindTerm; kind <= command.KindRestore; kind++ {
@@ -189,9 +191,9 @@ func FuzzEntriesAtTheirLimits(f *testing.F) {
 	}
 	for _, waits := range []bool{true, false} {
 		for _, kind := range []command.Kind{command.KindTxn, command.KindOnce} {
-			f.Add(byte(kind), []byte{0, 0, get, 0, 0}, waits)                       // all trees
+			f.Add(byte(kind), []byte{0, 0, get, 0, 0}, waits)                       // only tree reads
 			f.Add(byte(kind), []byte{6, get, 0, 0, set, 0, 2}, waits)               // few operations, many commands
-			f.Add(byte(kind), []byte{0, remove, 0, 0, set, 0, 0, get, 0, 0}, waits) // trees that come and go
+			f.Add(byte(kind), []byte{0, remove, 0, 0, set, 0, 0, get, 0, 0}, waits) // trees are deleted, written and read in turn
 		}
 	}
 	dir := f.TempDir()
@@ -212,7 +214,7 @@ func FuzzEntriesAtTheirLimits(f *testing.F) {
 			folder.KVs = append(folder.KVs, command.KV{Key: longKey(i), Value: make([]byte, 14<<10)})
 		}
 		do(&command.DeleteTree{}, &command.SessionCreate{Session: command.Session{ID: "s"}}, folder)
-		if kind >= byte(command.KindTxn) { // what is in memory need not be copied to be read
+		if kind >= byte(command.KindTxn) { // reads from the file copy their values, and reads from memory do not
 			if err := s.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// machine is a state machine that is fed one command after the other.
+// machine is a test state machine that applies one command at a time.
 type machine struct {
 	t     testing.TB
 	f     *FSM
@@ -35,7 +35,7 @@ func (m *machine) do(c command.Command) command.Result {
 	return r[0]
 }
 
-// must is do for a command that succeeds.
+// must is like do, but fails the test unless the command succeeds.
 func (m *machine) must(c command.Command) command.Result {
 	m.t.Helper()
 	res := m.do(c)
@@ -66,7 +66,7 @@ func (m *machine) record(key string) command.Record {
 	return rec
 }
 
-// system counts the system's records under a prefix.
+// system returns the number of internal records under prefix.
 func (m *machine) system(prefix string) (n int) {
 	m.t.Helper()
 	v := m.view()
@@ -89,7 +89,7 @@ func releaseOf(key, session, value string) *command.Put {
 	return &command.Put{Key: key, Value: []byte(value), Mode: command.PutRelease, Session: session}
 }
 
-func TestALockIsGivenAndTakenByTheseRules(t *testing.T) {
+func TestLock_AcquireAndReleaseRules(t *testing.T) {
 	m := newMachine(t)
 	m.must(session("s1", 0, command.BehaviorRelease))
 	m.must(session("s2", 0, command.BehaviorRelease))
@@ -98,7 +98,7 @@ func TestALockIsGivenAndTakenByTheseRules(t *testing.T) {
 		command  command.Command
 		ok       bool
 		revision uint64
-		want     string // value, holder and LockIndex after it
+		want     string // value, holder and LockIndex after the command
 	}{
 		{"acquire makes a key", acquireOf("k", "s1", "1"), true, 3, "1 s1 1"},
 		{"the holder changes the value", acquireOf("k", "s1", "2"), true, 4, "2 s1 1"},
@@ -134,12 +134,12 @@ func TestALockIsGivenAndTakenByTheseRules(t *testing.T) {
 	}
 }
 
-func TestTheEndOfASessionReleasesOrDeletesItsKeysInOneRevision(t *testing.T) {
+func TestSessionDestroy_ReleasesOrDeletesKeysInOneRevision(t *testing.T) {
 	for _, behavior := range []command.Behavior{command.BehaviorRelease, command.BehaviorDelete} {
 		t.Run(string(behavior), func(t *testing.T) {
 			m := newMachine(t)
 			m.must(session("s", 0, behavior))
-			m.must(session("s-", 0, behavior)) // a name that begins the same
+			m.must(session("s-", 0, behavior)) // an ID that has the first one as a prefix
 			m.must(putOf("k/0", "not held", 0))
 			m.must(acquireOf("other", "s-", "1"))
 			const keys = 5000
@@ -183,7 +183,7 @@ func TestTheEndOfASessionReleasesOrDeletesItsKeysInOneRevision(t *testing.T) {
 	}
 }
 
-func TestASessionIsMadeOnce(t *testing.T) {
+func TestSessionCreate_KeepsAnExistingSession(t *testing.T) {
 	m := newMachine(t)
 	c := session("s", time.Second, command.BehaviorDelete)
 	c.Session.Name, c.Session.NodeChecks, c.Session.ServiceChecks = "n", []string{"a"}, []byte(`[{"ID":"x"}]`)
@@ -199,8 +199,8 @@ func TestASessionIsMadeOnce(t *testing.T) {
 	}
 }
 
-// Who lost a lock may not know it yet.
-func TestALostKeyCannotBeLockedBeforeItsLockDelayIsOver(t *testing.T) {
+// The former holder of a lock may not know yet that it has lost it.
+func TestLockDelay_BlocksAcquireUntilItPasses(t *testing.T) {
 	for _, behavior := range []command.Behavior{command.BehaviorRelease, command.BehaviorDelete} {
 		m := newMachine(t)
 		m.must(session("a", 10*time.Second, behavior))
@@ -221,7 +221,7 @@ func TestALostKeyCannotBeLockedBeforeItsLockDelayIsOver(t *testing.T) {
 			if res := m.do(lock); res.OK || res.Txn.Errors[0].What != `failed to lock key "lost" due to lock delay` {
 				t.Errorf("%s, after %v, in a transaction: %+v", behavior, after, res.Txn)
 			}
-			m.must(putOf("lost", fmt.Sprint(after), 0)) // asks for no lock
+			m.must(putOf("lost", fmt.Sprint(after), 0)) // a plain put is not delayed
 		}
 		m.now = 15 * time.Second
 		m.must(acquireOf("lost", "b", "2"))
@@ -234,7 +234,7 @@ func TestALostKeyCannotBeLockedBeforeItsLockDelayIsOver(t *testing.T) {
 	}
 }
 
-func TestLockDelaysThatAreOverDoNotPileUp(t *testing.T) {
+func TestLockDelay_ExpiredRecordsAreDeleted(t *testing.T) {
 	m := newMachine(t)
 	for i := range 20 {
 		id := fmt.Sprint("s", i)
@@ -250,13 +250,13 @@ func TestLockDelaysThatAreOverDoNotPileUp(t *testing.T) {
 	}
 }
 
-func TestASettingIsKeptUntilItIsSetAnew(t *testing.T) {
+func TestSettingPut_HonorsCASAndIsNotAKey(t *testing.T) {
 	m := newMachine(t)
 	m.must(putOf("k", "1", 0))
 	for _, step := range []struct {
 		command  command.SettingPut
 		ok       bool
-		revision uint64 // of the setting, after it
+		revision uint64 // of the setting, after the command
 		want     string
 	}{
 		{command.SettingPut{CAS: true, Index: 1, Value: []byte("x")}, false, 0, ""},

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// mirrorInTheWay finds a mirror whose keys a command would change without being that mirror's; nil when there is none.
-func mirrorInTheWay(b *store.Batch, c command.Command) (*command.Mirror, error) {
+// blockingMirror finds a mirror whose keys a command would change without being that mirror's; nil when there is none.
+func blockingMirror(b *store.Batch, c command.Command) (*command.Mirror, error) {
 	mirrors, err := b.Mirrors()
 	for i := range mirrors {
 		if writesTo(c, &mirrors[i]) {
@@ -32,7 +32,8 @@ func writesTo(c command.Command, m *command.Mirror) bool {
 	return false
 }
 
-// setMirror adds, replaces or releases a mirror. Its cursor goes in each case, which fences whoever ran it.
+// setMirror adds, replaces or releases a mirror. It always deletes the mirror's cursor, which
+// fences the node that ran the mirror.
 func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 	mirrors, err := b.Mirrors()
 	if err != nil {
@@ -52,7 +53,8 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 		if len(others) >= command.MaxMirrors {
 			return command.Result{Err: command.ErrInvalidJob.With("the target has %d mirrors, which is the limit", len(others))}, nil
 		}
-		// The end of a session would change its keys behind the mirror's back.
+		// Reject a scope with locked keys, because destroying their session would change them
+		// behind the mirror's back.
 		if key, err := lockedKey(b, c.Mirror.Scope); err != nil || key != "" {
 			return command.Result{Err: command.ErrInvalidJob.With("a session at the target holds the lock of %q", key)}, err
 		}
@@ -62,7 +64,7 @@ func setMirror(b *store.Batch, c *command.MirrorSet) (command.Result, error) {
 	return command.Result{OK: true}, b.SetMirrors(others)
 }
 
-// lockedKey finds a key of a scope that a session holds; empty when there is none.
+// lockedKey returns a locked key in the scope, or an empty string if there is none.
 func lockedKey(b *store.Batch, s command.Scope) (found string, err error) {
 	err = b.ScanKeys(store.SpaceHolds, func(name string) bool {
 		if _, key, _ := strings.Cut(name[len(store.SpaceHolds):], "/"); s.Contains(key) {

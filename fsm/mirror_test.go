@@ -15,7 +15,7 @@ func transferOf(mirror, expect, cursor, key string) *command.Transfer {
 	return &command.Transfer{Mirror: mirror, Expect: []byte(expect), Cursor: []byte(cursor), Writes: []command.TransferWrite{{KV: command.KV{Key: key, Value: []byte(cursor)}}}}
 }
 
-func TestOnlyItsMirrorChangesAMirroredKey(t *testing.T) {
+func TestMirror_RejectsAllOtherWritesToItsKeys(t *testing.T) {
 	txnOf := func(verb command.Verb, key string) *command.Txn {
 		return &command.Txn{Ops: []command.TxnOp{{Verb: verb, Key: key}}}
 	}
@@ -52,7 +52,8 @@ func TestOnlyItsMirrorChangesAMirroredKey(t *testing.T) {
 		{"a lock after that", &command.Put{Key: "a/k", Mode: command.PutAcquire, Session: "s"}, nil},
 		{"a mirror over that lock", mirrorOf("m", "a/", "own/"), command.ErrInvalidJob},
 	}
-	// The list of mirrors is cached between batches, so the steps go in one entry, too.
+	// The list of mirrors is cached between batches, so the steps are also applied together in one
+	// entry.
 	var all []command.Command
 	for _, step := range steps {
 		all = append(all, step.command)

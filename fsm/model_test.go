@@ -18,17 +18,17 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// world is what the state machine should be: plain maps, and rules written down
+// model is what the state machine should be: plain maps, and rules written down
 // without regard to how they are carried out.
-type world struct {
+type model struct {
 	revision, oldest uint64
 	now              time.Duration
 	visible
 	delays map[string]time.Duration
-	past   map[string][]command.Record // all that each key ever was; CreateRevision 0: deleted
+	past   map[string][]command.Record // every version of each key; CreateRevision 0 marks a delete
 }
 
-// visible is what makes a revision when it changes.
+// visible is the part of the model whose change creates a revision.
 type visible struct {
 	keys, settings map[string]command.Record
 	sessions       map[string]command.Session
@@ -41,8 +41,8 @@ type remembered struct {
 	result  command.Result
 }
 
-func newWorld() *world {
-	return &world{
+func newModel() *model {
+	return &model{
 		visible: visible{map[string]command.Record{}, map[string]command.Record{}, map[string]command.Session{}, map[string]remembered{}},
 		delays:  map[string]time.Duration{}, past: map[string][]command.Record{},
 	}
@@ -52,11 +52,11 @@ func (v visible) clone() visible {
 	return visible{maps.Clone(v.keys), maps.Clone(v.settings), maps.Clone(v.sessions), maps.Clone(v.once)}
 }
 
-// do is what the command should come to. Of an operation that fails only the
-// number is foretold.
-func (w *world) do(c command.Command) command.Result {
+// do applies c and returns the expected result. For a failed operation of a transaction it predicts
+// only the index, not the message.
+func (w *model) do(c command.Command) command.Result {
 	before := w.visible.clone()
-	res := w.carryOut(c)
+	res := w.applyCommand(c)
 	if !reflect.DeepEqual(before, w.visible) {
 		w.revision++
 	}
@@ -76,7 +76,7 @@ func (w *world) do(c command.Command) command.Result {
 	return res
 }
 
-func (w *world) carryOut(c command.Command) command.Result {
+func (w *model) applyCommand(c command.Command) command.Result {
 	switch c := c.(type) {
 	case *command.Put:
 		verb := map[command.PutMode]command.Verb{command.PutCAS: command.VerbCAS, command.PutAcquire: command.VerbLock, command.PutRelease: command.VerbUnlock}[c.Mode]
@@ -168,7 +168,7 @@ func (w *world) carryOut(c command.Command) command.Result {
 	return command.Result{OK: true}
 }
 
-func (w *world) onceOf(c *command.Once) command.Result {
+func (w *model) onceOf(c *command.Once) command.Result {
 	if r, ok := w.once[c.Key]; ok && r.until > w.now {
 		switch {
 		case r.request != c.Request:
@@ -185,21 +185,21 @@ func (w *world) onceOf(c *command.Once) command.Result {
 		}
 	}
 	slices.SortFunc(over, func(a, b string) int { return cmp.Or(cmp.Compare(w.once[a].until, w.once[b].until), cmp.Compare(a, b)) })
-	for _, key := range over[:min(onceDropped, len(over))] {
+	for _, key := range over[:min(resultsPurged, len(over))] {
 		delete(w.once, key)
 	}
 	if c.Limit == 0 {
 		return command.Result{Err: command.ErrOnceFull}
 	}
-	res := w.carryOut(c.Command)
+	res := w.applyCommand(c.Command)
 	res.Revision = w.revision + 1
 	w.once[c.Key] = remembered{w.now + c.Retention, c.Request, res}
 	return res
 }
 
-// kept reports whether the value that a transaction gave at a revision can be told
-// again.
-func (w *world) kept(rec command.Record, revision uint64) bool {
+// kept reports whether a value that a transaction returned at revision is still available for a
+// repeat of the transaction.
+func (w *model) kept(rec command.Record, revision uint64) bool {
 	if rec.ModifyRevision == revision || rec.ModifyRevision >= w.oldest {
 		return true
 	}
@@ -212,10 +212,10 @@ func (w *world) kept(rec command.Record, revision uint64) bool {
 	return at == rec.ModifyRevision
 }
 
-// op carries out one operation; ok is false when it fails.
-func (w *world) op(op command.TxnOp) (recs []command.Record, ok bool) {
+// op applies one operation. ok is false if it fails.
+func (w *model) op(op command.TxnOp) (recs []command.Record, ok bool) {
 	rec, exists := w.keys[op.Key]
-	fits := op.Index == rec.ModifyRevision // 0 when it does not exist
+	fits := op.Index == rec.ModifyRevision // ModifyRevision is 0 if the key does not exist
 	one := func(rec command.Record) []command.Record { return []command.Record{rec} }
 	bare := func(rec command.Record) []command.Record {
 		rec.Value = nil
@@ -291,27 +291,27 @@ func (w *world) op(op command.TxnOp) (recs []command.Record, ok bool) {
 	return nil, false
 }
 
-// chance makes commands that often meet each other.
-type chance struct {
+// generator makes commands that often meet each other.
+type generator struct {
 	*rand.Rand
-	w    *world
+	w    *model
 	used map[string]*command.Once
 }
 
-func pick[T any](r chance, of ...T) T { return of[r.IntN(len(of))] }
+func pick[T any](r generator, of ...T) T { return of[r.IntN(len(of))] }
 
-func (r chance) key() string     { return pick(r, "a", "a/1", "a/2", "a/2/3", "b", "b/1") }
-func (r chance) prefix() string  { return pick(r, "a/", "a/2", "b", "c", "") }
-func (r chance) session() string { return pick(r, "s1", "s2", "s3") }
-func (r chance) value() []byte   { return []byte(pick(r, "", "x", "y")) }
-func (r chance) flags() uint64   { return pick[uint64](r, 0, 0, 5) }
+func (r generator) key() string     { return pick(r, "a", "a/1", "a/2", "a/2/3", "b", "b/1") }
+func (r generator) prefix() string  { return pick(r, "a/", "a/2", "b", "c", "") }
+func (r generator) session() string { return pick(r, "s1", "s2", "s3") }
+func (r generator) value() []byte   { return []byte(pick(r, "", "x", "y")) }
+func (r generator) flags() uint64   { return pick[uint64](r, 0, 0, 5) }
 
-func (r chance) index(key string) uint64 {
+func (r generator) index(key string) uint64 {
 	at := r.w.keys[key].ModifyRevision
 	return pick(r, 0, at, at, r.w.revision, r.w.revision+1)
 }
 
-func (r chance) op() command.TxnOp {
+func (r generator) op() command.TxnOp {
 	op := command.TxnOp{
 		Verb: command.Verb(1 + r.IntN(int(command.VerbDeleteTree))), Key: r.key(), Value: r.value(), Flags: r.flags(), Session: r.session(),
 	}
@@ -319,7 +319,7 @@ func (r chance) op() command.TxnOp {
 	if held := r.w.keys[op.Key].Session; held != "" && r.IntN(2) == 0 {
 		op.Session = held
 	}
-	if r.IntN(4) > 0 { // most never fail, or hardly a transaction would succeed
+	if r.IntN(4) > 0 { // mostly use verbs that cannot fail, or few transactions would succeed
 		op.Verb = pick(r, command.VerbSet, command.VerbSet, command.VerbGetOrEmpty, command.VerbGetTree, command.VerbDelete, command.VerbDeleteTree)
 	}
 	if op.Verb == command.VerbGetTree || op.Verb == command.VerbDeleteTree {
@@ -328,7 +328,7 @@ func (r chance) op() command.TxnOp {
 	return op
 }
 
-func (r chance) txn() command.Command {
+func (r generator) txn() command.Command {
 	t := &command.Txn{}
 	for range r.IntN(7) {
 		t.Ops = append(t.Ops, r.op())
@@ -336,15 +336,16 @@ func (r chance) txn() command.Command {
 	return t
 }
 
-// settings is apart from command: the first builds do not know it, and a log for all of them has none.
-func (r chance) settings() command.Command {
+// settings returns a SettingsChange. It is separate from command, because the compatibility test
+// needs a log that the first builds can apply.
+func (r generator) settings() command.Command {
 	return &command.SettingsChange{Changes: []command.SettingChange{
 		{Name: "n", Value: r.value(), Delete: r.IntN(3) == 0, CAS: r.IntN(2) == 0, Index: pick(r, 0, r.w.settings["n"].ModifyRevision)},
 		{Name: "m", Value: r.value(), Delete: r.IntN(3) == 0},
 	}}
 }
 
-func (r chance) command() command.Command {
+func (r generator) command() command.Command {
 	op := r.op()
 	switch r.IntN(18) {
 	case 0, 1:
@@ -396,19 +397,19 @@ func (r chance) command() command.Command {
 	}
 }
 
-// Every command does what the rules say, whatever came before it; and equal logs
-// give equal stores, however they are cut into batches.
-func TestRandomCommandsDoWhatTheRulesSay(t *testing.T) {
+// Every command must behave as in the model, whatever preceded it. Equal logs must produce equal
+// stores, however they are split into batches.
+func TestApply_MatchesTheModelForRandomCommands(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	model := newWorld()
-	r := chance{rand.New(rand.NewPCG(seed, 0)), model, map[string]*command.Once{}}
+	model := newModel()
+	r := generator{rand.New(rand.NewPCG(seed, 0)), model, map[string]*command.Once{}}
 	f, s := newFSM(t)
 	const entries = 6000
 	var logs []*raft.Log
 	for i := range uint64(entries) {
 		model.now += time.Duration(r.IntN(2)*r.IntN(500)) * time.Millisecond
-		// What the second command is made of is what the first has left.
+		// The second command is generated from the state that the first one leaves.
 		var commands []command.Command
 		var want []command.Result
 		for range 1 + r.IntN(2) {
@@ -429,7 +430,7 @@ func TestRandomCommandsDoWhatTheRulesSay(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		compareWorld(t, s, model)
+		compareModel(t, s, model)
 		if t.Failed() {
 			t.Fatalf("after entry %d: %+v", i+1, commands)
 		}
@@ -455,7 +456,7 @@ func TestRandomCommandsDoWhatTheRulesSay(t *testing.T) {
 	}
 }
 
-// differs says in what a result is not what it should be.
+// differs describes how got differs from want. It returns an empty string if they match.
 func differs(got, want command.Result) string {
 	switch {
 	case got.OK != want.OK || got.Revision != want.Revision:
@@ -475,14 +476,14 @@ func differs(got, want command.Result) string {
 	return ""
 }
 
-// sameRecord compares records; an empty value is as good as none.
+// sameRecord reports whether two records are equal, treating an empty value and nil alike.
 func sameRecord(a, b command.Record) bool {
 	same := string(a.Value) == string(b.Value)
 	a.Value, b.Value = nil, nil
 	return same && reflect.DeepEqual(a, b)
 }
 
-func compareWorld(t *testing.T, s *store.State, w *world) {
+func compareModel(t *testing.T, s *store.State, w *model) {
 	t.Helper()
 	v, err := s.View()
 	if err != nil {
@@ -506,5 +507,5 @@ func compareWorld(t *testing.T, s *store.State, w *world) {
 	if want := w.settings["n"]; err != nil || string(value) != string(want.Value) || at != want.ModifyRevision {
 		t.Errorf("setting %q at %d (%v), want %+v", value, at, err, want)
 	}
-	checkHolds(t, v)
+	checkLockIndex(t, v)
 }

@@ -6,60 +6,59 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// observer tells of entries once they are applied. It belongs to the goroutine
-// that applies.
+// observer reports entries to a callback after they have been applied. Only the goroutine that
+// applies entries uses it.
 type observer struct {
 	observe func(index, term uint64, e *command.Entry, results []command.Result)
-	seen    []seen // of the batch under way
+	pending []appliedEntry // entries of the current batch
 }
 
-// seen is an entry that fn is to be told of.
-type seen struct {
+// appliedEntry is an entry that fn is to be told of.
+type appliedEntry struct {
 	index, term uint64
 	entry       *command.Entry
 	results     []command.Result
 }
 
-// Observe has fn called for each log entry of commands, in order, once what it
-// changed is visible, with the term the entry stands in and one result for each
-// of its commands. e and results are nil for an entry that the state held before
-// it was handed over: a copy was put in place, and what its commands came to is
-// not known here.
+// Observe registers fn to be called for each log entry that contains commands, in order, once the
+// entry's changes are visible. fn receives the term in which the entry was committed, and one
+// result per command. e and results are nil if the state already included the entry, for example
+// after a state transfer, because this node then does not know the results.
 //
-// fn is called by the goroutine that applies, so it must be quick, and must not
-// keep e. Observe is called before the first entry is applied.
+// fn runs on the goroutine that applies entries, so it must be quick. It must not retain e. Observe
+// must be called before the first entry is applied.
 func (f *FSM) Observe(fn func(index, term uint64, e *command.Entry, results []command.Result)) {
 	f.observe = fn
 }
 
-// Awaited has waits asked whether anybody on this node waits for the write of an ID: what
-// a transaction reads is gathered for nobody else, and the results of others lack it.
-// Awaited is called before the first entry is applied; without it, all results are whole.
-func (f *FSM) Awaited(waits func(id command.ID) bool) { f.answer.waits = waits }
+// Awaited registers a function that reports whether a caller on this node waits for the write with
+// the given ID. The results of other writes omit the records that a transaction returns. If Awaited
+// is not called, all results are complete. It must be called before the first entry is applied.
+func (f *FSM) Awaited(waits func(id command.ID) bool) { f.records.awaited = waits }
 
-// saw notes an entry of the batch; nothing is told before the batch is visible.
-func (o *observer) saw(l *raft.Log, e *command.Entry, results []command.Result) {
+// enqueue notes an entry of the batch; nothing is told before the batch is visible.
+func (o *observer) enqueue(l *raft.Log, e *command.Entry, results []command.Result) {
 	if o.observe != nil && l.Type == raft.LogCommand {
-		o.seen = append(o.seen, seen{l.Index, l.Term, e, results})
+		o.pending = append(o.pending, appliedEntry{l.Index, l.Term, e, results})
 	}
 }
 
-// tell passes on what was seen.
-func (o *observer) tell() {
-	for _, s := range o.seen {
+// notify passes on what was seen.
+func (o *observer) notify() {
+	for _, s := range o.pending {
 		o.observe(s.index, s.term, s.entry, s.results)
 	}
-	o.forget()
+	o.discard()
 }
 
-// forget drops what was seen: all of it was told, or the batch is not to be.
-func (o *observer) forget() {
-	clear(o.seen)
-	o.seen = o.seen[:0]
+// discard drops what was seen: all of it was told, or the batch is not to be.
+func (o *observer) discard() {
+	clear(o.pending)
+	o.pending = o.pending[:0]
 }
 
-// void gives the results of an entry that was proposed for another term.
-func void(results []command.Result) {
+// rejectAll gives the results of an entry that was proposed for another term.
+func rejectAll(results []command.Result) {
 	for i := range results {
 		results[i].Err = command.ErrNotLeader
 	}

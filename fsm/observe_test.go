@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// A write that its sender takes for lost must not happen under a later leader.
-func TestAnEntryThatWasMeantForAnotherTermChangesNothing(t *testing.T) {
+// A write that its sender considers lost must not take effect under a later leader.
+func TestApply_IgnoresAnEntryProposedForAnotherTerm(t *testing.T) {
 	f, s := newFSM(t)
 	meant := func(index, term uint64, commands ...command.Command) []command.Result {
 		l := entry(index, command.Stamp(10*index), commands...)
@@ -44,7 +44,7 @@ func TestAnEntryThatWasMeantForAnotherTermChangesNothing(t *testing.T) {
 	}
 }
 
-func TestTheObserverIsToldOfWhatReadersSee(t *testing.T) {
+func TestObserve_ReportsEntriesOnceTheyAreVisible(t *testing.T) {
 	s := openState(t, t.TempDir())
 	f := New(s, func(err error) { t.Error(err) })
 	type told struct {
@@ -65,7 +65,7 @@ func TestTheObserverIsToldOfWhatReadersSee(t *testing.T) {
 	})
 	one, two := entry(1, 0, putOf("a", "1", 0)), entry(2, 0, putOf("b", "1", 0), putOf("c", "1", 0))
 	f.ApplyBatch([]*raft.Log{one, two})
-	// An entry the state holds already: what came of it was decided elsewhere.
+	// The state already includes the first of these entries, so its results are unknown.
 	f.ApplyBatch([]*raft.Log{two, entry(4, 0, putOf("a", "1", 0))})
 	want := []told{{1, 1, 1, 1}, {2, 1, 2, 3}, {2, 1, 0, 0}, {4, 1, 1, 3}}
 	if !slices.Equal(got, want) {
@@ -73,12 +73,12 @@ func TestTheObserverIsToldOfWhatReadersSee(t *testing.T) {
 	}
 }
 
-func TestTheObserverIsNotToldOfABatchThatFailed(t *testing.T) {
+func TestObserve_DoesNotReportAFailedBatch(t *testing.T) {
 	s := openState(t, t.TempDir())
 	f := New(s, func(error) {})
 	told := 0
 	f.Observe(func(uint64, uint64, *command.Entry, []command.Result) { told++ })
-	// A key of this size passes no check before a proposal.
+	// A real proposal with a key of this size would fail validation.
 	f.ApplyBatch([]*raft.Log{entry(1, 0, putOf("a", "1", 0)), entry(2, 0, putOf(string(make([]byte, 64<<10)), "x", 0))})
 	if told != 0 {
 		t.Errorf("told of %d entries that nobody sees", told)

@@ -9,48 +9,48 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// onceDropped is how many results that are past their retention a new one drops.
-const onceDropped = 4
+// resultsPurged is how many results that are past their retention a new one drops.
+const resultsPurged = 4
 
-// once carries out a command and keeps its result in the same revision, or gives
-// the result that is kept. That is
+// once applies a command and stores its result in the same revision. If a result is already stored
+// for the idempotency key, once returns that result instead. The stored form is
 //
-//	hash of the request (16) | encoded result
+//	hash of the request (16 bytes) | encoded result
 //
-// in which each value stands as the number of the operation that gave it: values
-// are in the history, or in the request.
-func once(b *store.Batch, c *command.Once, a *answer) (command.Result, error) {
-	result, ok, err := kept(b, store.SpaceOnce, c.Key)
+// In the encoded result, each value is replaced by the index of the operation that returned it. The
+// values themselves can be recovered from history or from the request.
+func once(b *store.Batch, c *command.Once, a *collector) (command.Result, error) {
+	result, ok, err := getExpiring(b, store.SpaceOnce, c.Key)
 	switch {
 	case err != nil:
 		return command.Result{}, err
 	case ok:
-		return again(b, c, result, a)
+		return replayResult(b, c, result, a)
 	}
-	if err := dropExpired(b, store.SpaceOnce, onceDropped); err != nil {
+	if err := deleteExpired(b, store.SpaceOnce, resultsPurged); err != nil {
 		return command.Result{}, err
 	}
 	if b.OnceBytes() >= c.Limit {
 		return command.Result{Err: command.ErrOnceFull}, nil
 	}
-	a.keeps = true
-	res, err := carryOut(b, c.Command, a)
+	a.stores = true
+	res, err := applyCommand(b, c.Command, a)
 	if err != nil {
 		return command.Result{}, err
 	}
-	res.Revision = b.NextRevision() // there will be one: the result is a change
+	res.Revision = b.NextRevision() // storing the result always creates a revision
 	known := res
 	if res.Txn != nil {
-		known.Txn = &command.TxnResult{Records: a.kept, Errors: res.Txn.Errors}
+		known.Txn = &command.TxnResult{Records: a.stored, Errors: res.Txn.Errors}
 	}
 	if a.full {
-		known.Err = nil // which is of this node and this moment
+		known.Err = nil // this error depends on the node's memory budget, so it must not be stored
 	}
-	return res, keep(b, store.SpaceOnce, c.Key, c.Retention, command.AppendResult(c.Request[:], known))
+	return res, putExpiring(b, store.SpaceOnce, c.Key, c.Retention, command.AppendResult(c.Request[:], known))
 }
 
-// again is the result that is kept for a repeated command.
-func again(b *store.Batch, c *command.Once, result []byte, a *answer) (command.Result, error) {
+// replayResult is the result that is kept for a repeated command.
+func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) (command.Result, error) {
 	if [16]byte(result) != c.Request {
 		return command.Result{Err: command.ErrKeyReused}, nil
 	}
@@ -76,27 +76,28 @@ func again(b *store.Batch, c *command.Once, result []byte, a *answer) (command.R
 		if t == nil || giver >= uint64(len(t.Ops)) {
 			return command.Result{Err: command.ErrKeyReused}, nil
 		}
-		if a.room < 0 {
+		if a.budget < 0 {
 			return command.Result{Err: command.ErrNotAnswered, Revision: res.Revision}, nil
 		}
 		var ok bool
-		if rec.Value, ok, err = valueGiven(b, t.Ops[:giver], rec, res.Revision); err != nil || !ok {
+		if rec.Value, ok, err = returnedValue(b, t.Ops[:giver], rec, res.Revision); err != nil || !ok {
 			gone := command.ErrCompacted
 			if b.Away(rec.ModifyRevision) {
 				gone = command.ErrHistoryAway
 			}
 			return command.Result{Err: gone.With("revision %d", res.Revision), Revision: res.Revision}, err
 		}
-		a.room -= rec.Cost()
+		a.budget -= rec.Cost()
 	}
 	return res, nil
 }
 
-// valueGiven is the value that a transaction of a revision gave with a record,
+// returnedValue is the value that a transaction of a revision gave with a record,
 // behind these operations; ok is false when it is no longer kept.
-func valueGiven(b *store.Batch, before []command.TxnOp, rec *command.Record, revision uint64) (value []byte, ok bool, err error) {
+func returnedValue(b *store.Batch, before []command.TxnOp, rec *command.Record, revision uint64) (value []byte, ok bool, err error) {
 	if rec.ModifyRevision == revision {
-		// The transaction had made it. It may have replaced it later on.
+		// The transaction itself wrote the value. A later operation may have overwritten it, so
+		// history may not have it.
 		for i := len(before) - 1; i >= 0; i-- {
 			if op := &before[i]; op.Key == rec.Key && op.Verb.Writes() {
 				return op.Value, true, nil

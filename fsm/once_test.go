@@ -21,7 +21,7 @@ func onceOf(key string, c command.Command) *command.Once {
 	return o
 }
 
-func TestARepeatedCommandGetsTheFirstResultAndChangesNothing(t *testing.T) {
+func TestOnce_RepeatReturnsTheFirstResultAndChangesNothing(t *testing.T) {
 	m := newMachine(t)
 	m.must(putOf("k", "0", 0))
 	m.must(session("s", 0, command.BehaviorRelease))
@@ -29,7 +29,7 @@ func TestARepeatedCommandGetsTheFirstResultAndChangesNothing(t *testing.T) {
 		putOf("k", "1", 0),
 		putOf("k", "1", 0), // changes nothing
 		&command.Put{Key: "new", Mode: command.PutCAS},
-		&command.Put{Key: "new", Mode: command.PutCAS}, // false
+		&command.Put{Key: "new", Mode: command.PutCAS}, // the condition fails
 		acquireOf("lock", "s", ""),
 		acquireOf("lock", "none", ""), // an error
 		&command.Delete{Key: "new"},
@@ -60,7 +60,7 @@ func TestARepeatedCommandGetsTheFirstResultAndChangesNothing(t *testing.T) {
 	}
 }
 
-func TestARepeatedTransactionGetsTheValuesOfTheFirst(t *testing.T) {
+func TestOnce_RepeatedTxnReturnsTheOriginalValues(t *testing.T) {
 	m := newMachine(t)
 	m.must(putOf("t/a", "a", 1))
 	m.must(putOf("t/empty", "", 0))
@@ -76,12 +76,12 @@ func TestARepeatedTransactionGetsTheValuesOfTheFirst(t *testing.T) {
 		command.TxnOp{Verb: command.VerbGet, Key: "old"},
 	))
 	const want = "t/a=a@1, t/empty=-@2, t/a=-@4, t/a=b@4, t/a=-@4, t/a=c@4, t/empty=-@2, t/a=-@4, none=-@0, old=old@3"
-	if got := shown(m.must(o).Txn); got != want {
+	if got := formatResult(m.must(o).Txn); got != want {
 		t.Fatalf("%s\nwant %s", got, want)
 	}
 	m.must(putOf("t/a", "later", 0))
 	for _, step := range []struct {
-		point uint64 // of compaction
+		point uint64 // the compaction point
 		kept  bool
 	}{{0, true}, {1, true}, {3, true}, {4, false}, {5, false}} {
 		m.must(&command.Compact{Revision: step.point})
@@ -89,18 +89,19 @@ func TestARepeatedTransactionGetsTheValuesOfTheFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 		res := m.do(o)
-		if step.kept && (res.Err != nil || shown(res.Txn) != want) || !step.kept && !errors.Is(res.Err, command.ErrCompacted) || res.Revision != 4 {
+		if step.kept && (res.Err != nil || formatResult(res.Txn) != want) || !step.kept && !errors.Is(res.Err, command.ErrCompacted) || res.Revision != 4 {
 			t.Errorf("compacted at %d: %+v %+v", step.point, res, res.Txn)
 		}
 	}
 }
 
-// A value that only a new copy still lacks is not gone: the client may ask again.
-func TestARepeatedTransactionWhoseValuesAreStillToComeIsNotSaidToBeForgotten(t *testing.T) {
+// A value that a new replica has not fetched yet is not lost, so the error must let the client
+// retry.
+func TestOnce_RepeatedTxnReportsUnfetchedHistory(t *testing.T) {
 	m := newMachine(t)
 	m.must(putOf("k", "first", 0))
 	o := onceOf("key", txnOf(command.TxnOp{Verb: command.VerbGet, Key: "k"}))
-	want := shown(m.must(o).Txn)
+	want := formatResult(m.must(o).Txn)
 	for i := range 20 {
 		m.must(putOf("k", strings.Repeat("x", 100<<10), uint64(i)))
 	}
@@ -131,12 +132,12 @@ func TestARepeatedTransactionWhoseValuesAreStillToComeIsNotSaidToBeForgotten(t *
 	if err := s.Backfill(t.Context(), ask); err != nil {
 		t.Fatal(err)
 	}
-	if got := shown(learner.must(o).Txn); got != want {
+	if got := formatResult(learner.must(o).Txn); got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}
 }
 
-func TestAnIdempotencyKeyIsForOneRequest(t *testing.T) {
+func TestOnce_RejectsAReusedKey(t *testing.T) {
 	m := newMachine(t)
 	m.must(onceOf("key", putOf("k", "1", 0)))
 	if res := m.do(onceOf("key", putOf("k", "2", 0))); res.OK || !errors.Is(res.Err, command.ErrKeyReused) {
@@ -145,7 +146,7 @@ func TestAnIdempotencyKeyIsForOneRequest(t *testing.T) {
 	if string(m.record("k").Value) != "1" {
 		t.Error("another request under the same key was carried out")
 	}
-	// Nor does a wrong hash do any harm.
+	// A different command with the same request hash must be rejected too.
 	get := onceOf("txn", txnOf(command.TxnOp{Verb: command.VerbGet, Key: "k"}))
 	m.must(get)
 	for _, c := range []command.Command{putOf("k", "3", 0), txnOf()} {
@@ -157,7 +158,7 @@ func TestAnIdempotencyKeyIsForOneRequest(t *testing.T) {
 	}
 }
 
-func TestAnIdempotencyKeyIsFreeAfterItsRetention(t *testing.T) {
+func TestOnce_FreesTheKeyAfterItsRetention(t *testing.T) {
 	m := newMachine(t)
 	m.must(onceOf("key", putOf("k", "1", 0)))
 	m.must(putOf("k", "2", 0))
@@ -180,7 +181,7 @@ func TestAnIdempotencyKeyIsFreeAfterItsRetention(t *testing.T) {
 	}
 }
 
-func TestFullOfResultsNewOnesAreRefusedAndOldOnesGiven(t *testing.T) {
+func TestOnce_AtTheLimitRejectsNewKeysAndReplaysOldOnes(t *testing.T) {
 	m := newMachine(t)
 	limited := func(i int) *command.Once {
 		o := onceOf(fmt.Sprint("key", i), putOf("k", fmt.Sprint(i), 0))

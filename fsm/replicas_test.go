@@ -13,12 +13,12 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Whichever way a replica comes to what it holds, by entries in any batches, by deltas
-// and copies, over restarts, it holds what the others hold and decides as they do.
-func TestReplicasThatTakeCopiesDecideAlike(t *testing.T) {
+// A replica must hold the same data and return the same results as the others, whether it caught up
+// from entries in any batching or by incremental or full state transfers, and across restarts.
+func TestReplicas_AgreeAfterStateTransfersAndRestarts(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	r := chance{rand.New(rand.NewPCG(seed, 0)), newWorld(), map[string]*command.Once{}}
+	r := generator{rand.New(rand.NewPCG(seed, 0)), newModel(), map[string]*command.Once{}}
 	f, s := newFSM(t)
 	other := &replica{t: t, dir: t.TempDir()}
 	other.start(r)
@@ -52,7 +52,7 @@ func TestReplicasThatTakeCopiesDecideAlike(t *testing.T) {
 		}
 		logs = append(logs, entry(i+1, command.Stamp(now), commands...))
 		results = append(results, f.Apply(logs[i]))
-		r.w.lookAt(t, s)
+		r.w.loadFrom(t, s)
 		if r.IntN(40) > 0 {
 			continue
 		}
@@ -87,12 +87,12 @@ func TestReplicasThatTakeCopiesDecideAlike(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkHolds(t, v)
+		checkLockIndex(t, v)
 		v.Close()
 	}
 }
 
-// replica is a state machine that is restarted and takes copies.
+// replica is a state machine that the test restarts and sends state transfers to.
 type replica struct {
 	*FSM
 	t     *testing.T
@@ -100,9 +100,10 @@ type replica struct {
 	state *store.State
 }
 
-func (o *replica) start(r chance) {
+func (o *replica) start(r generator) {
 	var err error
-	// A delta that does not fit the buffer takes another way.
+	// Vary the buffer size, because a delta that does not fit in the buffer takes a different code
+	// path.
 	if o.state, err = store.OpenState(store.StateConfig{Dir: o.dir, MaxData: 1 << 28, BufferBytes: pick[int64](r, 1000, 100_000, 0)}); err != nil {
 		o.t.Fatal(err)
 	}
@@ -115,7 +116,7 @@ func (o *replica) stop() {
 	}
 }
 
-// copyOf makes the replica hold what another state holds.
+// copyOf brings the replica up to date with s by a state transfer.
 func (o *replica) copyOf(s *store.State, full bool) {
 	o.t.Helper()
 	var b bytes.Buffer
@@ -131,7 +132,7 @@ func (o *replica) copyOf(s *store.State, full bool) {
 	}
 }
 
-// outcomes are the results of an entry in words.
+// outcomes formats the results of an entry as text.
 func outcomes(t *testing.T, response any) (text string) {
 	results, ok := response.([]command.Result)
 	if !ok {
@@ -143,8 +144,8 @@ func outcomes(t *testing.T, response any) (text string) {
 	return text
 }
 
-// lookAt takes from a state what commands are made of.
-func (w *world) lookAt(t *testing.T, s *store.State) {
+// loadFrom takes from a state what commands are made of.
+func (w *model) loadFrom(t *testing.T, s *store.State) {
 	v, err := s.View()
 	if err != nil {
 		t.Fatal(err)

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// stage puts a piece of an archive aside. The first one drops those of any other
-// archive, so that what a node that ended has left behind goes, and of two restores
-// under way at once only one can end well.
+// stage stores one chunk of a snapshot file. The first chunk deletes the chunks of all other files.
+// This cleans up after a node that stopped during a restore, and ensures that only one of two
+// concurrent restores can succeed.
 func stage(b *store.Batch, c *command.Stage) (command.Result, error) {
 	own := store.StageKey(c.ID, c.Piece)
 	switch {
@@ -21,14 +21,14 @@ func stage(b *store.Batch, c *command.Stage) (command.Result, error) {
 			return command.Result{Err: command.ErrArchive.With("another restore took its place")}, err
 		}
 	default:
-		if err := dropOtherPieces(b, own); err != nil {
+		if err := deleteOtherChunks(b, own); err != nil {
 			return command.Result{}, err
 		}
 	}
 	return command.Result{OK: true}, b.Set(own, c.Data, 0)
 }
 
-func dropOtherPieces(b *store.Batch, own string) error {
+func deleteOtherChunks(b *store.Batch, own string) error {
 	var others []string
 	if err := b.ScanKeys(store.SpaceStage, func(key string) bool {
 		if key != own {
@@ -44,10 +44,9 @@ func dropOtherPieces(b *store.Batch, own string) error {
 	return nil
 }
 
-// restore carries out the restores of an entry. Whatever else is in it comes before
-// them: writes that share an entry were all under way at once, so any order of
-// theirs is as good. Once an archive has taken the place of the state, which
-// replaced says, the batch has ended and what it led to is visible.
+// restore applies the Restore commands of an entry, after all of its other commands. That order is
+// valid because the writes in one entry were all concurrent. replaced reports whether a snapshot
+// file has replaced the state. In that case the batch has ended and its changes are visible.
 func restore(b *store.Batch, commands []command.Command, results []command.Result) (replaced bool, err error) {
 	for k, c := range commands {
 		c, ok := c.(*command.Restore)

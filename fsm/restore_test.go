@@ -25,7 +25,7 @@ func archiveOf(t *testing.T, s *store.State) []byte {
 	return b.Bytes()
 }
 
-// staging returns the commands that put an archive aside, and the one that restores it.
+// staging returns the commands that stage a snapshot file, and the command that restores it.
 func staging(id string, archive []byte) (pieces []command.Command, restore *command.Restore) {
 	restore = &command.Restore{ID: id, SHA256: sha256.Sum256(archive)}
 	for data := range slices.Chunk(archive, 100) {
@@ -51,7 +51,7 @@ func staged(t *testing.T, s *store.State) (keys []string) {
 	return keys
 }
 
-func TestOfTwoArchivesPutAsideTheLaterOneStays(t *testing.T) {
+func TestStage_ALaterFileReplacesAnEarlierOne(t *testing.T) {
 	f, s := newFSM(t)
 	stage := func(index uint64, id string, piece uint64, data string) command.Result {
 		return apply(t, f, entry(index, 0, &command.Stage{ID: id, Piece: piece, Data: []byte(data)}))[0]
@@ -63,13 +63,13 @@ func TestOfTwoArchivesPutAsideTheLaterOneStays(t *testing.T) {
 		ok    bool
 		left  []string
 	}{
-		{"a", 1, "x", false, nil}, // nothing was begun
+		{"a", 1, "x", false, nil}, // the first chunk is missing
 		{"a", 0, "x", true, []string{store.StageKey("a", 0)}},
 		{"a", 1, "y", true, []string{store.StageKey("a", 0), store.StageKey("a", 1)}},
-		{"a", 1, "y", true, []string{store.StageKey("a", 0), store.StageKey("a", 1)}}, // once more
+		{"a", 1, "y", true, []string{store.StageKey("a", 0), store.StageKey("a", 1)}}, // a repeated chunk
 		{"b", 0, "z", true, []string{store.StageKey("b", 0)}},
 		{"a", 2, "x", false, []string{store.StageKey("b", 0)}},
-		{"a", 0, "", true, []string{store.StageKey("b", 0)}}, // the other's end does not touch it
+		{"a", 0, "", true, []string{store.StageKey("b", 0)}}, // discarding a does not affect b
 		{"b", 0, "", true, nil},
 	} {
 		res := stage(uint64(i+1), c.id, c.piece, c.data)
@@ -82,9 +82,9 @@ func TestOfTwoArchivesPutAsideTheLaterOneStays(t *testing.T) {
 	}
 }
 
-// However the entries around a restore come in, each has its result, is told of
-// once, and leaves the same state.
-func TestARestoreAmongOtherWritesComesOutTheSameInAnyBatching(t *testing.T) {
+// However the entries around a restore are batched, each must get its results and be reported once,
+// and the final state must be the same.
+func TestRestore_HasTheSameResultInAnyBatching(t *testing.T) {
 	f, s := newFSM(t)
 	apply(t, f, entry(1, 0, &command.Put{Key: "archived", Value: []byte("1")}))
 	archive := archiveOf(t, s)
@@ -94,7 +94,7 @@ func TestARestoreAmongOtherWritesComesOutTheSameInAnyBatching(t *testing.T) {
 		entry(1, 0, &command.Put{Key: "before", Value: []byte("1")}, &command.MemberSet{Member: command.Member{ID: "n1"}}),
 		entry(2, 0, pieces...),
 		entry(3, 0, &command.Put{Key: "before", Value: []byte("2")}),
-		// The restore comes last in its entry, wherever it stands.
+		// The restore is applied last, regardless of its position in the entry.
 		entry(4, 0, other, restore, &command.Put{Key: "with", Value: []byte("3")}, restore, &command.Term{}),
 		entry(5, 0, &command.Put{Key: "after", Value: []byte("4")}),
 		entry(6, 0, restore, &command.Put{Key: "after", Value: []byte("5")}),
@@ -105,7 +105,7 @@ func TestARestoreAmongOtherWritesComesOutTheSameInAnyBatching(t *testing.T) {
 		var told []uint64
 		f.Observe(func(index, _ uint64, e *command.Entry, results []command.Result) {
 			if e == nil {
-				return // the state held it before
+				return // the state already included the entry
 			}
 			told = append(told, index)
 			if len(results) != len(e.Commands) {
@@ -149,7 +149,7 @@ func TestARestoreAmongOtherWritesComesOutTheSameInAnyBatching(t *testing.T) {
 		} else if s.Head() != first {
 			t.Errorf("batching %d: %+v, not %+v", batching, s.Head(), first)
 		}
-		// Handed over again after a restart, nothing happens twice.
+		// Replaying the entries, as after a restart, must not apply anything twice.
 		if r := f.ApplyBatch(logs); slices.ContainsFunc(r, func(r any) bool { return r != nil }) || s.Head() != first {
 			t.Errorf("batching %d: again: %v", batching, fmt.Sprint(r))
 		}

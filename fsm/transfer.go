@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// transfer carries out the writes whose conditions hold, and lists the others.
+// transfer applies the writes whose conditions hold, and lists the others in the result.
 func transfer(b *store.Batch, c *command.Transfer) (command.Result, error) {
 	if c.Mirror != "" {
 		return transferMirrored(b, c)
@@ -29,7 +29,8 @@ func transfer(b *store.Batch, c *command.Transfer) (command.Result, error) {
 	return res, nil
 }
 
-// mayWrite reports whether a key is as the sender saw it, or as the sender wants it.
+// mayWrite reports whether the key is still in the state that the sender saw, or already in the
+// state that the sender wants.
 func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
 	modified, exists, err := b.Modified(w.Key)
 	switch {
@@ -46,8 +47,9 @@ func mayWrite(b *store.Batch, w *command.TransferWrite) (bool, error) {
 	return ok && rec.Flags == w.Flags && bytes.Equal(rec.Value, w.Value), err
 }
 
-// transferMirrored carries out all writes of a mirror and moves its cursor, or does nothing. It alone among commands
-// makes several revisions, one for each of the source's, so that history shows the same steps on both sides.
+// transferMirrored applies all writes of a mirror and advances its cursor, or does nothing if the
+// mirror or its cursor does not match. It is the only command that creates several revisions: one
+// for each revision of the source, so that history shows the same steps on both sides.
 func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, error) {
 	mirrors, err := b.Mirrors()
 	if err != nil || !slices.ContainsFunc(mirrors, func(m command.Mirror) bool { return m.ID == c.Mirror }) {
@@ -72,11 +74,11 @@ func transferMirrored(b *store.Batch, c *command.Transfer) (command.Result, erro
 	return command.Result{OK: true}, err
 }
 
-// transferWriter writes keys with the time at which each was first written.
+// transferWriter applies writes, and records the time of each original write in the author.
 type transferWriter struct {
 	b       *store.Batch
 	sender  []byte // the command's author
-	written int64  // the time in the batch's author
+	written int64  // the Written time of the batch's current author
 }
 
 func (t *transferWriter) write(w *command.TransferWrite) error {
@@ -93,7 +95,7 @@ func (t *transferWriter) write(w *command.TransferWrite) error {
 	return t.b.Set(w.Key, w.Value, w.Flags)
 }
 
-// touch gives a key that has some revision a new one.
+// touch gives key a new revision if its ModifyRevision equals revision.
 func touch(b *store.Batch, key string, revision uint64) error {
 	rec, ok, err := b.Get(key)
 	if ok && rec.ModifyRevision == revision {

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// One operation deletes a folder of 1,000,000 keys in one step; while it is applied
-// nobody's write is. The next write waits for what the buffer holds back, too.
+// One iteration atomically deletes a prefix with 1,000,000 keys, which blocks all other writes. The
+// next write is measured too, because it waits for the write buffer to drain.
 func BenchmarkDeleteTree(b *testing.B) {
 	const keys = 1_000_000
 	for b.Loop() {

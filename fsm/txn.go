@@ -11,35 +11,35 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// txn carries out a transaction. What it gives is gathered as far as a wants it.
-func txn(b *store.Batch, c *command.Txn, a *answer) (res command.Result, err error) {
+// txn applies a transaction. It passes the records that the operations return to a.
+func txn(b *store.Batch, c *command.Txn, a *collector) (res command.Result, err error) {
 	d := newDraft(b)
 	a.begin()
 	res.Txn, err = c.Run(func(i int, op *command.TxnOp) ([]command.Record, string, error) {
-		what, err := d.do(op, func(rec command.Record) bool { return a.take(i, rec) })
+		what, err := d.do(op, func(rec command.Record) bool { return a.add(i, rec) })
 		return nil, what, err
 	})
 	if err != nil || len(res.Txn.Errors) > 0 {
-		a.kept = nil
+		a.stored = nil
 		return res, err
 	}
 	res.OK, res.Txn.Records = true, a.records
 	if a.full {
-		// The leader has let it in as one that fits (Node.submit), but there is more to
-		// read by now, or others read as well.
+		// The leader admitted the transaction because its result seemed to fit. Since then the data
+		// has grown, or other transactions in the batch have used the budget.
 		res.Err = command.ErrNotAnswered
 	}
 	return res, d.apply()
 }
 
-// draft is the state as the operations of a transaction have left it so far. The
-// batch knows of them only once they are applied.
+// draft is an overlay on a batch that holds the changes of a transaction so far. The batch does not
+// see them until apply is called.
 type draft struct {
 	b *store.Batch
-	// keys are those that were changed one by one; nil when deleted.
+	// keys holds the keys that were changed individually. A nil record marks a delete.
 	keys map[string]*command.Record
-	// trees are the prefixes whose keys were deleted, before what keys has; in
-	// ascending order, and none below another.
+	// trees holds the prefixes that were deleted. The changes in keys apply on top of these
+	// deletes. The prefixes are sorted, and none is under another.
 	trees []string
 }
 
@@ -59,7 +59,7 @@ func (d *draft) Get(key string) (rec command.Record, ok bool, err error) {
 	}
 }
 
-// cleared reports whether all keys that begin with prefix were deleted.
+// cleared reports whether the transaction has deleted a tree that includes all of prefix.
 func (d *draft) cleared(prefix string) bool {
 	return slices.ContainsFunc(d.trees, func(tree string) bool { return strings.HasPrefix(prefix, tree) })
 }
@@ -79,7 +79,7 @@ func (d *draft) Scan(prefix string, fn func(command.Record) bool) error {
 			more = fn(*d.keys[own[0]])
 		}
 	}
-	err := d.scanBelow(prefix, func(rec command.Record) bool {
+	err := d.scanBase(prefix, func(rec command.Record) bool {
 		ownBelow(rec.Key)
 		if _, changed := d.keys[rec.Key]; !changed {
 			more = more && fn(rec)
@@ -92,9 +92,9 @@ func (d *draft) Scan(prefix string, fn func(command.Record) bool) error {
 	return err
 }
 
-// scanBelow calls fn for each record of the batch under the prefix that is in none of
+// scanBase calls fn for each record of the batch under the prefix that is in none of
 // the deleted trees. It jumps over those: they may be large, and many operations read.
-func (d *draft) scanBelow(prefix string, fn func(command.Record) bool) error {
+func (d *draft) scanBase(prefix string, fn func(command.Record) bool) error {
 	if d.cleared(prefix) {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (d *draft) scanBelow(prefix string, fn func(command.Record) bool) error {
 			if i < 0 {
 				return fn(rec)
 			}
-			// Only a key that is no text may lie behind this and in the tree.
+			// Only a key that is not valid UTF-8 can sort after this and still be in the tree.
 			after = max(d.trees[i]+"\xff", rec.Key)
 			jumped = true
 			return false
@@ -117,8 +117,8 @@ func (d *draft) scanBelow(prefix string, fn func(command.Record) bool) error {
 	return nil
 }
 
-// do carries out an operation, which gives its records to give, until that returns
-// false; or says why the operation fails.
+// do evaluates an operation and passes its records to give, until give returns false. If the
+// operation fails, what holds the reason.
 func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what string, err error) {
 	switch {
 	case op.Verb == command.VerbDeleteTree:
@@ -146,8 +146,8 @@ func (d *draft) do(op *command.TxnOp, give func(command.Record) bool) (what stri
 	return what, err
 }
 
-// write carries out an operation that writes one key, except that it does not ask
-// for the session of a lock.
+// write evaluates an operation that writes one key. It does not check that the session of a lock
+// exists.
 func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, err error) {
 	old, exists, err := d.Get(op.Key)
 	if err != nil {
@@ -162,10 +162,10 @@ func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, er
 		}
 		return nil, "", nil
 	}
-	rec, changed := written(d.b, &old, exists, op.Key, op.Value, op.Flags)
+	rec, changed := updatedRecord(d.b, &old, exists, op.Key, op.Value, op.Flags)
 	switch {
 	case op.Verb == command.VerbLock && rec.Session == "":
-		if no, err := delayed(d.b, op.Key); err != nil || no {
+		if no, err := inLockDelay(d.b, op.Key); err != nil || no {
 			return nil, fmt.Sprintf("failed to lock key %q due to lock delay", op.Key), err
 		}
 		rec.Session, changed = op.Session, true
@@ -182,10 +182,10 @@ func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, er
 	return []command.Record{rec}, "", nil
 }
 
-// written is the record that a key has after a write, and whether it is another
+// updatedRecord is the record that a key has after a write, and whether it is another
 // than before. Lock and session stay: locks are advisory, and LockIndex must not
 // go down while the key exists.
-func written(b *store.Batch, old *command.Record, exists bool, key string, value []byte, flags uint64) (rec command.Record, changed bool) {
+func updatedRecord(b *store.Batch, old *command.Record, exists bool, key string, value []byte, flags uint64) (rec command.Record, changed bool) {
 	if exists && old.Flags == flags && bytes.Equal(old.Value, value) {
 		return *old, false
 	}
@@ -209,9 +209,8 @@ func (d *draft) deleteTree(prefix string) {
 	d.trees = slices.Insert(d.trees, i, prefix)
 }
 
-// apply puts what came of the operations into the batch in the order of the keys, one
-// change for each key that is another than before. A key that was deleted and made anew
-// is two: its history has both.
+// apply writes the draft to the batch in key order, with one change for each modified key. A key
+// that was deleted and then recreated gets two changes, so that its history shows both.
 func (d *draft) apply() error {
 	keys := slices.Sorted(maps.Keys(d.keys))
 	for _, tree := range d.trees {
@@ -242,7 +241,7 @@ func (d *draft) apply() error {
 	return nil
 }
 
-// applyKey puts what came of one key into the batch.
+// applyKey writes the final state of one key to the batch.
 func (d *draft) applyKey(key string) error {
 	old, exists, err := d.b.Get(key)
 	if err != nil {

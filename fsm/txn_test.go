@@ -13,9 +13,9 @@ import (
 
 func txnOf(ops ...command.TxnOp) *command.Txn { return &command.Txn{Ops: ops} }
 
-// shown is a transaction's result on one line: key=value@ModifyRevision for each
+// formatResult is a transaction's result on one line: key=value@ModifyRevision for each
 // record, or the errors.
-func shown(res *command.TxnResult) string {
+func formatResult(res *command.TxnResult) string {
 	var parts []string
 	for _, r := range res.Records {
 		value := "-"
@@ -30,7 +30,7 @@ func shown(res *command.TxnResult) string {
 	return strings.Join(parts, ", ")
 }
 
-func TestATransactionDoesWhatItsVerbsSay(t *testing.T) {
+func TestTxn_Verbs(t *testing.T) {
 	type op = command.TxnOp
 	set := func(key, value string) op { return op{Verb: command.VerbSet, Key: key, Value: []byte(value)} }
 	get := func(key string) op { return op{Verb: command.VerbGet, Key: key} }
@@ -39,7 +39,7 @@ func TestATransactionDoesWhatItsVerbsSay(t *testing.T) {
 		name    string
 		ops     []op
 		want    string
-		changes int // of keys
+		changes int // number of changes in history
 	}{
 		{"nothing", nil, "", 0},
 		{"set", []op{set("a", "2"), set("new", "1")}, "a=-@7, new=-@7", 2},
@@ -99,7 +99,7 @@ func TestATransactionDoesWhatItsVerbsSay(t *testing.T) {
 				}
 			}
 			res := m.do(txnOf(c.ops...))
-			if got := shown(res.Txn); got != c.want || res.OK != (res.Txn.Errors == nil) || res.Err != nil {
+			if got := formatResult(res.Txn); got != c.want || res.OK != (res.Txn.Errors == nil) || res.Err != nil {
 				t.Errorf("%s: %s\nwant %s", c.name, got, c.want)
 			}
 			revision, changes := uint64(6), 0
@@ -113,18 +113,18 @@ func TestATransactionDoesWhatItsVerbsSay(t *testing.T) {
 			if err := v.ChangesAfter("", command.EndOf(6), 7, func(command.Change) bool { changes++; return true }); err != nil || changes != c.changes {
 				t.Errorf("%s: %d changes, not %d (%v)", c.name, changes, c.changes, err)
 			}
-			checkHolds(t, v)
+			checkLockIndex(t, v)
 		}
 	}
 }
 
-// checkHolds fails unless the holds that are noted are those that the keys say.
-func checkHolds(t *testing.T, v command.View) {
+// checkLockIndex fails unless the holds that are noted are those that the keys say.
+func checkLockIndex(t *testing.T, v command.View) {
 	t.Helper()
 	var want, got []string
 	if err := v.Scan("", "", func(rec command.Record) bool {
 		if rec.Session != "" {
-			want = append(want, hold(rec.Session, rec.Key))
+			want = append(want, lockIndexKey(rec.Session, rec.Key))
 		}
 		return true
 	}); err != nil {
@@ -141,7 +141,7 @@ func checkHolds(t *testing.T, v command.View) {
 	}
 }
 
-func TestAKeyMadeAnewInATransactionHasBothChangesInItsHistory(t *testing.T) {
+func TestTxn_RecreatedKeyHasBothChangesInHistory(t *testing.T) {
 	m := newMachine(t)
 	m.must(session("s", 0, command.BehaviorRelease))
 	m.must(acquireOf("k", "s", "1"))
@@ -150,7 +150,7 @@ func TestAKeyMadeAnewInATransactionHasBothChangesInItsHistory(t *testing.T) {
 		t.Errorf("became %+v", rec)
 	}
 	v := m.view()
-	checkHolds(t, v)
+	checkLockIndex(t, v)
 	var got []string
 	if err := v.KeyHistory("k", func(c command.Change) bool {
 		got = append(got, fmt.Sprintf("%d %v %s", c.At.Revision, c.Deleted, c.Record.Value))
@@ -165,7 +165,7 @@ func TestAKeyMadeAnewInATransactionHasBothChangesInItsHistory(t *testing.T) {
 	}
 }
 
-func TestAReadOnlyTransactionIsTheSameOnAViewAndInTheLog(t *testing.T) {
+func TestTxn_ReadOnlyResultIsTheSameOnAViewAndInTheLog(t *testing.T) {
 	m := newMachine(t)
 	m.must(session("s", time.Second, command.BehaviorRelease))
 	m.must(acquireOf("a/1", "s", "1"))
@@ -181,13 +181,13 @@ func TestAReadOnlyTransactionIsTheSameOnAViewAndInTheLog(t *testing.T) {
 	for {
 		in := m.do(c)
 		on, err := c.Read(m.view())
-		if err != nil || shown(in.Txn) != shown(on) || fmt.Sprintf("%+v", in.Txn) != fmt.Sprintf("%+v", on) {
+		if err != nil || formatResult(in.Txn) != formatResult(on) || fmt.Sprintf("%+v", in.Txn) != fmt.Sprintf("%+v", on) {
 			t.Errorf("in the log %+v, on a view %+v, %v", in.Txn, on, err)
 		}
 		if len(in.Txn.Errors) == 0 {
 			break
 		}
-		// And once more without those that fail.
+		// Repeat without the operations that failed.
 		for i := len(in.Txn.Errors) - 1; i >= 0; i-- {
 			op := in.Txn.Errors[i].Op
 			c.Ops = append(c.Ops[:op], c.Ops[op+1:]...)

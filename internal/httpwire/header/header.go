@@ -1,5 +1,5 @@
-// Package header gathers the header of an HTTP response without a map. To fill, sort and clear
-// one takes a tenth of the time of a short read.
+// Package header holds the header of an HTTP response without using a map. Filling, sorting and
+// clearing a map would take a tenth of the time of a short read.
 package header
 
 import (
@@ -10,11 +10,12 @@ import (
 // Field is one line of a header. Its name is in canonical form.
 type Field struct{ Name, Value string }
 
-// List is a header. It keeps its fields in a slice until somebody asks for a map. The zero value is empty.
+// List is an HTTP header. It keeps its fields in a slice until Map is called. The zero value is an
+// empty header.
 type List struct {
 	fields []Field
 	asMap  http.Header
-	mapped bool // asMap has the fields
+	mapped bool // the fields are in asMap
 }
 
 // Set replaces all values of a field.
@@ -32,7 +33,7 @@ func (l *List) Set(name, value string) {
 	l.fields = append(l.fields, Field{name, value})
 }
 
-// Map returns the header as net/http has it. Changes to the map are changes to the list.
+// Map returns the header as an http.Header. Changes to the map also change the list.
 func (l *List) Map() http.Header {
 	if l.asMap == nil {
 		l.asMap = http.Header{}
@@ -46,8 +47,8 @@ func (l *List) Map() http.Header {
 	return l.asMap
 }
 
-// Fields lists the fields, the values of one name in their order. The caller may reorder the
-// result, which is valid until the next call of a method.
+// Fields returns all fields. Multiple values of one name are in their original order. The caller
+// may reorder the result, which is valid until the next method call.
 func (l *List) Fields() []Field {
 	if l.mapped {
 		l.fields = l.fields[:0]

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestListAndMapAreOneHeader(t *testing.T) {
+func TestList_StaysConsistentWithItsMap(t *testing.T) {
 	var l List
 	want := func(fields ...Field) {
 		t.Helper()
@@ -13,7 +13,7 @@ func TestListAndMapAreOneHeader(t *testing.T) {
 			t.Errorf("%v, want %v", got, fields)
 		}
 	}
-	for range 2 { // a list that was reset is as a new one
+	for range 2 { // a list must behave like a new one after Reset
 		l.Set("A", "0")
 		l.Set("B", "2")
 		l.Set("A", "1")

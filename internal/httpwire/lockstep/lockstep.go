@@ -1,9 +1,10 @@
-// Package lockstep saves a system call for each message on a connection whose ends take turns.
+// Package lockstep saves one system call per message on a connection whose two ends take turns.
 //
-// A net.Conn reads before it waits. Right behind a write that finds nothing, since the other end has
-// yet to answer. Exchange waits for Go's poller first. The poller tells only of what arrives after the wait
-// has begun, so Exchange writes within the wait. What had arrived before stays unread until more
-// comes or the deadline passes.
+// The Read method of a net.Conn tries to read before it waits for Go's poller. Right after a write
+// that attempt finds nothing, because the peer has not responded yet. [Socket.Exchange] waits for
+// the poller first. The poller only reports data that arrives after the wait has begun, so Exchange
+// does its write inside the wait. Data that had arrived earlier stays unread until more arrives or
+// the deadline passes.
 package lockstep
 
 import (
@@ -11,7 +12,8 @@ import (
 	"syscall"
 )
 
-// Socket is the socket of a connection. Nobody may read or write the connection during a call of a method.
+// Socket gives direct access to the socket of a connection. The connection must not be read or
+// written while one of its methods runs.
 type Socket struct {
 	raw  syscall.RawConn
 	sent func() (wait bool)
@@ -21,12 +23,14 @@ type Socket struct {
 	written, read int
 }
 
-// Transparent is a connection that passes all bytes unchanged to the one that it returns. To show a
-// socket is not enough: a connection may encrypt what it writes there.
+// Transparent is implemented by a connection wrapper that passes all bytes unchanged to the
+// connection that its method returns. Implementing syscall.Conn is not enough, because a wrapper
+// may encrypt the bytes that it writes to the socket.
 type Transparent interface{ Transparent() net.Conn }
 
-// Of returns the socket of a connection, nil unless bytes reach it as they are. sent, which may be
-// nil, is called when all of a message is written, and says whether to wait for the answer.
+// Of returns the socket of conn, or nil if conn might alter the bytes on their way to the socket.
+// sent may be nil. Otherwise it is called when a message has been written completely, and reports
+// whether to wait for the response.
 func Of(conn net.Conn, sent func() (wait bool)) *Socket {
 	var sc syscall.Conn
 	switch conn := conn.(type) {
@@ -48,9 +52,11 @@ func Of(conn net.Conn, sent func() (wait bool)) *Socket {
 	return s
 }
 
-// Exchange writes out, and reads into in what arrives next, within the connection's read deadline. It
-// returns at once if the socket does not take all of out. It reports errors of the wait only: the
-// caller finishes what is not done with the connection's own methods, which meet a broken socket again.
+// Exchange writes out, and then reads the next data that arrives into in, subject to the
+// connection's read deadline. It returns immediately if the socket does not accept all of out.
+//
+// It returns only errors of the wait. The caller completes any unfinished read or write with the
+// connection's own methods, which then report the error of a broken socket.
 func (s *Socket) Exchange(out, in []byte) (written, read int, err error) {
 	s.out, s.in, s.written, s.read = out, in, 0, 0
 	err = s.raw.Read(s.step)
@@ -58,7 +64,7 @@ func (s *Socket) Exchange(out, in []byte) (written, read int, err error) {
 	return s.written, s.read, err
 }
 
-// next writes at its first call and reads at the others. It reports whether to stop waiting.
+// next writes on its first call and reads on later calls. It reports whether to stop waiting.
 func (s *Socket) next(fd uintptr) (done bool) {
 	if out := s.out; len(out) > 0 {
 		s.out = nil
@@ -70,13 +76,13 @@ func (s *Socket) next(fd uintptr) (done bool) {
 	return err != syscall.EAGAIN
 }
 
-// ReadArrived reads what has arrived, without waiting and whatever the deadline.
+// ReadArrived reads data that has already arrived. It does not wait, and ignores the deadline.
 func (s *Socket) ReadArrived(in []byte) (n int) {
-	_ = s.raw.Control(func(fd uintptr) { n, _ = transfer(syscall.Read, fd, in) }) // a closed connection has nothing
+	_ = s.raw.Control(func(fd uintptr) { n, _ = transfer(syscall.Read, fd, in) }) // a closed connection has no data
 	return n
 }
 
-// transfer makes a read or a write on the socket, which never blocks.
+// transfer makes one read or write system call on the non-blocking socket.
 func transfer(call func(int, []byte) (int, error), fd uintptr, b []byte) (int, error) {
 	n, err := call(int(fd), b)
 	return max(n, 0), err

@@ -27,7 +27,7 @@ func pair(t *testing.T) (near, far net.Conn) {
 	return near, far
 }
 
-func TestNoAnswerIsMissed(t *testing.T) {
+func TestExchange_MissesNoResponse(t *testing.T) {
 	near, far := pair(t)
 	go func() { _, _ = io.Copy(far, far) }()
 	s, in := Of(near, nil), make([]byte, 8)
@@ -38,7 +38,7 @@ func TestNoAnswerIsMissed(t *testing.T) {
 	}
 }
 
-func TestExchangeLeavesTheRestToItsCaller(t *testing.T) {
+func TestExchange_LeavesUnfinishedWorkToTheCaller(t *testing.T) {
 	near, _ := pair(t)
 	sent := 0
 	s := Of(near, func() bool { sent++; return false })
@@ -55,14 +55,15 @@ func TestExchangeLeavesTheRestToItsCaller(t *testing.T) {
 	}
 }
 
-// encrypted is a connection that lets its socket be looked at, as a node's with TLS does.
+// encrypted stands for a wrapper that exposes its socket but alters the bytes, like a TLS
+// connection between nodes.
 type encrypted struct{ *net.TCPConn }
 
 type counting struct{ net.Conn }
 
 func (c counting) Transparent() net.Conn { return c.Conn }
 
-func TestNoLayerThatChangesBytesIsPassedBy(t *testing.T) {
+func TestOf_DoesNotBypassWrappersThatAlterBytes(t *testing.T) {
 	near, _ := pair(t)
 	secret := encrypted{near.(*net.TCPConn)}
 	for conn, want := range map[net.Conn]bool{near: true, counting{near}: true, secret: false, counting{secret}: false} {

@@ -7,23 +7,24 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Batcher lets requests that arrive together share a step for which each would wait by itself, on a
-// goroutine of its own.
+// Batcher lets requests that arrive together share one preparatory step, such as a read barrier.
+// Without it, each request would wait for that step on its own goroutine.
 type Batcher interface {
-	// Batches reports whether a GET of a target needs the step. It must not keep the target.
+	// Batches reports whether a GET of target needs the step. It must not retain target.
 	Batches(target []byte) bool
-	// Prepare takes the step, after all requests of a batch have arrived. Each finds the result in
-	// Response.Prepared.
+	// Prepare performs the step, after all requests of a batch have arrived. Each request gets the
+	// result from Response.Prepared.
 	Prepare(ctx context.Context, requests int) any
 }
 
-// batches reports whether a request is for the Batcher.
+// batches reports whether a request needs the Batcher's step.
 func (s *Server) batches(payload []byte) bool {
 	f := bytesutil.Fields{Left: payload}
 	return s.Batcher != nil && string(f.Bytes()) == http.MethodGet && s.Batcher.Batches(f.Bytes())
 }
 
-// closeBatch queues the batch that has gathered. A lone request takes the step by itself.
+// closeBatch queues the requests that have been collected as one batch. A single request is queued
+// directly, and performs the step itself.
 func (s *Server) closeBatch(ctx context.Context) {
 	batch := s.batch
 	if len(batch) == 0 {
@@ -40,7 +41,7 @@ func (s *Server) closeBatch(ctx context.Context) {
 	s.batch = make([]task, 0, len(batch))
 }
 
-// prepare takes the shared step of a batch, and queues its requests.
+// prepare performs the shared step of a batch, and then queues its requests.
 func (w *worker) prepare(batch []task) {
 	s := w.s
 	prepared := s.Batcher.Prepare(w.parent, len(batch))

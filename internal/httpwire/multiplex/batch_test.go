@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// slowSteps batches targets under /batched. Its steps take a second, and give their number.
+// slowSteps batches the targets under /batched. Each step takes a second and returns its sequence
+// number.
 type slowSteps struct{ begun atomic.Int32 }
 
 func (*slowSteps) Batches(target []byte) bool { return strings.HasPrefix(string(target), "/batched") }
@@ -31,7 +32,7 @@ func (s *slowSteps) Prepare(ctx context.Context, _ int) any {
 
 // frames encodes requests, such as "GET /a".
 func frames(requests ...string) []byte {
-	var l line
+	var l sender
 	for i, request := range requests {
 		method, target, _ := strings.Cut(request, " ")
 		l.queue(uint32(i), kindRequest, (&Request{Method: method, Target: target}).append)
@@ -39,7 +40,7 @@ func frames(requests ...string) []byte {
 	return l.queued
 }
 
-func TestRequestsShareOnlyAStepThatBeganAfterTheyCame(t *testing.T) {
+func TestBatcher_SharesOnlyAStepThatBeganAfterTheRequestArrived(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		began, answered := time.Now(), make(chan string, 16)
@@ -54,7 +55,7 @@ func TestRequestsShareOnlyAStepThatBeganAfterTheyCame(t *testing.T) {
 		for _, b := range [][]byte{
 			frames("GET /batched/a", "GET /other", "PUT /batched/write", "GET /batched/b"),
 			frames("GET /batched/lone"),
-			late[:len(late)-1], // the rest never comes, and nobody waits for it
+			late[:len(late)-1], // the last byte never arrives, and the batch must not wait for it
 		} {
 			if _, err := near.Write(b); err != nil {
 				t.Fatal(err)
@@ -72,32 +73,32 @@ func TestRequestsShareOnlyAStepThatBeganAfterTheyCame(t *testing.T) {
 			"/batched/a 1 1s", "/batched/b 1 1s", "/batched/c 2 1.2s", "/batched/d 2 1.2s",
 			"/batched/lone <nil> 100ms", "/batched/write <nil> 0s", "/other <nil> 0s",
 		}
-		if !slices.Equal(got, want) || s.underWay != 0 {
-			t.Errorf("answered %q, want %q; %d are under way", got, want, s.underWay)
+		if !slices.Equal(got, want) || s.inFlight != 0 {
+			t.Errorf("answered %q, want %q; %d are under way", got, want, s.inFlight)
 		}
 	})
 }
 
-func TestRequestsInABatchCountAsUnderWay(t *testing.T) {
+func TestBatcher_BatchedRequestsCountAsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connectWith(t, &slowSteps{}, func(*Response, *http.Request) bool { time.Sleep(time.Second); return true })
 		const tooMany = 10
 		outcomes := make(chan error)
-		for range mostUnderWay + tooMany {
+		for range maxInFlight + tooMany {
 			go func() { _, _, err := p.get(t.Context(), "/batched"); outcomes <- err }()
 		}
 		counts := map[error]int{}
-		for range mostUnderWay + tooMany {
+		for range maxInFlight + tooMany {
 			counts[<-outcomes]++
 		}
-		if counts[nil] != mostUnderWay || counts[ErrElsewhere] != tooMany {
+		if counts[nil] != maxInFlight || counts[ErrElsewhere] != tooMany {
 			t.Errorf("outcomes: %v", counts)
 		}
 	})
 }
 
-func TestARequestThatIsCancelledInABatchBeginsCancelled(t *testing.T) {
-	for _, later := range []time.Duration{0, 100 * time.Millisecond} { // while the batch gathers, and during its step
+func TestBatcher_CancelledRequestStartsWithACancelledContext(t *testing.T) {
+	for _, later := range []time.Duration{0, 100 * time.Millisecond} { // while the batch is being collected, and during its step
 		synctest.Test(t, func(t *testing.T) {
 			near, far := net.Pipe()
 			answered := make(chan string, 2)
@@ -109,7 +110,7 @@ func TestARequestThatIsCancelledInABatchBeginsCancelled(t *testing.T) {
 			go s.Serve(far, bufio.NewReader(far))
 			go func() { _, _ = io.Copy(io.Discard, near) }()
 			defer func() { _ = near.Close() }()
-			var cancel line
+			var cancel sender
 			cancel.queue(1, kindCancel, nil)
 			writes := [][]byte{frames("GET /batched/a", "GET /batched/b"), cancel.queued}
 			if later == 0 {

@@ -17,32 +17,35 @@ import (
 )
 
 var (
-	// ErrNotGranted: the server does not know the protocol. The connection is closed.
+	// ErrNotGranted means that the server did not accept the upgrade. The connection has been
+	// closed.
 	ErrNotGranted = errors.New("the connection is not upgraded")
-	// ErrElsewhere: the request had no effect, and the caller is to make it by HTTP alone.
+	// ErrElsewhere means that the request had no effect, and that the caller should send it by
+	// plain HTTP.
 	ErrElsewhere = errors.New("the request needs a connection of its own")
 )
 
-// Request is what is asked.
+// Request is a request to send over a shared connection.
 type Request struct {
 	Method string
 	Target string // path and query, escaped
-	Fields Fields // beside those of the connection
+	Fields Fields // in addition to the header of the connection
 	Body   []byte // at most MaxBody
-	// Room takes the answer if it fits, so that callers can use one buffer for many.
+	// Room is an optional buffer that receives the response if it fits, so that callers can reuse
+	// it.
 	Room []byte
 
-	alone bool // its pool has no other under way
+	alone bool // the pool has no other request in flight
 }
 
-// Answer is what came of it.
+// Answer is the response to a Request.
 type Answer struct {
 	Status int
 	Fields Fields
 	Body   []byte
 }
 
-// Response is the answer as net/http has it.
+// Response converts a to a net/http response.
 func (a Answer) Response() *http.Response {
 	h := http.Header{}
 	for name, value := range a.Fields.All() {
@@ -54,7 +57,7 @@ func (a Answer) Response() *http.Response {
 	}
 }
 
-// ReadAnswer reads a response of net/http whole, and closes its body.
+// ReadAnswer reads a whole net/http response, and closes its body.
 func ReadAnswer(res *http.Response) (Answer, error) {
 	defer func() { _ = res.Body.Close() }()
 	body, err := io.ReadAll(res.Body)
@@ -64,31 +67,31 @@ func ReadAnswer(res *http.Response) (Answer, error) {
 	return Answer{Status: res.StatusCode, Fields: FieldsOf(res.Header), Body: body}, nil
 }
 
-// Conn is a client's side of a connection. Any number of goroutines may use it.
+// Conn is the client side of a shared connection. It is safe for concurrent use.
 type Conn struct {
-	line    *line
-	leaving atomic.Bool // it takes no new requests; set with mu held
+	out     *sender
+	leaving atomic.Bool // no new requests are accepted; set with mu held
 
 	mu       sync.Mutex
-	asked    uint32           // guarded by mu; how many requests were sent, and so the id of the last one
-	answered uint32           // guarded by mu; how many of them were answered
+	sent     uint32           // guarded by mu; the number of requests sent, which is also the last ID
+	answered uint32           // guarded by mu; the number of responses received
 	calls    map[uint32]*call // guarded by mu
-	long     map[uint32]bool  // guarded by mu; the answers that are coming in pieces
-	heard    time.Time        // guarded by mu; when a frame came last, or the wait for one began
-	free     []*call          // guarded by mu; for requests to come
+	long     map[uint32]bool  // guarded by mu; IDs of the responses that are arriving in chunks
+	heard    time.Time        // guarded by mu; when the last frame arrived, or the wait for one began
+	free     []*call          // guarded by mu; calls for reuse
 }
 
-// call is a request that waits for its answer.
+// call is a request that waits for its response.
 type call struct {
-	done   chan struct{} // gets one
+	done   chan struct{} // receives one value when the call is complete
 	kind   byte
-	pieces []byte
+	chunks []byte
 	answer []byte
 	err    error
 }
 
-// Open has a new connection to a host upgraded. The fields of header are those of each request.
-// limit is how long the server may take none of what is sent.
+// Open upgrades a new connection to host. header is sent once and applies to all requests. limit is
+// the timeout of each write.
 func Open(ctx context.Context, conn net.Conn, host string, header http.Header, limit time.Duration) (*Conn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	r, err := http.NewRequest(http.MethodGet, "http://"+host+Path, nil)
@@ -113,18 +116,18 @@ func Open(ctx context.Context, conn net.Conn, host string, header http.Header, l
 		_ = conn.Close()
 		return nil, err
 	}
-	c := &Conn{line: newLine(conn, limit), calls: map[uint32]*call{}, long: map[uint32]bool{}}
+	c := &Conn{out: newSender(conn, limit), calls: map[uint32]*call{}, long: map[uint32]bool{}}
 	go c.read(in)
 	return c, nil
 }
 
-// Usable reports whether the connection takes new requests.
+// Usable reports whether the connection accepts new requests.
 func (c *Conn) Usable() bool { return !c.leaving.Load() }
 
-// Close ends the connection. Requests under way fail.
+// Close closes the connection. Requests in flight fail.
 func (c *Conn) Close() { c.end(net.ErrClosed) }
 
-// Leave ends the connection once all is answered.
+// Leave stops accepting new requests, and closes the connection once all responses have arrived.
 func (c *Conn) Leave() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,14 +135,15 @@ func (c *Conn) Leave() {
 	c.closeIfLeft()
 }
 
-// closeIfLeft ends a connection that is being left and has no calls. Called with mu held.
+// closeIfLeft closes the connection if it accepts no new requests and has no pending calls. mu must
+// be held.
 func (c *Conn) closeIfLeft() {
 	if c.leaving.Load() && len(c.calls) == 0 {
-		c.line.fail(net.ErrClosed)
+		c.out.fail(net.ErrClosed)
 	}
 }
 
-// read hands out the answers until the connection ends.
+// read delivers responses to their calls until the connection is closed.
 func (c *Conn) read(in *bufio.Reader) {
 	for room := make([]byte, maxFrame); ; {
 		switch id, kind, payload, err := readFrame(in, room); {
@@ -156,12 +160,12 @@ func (c *Conn) read(in *bufio.Reader) {
 	}
 }
 
-// receive gives a frame to its call, and returns the call if that completes it.
+// receive passes a frame to its call, and returns the call if it is now complete.
 func (c *Conn) receive(id uint32, kind byte, payload []byte) *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.heard = time.Now()
-	if kind == kindPiece {
+	if kind == kindChunk {
 		c.long[id] = true
 	} else {
 		delete(c.long, id)
@@ -171,8 +175,8 @@ func (c *Conn) receive(id uint32, kind byte, payload []byte) *call {
 	if one == nil { // the caller gave up
 		return nil
 	}
-	if kind == kindPiece {
-		one.pieces = append(one.pieces, payload...)
+	if kind == kindChunk {
+		one.chunks = append(one.chunks, payload...)
 		return nil
 	}
 	one.kind, one.answer = kind, append(one.answer, payload...)
@@ -181,7 +185,7 @@ func (c *Conn) receive(id uint32, kind byte, payload []byte) *call {
 	return one
 }
 
-// end fails the calls that wait.
+// end closes the connection and fails all pending calls with err.
 func (c *Conn) end(err error) {
 	if err == io.EOF {
 		err = io.ErrUnexpectedEOF
@@ -189,7 +193,7 @@ func (c *Conn) end(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaving.Store(true)
-	c.line.fail(err)
+	c.out.fail(err)
 	for _, one := range c.calls {
 		one.err = err
 		one.done <- struct{}{}
@@ -197,34 +201,34 @@ func (c *Conn) end(err error) {
 	clear(c.calls)
 }
 
-// mostDirect is the size of a request that an empty socket takes without waiting.
-const mostDirect = 2 << 10
+// maxDirect is the size of a request that an empty socket takes without waiting.
+const maxDirect = 2 << 10
 
 // After longestSilence without an answer a connection may be dead, and gets no new requests. So it is after
-// leastSilence if a caller has given up meanwhile, whose next requests would else fail too.
+// minSilence if a caller has given up meanwhile, whose next requests would else fail too.
 const (
-	longestSilence = time.Second
-	leastSilence   = 50 * time.Millisecond
+	maxSilence = time.Second
+	minSilence = 50 * time.Millisecond
 )
 
-// Do sends a request and waits for its answer, no longer than ctx lasts. sent reports, with an
-// error, whether the request may have had an effect.
+// Do sends a request and waits for its response until ctx is done. If it returns an error, sent
+// reports whether the request may have had an effect.
 func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err error) {
 	if ctx.Err() != nil {
 		return Answer{}, false, context.Cause(ctx)
 	}
 	head := r.headSize()
 	c.mu.Lock()
-	id, answered, idle := c.asked+1, c.answered, c.asked == c.answered
+	id, answered, idle := c.sent+1, c.answered, c.sent == c.answered
 	if idle {
 		c.heard = time.Now()
-	} else if time.Since(c.heard) > longestSilence {
+	} else if time.Since(c.heard) > maxSilence {
 		c.leaving.Store(true)
 		c.closeIfLeft()
 	}
 	var taken, first bool
 	if c.Usable() && len(c.long) == 0 && head <= maxHead && len(r.Body) <= MaxBody {
-		taken, first = c.line.offer(id, kindRequest, r.append)
+		taken, first = c.out.offer(id, kindRequest, r.append)
 	}
 	if !taken {
 		c.mu.Unlock()
@@ -232,19 +236,19 @@ func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err err
 	}
 	one := c.newCall()
 	one.answer = r.Room[:0]
-	c.asked, c.calls[id] = id, one
+	c.sent, c.calls[id] = id, one
 	c.mu.Unlock()
-	// The caller writes by itself only where that cannot block.
-	if first && (!idle || !r.alone || head+len(r.Body) > mostDirect || c.line.write()) {
-		go c.line.flush()
+	// The caller writes on its own goroutine only if the write cannot block.
+	if first && (!idle || !r.alone || head+len(r.Body) > maxDirect || c.out.write()) {
+		go c.out.flush()
 	}
 	select {
 	case <-one.done:
 	case <-ctx.Done():
-		if c.giveUp(id, answered) {
+		if c.abandon(id, answered) {
 			return Answer{}, true, context.Cause(ctx)
 		}
-		<-one.done // the answer is being handed over
+		<-one.done // the response is just being delivered
 	}
 	a, err = one.decode()
 	*one = call{done: one.done}
@@ -254,7 +258,7 @@ func (c *Conn) Do(ctx context.Context, r *Request) (a Answer, sent bool, err err
 	return a, err != ErrElsewhere, err
 }
 
-// newCall is called with mu held.
+// newCall returns an unused call. mu must be held.
 func (c *Conn) newCall() (one *call) {
 	if n := len(c.free); n > 0 {
 		one, c.free = c.free[n-1], c.free[:n-1]
@@ -263,27 +267,27 @@ func (c *Conn) newCall() (one *call) {
 	return &call{done: make(chan struct{}, 1)}
 }
 
-// giveUp cancels a call that began when so many were answered, and reports false if its outcome is
+// abandon cancels a call that began when so many were answered, and reports false if its outcome is
 // there. A connection that was silent all that time may be dead, and gets no new requests; the
 // other calls keep their own deadlines.
-func (c *Conn) giveUp(id, answered uint32) bool {
+func (c *Conn) abandon(id, answered uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.calls[id] == nil {
 		return false
 	}
 	delete(c.calls, id)
-	if c.answered == answered && time.Since(c.heard) >= leastSilence {
+	if c.answered == answered && time.Since(c.heard) >= minSilence {
 		c.leaving.Store(true)
 	}
 	c.closeIfLeft()
-	if _, first := c.line.offer(id, kindCancel, nil); first {
-		go c.line.flush()
+	if _, first := c.out.offer(id, kindCancel, nil); first {
+		go c.out.flush()
 	}
 	return true
 }
 
-// headSize is about what the request takes without its body.
+// headSize returns the approximate size of the request without its body.
 func (r *Request) headSize() int { return len(r.Method) + len(r.Target) + len(r.Fields) }
 
 func (r *Request) append(b []byte) []byte {
@@ -291,7 +295,7 @@ func (r *Request) append(b []byte) []byte {
 	return append(b, r.Body...)
 }
 
-// decode is the outcome of a call that is done.
+// decode returns the outcome of a completed call.
 func (c *call) decode() (a Answer, err error) {
 	switch {
 	case c.err != nil:
@@ -306,8 +310,8 @@ func (c *call) decode() (a Answer, err error) {
 	if err := f.Err(); err != nil {
 		return Answer{}, fmt.Errorf("the answer is %w", err)
 	}
-	if a.Body = f.Left; c.pieces != nil {
-		a.Body = append(c.pieces, f.Left...)
+	if a.Body = f.Left; c.chunks != nil {
+		a.Body = append(c.chunks, f.Left...)
 	}
 	return a, nil
 }

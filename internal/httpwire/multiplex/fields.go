@@ -7,25 +7,25 @@ import (
 	"slices"
 )
 
-// Fields are the header fields of a request or an answer, as a frame has them. Each is
+// Fields holds the header fields of a request or a response in their wire format. Each field is
 //
-//	number of the name (1) | name, if the number is 0 | value
+//	index in knownNames (1 byte) | name, if the index is 0 | value
 type Fields string
 
-// numbered are the names that travel as their index. The list is part of the protocol.
-var numbered = []string{
+// knownNames are the names that travel as their index. The list is part of the protocol.
+var knownNames = []string{
 	"", "Content-Type", "X-Consul-Index", "X-Consul-Knownleader", "X-Consul-Lastcontact", "Etag",
 	"X-Holdfast-Node", "X-Holdfast-Site", "X-Holdfast-Applied", "X-Holdfast-Staleness", "Idempotency-Key",
 }
 
 func appendField(b []byte, name, value string) []byte {
-	if n := slices.Index(numbered, name); n > 0 {
+	if n := slices.Index(knownNames, name); n > 0 {
 		return appendText(append(b, byte(n)), value)
 	}
 	return appendText(appendText(append(b, 0), name), value)
 }
 
-// FieldsOf lists the fields of a header.
+// FieldsOf encodes the fields of h.
 func FieldsOf(h http.Header) Fields {
 	var b []byte
 	for name, values := range h {
@@ -36,10 +36,11 @@ func FieldsOf(h http.Header) Fields {
 	return Fields(b)
 }
 
-// With adds a field.
+// With returns f with one more field.
 func (f Fields) With(name, value string) Fields { return Fields(appendField([]byte(f), name, value)) }
 
-// All yields names and values. What cannot be read ends them with an empty name.
+// All yields the name and the value of each field. Malformed input ends the sequence with an empty
+// name.
 func (f Fields) All() iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		for rest := f; rest != "" && yield(rest.next()); {
@@ -49,11 +50,11 @@ func (f Fields) All() iter.Seq2[string, string] {
 
 func (f *Fields) next() (name, value string) {
 	n := int((*f)[0])
-	ok := n < len(numbered)
+	ok := n < len(knownNames)
 	if *f = (*f)[1:]; n == 0 {
 		name, ok = f.text()
 	} else if ok {
-		name = numbered[n]
+		name = knownNames[n]
 	}
 	if value, whole := f.text(); ok && whole {
 		return name, value

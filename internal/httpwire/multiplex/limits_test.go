@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-func TestADeadlineHoldsWhileTheServerReadsNothing(t *testing.T) {
+func TestConn_HonorsDeadlinesWhileTheServerReadsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		go func() {
@@ -40,18 +40,18 @@ func TestADeadlineHoldsWhileTheServerReadsNothing(t *testing.T) {
 	})
 }
 
-// During an election a sound server is silent for seconds, just as one behind a dead link.
-func TestASilentConnectionGetsNoNewRequestsAndFailsNoOthers(t *testing.T) {
-	for _, patience := range []time.Duration{50 * time.Millisecond, 6 * time.Second} {
+// During an election a healthy server is silent for seconds, just like a server behind a dead link.
+func TestConn_SilenceStopsNewRequestsButNotPendingOnes(t *testing.T) {
+	for _, timeout := range []time.Duration{50 * time.Millisecond, 6 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			elected := make(chan struct{})
 			p := connect(t, func(*Response, *http.Request) bool { <-elected; return true })
 			other := make(chan error, 1)
 			go func() { _, _, err := p.get(t.Context(), "/other"); other <- err }()
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			if _, _, err := p.get(ctx, "/"); !errors.Is(err, context.DeadlineExceeded) || p.Usable() {
-				t.Errorf("after %v: %v, usable %v", patience, err, p.Usable())
+				t.Errorf("after %v: %v, usable %v", timeout, err, p.Usable())
 			}
 			close(elected)
 			if err := <-other; err != nil {
@@ -62,12 +62,12 @@ func TestASilentConnectionGetsNoNewRequestsAndFailsNoOthers(t *testing.T) {
 	}
 }
 
-func TestSlowRequestsHoldUpNoFurtherOne(t *testing.T) {
+func TestServer_DeclinesRequestsBeyondTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		over := make(chan struct{})
 		p := connect(t, func(*Response, *http.Request) bool { <-over; return true })
 		defer close(over)
-		for range mostUnderWay {
+		for range maxInFlight {
 			go func() { _, _, _ = p.get(t.Context(), "/") }()
 		}
 		synctest.Wait()
@@ -79,7 +79,7 @@ func TestSlowRequestsHoldUpNoFurtherOne(t *testing.T) {
 	})
 }
 
-func TestALongAnswerIsNotGatheredAtTheServer(t *testing.T) {
+func TestResponse_DoesNotBufferALongBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var want []byte
 		for i := range 200_000 {
@@ -101,14 +101,14 @@ func TestALongAnswerIsNotGatheredAtTheServer(t *testing.T) {
 	})
 }
 
-func TestAFrameThatClaimsTooMuchGetsNoMemory(t *testing.T) {
+func TestReadFrame_RejectsAnOversizedFrameWithoutAllocating(t *testing.T) {
 	in := bufio.NewReader(bytes.NewReader([]byte{0, 0x10, 0, 0, 0, 0, 0, 1, kindRequest}))
 	if _, _, payload, err := readFrame(in, nil); err == nil || payload != nil {
 		t.Errorf("%d bytes, %v", len(payload), err)
 	}
 }
 
-func TestARequestCannotChangeWhoTheClientIs(t *testing.T) {
+func TestServer_DeclinesFieldsThatIdentifyTheClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t, func(_ *Response, r *http.Request) bool {
 			t.Errorf("the handler got %v", r.Header)
@@ -121,7 +121,7 @@ func TestARequestCannotChangeWhoTheClientIs(t *testing.T) {
 	})
 }
 
-func TestNoRequestQueuesBehindSilenceOrALongAnswer(t *testing.T) {
+func TestConn_DoesNotQueueBehindSilenceOrALongResponse(t *testing.T) {
 	for _, behind := range []struct {
 		bytes int
 		wait  time.Duration
@@ -134,7 +134,7 @@ func TestNoRequestQueuesBehindSilenceOrALongAnswer(t *testing.T) {
 				}
 				return true
 			})
-			time.Sleep(10 * time.Second) // to be idle is not to be silent
+			time.Sleep(10 * time.Second) // idle time must not count as silence
 			first := make(chan error, 1)
 			go func() { _, _, err := p.Do(t.Context(), &Request{Method: "PUT", Target: "/"}); first <- err }()
 			time.Sleep(behind.wait)
@@ -151,7 +151,7 @@ func TestNoRequestQueuesBehindSilenceOrALongAnswer(t *testing.T) {
 	}
 }
 
-func TestAnImpatientRequestTakesTheConnectionFromNobody(t *testing.T) {
+func TestConn_StaysUsableAfterAVeryShortTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t, func(*Response, *http.Request) bool { time.Sleep(5 * time.Millisecond); return true })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -162,11 +162,11 @@ func TestAnImpatientRequestTakesTheConnectionFromNobody(t *testing.T) {
 	})
 }
 
-func TestServer_BoundsTheBytesUnderWay(t *testing.T) {
+func TestServer_LimitsTheBytesInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		over := make(chan struct{})
 		p := connect(t, func(*Response, *http.Request) bool { <-over; return true })
-		const requests = 2 * maxBytesUnderWay / MaxBody
+		const requests = 2 * maxBytesInFlight / MaxBody
 		results := make(chan error, requests)
 		put := func() {
 			_, _, err := p.Do(t.Context(), &Request{Method: "PUT", Target: "/", Body: make([]byte, MaxBody)})

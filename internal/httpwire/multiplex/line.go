@@ -12,35 +12,35 @@ import (
 	"time"
 )
 
-// line is the sending half of a connection. Senders queue their frames, and the first of them sees to
+// sender is the sending half of a connection. Senders queue their frames, and the first of them sees to
 // it that the queue is written, with one system call.
-type line struct {
+type sender struct {
 	conn net.Conn
-	// limit is how long the other side may take over one write.
+	// limit is the timeout of each write.
 	limit time.Duration
-	// flushers are the goroutines that send has started.
+	// flushers tracks the goroutines that send has started.
 	flushers sync.WaitGroup
 
 	mu       sync.Mutex
-	drained  sync.Cond // of mu: the queue was taken
+	drained  sync.Cond // uses mu; signaled when the queue has been taken for writing
 	queued   []byte    // guarded by mu
 	spare    []byte    // guarded by mu
 	flushing bool      // guarded by mu
 	err      error     // guarded by mu
 }
 
-// mostQueued is the size from which the queue is full.
-const mostQueued = 256 << 10
+// maxQueued is the size from which the queue is full.
+const maxQueued = 256 << 10
 
-func newLine(conn net.Conn, limit time.Duration) *line {
-	l := &line{conn: conn, limit: limit}
+func newSender(conn net.Conn, limit time.Duration) *sender {
+	l := &sender{conn: conn, limit: limit}
 	l.drained.L = &l.mu
 	return l
 }
 
-// queue appends a frame with the payload of fill, and reports whether the caller must flush. Called
-// with mu held.
-func (l *line) queue(id uint32, kind byte, fill func([]byte) []byte) (first bool) {
+// queue appends a frame whose payload is appended by fill, which may be nil. It reports whether the
+// caller must flush. mu must be held.
+func (l *sender) queue(id uint32, kind byte, fill func([]byte) []byte) (first bool) {
 	start := len(l.queued)
 	b := append(binary.BigEndian.AppendUint32(append(l.queued, 0, 0, 0, 0), id), kind)
 	if fill != nil {
@@ -51,21 +51,23 @@ func (l *line) queue(id uint32, kind byte, fill func([]byte) []byte) (first bool
 	return first
 }
 
-// offer queues a frame, unless the queue is full or the line broken.
-func (l *line) offer(id uint32, kind byte, fill func([]byte) []byte) (taken, first bool) {
+// offer queues a frame, unless the queue is full or the connection has failed. first reports
+// whether the caller must flush.
+func (l *sender) offer(id uint32, kind byte, fill func([]byte) []byte) (taken, first bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.err != nil || len(l.queued) > mostQueued {
+	if l.err != nil || len(l.queued) > maxQueued {
 		return false, false
 	}
 	return true, l.queue(id, kind, fill)
 }
 
-// send waits for room in the queue, and sends a frame. alone says that no other is about to follow.
-func (l *line) send(id uint32, kind byte, fill func([]byte) []byte, alone bool) error {
-	room := mostQueued
-	if kind == kindPiece {
-		room = MaxBody // the rest is for short answers
+// send waits for room in the queue, and sends a frame. alone means that no other frame is about to
+// follow.
+func (l *sender) send(id uint32, kind byte, fill func([]byte) []byte, alone bool) error {
+	room := maxQueued
+	if kind == kindChunk {
+		room = MaxBody // leave the rest of the queue for short responses
 	}
 	l.mu.Lock()
 	for len(l.queued) > room && l.err == nil {
@@ -76,7 +78,7 @@ func (l *line) send(id uint32, kind byte, fill func([]byte) []byte, alone bool) 
 	l.mu.Unlock()
 	switch {
 	case !first:
-	case kind != kindAnswer: // the sender has more to do than to write for others
+	case kind != kindAnswer: // the caller has more work to do, so it must not get stuck flushing for others
 		l.flushers.Go(l.flush)
 	case !alone || l.write():
 		l.flush()
@@ -85,14 +87,14 @@ func (l *line) send(id uint32, kind byte, fill func([]byte) []byte, alone bool) 
 }
 
 // flush writes the queue until it is empty.
-func (l *line) flush() {
+func (l *sender) flush() {
 	for more := true; more; more = l.write() {
-		runtime.Gosched() // goroutines that are about to send join this write
+		runtime.Gosched() // let goroutines that are about to send join this write
 	}
 }
 
-// write writes what is queued, and reports whether the caller must go on flushing.
-func (l *line) write() (more bool) {
+// write writes the queued frames, and reports whether the caller must continue to flush.
+func (l *sender) write() (more bool) {
 	l.mu.Lock()
 	out := l.queued
 	l.queued, l.spare = l.spare, nil
@@ -108,24 +110,24 @@ func (l *line) write() (more bool) {
 	return l.flushing
 }
 
-// fail ends the line.
-func (l *line) fail(err error) {
+// fail records the first error and closes the connection.
+func (l *sender) fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err == nil {
 		l.err = err
-		go func() { _ = l.conn.Close() }() // with TLS that waits for the other side
+		go func() { _ = l.conn.Close() }() // closing a TLS connection can block on the peer
 	}
 	l.drained.Broadcast()
 }
 
-// frameBuffered reports whether readFrame would not wait.
+// frameBuffered reports whether a whole frame is buffered, so that readFrame would not block.
 func frameBuffered(r *bufio.Reader) bool {
 	b, _ := r.Peek(r.Buffered())
 	return len(b) >= frameHead && uint64(len(b)-4) >= uint64(binary.BigEndian.Uint32(b))
 }
 
-// readFrame reads a frame. The payload is in room if it fits there.
+// readFrame reads one frame. It stores the payload in room if it fits.
 func readFrame(r *bufio.Reader, room []byte) (id uint32, kind byte, payload []byte, err error) {
 	head, err := r.Peek(frameHead)
 	if err != nil {
@@ -135,7 +137,7 @@ func readFrame(r *bufio.Reader, room []byte) (id uint32, kind byte, payload []by
 	if size < frameHead-4 || size > maxFrame {
 		return 0, 0, nil, errors.New("a frame of an impossible size")
 	}
-	_, _ = r.Discard(frameHead) // it is buffered
+	_, _ = r.Discard(frameHead) // cannot fail, because the bytes are buffered
 	n := int(size - (frameHead - 4))
 	payload = slices.Grow(room[:0], n)[:n]
 	_, err = io.ReadFull(r, payload)

@@ -1,24 +1,25 @@
-// Package multiplex carries many HTTP requests over one connection at the same time, so that a
-// system call, and a packet, serve many of them.
+// Package multiplex carries many concurrent HTTP requests over one connection, so that they share
+// system calls and packets.
 //
-// A client asks for it with an upgrade of HTTP/1.1, which only a node of Holdfast grants: what
-// stands in between, and nodes that do not know it, answer otherwise, and the client goes on as
-// usual. From then on both sides send frames:
+// A client requests the protocol with an HTTP/1.1 upgrade, which only a Holdfast node accepts. If a
+// proxy or an older node responds differently, the client continues with plain HTTP. After the
+// upgrade, both sides send frames:
 //
-//	size (4) | id (4) | kind (1) | payload
+//	size (4 bytes) | id (4) | kind (1) | payload
 //
-// where size counts what follows it, and id is the client's number for a request. Numbers are
-// big endian; within a payload, numbers are uvarints and texts a uvarint length and their bytes.
+// size counts the bytes that follow it, and id is the number that the client gave the request. Both
+// are big endian. In a payload, numbers are uvarints, and strings are a uvarint length followed by
+// the bytes. The kinds of frames, with their payload or meaning, are:
 //
-//	request    method | target | Fields, as a text | body
-//	answer     status | Fields, as a text | body
-//	cancel     nobody waits for the answer any more
-//	piece      a part of a long body; the answer follows with the last one
-//	elsewhere  the request had no effect: ask by HTTP alone
-//	broken     the answer broke off
-//	leave      send no new requests here
+//	request    method | target | Fields, as a string | body
+//	answer     status | Fields, as a string | body
+//	cancel     the client no longer waits for the response
+//	chunk      part of a long body; the answer frame carries the last part
+//	elsewhere  the request had no effect, and must be sent by plain HTTP
+//	broken     the response was aborted
+//	leave      the client must send no new requests on this connection
 //
-// The fields of the upgrade's own header are those of each request, too.
+// The header fields of the upgrade request apply to every request on the connection.
 package multiplex
 
 import (
@@ -27,11 +28,11 @@ import (
 )
 
 const (
-	// Path is what is asked for, and Protocol what the connection is to be upgraded to.
+	// Path is the path of the upgrade request, and Protocol the value of its Upgrade header.
 	Path     = "/v1/multiplex"
 	Protocol = "holdfast-frames/2"
 
-	// MaxBody is the largest body of a request, and of the answer to a read.
+	// MaxBody is the maximum body size of a request, and of the response to a read.
 	MaxBody = 64 << 10
 )
 
@@ -42,15 +43,15 @@ const (
 	kindElsewhere
 	kindBroken
 	kindLeave
-	kindPiece
+	kindChunk
 )
 
 const (
 	frameHead  = 4 + 4 + 1
 	readBuffer = 32 << 10
-	// maxFrame bounds what a frame may claim to hold.
+	// maxFrame is the maximum size that a frame may declare.
 	maxFrame = MaxBody + 2*maxHead
-	// maxHead bounds the target and the fields of a request.
+	// maxHead is the maximum total size of the method, the target and the fields of a request.
 	maxHead = 8 << 10
 )
 
@@ -58,9 +59,9 @@ func appendText[T string | []byte](b []byte, s T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// Suits reports whether a request for a target may share a connection: it is about a key, a
-// transaction or a session, and asks neither to wait nor for a listing. The others take a connection
-// each, which is how a server bounds their number.
+// Suits reports whether a request for target may share a connection. It must be for a key, a
+// transaction or a session, and must neither block nor list keys. Other requests need a connection
+// each, which lets the server limit their number.
 func Suits(target string) bool {
 	path, query, _ := strings.Cut(target, "?")
 	if !strings.HasPrefix(path, "/v1/kv/") && path != "/v1/txn" && !strings.HasPrefix(path, "/v1/session/") {

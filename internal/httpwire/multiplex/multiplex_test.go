@@ -17,14 +17,14 @@ import (
 	"time"
 )
 
-// pair is a client and a server that answers it, with a line between them.
+// pair is a client that is connected to a server by an in-memory pipe.
 type pair struct {
 	*Conn
 	stopping chan struct{}
-	served   chan struct{} // closed when the server has ended
+	served   chan struct{} // closed when Serve has returned
 }
 
-// connect is called in virtual time.
+// connect returns a connected pair. It must be called in a synctest bubble.
 func connect(t *testing.T, answer func(w *Response, r *http.Request) bool) *pair {
 	t.Helper()
 	return connectWith(t, nil, answer)
@@ -59,9 +59,9 @@ func (p *pair) get(ctx context.Context, target string) (string, bool, error) {
 	return fmt.Sprint(a.Status, " ", a.Response().Header.Get("X-Index"), " ", string(a.Body)), sent, err
 }
 
-func TestManyRequestsShareAConnectionAndWaitForNoOther(t *testing.T) {
+func TestConn_ConcurrentRequestsDoNotBlockEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const many = mostUnderWay - 1
+		const many = maxInFlight - 1
 		slow := make(chan struct{})
 		p := connect(t, func(w *Response, r *http.Request) bool {
 			if r.URL.Path == "/slow" {
@@ -102,7 +102,7 @@ func TestManyRequestsShareAConnectionAndWaitForNoOther(t *testing.T) {
 	})
 }
 
-func TestWhoGivesUpEndsHisRequestAlone(t *testing.T) {
+func TestConn_CancelAffectsOnlyItsOwnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ended []string
 		var mu sync.Mutex
@@ -117,11 +117,11 @@ func TestWhoGivesUpEndsHisRequestAlone(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		time.AfterFunc(time.Second/2, func() { _, _, _ = p.get(t.Context(), "/quick") }) // the server is not silent
+		time.AfterFunc(time.Second/2, func() { _, _, _ = p.get(t.Context(), "/quick") }) // so that the connection is not silent
 		if _, sent, err := p.get(ctx, "/given-up"); !errors.Is(err, context.DeadlineExceeded) || !sent {
 			t.Errorf("given up: %v", err)
 		}
-		for range 3 { // the worker serves on
+		for range 3 { // the worker keeps serving
 			if s, _, err := p.get(t.Context(), "/quick"); err != nil || s != "200  " {
 				t.Errorf("another one: %s, %v", s, err)
 			}
@@ -135,7 +135,7 @@ func TestWhoGivesUpEndsHisRequestAlone(t *testing.T) {
 	})
 }
 
-func TestALongAnswerToAReadNeedsAConnectionOfItsOwn(t *testing.T) {
+func TestServer_DeclinesAReadWithALongResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t, func(w *Response, r *http.Request) bool {
 			if r.URL.Path == "/broken" {
@@ -156,12 +156,12 @@ func TestALongAnswerToAReadNeedsAConnectionOfItsOwn(t *testing.T) {
 	})
 }
 
-// A server that stops answers what it was asked, and has new requests go elsewhere.
-func TestAServerThatStopsSendsItsClientsAway(t *testing.T) {
+// A server that stops must finish the requests in flight, and send new ones elsewhere.
+func TestServer_DismissesClientsWhenItStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t, func(_ *Response, r *http.Request) bool {
 			if r.URL.Path == "/slow" {
-				time.Sleep(20 * time.Second) // longer than it waits for the client to leave
+				time.Sleep(20 * time.Second) // longer than leaveTimeout
 			}
 			return true
 		})
@@ -180,7 +180,7 @@ func TestAServerThatStopsSendsItsClientsAway(t *testing.T) {
 	})
 }
 
-func TestAnIdleConnectionIsGivenBack(t *testing.T) {
+func TestServer_ClosesAnIdleConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t, func(*Response, *http.Request) bool { return true })
 		if _, _, err := p.get(t.Context(), "/"); err != nil {
@@ -193,7 +193,7 @@ func TestAnIdleConnectionIsGivenBack(t *testing.T) {
 	})
 }
 
-func TestWhoDoesNotKnowTheProtocolIsLeftAlone(t *testing.T) {
+func TestOpen_FailsIfTheServerRejectsTheUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		go func() {
@@ -206,7 +206,7 @@ func TestWhoDoesNotKnowTheProtocolIsLeftAlone(t *testing.T) {
 	})
 }
 
-// Whatever comes, it is a request or an error.
+// Any payload must parse to a valid request or to an error.
 func FuzzRequest(f *testing.F) {
 	r := Request{Method: "PUT", Target: "/a?b", Fields: Fields("").With("A", "b").With("C", ""), Body: []byte("body")}
 	f.Add(r.append(nil))
@@ -214,8 +214,8 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		w := &worker{s: &Server{Base: &http.Request{Header: http.Header{}}}, parent: t.Context()}
 		w.begin()
-		defer w.end()
-		if err := w.take(payload); err == nil && w.r.URL.Path == "" {
+		defer w.cancel()
+		if err := w.parse(payload); err == nil && w.r.URL.Path == "" {
 			t.Errorf("%q is a request for nothing", payload)
 		}
 		for name, value := range Fields(payload).All() {

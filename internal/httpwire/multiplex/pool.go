@@ -11,63 +11,66 @@ import (
 )
 
 const (
-	// MostConns is how many connections a pool has at most. It uses one more for each perConn requests
-	// under way: the fewer there are, the more requests share a system call.
+	// MostConns is the maximum number of connections in a pool. The pool uses one more connection
+	// for every perConn requests in flight, because fewer connections let more requests share a
+	// system call.
 	MostConns = 8
-	perConn   = mostUnderWay / 2
-	// worthUpgrade is after how many requests a pool connects although each was alone. A program that
-	// makes fewer would only pay for the connection.
+	perConn   = maxInFlight / 2
+	// worthUpgrade is the number of requests after which a pool connects even if no requests have
+	// overlapped. For a program that makes fewer requests, the connection would cost more than it
+	// saves.
 	worthUpgrade = 32
-	// plainFor is how long a pool does not ask again after a refused upgrade, and retryAfter after a
-	// failed connection.
+	// plainFor is how long a pool waits before it tries again after a rejected upgrade. retryAfter
+	// is how long it waits after a failed connection attempt.
 	plainFor   = time.Minute
 	retryAfter = time.Second
-	// With more than fewRequests under way, further ones wait for a connection that is being made, up to
-	// dialPatience. Else each of a burst would make one of its own.
-	fewRequests  = 8
-	dialPatience = 100 * time.Millisecond
+	// With more than fewRequests in flight, further requests wait up to dialWait for a connection
+	// that is being established. Otherwise each request of a burst would open its own connection.
+	fewRequests = 8
+	dialWait    = 100 * time.Millisecond
 )
 
-// Pool has a client's connections to one server. It makes them in the background: no request waits
-// long for one, or fails with one that cannot be made.
+// Pool holds a client's shared connections to one server. It connects in the background, so no
+// request waits long for a connection, or fails because a connection could not be established.
 type Pool struct {
-	// Dial connects to the server, which calls itself Host.
+	// Dial connects to the server. Host is the value of the Host header.
 	Dial func(context.Context) (net.Conn, error)
 	Host string
-	// Header has the fields of each request.
+	// Header holds the fields that apply to every request.
 	Header http.Header
-	// DialTimeout bounds the making of a connection, WriteTimeout one write to it.
+	// DialTimeout is the timeout for establishing a connection, and WriteTimeout the timeout of
+	// each write.
 	DialTimeout, WriteTimeout time.Duration
 
-	underWay  atomic.Int64
+	inFlight  atomic.Int64
 	requests  atomic.Int64
-	notBefore atomic.Pointer[time.Time] // the pool makes no connection until then
+	notBefore atomic.Pointer[time.Time] // the pool does not connect before this time
 	closed    atomic.Bool
 	slots     [MostConns]slot
 }
 
-// slot is the place of a connection.
+// slot holds one connection of a pool.
 type slot struct {
 	conn       atomic.Pointer[Conn]
-	connecting atomic.Pointer[chan struct{}] // nil unless one is being made; closed when nobody is to wait for it
+	connecting atomic.Pointer[chan struct{}] // nil unless connecting; closed when requests should stop waiting
 }
 
-// Do is Conn.Do over one of the connections. Where the request cannot share one, it is
-// the result of plain, which makes the request by HTTP alone.
+// Do sends r over one of the connections, like [Conn.Do]. If the request cannot share a connection,
+// Do returns the result of plain, which must send it by plain HTTP.
 func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, error)) (a Answer, sent bool, err error) {
 	if !Suits(r.Target) {
 		return plain()
 	}
-	underWay, nth := p.underWay.Add(1), p.requests.Add(1)
-	defer p.underWay.Add(-1)
-	r.alone = underWay == 1
-	s := &p.slots[nth%min(MostConns, 1+underWay/perConn)]
+	inFlight, nth := p.inFlight.Add(1), p.requests.Add(1)
+	defer p.inFlight.Add(-1)
+	r.alone = inFlight == 1
+	s := &p.slots[nth%min(MostConns, 1+inFlight/perConn)]
 	conn := s.conn.Load()
 	if conn == nil || !conn.Usable() {
 		if !r.alone || nth > worthUpgrade {
 			p.connect(s, conn)
 		}
-		if underWay > fewRequests {
+		if inFlight > fewRequests {
 			conn = s.await(ctx)
 		}
 	}
@@ -75,14 +78,15 @@ func (p *Pool) Do(ctx context.Context, r *Request, plain func() (Answer, bool, e
 		return plain()
 	}
 	a, sent, err = conn.Do(ctx, r)
-	// A kept connection may have died unnoticed. Then a read is made again, as net/http does.
+	// An idle connection may have died unnoticed. In that case a read is retried, as net/http does.
 	if errors.Is(err, ErrElsewhere) || err != nil && r.Method == http.MethodGet && ctx.Err() == nil {
 		return plain()
 	}
 	return a, sent, err
 }
 
-// await returns what the slot has once no connection is about to be made.
+// await waits briefly for a pending connection attempt, and returns the slot's connection, which
+// may be nil.
 func (s *slot) await(ctx context.Context) *Conn {
 	if over := s.connecting.Load(); over != nil {
 		select {
@@ -93,7 +97,7 @@ func (s *slot) await(ctx context.Context) *Conn {
 	return s.conn.Load()
 }
 
-// connect begins to replace the connection of a slot.
+// connect starts to replace the connection of a slot in the background.
 func (p *Pool) connect(s *slot, old *Conn) {
 	if t := p.notBefore.Load(); p.closed.Load() || t != nil && time.Now().Before(*t) {
 		return
@@ -102,11 +106,11 @@ func (p *Pool) connect(s *slot, old *Conn) {
 	if !s.connecting.CompareAndSwap(nil, &over) {
 		return
 	}
-	go func() { // for at most DialTimeout
+	go func() { // runs for at most DialTimeout
 		defer s.connecting.Store(nil)
 		endWait := sync.OnceFunc(func() { close(over) })
 		defer endWait()
-		defer time.AfterFunc(dialPatience, endWait).Stop()
+		defer time.AfterFunc(dialWait, endWait).Stop()
 		switch conn, err := p.open(); {
 		case errors.Is(err, ErrNotGranted):
 			p.notBefore.Store(new(time.Now().Add(plainFor)))
@@ -128,7 +132,7 @@ func (p *Pool) open() (*Conn, error) {
 	return Open(ctx, conn, p.Host, p.Header, p.WriteTimeout)
 }
 
-// Close ends each connection once its requests are answered. Later ones go by HTTP alone.
+// Close closes each connection once its requests are complete. Later requests use plain HTTP.
 func (p *Pool) Close() {
 	p.closed.Store(true)
 	for i := range p.slots {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// dialAfter connects, after so long, to a server that answers everything.
+// dialAfter returns a dial function that takes d to connect to a server that accepts every request.
 func dialAfter(d time.Duration) func(context.Context) (net.Conn, error) {
 	return func(context.Context) (net.Conn, error) {
 		time.Sleep(d)
@@ -30,13 +30,13 @@ func dialAfter(d time.Duration) func(context.Context) (net.Conn, error) {
 	}
 }
 
-// Each request that goes by HTTP alone costs a connection, and with TLS a handshake.
-func TestABurstWaitsForAMomentForTheConnectionThatItCanShare(t *testing.T) {
+// Each request that uses plain HTTP costs a connection, and with TLS also a handshake.
+func TestPool_BurstWaitsBrieflyForASharedConnection(t *testing.T) {
 	const burst = 300
 	for _, c := range []struct {
 		dial, waits time.Duration
 		plain       int64
-	}{{10 * time.Millisecond, 10 * time.Millisecond, fewRequests}, {time.Second, dialPatience, burst}} {
+	}{{10 * time.Millisecond, 10 * time.Millisecond, fewRequests}, {time.Second, dialWait, burst}} {
 		synctest.Test(t, func(t *testing.T) {
 			p := &Pool{Dial: dialAfter(c.dial), Host: "host", Header: http.Header{}, DialTimeout: time.Minute, WriteTimeout: time.Second}
 			const takes = 5 * time.Second

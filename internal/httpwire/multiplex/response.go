@@ -8,10 +8,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/header"
 )
 
-// Response gathers an answer.
+// Response is the http.ResponseWriter of a request on a shared connection. It buffers the response.
 type Response struct {
 	header.Head
-	line       *line
+	out        *sender
 	id         uint32
 	repeatable bool // the request is a read
 	declined   bool
@@ -28,20 +28,23 @@ func (w *Response) release() {
 	responses.Put(w)
 }
 
-// Prepared is what the Batcher has prepared for the request; nil when it was in no batch.
+// Prepared returns the result of [Batcher.Prepare] for the request, or nil if the request was not
+// in a batch.
 func (w *Response) Prepared() any { return w.prepared }
 
-// SetReadDeadline does nothing: the request has come whole.
+// SetReadDeadline does nothing, because the whole request has already arrived.
 func (*Response) SetReadDeadline(time.Time) error { return nil }
 
-// SetWriteDeadline does nothing: the line has deadlines of its own.
+// SetWriteDeadline does nothing, because the connection has its own deadlines.
 func (*Response) SetWriteDeadline(time.Time) error { return nil }
 
-// Decline has the client make the request by HTTP alone. The request must have had no effect.
+// Decline tells the client to send the request by plain HTTP instead. The request must have had no
+// effect.
 func (w *Response) Decline() { w.declined = true }
 
-// Write implements io.Writer. A read with a long answer is declined. A write cannot be made again:
-// its long answer leaves in pieces, between the answers of others.
+// Write implements io.Writer. If the response to a read exceeds MaxBody, the read is declined. A
+// write cannot be repeated, so its long response is sent in chunks, interleaved with other
+// responses.
 func (w *Response) Write(b []byte) (int, error) {
 	w.WriteHeaderNow()
 	if w.declined || w.repeatable && len(w.body)+len(b) > MaxBody {
@@ -51,7 +54,7 @@ func (w *Response) Write(b []byte) (int, error) {
 	rest := b
 	for room := MaxBody - len(w.body); len(rest) > room; room = MaxBody {
 		piece := func(to []byte) []byte { return append(append(to, w.body...), rest[:room]...) }
-		if err := w.line.send(w.id, kindPiece, piece, false); err != nil {
+		if err := w.out.send(w.id, kindChunk, piece, false); err != nil {
 			return len(b) - len(rest), err
 		}
 		w.body, rest = w.body[:0], rest[room:]
@@ -60,7 +63,7 @@ func (w *Response) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// append appends the payload of the answer.
+// append appends the payload of the answer frame to b.
 func (w *Response) append(b []byte) []byte {
 	var room [256]byte
 	fields := room[:0]

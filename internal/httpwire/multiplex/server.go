@@ -14,54 +14,56 @@ import (
 	"time"
 )
 
-// Server answers the requests that come over one connection.
+// Server serves the requests of one shared connection.
 type Server struct {
-	// Base is the request that asked for the upgrade. Its header, host and address are those of
-	// each request, its context is the parent of theirs.
+	// Base is the upgrade request. Every request inherits its header, host and remote address, and
+	// has a context that is derived from its context.
 	Base *http.Request
-	// Answer answers a request, and reports whether the answer is whole.
+	// Answer handles a request, and reports whether the response is complete.
 	Answer func(w *Response, r *http.Request) (whole bool)
 	// Batcher may be nil.
 	Batcher Batcher
-	// WriteTimeout is how long the client may take none of an answer, IdleTimeout how long it may
-	// ask for nothing.
+	// WriteTimeout is the timeout of each write to the client. IdleTimeout is how long the client
+	// may go without sending a request.
 	WriteTimeout, IdleTimeout time.Duration
-	// Stopping is closed when the client is to go elsewhere. What it has asked is answered.
+	// Stopping is closed when the client should move to another connection. Requests in flight are
+	// still served.
 	Stopping <-chan struct{}
 
-	line      *line
+	out       *sender
 	dismissed atomic.Bool // the client was told to leave
 	running   sync.WaitGroup
-	batch     []task // that is gathering; it belongs to read
+	batch     []task // the batch that is being collected; used only by read
 
 	mu       sync.Mutex
-	queue    []task    // guarded by mu; from taken on, the requests that no worker has begun
+	queue    []task    // guarded by mu; queue[taken:] holds the requests that no worker has started
 	taken    int       // guarded by mu
-	workers  []*worker // guarded by mu; all
+	workers  []*worker // guarded by mu; both busy and idle workers
 	idle     []*worker // guarded by mu
-	underWay int       // guarded by mu; how many requests were taken in and not answered
-	bytes    int       // guarded by mu; the size of their payloads
-	called   bool      // guarded by mu; a worker is on its way to the queue
-	ended    bool      // guarded by mu; no more requests come
+	inFlight int       // guarded by mu; requests that were accepted and have no response yet
+	bytes    int       // guarded by mu; total size of their payloads
+	waking   bool      // guarded by mu; a worker has been woken and has not reached the queue yet
+	ended    bool      // guarded by mu; no more requests will arrive
 }
 
-// mostUnderWay and maxBytesUnderWay limit the requests of a connection that are under way. Further
+// maxInFlight and maxBytesUnderWay limit the requests of a connection that are under way. Further
 // ones are declined, and the client sends them by plain HTTP.
 const (
-	mostUnderWay     = 1024
-	maxBytesUnderWay = 8 << 20
+	maxInFlight      = 1024
+	maxBytesInFlight = 8 << 20
 )
 
-// leavePatience is how long a client that was told to leave may take to do so. Over a slow line its last
+// leaveTimeout is how long a client that was told to leave may take to do so. Over a slow line its last
 // requests take seconds; one that is frozen delays the end of the server by as much.
-const leavePatience = 5 * time.Second
+const leaveTimeout = 5 * time.Second
 
-// Serve answers until the client leaves or the connection is closed, and returns when all is answered.
+// Serve serves requests until the client leaves or the connection is closed. It returns when all
+// handlers have finished.
 func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
-	s.line = newLine(conn, s.WriteTimeout)
+	s.out = newSender(conn, s.WriteTimeout)
 	ctx, cancel := context.WithCancel(s.Base.Context())
 	defer cancel()
-	defer s.line.fail(net.ErrClosed)
+	defer s.out.fail(net.ErrClosed)
 	left := make(chan struct{})
 	s.running.Go(func() {
 		select {
@@ -72,34 +74,35 @@ func (s *Server) Serve(conn net.Conn, in *bufio.Reader) {
 	})
 	early, _ := in.Peek(in.Buffered())
 	if err := s.read(ctx, bufio.NewReaderSize(io.MultiReader(bytes.NewReader(early), conn), readBuffer)); err != nil {
-		s.line.fail(net.ErrClosed)
-		cancel() // nobody hears the answers
+		s.out.fail(net.ErrClosed)
+		cancel() // the responses can no longer be delivered
 	}
 	close(left)
-	s.endWorkers()
+	s.stopWorkers()
 	s.running.Wait()
-	s.line.flushers.Wait()
+	s.out.flushers.Wait()
 }
 
-// dismiss has the client open no new requests here, and go once it has its answers.
+// dismiss tells the client to send no new requests, and to disconnect once it has all responses.
 func (s *Server) dismiss() {
 	s.mu.Lock()
 	s.dismissed.Store(true)
-	_ = s.line.conn.SetReadDeadline(time.Now().Add(leavePatience))
+	_ = s.out.conn.SetReadDeadline(time.Now().Add(leaveTimeout))
 	s.mu.Unlock()
-	_ = s.line.send(0, kindLeave, nil, true)
+	_ = s.out.send(0, kindLeave, nil, true)
 }
 
-// extendDeadline gives the client the whole of IdleTimeout, unless it was dismissed.
+// extendDeadline restarts the idle timeout, unless the client was dismissed.
 func (s *Server) extendDeadline() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.dismissed.Load() {
-		_ = s.line.conn.SetReadDeadline(time.Now().Add(s.IdleTimeout))
+		_ = s.out.conn.SetReadDeadline(time.Now().Add(s.IdleTimeout))
 	}
 }
 
-// read takes requests in until the client has left. An error means that it hears no answers.
+// read dispatches requests until the client has left. An error means that responses can no longer
+// be delivered.
 func (s *Server) read(ctx context.Context, in *bufio.Reader) error {
 	s.extendDeadline()
 	for extended := time.Now(); ; {
@@ -123,7 +126,7 @@ func (s *Server) read(ctx context.Context, in *bufio.Reader) error {
 		case kind == kindCancel:
 			s.cancel(id)
 		case kind == kindRequest && !s.dispatch(ctx, task{id: id, payload: payload, alone: in.Buffered() == 0}):
-			_ = s.line.send(id, kindElsewhere, nil, false) // a broken line fails the next read
+			_ = s.out.send(id, kindElsewhere, nil, false) // if this fails, so does the next read
 		}
 	}
 }

@@ -12,46 +12,46 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 )
 
-// Requests wait in a queue. A worker that takes one calls another for those behind it, unless one is
-// on its way. So a request that waits holds up no other, while a few workers answer a run of quick
-// ones without a switch of goroutines for each.
+// Requests wait in a queue. A worker that takes a request wakes another worker for the remaining
+// ones, unless one is already waking. So a request that blocks delays no others, while a few
+// workers can serve a run of quick requests without switching goroutines for each.
 
-// task is a request as it came, or a batch of them.
+// task is one unparsed request, or a batch of requests.
 type task struct {
 	id        uint32
 	payload   []byte
-	alone     bool // no other came with it or was under way
+	alone     bool // no other request arrived with it or was in flight
 	cancelled bool
-	prepared  any // by the Batcher
+	prepared  any // the result of Batcher.Prepare
 	batch     []task
 }
 
-// worker answers one request after the other. Each finds what the one before has left: a context,
-// unless that was cancelled, and a stack as large as it takes.
+// worker serves one request at a time. Each request reuses the context of the previous one, unless
+// that was cancelled, and the goroutine's stack, which has already grown to the needed size.
 type worker struct {
 	s      *Server
-	calls  chan struct{} // holds one
+	wake   chan struct{} // has capacity 1
 	parent context.Context
 	busy   bool               // guarded by Server.mu
-	batch  []task             // guarded by Server.mu; that it is busy with, in place of a request
-	id     uint32             // guarded by Server.mu; of the request that it is busy with
-	size   int                // guarded by Server.mu; of that request's payload
-	end    context.CancelFunc // of the context of r; called with Server.mu held
+	batch  []task             // guarded by Server.mu; the current batch, if the current task is one
+	id     uint32             // guarded by Server.mu; ID of the current request
+	size   int                // guarded by Server.mu; payload size of the current request
+	cancel context.CancelFunc // cancels the context of r; called with Server.mu held
 	r      *http.Request
 	url    url.URL
 	body   body
 }
 
-// dispatch takes a request in, and reports false if too many are under way.
+// dispatch accepts a request. It reports false if too many requests are in flight.
 func (s *Server) dispatch(ctx context.Context, t task) bool {
 	batched := s.batches(t.payload)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.underWay >= mostUnderWay || s.bytes+len(t.payload) > maxBytesUnderWay {
+	if s.inFlight >= maxInFlight || s.bytes+len(t.payload) > maxBytesInFlight {
 		return false
 	}
-	t.alone = t.alone && s.underWay == 0
-	s.underWay++
+	t.alone = t.alone && s.inFlight == 0
+	s.inFlight++
 	s.bytes += len(t.payload)
 	if batched {
 		s.batch = append(s.batch, t)
@@ -61,34 +61,34 @@ func (s *Server) dispatch(ctx context.Context, t task) bool {
 	return true
 }
 
-// enqueue is called with mu held.
+// enqueue adds a task to the queue. mu must be held.
 func (s *Server) enqueue(ctx context.Context, t task) {
 	if s.taken > len(s.queue)-s.taken {
 		s.queue, s.taken = slices.Delete(s.queue, 0, s.taken), 0
 	}
 	s.queue = append(s.queue, t)
-	s.callWorker(ctx)
+	s.wakeWorker(ctx)
 }
 
-// callWorker sees to it that a worker is on its way if a request waits. Called with mu held.
-func (s *Server) callWorker(ctx context.Context) {
-	if s.called || s.taken == len(s.queue) {
+// wakeWorker sees to it that a worker is on its way if a request waits. Called with mu held.
+func (s *Server) wakeWorker(ctx context.Context) {
+	if s.waking || s.taken == len(s.queue) {
 		return
 	}
 	var w *worker
 	if n := len(s.idle); n > 0 {
 		w, s.idle = s.idle[n-1], s.idle[:n-1]
 	} else {
-		w = &worker{s: s, parent: ctx, calls: make(chan struct{}, 1)}
+		w = &worker{s: s, parent: ctx, wake: make(chan struct{}, 1)}
 		s.workers = append(s.workers, w)
 		s.running.Go(w.work)
 	}
-	s.called = true
-	w.calls <- struct{}{}
+	s.waking = true
+	w.wake <- struct{}{}
 }
 
-// cancel ends the context of a request that is under way; one that still waits begins with an ended context.
-// It is called by read.
+// cancel cancels the context of a running request. A request that is still queued will start with a
+// cancelled context. Only read calls it.
 func (s *Server) cancel(id uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +98,7 @@ func (s *Server) cancel(id uint32) {
 		if w.batch != nil {
 			markCancelled(w.batch, id)
 		} else if w.busy && w.id == id {
-			w.end()
+			w.cancel()
 		}
 	}
 }
@@ -113,19 +113,19 @@ func markCancelled(tasks []task, id uint32) {
 	}
 }
 
-// endWorkers has the workers end once the queue is empty.
-func (s *Server) endWorkers() {
+// stopWorkers has the workers end once the queue is empty.
+func (s *Server) stopWorkers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.idle {
-		close(w.calls)
+		close(w.wake)
 	}
 	s.idle, s.ended = nil, true
 }
 
-// work answers requests until the connection ends.
+// work serves requests until the connection is closed.
 func (w *worker) work() {
-	for range w.calls {
+	for range w.wake {
 		for t, ok := w.next(); ok; t, ok = w.next() {
 			if t.batch != nil {
 				w.prepare(t.batch)
@@ -136,21 +136,21 @@ func (w *worker) work() {
 	}
 }
 
-// next takes a request from the queue. Without one the worker is idle.
+// next takes the next task from the queue. If there is none, the worker becomes idle.
 func (w *worker) next() (t task, ok bool) {
 	s := w.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !w.busy {
-		s.called = false
+		s.waking = false
 	} else if w.batch == nil {
-		s.underWay--
+		s.inFlight--
 		s.bytes -= w.size
 	}
 	w.batch = nil
 	if w.busy = s.taken < len(s.queue); !w.busy {
 		if s.ended {
-			close(w.calls)
+			close(w.wake)
 		} else {
 			s.idle = append(s.idle, w)
 		}
@@ -163,24 +163,24 @@ func (w *worker) next() (t task, ok bool) {
 		w.begin()
 	}
 	if w.id = t.id; t.cancelled {
-		w.end()
+		w.cancel()
 	}
-	s.callWorker(w.parent)
+	s.wakeWorker(w.parent)
 	return t, true
 }
 
-// begin makes a request with a context of its own.
+// begin creates a new http.Request with a new context.
 func (w *worker) begin() {
 	var ctx context.Context
-	ctx, w.end = context.WithCancel(w.parent)
+	ctx, w.cancel = context.WithCancel(w.parent)
 	base := w.s.Base
 	w.r = (&http.Request{
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Host: base.Host, RemoteAddr: base.RemoteAddr, TLS: base.TLS, URL: &w.url,
 	}).WithContext(ctx)
 }
 
-// take makes r the request of a payload.
-func (w *worker) take(payload []byte) error {
+// parse makes r the request of a payload.
+func (w *worker) parse(payload []byte) error {
 	f := bytesutil.Fields{Left: payload}
 	method, target := methodOf(f.Bytes()), string(f.Bytes())
 	fields := Fields(f.Bytes())
@@ -205,7 +205,7 @@ func (w *worker) take(payload []byte) error {
 			switch name {
 			case "Content-Type", "Idempotency-Key":
 				r.Header[name] = []string{value}
-			default: // the connection says who the client is
+			default: // only the header of the connection may identify the client
 				return errors.New("a field that only the connection may have")
 			}
 		}
@@ -218,7 +218,7 @@ func (w *worker) take(payload []byte) error {
 	return nil
 }
 
-// methodOf is the method without memory of its own, for the usual ones.
+// methodOf converts b to a string, without allocating for the common methods.
 func methodOf(b []byte) string {
 	switch string(b) {
 	case http.MethodGet:
@@ -231,15 +231,16 @@ func methodOf(b []byte) string {
 	return string(b)
 }
 
-// answer answers a request. HTTP has the better words for one that is not understood.
+// answer serves one request. It declines a request that it cannot parse, because the plain HTTP
+// server gives better error messages.
 func (w *worker) answer(t task) {
 	out := responses.Get().(*Response)
 	defer out.release()
 	whole := false
-	if w.take(t.payload) != nil {
+	if w.parse(t.payload) != nil {
 		out.Decline()
 	} else {
-		out.line, out.id, out.repeatable = w.s.line, t.id, w.r.Method == http.MethodGet
+		out.out, out.id, out.repeatable = w.s.out, t.id, w.r.Method == http.MethodGet
 		out.prepared = t.prepared
 		whole = w.s.Answer(out, w.r)
 	}
@@ -250,10 +251,10 @@ func (w *worker) answer(t task) {
 	} else if !whole {
 		kind, fill = kindBroken, nil
 	}
-	_ = w.s.line.send(t.id, kind, fill, t.alone) // a client that is gone needs no answer
+	_ = w.s.out.send(t.id, kind, fill, t.alone) // fails only if the client is gone
 }
 
-// body is a request's, which has come whole.
+// body is a request body that has been received completely.
 type body struct{ left []byte }
 
 func (b *body) Read(p []byte) (int, error) {
@@ -264,7 +265,7 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Take gives the caller what is unread, without a copy.
+// Take returns the unread bytes without copying them, and consumes them.
 func (b *body) Take() (left []byte) {
 	left, b.left = b.left, nil
 	return left
