@@ -12,7 +12,7 @@ import (
 // The state machine rejects a command that its switch does not know. This test finds such a command
 // before a user does.
 func TestDispatch_HasACaseForEveryCommand(t *testing.T) {
-	dispatch, err := os.ReadFile("decide.go")
+	dispatch, err := os.ReadFile("apply.go")
 	if err != nil {
 		t.Fatal(err)
 	}
