@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// Backups is a target whose members' disks can be put back to what they were.
+// Backups is implemented by targets that can roll a member's disk back to a backup.
 type Backups interface {
-	// Backup keeps the disk of a member that does not run as it is, in place of what was
-	// kept before. PutBack puts that in the place of what the disk holds by then.
+	// Backup copies the disk of a stopped member, replacing any earlier backup. The second method
+	// replaces the disk's current contents with that backup.
 	Backup(ctx context.Context, name string) error
 	PutBack(ctx context.Context, name string) error
 }
 
 var backups = can[Backups]("backups of disks", nil)
 
-// putBack keeps disks as they are, lets their members go on, and puts the disks back.
+// rollBackDisks returns an action that backs up the disks of the selected members, lets the members
+// run for half of the remaining time, and then rolls their disks back.
 func putBack(who whom) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		t := s.Target.(Backups)

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// Clocks is a target each of whose members has a clock of its own, as on a host of
-// its own. The wall clocks can be made wrong; what measures time can only stand still.
+// Clocks is implemented by targets in which each member has its own clock, as on a separate host.
+// Wall clocks can be set wrong. Monotonic clocks can only be stopped.
 type Clocks interface {
-	// OwnClocks says whether they have: that takes a machine on which it can be done.
+	// OwnClocks reports whether the members have separate clocks. Not every machine supports this.
 	OwnClocks() bool
-	// Jump sets the wall clocks forward, or back.
+	// Jump moves the wall clocks forward, or back if by is negative.
 	Jump(ctx context.Context, by time.Duration, names ...string) error
-	// Strobe has the wall clocks swing: forward (or back) by that much and back again, over
-	// and over, wrong in every second period. It takes the place of a skew.
+	// Strobe makes the wall clocks jump back and forth: they are off by swing during every second
+	// period. It replaces any skew.
 	Strobe(ctx context.Context, swing, period time.Duration, names ...string) error
-	// Skew has the wall clocks gain that much in each unit of time, or lose it. It takes the
-	// place of a strobe.
+	// Skew makes the wall clocks gain the given number of seconds per second, or lose them if gain
+	// is negative. It replaces any strobe.
 	Skew(ctx context.Context, gain float64, names ...string) error
-	// SetRight ends strobes and skews and sets the wall clocks right.
+	// SetRight stops any strobe or skew and sets the wall clocks to the correct time.
 	SetRight(ctx context.Context, names ...string) error
-	// Suspend puts the hosts to sleep: as Pause, but what processes measure time by stands
-	// still too. Resume wakes them.
+	// Suspend simulates suspending the members' hosts. It is like Target.Pause, but also stops the
+	// clock that Go's timers use. Target.Resume wakes the hosts.
 	Suspend(ctx context.Context, names ...string) error
 }
 
@@ -32,8 +32,8 @@ var clocks = &Ability{
 	Heal: func(ctx context.Context, t Target) error { return t.(Clocks).SetRight(ctx, namesOf(t.Members())...) },
 }
 
-// wrongClock is a fault that makes the wall clocks of some members wrong; they are set right
-// when it is over.
+// wrongClock returns a fault that calls act to disturb the wall clock of each selected member. The
+// clocks are corrected when the fault ends.
 func wrongClock(name, what string, who whom, act func(ctx context.Context, s *Scene, t Clocks, name string) error) Fault {
 	return Fault{
 		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, Least: 500 * time.Millisecond, Most: 8 * time.Second,
@@ -54,8 +54,8 @@ func wrongClock(name, what string, who whom, act func(ctx context.Context, s *Sc
 	}
 }
 
-// far is a jump that leaps over everything that is kept for a time, or a small one; forward
-// or back.
+// randomJump returns a random clock offset, forward or back. It is up to a second, up to a minute,
+// or several hours, which is longer than any TTL or retention period in the tests.
 func (s *Scene) far() time.Duration {
 	d := []time.Duration{s.between(10*time.Millisecond, time.Second), s.between(time.Second, time.Minute), s.between(time.Hour, 24*time.Hour)}[s.Rand.IntN(3)]
 	if s.Rand.IntN(2) == 0 {
@@ -76,8 +76,8 @@ func strobe(ctx context.Context, s *Scene, t Clocks, name string) error {
 	return t.Strobe(ctx, swing, period, name)
 }
 
-// skew makes a clock stand still, or run at up to five times its speed, after a jump of up
-// to some minutes.
+// skew moves a clock by up to five minutes, and then runs it at between zero and five times its
+// normal speed.
 func skew(ctx context.Context, s *Scene, t Clocks, name string) error {
 	by, gain := s.between(-5*time.Minute, 5*time.Minute), -1+5*s.Rand.Float64()
 	s.Says("clock of %s is off by %v and gains %.2f", name, by, gain)
@@ -87,7 +87,7 @@ func skew(ctx context.Context, s *Scene, t Clocks, name string) error {
 	return t.Skew(ctx, gain, name)
 }
 
-// suspended is a fault that puts hosts to sleep.
+// suspended returns a fault that suspends the hosts of the selected members.
 func suspended(name, what string, who whom) Fault {
 	return Fault{
 		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, Least: briefly, Most: 5 * time.Second,

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Together is several faults at once. They choose different members. Each
-// begins when the one before it has begun; only the last may take its time.
+// Together combines faults into one in which they overlap. The parts choose different members. They
+// start in order, so the Act of every part but the last must return promptly.
 func Together(name, what string, faults ...Fault) Fault {
 	f := Fault{Name: name, What: what, Group: "composed", Prompt: true}
 	for _, part := range faults {
@@ -32,14 +32,14 @@ func Together(name, what string, faults ...Fault) Fault {
 	return f
 }
 
-// in is the fault as one of that group.
+// in returns a copy of the fault that belongs to the given group.
 func (f Fault) in(group string) Fault {
 	f.Group = group
 	return f
 }
 
-// beside is a fault with another one at the same time, drawn from those that act at
-// once; the fault itself where none goes with it.
+// withCompanion combines f with a random fault from another group whose Act returns at once. It
+// returns f alone if f cannot be combined or no such fault exists.
 func beside(f Fault, faults []Fault, rng *rand.Rand) Fault {
 	fit := slices.DeleteFunc(slices.Clone(faults), func(o Fault) bool { return !o.Prompt || o.Group == f.Group || o.Group == "composed" })
 	if f.Brings != "" || f.Rewinds || f.Group == "member" || f.Group == "composed" || len(fit) == 0 {
@@ -49,19 +49,19 @@ func beside(f Fault, faults []Fault, rng *rand.Rand) Fault {
 	return Together(o.Name+besides+f.Name, o.What+", and "+f.What, o, f)
 }
 
-// besides stands between the names of two faults that a plan has put together.
+// nameSeparator separates the names of two faults that a plan has combined.
 const besides = " + "
 
-// Split gives the names of the faults that a plan's step, or a record of it, is made of.
+// Split returns the names of the faults that make up a Step or Record with the given fault name.
 func Split(name string) []string { return strings.Split(name, besides) }
 
-// named is a fault of those given.
+// named returns the fault with the given name, which must be in faults.
 func named(faults []Fault, name string) Fault {
 	return faults[slices.IndexFunc(faults, func(f Fault) bool { return f.Name == name })]
 }
 
-// The combinations that single faults do not reach: who is left is too few, or
-// knows too little, or comes back to something else than it left.
+// composedFaults reach situations that single faults do not: the surviving members are too few or
+// lack recent entries, or a member restarts into a cluster that has changed.
 var composedFaults = []Fault{
 	Together("kill-leader-while-follower-frozen", "the leader is killed while a follower is frozen",
 		process("", "", 0, 5*time.Second, paused(any1(voter))), process("", "", time.Second, 5*time.Second, killed(theLeader))),
@@ -88,7 +88,7 @@ var composedFaults = []Fault{
 		named(partitionFaults, "cut-home"), process("", "", 0, 5*time.Second, paused(any1(learner)))),
 }
 
-// killAllBehind kills all members and starts them behind a cut.
+// killAllBehind returns a fault that kills all members and restarts them inside a partition.
 func killAllBehind(shape Shape) Fault {
 	f := process("", "", 3*time.Second, 8*time.Second, func(ctx context.Context, s *Scene) error {
 		names, err := all(ctx, s)
@@ -108,9 +108,9 @@ func killAllBehind(shape Shape) Fault {
 	return f
 }
 
-// witnessesAway has the leader alone decide whether its last writes are there: it commits
-// them with as few others as it can, and is killed, and started where it sees all voters
-// but these. What it acknowledged must have been on its own disk.
+// witnessesAway returns a fault that checks that the leader has its acknowledged writes on its own
+// disk. The leader commits writes with the smallest possible majority, is killed, and restarts in a
+// partition that separates it from the other voters of that majority.
 func witnessesAway() Fault {
 	f := process("", "", 4*time.Second, 8*time.Second, func(ctx context.Context, s *Scene) error {
 		leader, err := s.Leader(ctx)
@@ -120,7 +120,7 @@ func witnessesAway() Fault {
 		members := s.Target.Members()
 		others := slices.DeleteFunc(shuffled(voters(members), s.Rand), func(name string) bool { return name == leader })
 		missing, witnesses := others[:len(others)/2], others[len(others)/2:]
-		if disks.Has(s.Target) { // so that there is much that it has not written yet
+		if disks.Has(s.Target) { // a slow disk leaves more entries unsynced
 			if err := sickened(theLeader, Illness{Delay: 200 * time.Millisecond})(ctx, s); err != nil {
 				return err
 			}
@@ -145,8 +145,8 @@ func witnessesAway() Fault {
 	return f
 }
 
-// staggered kills all members and starts them one after the other, those first
-// that did not lead: whoever knows most comes last.
+// staggered kills all members and restarts them one at a time. The former leader, which has the
+// longest log, starts last.
 func staggered(ctx context.Context, s *Scene) error {
 	leader := s.leader(ctx)
 	names, err := all(ctx, s)

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Crowds is a target that many clients come to at once.
+// Crowds is implemented by targets that can be overloaded by many clients at once.
 type Crowds interface {
-	// Crowd has many clients ask one member, over and over until ctx ends, for the most
-	// that the API lets anybody ask for. Meanwhile all members have little memory: one
-	// that needs more ends.
+	// Crowd makes many clients send one member the most expensive requests that the API allows,
+	// until ctx is done. Meanwhile all members run under a low memory limit, and a member that
+	// exceeds it dies.
 	Crowd(ctx context.Context, name string) error
 }
 

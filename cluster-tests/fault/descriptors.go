@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// Descriptors is a target whose members can run out of file descriptors.
+// Descriptors is implemented by targets whose members can run out of file descriptors.
 type Descriptors interface {
-	// Exhaust has a member's process get hardly more descriptors than it uses, and clients
-	// that do nothing take as many as it lets them.
+	// Exhaust lowers a member's descriptor limit to just above its current use, and then opens as
+	// many idle client connections as the member accepts.
 	Exhaust(ctx context.Context, name string) error
-	// Spare has those clients go and gives the descriptors back; without a name, of all
+	// Spare closes the idle connections and restores the limit. With no names, it applies to all
 	// members.
 	Spare(ctx context.Context, names ...string) error
 }

@@ -14,43 +14,43 @@ import (
 	"time"
 )
 
-// Disks is the ability of a target whose members' disks also fail, and hold something
-// else than was written, as asked for.
+// Disks is implemented by targets whose members' disks can fail or corrupt data.
 type Disks interface {
 	Power
-	// Sicken makes a member's disk ill from its next operation on, in place of the
-	// illness before.
+	// Sicken makes a member's disk show the failure from its next operation on. It replaces any
+	// earlier failure.
 	Sicken(ctx context.Context, name string, ill Illness) error
-	// Cure ends the illness of members' disks; without a name, of all. What it has
-	// destroyed stays so.
+	// Cure makes the members' disks work again. With no names, it applies to all members. Data that
+	// a failure has destroyed is not restored.
 	Cure(ctx context.Context, names ...string) error
-	// MayHang says whether a disk can be made to hang.
+	// MayHang reports whether the target supports disks that hang.
 	MayHang() bool
-	// Folder is where a member's data lies now, for Harm, Wipe, Save and RollBack.
+	// Folder returns the current path of a member's data directory, for use with Flip, Truncate,
+	// Wipe, Save and RollBack.
 	Folder(name string) string
 }
 
-// Illness is what a disk does instead of working.
+// Illness describes how a disk fails.
 type Illness struct {
 	Name string
-	// NoSpace: what needs space fails.
+	// NoSpace fails every operation that needs more space.
 	NoSpace bool
-	// Fails: every operation fails with an input/output error.
+	// Fails fails every operation with an I/O error.
 	Fails bool
-	// FailsOneSync: the next sync of a file fails with an input/output error, and what
-	// it should have made durable never will be, though it reads as written.
+	// FailsOneSync fails the next sync of a file with an I/O error. The data that the sync covered
+	// can still be read, but never becomes durable.
 	FailsOneSync bool
-	// Tears: the next write of more than one sector fails after its first one.
+	// Tears fails the next write of several sectors after its first sector.
 	Tears bool
-	// Hangs: no operation ends until the disk is cured.
+	// Hangs blocks every operation until the disk is healed.
 	Hangs bool
-	// Delay is how much longer each sync takes.
+	// Delay is added to the duration of each sync.
 	Delay time.Duration
-	// Away: the data directory is not there until the disk is cured.
+	// Away makes the data directory disappear until the disk is healed.
 	Away bool
 }
 
-// Illnesses are all that are known.
+// Illnesses lists every kind of disk failure.
 var Illnesses = []Illness{
 	{Name: "full", NoSpace: true},
 	{Name: "failing", Fails: true},
@@ -76,14 +76,14 @@ func diskFault(name, what string, least, most time.Duration, act func(context.Co
 	return Fault{Name: name, What: what, Group: "disks", Needs: []*Ability{disks}, Least: least, Most: most, Act: act}
 }
 
-// needing is the fault on targets that have one more ability.
+// needing returns a copy of the fault that also requires the ability a.
 func (f Fault) needing(a *Ability) Fault {
 	f.Needs = append(f.Needs, a)
 	return f
 }
 
-// diskFaults are those that leave a member able to go on, by itself. What asks for more, a harmed, wiped or rolled-back disk, is for scenes
-// that know what the member may do then.
+// diskFaults are the disk failures from which a member must recover by itself. Corrupted, wiped and
+// rolled-back disks are left to dedicated tests that know what the member may do in each case.
 var diskFaults = []Fault{
 	diskFault("disk-full", "the leader's disk takes nothing more", time.Second, 4*time.Second, sickened(theLeader, Illness{NoSpace: true})),
 	diskFault("disk-fails", "the leader's disk fails", time.Second, 4*time.Second, sickened(theLeader, Illness{Fails: true})),
@@ -100,8 +100,8 @@ var diskFaults = []Fault{
 	diskFault("disk-slow", "the leader's disk is slow", time.Second, 5*time.Second, sickened(theLeader, Illness{Delay: 120 * time.Millisecond})),
 }
 
-// sickened makes disks ill for as long as the fault acts. That they are whole again is for
-// the members to find out.
+// failedDisks returns an action that makes the disks of the selected members fail until the fault
+// ends. The members must notice by themselves that their disks work again.
 func sickened(who whom, ill Illness) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		names, err := who(ctx, s)
@@ -120,15 +120,15 @@ func sickened(who whom, ill Illness) func(context.Context, *Scene) error {
 	}
 }
 
-// Part is what of a data directory is struck.
+// Part is a kind of file in a data directory that a test can corrupt.
 type Part struct {
 	Name string
-	// Files are patterns, as of path/filepath.Match, relative to the directory.
+	// Files are filepath.Match patterns, relative to the data directory.
 	Files []string
 }
 
-// The parts of a data directory. A member may have none of a kind, as it has only one
-// log, and a copy only while one comes in.
+// The parts of a data directory. A member may lack some of them: it uses only one of the two log
+// stores, and has files of the Copy part only during a state transfer.
 var (
 	Log      = Part{"log", []string{"log/*.wal", "log.db"}}
 	Segments = Part{"table of segments", []string{"log/wal-meta.db"}}
@@ -139,14 +139,13 @@ var (
 	Copy     = Part{"copy", []string{"delta.copy", "incoming/*"}}
 )
 
-// Parts are all of them.
+// Parts lists all parts of a data directory.
 var Parts = []Part{Log, Segments, Stable, State, Marker, Identity, Copy}
 
-// ErrNothingThere says that a data directory has no file of a part.
+// ErrNothingThere reports that a data directory has no file of the requested part.
 var ErrNothingThere = errors.New("there is no such file")
 
-// file is one of the files of a part in a data directory, the newest when there are
-// several.
+// file returns the path of the part's most recently modified file in dir.
 func (p Part) file(dir string) (string, error) {
 	var found string
 	var when time.Time
@@ -167,8 +166,8 @@ func (p Part) file(dir string) (string, error) {
 	return found, nil
 }
 
-// read is that file and what it has. One of nothing but zeros, space taken in advance, is
-// as good as none.
+// read returns the path and contents of the part's newest file. A file that contains only zeros is
+// merely preallocated and counts as missing.
 func (p Part) read(dir string) (name string, b []byte, err error) {
 	if name, err = p.file(dir); err != nil {
 		return "", nil, err
@@ -179,11 +178,11 @@ func (p Part) read(dir string) (name string, b []byte, err error) {
 	return name, b, err
 }
 
-// written is how long a file is without the zeros at its end.
+// written returns the length of b without its trailing zeros.
 func written(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
 
-// Flip changes one bit of a part. The bit is a random one among the bytes that are not
-// zero, so that it is one that was written. It says which one it was.
+// Flip flips one random bit in the newest file of a part, and returns a description of the bit. It
+// chooses among nonzero bytes, so that it hits written data and not preallocated space.
 func Flip(dir string, p Part, r *rand.Rand) (string, error) {
 	name, b, err := p.read(dir)
 	if err != nil {
@@ -198,7 +197,7 @@ func Flip(dir string, p Part, r *rand.Rand) (string, error) {
 	return FlipAt(name, int64(at), byte(1)<<r.IntN(8))
 }
 
-// FlipAt changes bits of one byte of a file, also under a process that uses it.
+// FlipAt flips the given bits of one byte of a file. The file may be in use by a process.
 func FlipAt(name string, at int64, bits byte) (string, error) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
@@ -212,8 +211,8 @@ func FlipAt(name string, at int64, bits byte) (string, error) {
 	return fmt.Sprintf("bits %08b of byte %d of %s", bits, at, filepath.Base(name)), errors.Join(err, f.Close())
 }
 
-// Truncate cuts a part's file off at a random length below its own, not counting zeros at
-// its end.
+// Truncate shortens the newest file of a part to a random length, so that it loses at least one
+// nonzero byte.
 func Truncate(dir string, p Part, r *rand.Rand) (string, error) {
 	name, b, err := p.read(dir)
 	if err != nil {
@@ -223,10 +222,10 @@ func Truncate(dir string, p Part, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("%s cut from %d to %d bytes", filepath.Base(name), len(b), to), os.Truncate(name, int64(to))
 }
 
-// Wipe empties a data directory, as a new disk is empty.
+// Wipe removes a data directory, as if its disk had been replaced.
 func Wipe(dir string) error { return os.RemoveAll(dir) }
 
-// Save copies a data directory as it is, whoever writes it meanwhile.
+// Save copies a data directory, without regard to processes that are writing to it.
 func Save(dir, to string) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -240,8 +239,8 @@ func Save(dir, to string) error {
 	})
 }
 
-// copySparse copies a file and leaves out what is zero: a log takes its space long
-// before it needs it.
+// copySparse copies a file and leaves holes where it has blocks of zeros. Log files are
+// preallocated, so they are mostly zeros.
 func copySparse(from, to string) error {
 	b, err := os.ReadFile(from)
 	if err != nil {
@@ -262,7 +261,7 @@ func copySparse(from, to string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// RollBack puts what Save copied back in the place of a data directory.
+// RollBack replaces a data directory with a copy made by Save.
 func RollBack(dir, saved string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Both strike what was written, not the space that was taken in advance.
-func TestAPartIsStruckWhereItWasWritten(t *testing.T) {
+// Flip and Truncate must hit written data, not preallocated space.
+func TestFlipAndTruncate_HitWrittenBytes(t *testing.T) {
 	dir, r := t.TempDir(), rand.New(rand.NewPCG(1, 1))
 	name := filepath.Join(dir, "log.db")
 	for range 200 {

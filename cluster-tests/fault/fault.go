@@ -1,31 +1,32 @@
-// Package fault is the vocabulary of what goes wrong around a cluster: cuts of
-// every shape, bad lines, processes that die and freeze, members that come and
-// go, and what composes them. It knows no runtime. A Target is what faults act
-// on; real processes and simulated ones each implement it, so the same faults
-// and the same schedules run on all of them.
+// Package fault defines the faults that tests inject into a cluster, such as partitions, degraded
+// links, crashes, disk failures and membership changes, and schedules them from a seed. README.md
+// lists them all.
 //
-//	fault.go      what a target is, what a fault is, and the list of all
-//	scene.go      one fault while it acts: whom it chose, and how to undo it
-//	schedule.go   which fault when and for how long, from a seed
-//	shapes.go     partitions as pure functions
-//	partitions.go the faults made of them
-//	lines.go      the lines between sites
-//	grey.go       links that fail in part
-//	monitor.go    how a progress checker learns what a fault does
-//	clocks.go     wall clocks that jump and run wrong, hosts that sleep
-//	processes.go  kills, pauses, restarts
-//	moments.go    kills and cuts in the middle of a copy, a compaction, a hand-over
-//	crowds.go     more requests than is good, each as large as it may be
-//	members.go    removal, return, another address, another log store, a restore
-//	backups.go    disks that are put back to what they were
-//	disks.go      disks that fail, and hold what nobody wrote
-//	pages.go      pages of a state file that a disk changes, loses or misplaces
-//	descriptors.go  idle clients that take all file descriptors
-//	power.go      machines that lose power, and what was not synced with it
-//	composed.go   several at once
+// Faults act on a Target. Clusters of real processes and simulated clusters both implement that
+// interface, so the same faults and schedules run on both.
 //
-// Time is used only through package time and contexts, and chance only through
-// a seeded source: so all of it works in virtual time.
+//	fault.go        Target, Fault, and the list of all faults
+//	scene.go        the state of an active fault: its members and its undo steps
+//	schedule.go     planning and running a sequence of faults
+//	monitor.go      the interface to the progress checker
+//	shapes.go       partition shapes, as pure functions
+//	partitions.go   faults that apply those shapes
+//	links.go        degraded links between sites
+//	grey.go         partial link failures
+//	clocks.go       wrong wall clocks and suspended hosts
+//	processes.go    kills, pauses and restarts
+//	phases.go       faults during a state transfer, compaction or leadership transfer
+//	crowds.go       overload by many large requests
+//	members.go      membership changes, log store changes and restores
+//	backups.go      disks rolled back to a backup
+//	disks.go        failing disks and corrupted files
+//	pages.go        corrupted pages in the state file
+//	descriptors.go  file descriptor exhaustion
+//	power.go        power loss, which drops unsynced data
+//	composed.go     combinations of faults
+//
+// The package uses time only through package time and contexts, and randomness only through seeded
+// sources, so all of it works in virtual time.
 package fault
 
 import (
@@ -37,64 +38,65 @@ import (
 	"time"
 )
 
-// Member is one node of the target, as it was configured. Who of them votes or
-// leads at the moment is for the cluster to say.
+// Member describes one node of the target as it was configured. Its current role in the cluster may
+// differ.
 type Member struct {
 	Name  string
 	Site  string
-	Voter bool // started to vote
-	Spare bool // at home, and votes in the place of a dead voter
+	Voter bool // configured as a voter
+	Spare bool // in the home site; is promoted to replace a dead voter
 }
 
-// Pair is one direction between two members.
+// Pair is one direction of the link between two members.
 type Pair struct{ From, To string }
 
-// Target is a running cluster that faults act on.
+// Target is a running cluster into which faults can be injected.
 //
-// Each call is done when it returns. Calls with many names act on all at once,
-// as nearly as the runtime can. What is asked for already is no error: to kill
-// what does not run, to start what runs, to resume what is not paused.
+// Each method has taken effect when it returns. A method that takes several names acts on all of
+// them as close to simultaneously as it can. The methods are idempotent: it is not an error to kill
+// a stopped member, start a running one, or resume one that is not paused.
 //
-// A fault calls one method at a time.
+// A fault calls only one method at a time.
 type Target interface {
-	// Members are all nodes, in an order that does not change.
+	// Members returns all nodes, always in the same order.
 	Members() []Member
-	// Leader is the voter that leads, as far as can be seen now. It may be wrong
-	// a moment later; with no answer, ok is false.
+	// Leader returns the voter that currently appears to be the leader. The result may be out of
+	// date at once. ok is false if no leader was found.
 	Leader(ctx context.Context) (name string, ok bool)
-	// Running says whether the member's process is there, paused or not.
+	// Running reports whether the member's process exists, even if it is paused.
 	Running(name string) bool
-	// Ready says whether the member answers that it may serve.
+	// Ready reports whether the member passes its readiness check.
 	Ready(ctx context.Context, name string) bool
-	// Block loses, silently, what goes from a pair's first to its second member,
-	// and takes the place of what was blocked before. A member started later is
-	// behind the cut from its first packet. Clients reach all members as before.
+	// Block silently drops all traffic in the given directions, replacing the previous set of
+	// blocked directions. It also applies to members that start later. Clients can still reach all
+	// members.
 	Block(ctx context.Context, pairs []Pair) error
-	// Kill ends processes as kill -9 does: what the system was given stays.
+	// Kill stops processes as kill -9 does. Data that they have handed to the operating system
+	// survives.
 	Kill(ctx context.Context, names ...string) error
-	// Stop ends a process as an operator does.
+	// Stop shuts a process down gracefully.
 	Stop(ctx context.Context, name string) error
-	// Start runs the processes. They need not be ready when it returns.
+	// Start starts processes. It does not wait until they are ready.
 	Start(ctx context.Context, names ...string) error
-	// Pause freezes processes, Resume lets them go on.
+	// Pause freezes processes, and Resume unfreezes them.
 	Pause(ctx context.Context, names ...string) error
 	Resume(ctx context.Context, names ...string) error
 }
 
-// Ability is what some targets can do beyond a Target: an optional interface,
-// and how everything done through it is undone.
+// Ability describes an optional interface that some targets implement in addition to Target, and
+// how to undo the faults injected through it.
 type Ability struct {
 	Name string
 	Has  func(Target) bool
-	// Heal makes everything whole again. It is called on targets that have the
-	// ability, also when nothing is broken. Nil where nothing stays broken.
+	// Heal undoes everything done through the ability. It is called on every target that has the
+	// ability, even if nothing is broken. It is nil if the ability has no lasting effects.
 	Heal func(context.Context, Target) error
 }
 
-// abilities are all optional interfaces.
+// abilities lists the optional interfaces that the function Heal goes through.
 var abilities = []*Ability{lines, greyLinks, clocks, moments, memberships, logStores, snapshots, foundings, transfers, backups, disks, power, crowds, descriptors}
 
-// can makes the ability of a target to be an I.
+// can returns the Ability of targets that implement the interface I.
 func can[I any](name string, heal func(context.Context, I) error) *Ability {
 	a := &Ability{Name: name, Has: func(t Target) bool { _, ok := t.(I); return ok }}
 	if heal != nil {
@@ -103,38 +105,40 @@ func can[I any](name string, heal func(context.Context, I) error) *Ability {
 	return a
 }
 
-// Fault is one thing that goes wrong.
+// Fault describes one kind of failure and how to inject it.
 type Fault struct {
-	Name string // as flags, reports and histories show it
-	What string // in one line, for the table of faults
-	// Group is the name under which all faults of its kind are asked for.
+	Name string // used in flags, reports and histories
+	What string // one-line description for the table in README.md
+	// Group is a name that selects this fault together with related ones.
 	Group string
 	Needs []*Ability
-	// Wants says whether it makes sense in this cluster; nil for any.
+	// Wants reports whether the fault makes sense for a cluster with these members. Nil means that
+	// it always does.
 	Wants func([]Member) bool
-	// Least and Most bound how long it acts.
+	// MinDuration and MaxDuration bound how long the fault lasts.
 	Least, Most time.Duration
-	// Brings is the moment that the fault waits for, "" for none: before its time
-	// begins it may take a while.
+	// Brings is the operation that the fault triggers and then interrupts, or "" for none. The time
+	// spent waiting for that operation does not count toward the fault's duration.
 	Brings Moment
-	// Prompt says that Act returns at once, so that another fault can act beside it.
+	// ReturnsAtOnce says that Act does not block, so that another fault can be started alongside
+	// it.
 	Prompt bool
-	// Steady says that the fault changes the network once and reports its Impact, so that a
-	// Monitor can check progress while it lasts.
+	// Static says that the fault changes the network once and reports its Impact, so that a Monitor
+	// can check progress while it lasts.
 	Steady bool
-	// NeedsLog says that the cluster must keep its log for longer than a few round trips, or no
-	// member under this fault could follow it.
+	// NeedsLog says that the cluster must retain its log for longer than a few round trips.
+	// Otherwise a member under this fault could never catch up.
 	NeedsLog bool
-	// Rewinds says that it takes the cluster back to an earlier state by an
-	// operator's order: what was acknowledged in between is gone, rightly.
+	// Rewinds says that the fault is an operator action that returns the cluster to an earlier
+	// state. Writes acknowledged since that state are then legitimately lost.
 	Rewinds bool
-	// Act begins the fault. What it changes it changes through the scene, which
-	// undoes it when the fault's time is over. It may return at once, or act on
-	// for as long as Scene.Rest says.
+	// Act injects the fault. It makes its changes through the Scene, which undoes them when the
+	// fault ends. Act may return at once, or keep acting for as long as Scene.Sleep returns true.
 	Act func(ctx context.Context, s *Scene) error
 }
 
-// Fits says whether the fault can act on the target, or why not.
+// Fits returns nil if the fault can be injected into the target, and otherwise an error that says
+// why not.
 func (f Fault) Fits(t Target) error {
 	for _, a := range f.Needs {
 		if !a.Has(t) {
@@ -147,12 +151,12 @@ func (f Fault) Fits(t Target) error {
 	return nil
 }
 
-// All are all faults.
+// All returns all faults.
 func All() []Fault {
 	return slices.Concat(partitionFaults, lineFaults, greyFaults, clockFaults, processFaults, momentFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, composedFaults)
 }
 
-// Groups are the kinds of faults, in the order of All.
+// Groups returns the names of all groups of faults, in the order in which they appear in All.
 func Groups() []string {
 	var groups []string
 	for _, f := range All() {
@@ -163,8 +167,8 @@ func Groups() []string {
 	return groups
 }
 
-// Named are the faults a list names: each part is the name of a fault or of a
-// group, "" and "all" are every fault. Parts are divided by commas.
+// Named returns the faults selected by a comma-separated list of fault and group names. The lists
+// "" and "all" select every fault.
 func Named(list string) ([]Fault, error) {
 	if list == "" || list == "all" {
 		return All(), nil
@@ -180,8 +184,8 @@ func Named(list string) ([]Fault, error) {
 	return named, nil
 }
 
-// Heal makes the target whole: nothing is cut, nothing is paused, everything
-// runs. It returns when that is done, not when the cluster has recovered.
+// Heal undoes all faults, so that every member is running and nothing is blocked or paused. It does
+// not wait for the cluster to recover.
 func Heal(ctx context.Context, t Target) error {
 	errs := []error{t.Block(ctx, nil)}
 	for _, a := range abilities {

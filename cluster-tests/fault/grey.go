@@ -38,11 +38,12 @@ func (k ConnKind) String() string { return [...]string{"none", "raft", "call", "
 // Preface returns the bytes with which both sides start an unencrypted connection of this kind.
 func (k ConnKind) Preface() string { return "HFDT\x01" + string([]byte{byte(k)}) }
 
-// GreyLinks is a target whose links can fail in part.
+// GreyLinks is implemented by targets whose links can fail partially.
 type GreyLinks interface {
 	// HasGreyLinks reports whether this instance of the target supports SetGrey.
 	HasGreyLinks() bool
-	// SetGrey applies g to each pair, replacing the previous grey fault. No pairs heals it.
+	// SetGrey applies g to each pair, replacing the previous grey fault. An empty list heals all
+	// links.
 	SetGrey(ctx context.Context, pairs []Pair, g Grey) error
 	// Encrypted reports whether the members use TLS, which hides the kind of a connection.
 	Encrypted() bool
@@ -152,7 +153,7 @@ func greyCell(role greyRole, direction string, failure greyFailure) Fault {
 		g := failure.draw(s.Rand)
 		s.Says("%s on %s%s", failure.name, describe(pairs), g.amount())
 		s.impact = &Impact{Grey: true, Member: member}
-		if !g.OldConnsDead { // there, every link works again once it is redialled
+		if !g.OldConnsDead { // with OldConnsDead, every link works again once it is redialed
 			s.impact.Impaired = pairs
 		}
 		t := s.Target.(GreyLinks)

@@ -10,8 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
-// Befall has a disk show the illness from its next operation on, in place of the one
-// before.
+// Befall makes a disk show the failure from its next operation on. It replaces any earlier failure.
 func (ill Illness) Befall(disk *faultfs.FS) error {
 	if ill.Away {
 		return rename(disk, "", away)
@@ -33,7 +32,7 @@ func (ill Illness) Befall(disk *faultfs.FS) error {
 	return nil
 }
 
-// Cure ends whatever has befallen a disk.
+// Cure makes a failed disk work again.
 func Cure(disk *faultfs.FS) error {
 	disk.Heal()
 	if err := rename(disk, away, ""); !errors.Is(err, fs.ErrNotExist) {
@@ -42,8 +41,8 @@ func Cure(disk *faultfs.FS) error {
 	return nil
 }
 
-// rename changes what the name of a member's data directory ends with, durably: the storage
-// comes and goes, and a loss of power does not change that.
+// rename changes the suffix of the data directory's name, to simulate storage that disappears and
+// returns. It syncs the change, because a power loss must not undo it.
 func rename(disk *faultfs.FS, from, to string) error {
 	data := filepath.Join(disk.Path(), "data")
 	if err := os.Rename(data+from, data+to); err != nil {
@@ -56,5 +55,5 @@ func rename(disk *faultfs.FS, from, to string) error {
 	return errors.Join(root.Sync(), root.Close())
 }
 
-// away is what a data directory's name ends with while it is not there.
+// away is the suffix that hides a data directory while its storage is unavailable.
 const away = ".away"

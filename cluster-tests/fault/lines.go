@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// Line is how bad the line between a site and the others is. The zero value is
-// a good one.
+// Line describes how the link between one site and the others is degraded. The zero value is a
+// healthy link.
 type Line struct {
 	Delay  time.Duration // added to each packet, one way
-	Jitter time.Duration // up to this much more, drawn for each packet; order is kept
-	// Parts of a thousand packets that
-	Loss      int // are lost
-	Duplicate int // arrive twice
-	Reorder   int // are overtaken by those behind them
-	Corrupt   int // arrive with bits flipped, which TCP notices
-	Spoil     int // arrive with bits flipped in what they carry, so that TCP's checksum still fits
-	Rate      int // bytes per second and direction; 0 for no limit
+	Jitter time.Duration // maximum random extra delay per packet; does not reorder
+	// The next five fields are rates per 1,000 packets.
+	Loss      int // packets that are dropped
+	Duplicate int // packets that arrive twice
+	Reorder   int // packets that are overtaken by later ones
+	Corrupt   int // packets with flipped bits that TCP's checksum detects
+	Spoil     int // packets with flipped payload bits and a valid TCP checksum
+	Rate      int // bytes per second in each direction; 0 means no limit
 }
 
 func (l Line) String() string {
@@ -39,10 +39,10 @@ func (l Line) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// Lines is a target whose sites are joined by lines that can be made bad.
+// Lines is implemented by targets in which the links between sites can be degraded.
 type Lines interface {
-	// SetLine makes the line of a site without voters so, in both directions, for
-	// packets sent from now on. The zero Line makes it good again.
+	// SetLine degrades the link of a remote site in both directions, for packets sent from now on.
+	// The zero value heals the link.
 	SetLine(ctx context.Context, site string, l Line) error
 }
 
@@ -58,7 +58,8 @@ var lines = can("lines between sites", func(ctx context.Context, t interface {
 	return nil
 })
 
-// badLine is a fault that makes the line of one remote site, or of all, so bad.
+// degradedLink returns a fault that degrades the link of one random remote site, or of all remote
+// sites. draw chooses the parameters for each site.
 func badLine(name, what string, draw func(s *Scene) Line) Fault {
 	return Fault{
 		Name: name, What: what, Group: "line", Needs: []*Ability{lines}, Wants: manySites, Prompt: true,

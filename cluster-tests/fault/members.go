@@ -6,44 +6,43 @@ import (
 	"time"
 )
 
-// Memberships is a target whose members come and go.
+// Memberships is implemented by targets whose members can be removed, added and moved.
 type Memberships interface {
-	// Remove takes a member out of the cluster by an operator's order. Its process
-	// has ended when it returns. ErrMissed says that it was refused, as it is while
-	// those who are left would have no majority.
+	// Remove removes a member from the cluster as an operator would, and returns once its process
+	// has exited. It returns ErrMissed if the cluster rejects the removal, for example because the
+	// remaining voters would have no majority.
 	Remove(ctx context.Context, name string) error
-	// Admit empties the directory of a member that does not run and starts it: it
-	// joins as another member of the same name. For one that was not removed, that
-	// is the loss of its disk.
+	// Admit empties the data directory of a stopped member and starts it, so that it joins as a new
+	// member with the same name. If the member was not removed first, this simulates the loss of
+	// its disk.
 	Admit(ctx context.Context, name string) error
-	// Move stops a member and starts it at another address, with its directory.
+	// Move stops a member and restarts it at another address, with the same data directory.
 	Move(ctx context.Context, name string) error
 }
 
 var memberships = can[Memberships]("changes of membership", nil)
 
-// LogStores is a target whose members may keep their log in more than one way.
+// LogStores is implemented by targets whose members can switch between log store implementations.
 type LogStores interface {
-	// OtherLogStore has a member that does not run use another log store from its
-	// next start on.
+	// OtherLogStore makes a stopped member use the other log store from its next start on.
 	OtherLogStore(ctx context.Context, name string) error
 }
 
 var logStores = can[LogStores]("choice of log stores", nil)
 
-// Snapshots is a target that archives are taken of and restored to.
+// Snapshots is implemented by targets that can save and restore snapshot files.
 type Snapshots interface {
-	// Save takes an archive of the state as it is now.
+	// Save returns a snapshot file of the current state.
 	Save(ctx context.Context) ([]byte, error)
-	// Restore puts an archive in place of the state, on all members.
+	// Restore replaces the state of the whole cluster with a snapshot file.
 	Restore(ctx context.Context, archive []byte) error
 }
 
 var snapshots = can[Snapshots]("archives", nil)
 
-// Foundings is a target that can be given up and founded anew.
+// Rebuilds is implemented by targets that can be replaced with a new, empty cluster.
 type Foundings interface {
-	// Found ends all members, empties their disks, and has them form a new cluster.
+	// Found stops all members, empties their disks, and starts them as a new cluster.
 	Found(ctx context.Context) error
 }
 
@@ -57,8 +56,8 @@ func membership(name, what string, wants func([]Member) bool, act func(context.C
 	}
 }
 
-// removeAndAdmit takes a member out; it joins anew when the fault is over, or
-// half way through.
+// removeAndAdmit returns an action that removes a member. The member joins again halfway through
+// the fault, or when the fault ends if that comes first.
 func removeAndAdmit(of func(Member) bool) func(context.Context, *Scene, Memberships) error {
 	return func(ctx context.Context, s *Scene, t Memberships) error {
 		names, err := s.Choose(1, of)
@@ -89,7 +88,7 @@ func (s *Scene) removeAndAdmit(ctx context.Context, t Memberships, name string) 
 	return admit(ctx)
 }
 
-// lostDisk kills a member, which comes back with nothing.
+// lostDisk returns an action that kills a member and restarts it with an empty data directory.
 func lostDisk(of func(Member) bool) func(context.Context, *Scene, Memberships) error {
 	return func(ctx context.Context, s *Scene, t Memberships) error {
 		names, err := s.Choose(1, of)

@@ -8,41 +8,41 @@ import (
 	"time"
 )
 
-// Moment is something a member goes through and in the middle of which it may
-// be hit.
+// Moment is a short-lived operation of a member that a fault can interrupt.
 type Moment string
 
 const (
-	FullCopy   Moment = "full-copy"  // the member takes in a full copy of the state
-	Delta      Moment = "delta"      // the member takes in what it missed
+	FullCopy   Moment = "full-copy"  // the member receives a full state transfer
+	Delta      Moment = "delta"      // the member receives an incremental state transfer
 	Compaction Moment = "compaction" // the member drops old history
-	Transfer   Moment = "transfer"   // the member, which leads, hands leadership over
+	Transfer   Moment = "transfer"   // the member is the leader and transfers leadership
 )
 
-// Moments is a target that can bring its members to a moment.
+// Moments is implemented by targets that can make a member start an operation for a fault to
+// interrupt.
 type Moments interface {
-	// Bring makes the member go through the moment, and returns when it is under
-	// way, as nearly as can be seen from outside. It may restart the member. It
-	// gives up with ErrMissed when the moment has passed unseen, or with ctx.
+	// Bring makes the member start the operation m, and returns as soon as the operation can be
+	// seen to be in progress. It may restart the member. It returns ErrMissed if the operation
+	// finished unobserved, and gives up when ctx is done.
 	Bring(ctx context.Context, m Moment, name string) error
 }
 
 var moments = can[Moments]("moments to hit", nil)
 
-// Transfers is a target whose leadership can be handed over on purpose.
+// Transfers is implemented by targets that support leadership transfers.
 type Transfers interface {
-	// Transfer hands leadership to a voter, "" for any. It fails when nobody leads
-	// or the voter does not take it.
+	// Transfer transfers leadership to the named voter, or to any voter if to is "". It fails if
+	// there is no leader or the voter does not take over.
 	Transfer(ctx context.Context, to string) error
 }
 
 var transfers = can[Transfers]("hand-overs", nil)
 
-// patience is how long a fault waits for its moment.
+// triggerTimeout is how long a fault waits for the operation that it wants to interrupt.
 const patience = 30 * time.Second
 
-// hits are the faults that hit a member, or the leader, in the middle of a
-// moment of the member's.
+// interruptions returns the faults that interrupt the operation m of a member that matches of. Each
+// hits that member, the leader or another voter.
 func hits(m Moment, of func(Member) bool) []Fault {
 	var faults []Fault
 	for _, hit := range []struct {
@@ -70,7 +70,9 @@ func hits(m Moment, of func(Member) bool) []Fault {
 		}},
 	} {
 		if ofLeader := strings.Contains(hit.name, "leader"); m == Transfer && ofLeader || m != Transfer && strings.Contains(hit.name, "other") {
-			continue // who hands over leads; and only there it matters which other voter is hit
+			// In a leadership transfer the member is the leader, so the "leader" variant is
+			// redundant. The "other" variants matter only for leadership transfers.
+			continue
 		}
 		faults = append(faults, Fault{
 			Name: hit.name + string(m), What: hit.what + string(m), Group: "moment",
@@ -92,10 +94,11 @@ func hits(m Moment, of func(Member) bool) []Fault {
 	return faults
 }
 
-// bring has a member go through a moment. The fault's time begins when that is under way.
+// trigger makes a member start the operation m. The fault's duration is counted from the time when
+// the operation is in progress.
 func (s *Scene) bring(ctx context.Context, m Moment, name string) error {
 	s.Says("%s at %s", m, name)
-	// What it was brought to may have ended its process.
+	// Triggering the operation may stop the member's process.
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, name) })
 	bring, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -110,9 +113,9 @@ func (s *Scene) bring(ctx context.Context, m Moment, name string) error {
 	return nil
 }
 
-// homeDiesBehindACopy has the first entries that a learner gets behind a copy be of a leader
-// who cannot commit them any more: all other voters die while the copy is on its way, then
-// the leader, and they come back without it.
+// homeDiesAfterStateTransfer makes the first entries that a learner receives after a state transfer
+// come from a leader that can no longer commit them. It kills all other voters during the transfer,
+// then kills the leader, and restarts the other voters without it.
 func homeDiesBehindACopy(ctx context.Context, s *Scene) error {
 	learners, err := s.Choose(1, learner)
 	if err != nil {
@@ -130,14 +133,14 @@ func homeDiesBehindACopy(ctx context.Context, s *Scene) error {
 	if err := s.Kill(ctx, others...); err != nil {
 		return err
 	}
-	s.Rest(ctx, s.between(lease/10, lease/2)) // after which the leader gives up
+	s.Rest(ctx, s.between(lease/10, lease/2)) // before the leader steps down
 	if err := s.Kill(ctx, leader); err != nil {
 		return err
 	}
 	return s.Target.Start(ctx, others...)
 }
 
-// member chooses whom to hit in the middle of a moment.
+// member chooses the member whose operation m will be interrupted.
 func (s *Scene) member(ctx context.Context, m Moment, of func(Member) bool) (string, error) {
 	if m == Transfer {
 		return s.Leader(ctx)
@@ -164,7 +167,7 @@ var momentFaults = slices.Concat(
 		Act: func(ctx context.Context, s *Scene) error {
 			done := 0
 			for s.Rest(ctx, s.between(100*time.Millisecond, 1500*time.Millisecond)) {
-				if s.Target.(Transfers).Transfer(ctx, "") == nil { // refused where nobody else is fit
+				if s.Target.(Transfers).Transfer(ctx, "") == nil { // fails if no other voter is eligible
 					done++
 				}
 			}

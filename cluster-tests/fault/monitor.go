@@ -27,7 +27,7 @@ type Monitor interface {
 	Observe(ctx context.Context, fault string, impact Impact, until time.Time, check bool)
 }
 
-// leastChecked is the shortest fault during which a limit of 5 s can be checked.
+// minCheckedDuration is the shortest fault during which a limit of 5 s can be checked.
 const leastChecked = 7 * time.Second
 
 // Checkable reports whether the fault can last long enough for a Monitor to check progress.

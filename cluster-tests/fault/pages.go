@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// The pages of a state file, as a failing disk leaves them: changed, as they were before, or
-// in another's place. The member runs on, and has to notice by itself.
+// The faults in this file corrupt one page of a state file as a failing disk would: by flipping a
+// bit, losing a write, or writing to the wrong place. The member keeps running and must detect the
+// corruption by itself.
 
-// pageSize is that of the state file.
+// pageSize is the page size of the state file.
 const pageSize = 4096
 
-// harm is a fault that harms a page of one member's state.
+// pageFault returns a fault that calls act to corrupt a page in the state file of a random member.
 func harm(name, what string, act func(ctx context.Context, s *Scene, dir string) (string, error)) Fault {
 	f := diskFault(name, what, time.Second, 4*time.Second, nil)
 	f.Group = "pages"
@@ -41,7 +42,7 @@ func changePage(_ context.Context, s *Scene, dir string) (string, error) {
 	return Flip(dir, State, s.Rand)
 }
 
-// loseWrite puts a page back to what it was before the member wrote to it.
+// loseWrite waits until the member has changed a page, and then restores the page's old contents.
 func loseWrite(ctx context.Context, s *Scene, dir string) (string, error) {
 	path, before, err := State.read(dir)
 	if err != nil {
@@ -77,7 +78,7 @@ func misplacePage(_ context.Context, s *Scene, dir string) (string, error) {
 	return fmt.Sprintf("page %d in the place of %d", from, to), writePage(path, to, b[from*pageSize:(from+1)*pageSize])
 }
 
-// pick chooses one of the pages that hold something and fit.
+// pick returns a random nonempty page of b for which fits returns true.
 func pick(r *rand.Rand, b []byte, fits func(page []byte, i int) bool) (at int, ok bool) {
 	var found []int
 	for i := range len(b) / pageSize {

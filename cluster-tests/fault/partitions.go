@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// partition is a fault that holds one shape.
+// partition returns a fault that applies one partition shape for its whole duration.
 func partition(name, what string, shape Shape, wants func([]Member) bool) Fault {
 	return Fault{
 		Name: name, What: what, Group: "partition", Wants: wants, Prompt: true, Steady: true,
@@ -21,13 +21,14 @@ func partition(name, what string, shape Shape, wants func([]Member) bool) Fault 
 	}
 }
 
-// lasting lets a partition last long enough, at times, for a Monitor to check progress.
+// lasting raises the fault's maximum duration, so that some runs are long enough for a Monitor to
+// check progress.
 func (f Fault) lasting() Fault {
 	f.Most = greyTime
 	return f
 }
 
-// cutShape blocks what the shape says now.
+// cutShape evaluates a shape for the current leader and blocks the resulting directions.
 func (s *Scene) cutShape(ctx context.Context, shape Shape) (heal func(context.Context) error, err error) {
 	pairs := shape(s.Target.Members(), s.leader(ctx), s.Rand)
 	if len(pairs) == 0 {
@@ -37,7 +38,8 @@ func (s *Scene) cutShape(ctx context.Context, shape Shape) (heal func(context.Co
 	return s.Cut(ctx, pairs)
 }
 
-// describe names what is cut, briefly: a--b is cut both ways, a->b one way.
+// describe returns a short description of blocked directions: "a--b" for both ways, "a->b" for one
+// way.
 func describe(pairs []Pair) string {
 	var parts []string
 	for _, p := range pairs {
@@ -84,7 +86,8 @@ var partitionFaults = []Fault{
 	flapping("flapping-one-way", "ever other voters are deaf", FollowerDeaf, manyVoters(2)),
 }
 
-// flapping is a shape that comes and goes, each time as the shape has it then.
+// flapping returns a fault that repeatedly applies and heals a shape. The shape is evaluated again
+// each time, so it may hit different members.
 func flapping(name, what string, shape Shape, wants func([]Member) bool) Fault {
 	return Fault{
 		Name: name, What: what, Group: "partition", Wants: wants,

@@ -6,16 +6,17 @@ import (
 	"time"
 )
 
-// Power is the ability of a target whose members' data lies on disks of their own, which
-// know what was synced.
+// Power is implemented by targets in which each member has its own disk that tracks which data has
+// been synced.
 //
-// A loss of power is judged as the strictest reading of POSIX allows: what was synced
-// is there, of the rest any part may be.
+// A power loss follows the strictest reading of POSIX: synced data survives, and any subset of the
+// unsynced data may survive.
 type Power interface {
-	// OwnDisks says whether they have: that takes a machine on which it can be done.
+	// OwnDisks reports whether the members have such disks. Not every machine supports this.
 	OwnDisks() bool
-	// LosePower ends the members' processes at once. On their disks is what was synced
-	// and, of all else, what seed chooses: nothing with 0. They run again with Start.
+	// LosePower stops the members' processes simultaneously. Their disks keep the synced data and a
+	// subset of the unsynced data chosen by seed; seed 0 keeps none of it. Target.Start restarts
+	// the members.
 	LosePower(ctx context.Context, seed uint64, names ...string) error
 }
 
@@ -41,9 +42,10 @@ var powerFaults = []Fault{
 	othersLosePower,
 }
 
-// othersLosePower has all voters but the leader lose what they had not synced, votes and
-// entries, while the only one that remembers cannot be heard: they must not go on as if
-// they had not voted, nor without what it acknowledged with them.
+// othersLosePower cuts the leader off and makes all other voters lose their unsynced votes and
+// entries. They restart without the leader, which is the only member that still knows everything.
+// They must still honor their votes and keep every write that the leader acknowledged with their
+// help.
 var othersLosePower = Fault{
 	Name: "power-loss-others-behind-cut", What: "the leader is cut off when all other voters lose power, and they come back without it",
 	Group: "power", Needs: []*Ability{power}, Wants: manyVoters(2), Least: time.Second, Most: 8 * time.Second,
@@ -77,9 +79,8 @@ func powerLost(who whom) func(context.Context, *Scene) error {
 	}
 }
 
-// LosePower takes the power from members; they are started when the fault is over. Half
-// of the time nothing is left but what was synced: that is the worst, if something is
-// missing that should have been.
+// LosePower cuts the power of members, and restarts them when the fault ends. Half of the time only
+// synced data survives, because that is most likely to expose a missing sync.
 func (s *Scene) LosePower(ctx context.Context, names ...string) error {
 	seed := uint64(0)
 	if s.Rand.IntN(2) > 0 {

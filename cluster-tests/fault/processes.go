@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// Pauses below and above the time after which voters replace a leader that is
-// not heard: Raft's heartbeat timeout is 1 s unless told otherwise, and what
-// watches the leader notices a silence of six beats of 50 ms.
+// Pause lengths below and above the time after which the voters replace a silent leader. Raft's
+// default heartbeat timeout is 1 s, and the failure detector reacts after six missed pings of 50
+// ms.
 const (
 	briefly = 200 * time.Millisecond
 	lease   = time.Second
 )
 
-// process is a fault that acts on processes.
+// process returns a fault of the group "process".
 func process(name, what string, least, most time.Duration, act func(context.Context, *Scene) error) Fault {
 	return Fault{Name: name, What: what, Group: "process", Least: least, Most: most, Act: act}
 }
 
-// whom chooses members for a fault.
+// selector chooses the members that a fault acts on.
 type whom func(context.Context, *Scene) ([]string, error)
 
 func any1(of func(Member) bool) whom {
@@ -36,7 +36,7 @@ func aMinority(_ context.Context, s *Scene) ([]string, error) {
 	return s.Choose(minority(len(voters(s.Target.Members())), s.Rand), voter)
 }
 
-// aMajority is the smallest.
+// aMajority selects the smallest possible majority of the voters.
 func aMajority(_ context.Context, s *Scene) ([]string, error) {
 	return s.Choose(len(voters(s.Target.Members()))/2+1, voter)
 }
@@ -105,8 +105,7 @@ func stopped(who whom) func(context.Context, *Scene) error {
 	}
 }
 
-// Stop ends a process as an operator does; it is started when the fault is
-// over.
+// Stop shuts a member down gracefully, and restarts it when the fault ends.
 func (s *Scene) Stop(ctx context.Context, name string) error {
 	s.Says("stop %s", name)
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, name) })
@@ -143,8 +142,8 @@ func pauseOverAndOver(ctx context.Context, s *Scene) error {
 	return nil
 }
 
-// rollingRestart stops and starts each member, in an order drawn by chance,
-// and waits for each to be ready. Between the two it calls changed, if given.
+// rollingRestart restarts the members one at a time in random order, and waits for each to be
+// ready. If changed is not nil, it is called for each member while that member is stopped.
 func (s *Scene) rollingRestart(ctx context.Context, changed func(ctx context.Context, name string) error) error {
 	names := s.Free(anyone)
 	s.Rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })

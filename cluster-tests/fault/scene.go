@@ -11,33 +11,34 @@ import (
 	"time"
 )
 
-// ErrMissed is why a fault did not act though nothing failed: the moment it
-// waited for did not come, or nobody was left to act on. Faults wrap it.
+// ErrMissed reports that a fault was not injected although nothing failed: the operation that it
+// waited for did not happen, or no suitable member was left. Faults return it wrapped.
 var ErrMissed = errors.New("did not come about")
 
-// undoing is how long undoing a fault may take.
+// undoTimeout is the time limit for undoing a fault.
 const undoing = time.Minute
 
-// Scene is one fault while it acts. It is used by one goroutine.
+// Scene holds the state of one active fault: its deadline, the members it has claimed, and the
+// steps that undo it. It is not safe for concurrent use.
 type Scene struct {
 	Target Target
 	Rand   *rand.Rand
 
-	over   time.Time                     // when the fault's time is over
-	undo   []func(context.Context) error // last in, first out
-	taken  []string                      // whose processes this fault acts on
-	cuts   [][]Pair                      // nil where healed; Block gets all of them
-	what   []string                      // what was done, in words
-	impact *Impact                       // nil unless the fault is steady
+	over   time.Time                     // when the fault ends
+	undo   []func(context.Context) error // run in reverse order
+	taken  []string                      // members claimed by this fault
+	cuts   [][]Pair                      // one element per call to Cut; nil once healed
+	what   []string                      // descriptions of the actions so far
+	impact *Impact                       // nil unless the fault is static
 }
 
-// Rest lets a fault's time pass: d of it, or what is left. It is false when
-// the fault's time is over.
+// Sleep waits for d or until the fault ends, whichever comes first. It reports whether the fault
+// has time left.
 func (s *Scene) Rest(ctx context.Context, d time.Duration) bool {
 	return sleep(ctx, min(d, time.Until(s.over))) && time.Now().Before(s.over)
 }
 
-// Await rests until cond holds; false when it did not in the fault's time.
+// Await polls until cond returns true. It returns false if the fault ends first.
 func (s *Scene) Await(ctx context.Context, cond func() bool) bool {
 	for {
 		if cond() {
@@ -49,7 +50,7 @@ func (s *Scene) Await(ctx context.Context, cond func() bool) bool {
 	}
 }
 
-// sleep waits for d; false when ctx ended first.
+// sleep is like retry.Sleep, but returns without yielding if d is not positive.
 func sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
@@ -64,28 +65,27 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Undo has f called when the fault's time is over, before what was given
-// earlier.
+// Undo registers f to be called when the fault ends. The functions run in reverse order of
+// registration.
 func (s *Scene) Undo(f func(context.Context) error) { s.undo = append(s.undo, f) }
 
-// Says notes what the fault did, for the history.
+// Logf adds a description of an action to the fault's entry in the history.
 func (s *Scene) Says(format string, args ...any) {
 	s.what = append(s.what, fmt.Sprintf(format, args...))
 }
 
-// Take makes members this fault's own: no other part of it chooses them.
+// Claim reserves members, so that no other part of the fault chooses them.
 func (s *Scene) Take(names ...string) { s.taken = append(s.taken, names...) }
 
-// Free are the members that run and that no part of the fault acts on yet,
-// among those for which of holds.
+// Available returns the running members that match of and have not been claimed.
 func (s *Scene) Free(of func(Member) bool) []string {
 	return namesOf(slices.DeleteFunc(slices.Clone(s.Target.Members()), func(m Member) bool {
 		return !of(m) || slices.Contains(s.taken, m.Name) || !s.Target.Running(m.Name)
 	}))
 }
 
-// Choose takes up to n of the free members by chance. The error is ErrMissed
-// when there is none.
+// Choose claims up to n random available members that match of. It returns ErrMissed if there are
+// none.
 func (s *Scene) Choose(n int, of func(Member) bool) ([]string, error) {
 	names := s.Free(of)
 	s.Rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
@@ -98,9 +98,8 @@ func (s *Scene) Choose(n int, of func(Member) bool) ([]string, error) {
 	return names, nil
 }
 
-// Leader takes the leader. It waits for one; when none is seen in the first
-// half of the fault's time, or another part of the fault has it, it takes any
-// voter.
+// Leader waits for a leader and claims it. If no leader appears within half of the fault's
+// remaining time, or the leader is already claimed, Leader claims a random voter instead.
 func (s *Scene) Leader(ctx context.Context) (string, error) {
 	name := s.leader(ctx)
 	if name == "" || slices.Contains(s.taken, name) {
@@ -114,8 +113,8 @@ func (s *Scene) Leader(ctx context.Context) (string, error) {
 	return name, nil
 }
 
-// leader names the leader without taking it; "" when none is seen in the first
-// half of the fault's time.
+// leader returns the leader without claiming it, or "" if no leader appears within half of the
+// fault's remaining time.
 func (s *Scene) leader(ctx context.Context) string {
 	until := time.Now().Add(time.Until(s.over) / 2)
 	for {
@@ -128,8 +127,8 @@ func (s *Scene) leader(ctx context.Context) string {
 	}
 }
 
-// Cut blocks pairs beside what this fault blocks already, and returns what
-// takes just them back. That happens at the latest when the fault is over.
+// Cut blocks pairs in addition to the directions that this fault already blocks. The returned
+// function heals only this cut, and is called automatically when the fault ends.
 func (s *Scene) Cut(ctx context.Context, pairs []Pair) (heal func(context.Context) error, err error) {
 	s.Says("cut %s", describe(pairs))
 	i := len(s.cuts)
@@ -145,33 +144,33 @@ func (s *Scene) Cut(ctx context.Context, pairs []Pair) (heal func(context.Contex
 	return heal, s.Target.Block(ctx, merged(s.cuts))
 }
 
-// merged are the pairs of all lists, each once.
+// merged returns the sorted union of the lists.
 func merged(lists [][]Pair) []Pair {
 	all := slices.Concat(lists...)
 	slices.SortFunc(all, func(a, b Pair) int { return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To)) })
 	return slices.Compact(all)
 }
 
-// Kill ends processes; they are started when the fault is over.
+// Kill kills members, and restarts them when the fault ends.
 func (s *Scene) Kill(ctx context.Context, names ...string) error {
 	s.Says("kill %s", strings.Join(names, " "))
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, names...) })
 	return s.Target.Kill(ctx, names...)
 }
 
-// Pause freezes processes; they go on when the fault is over.
+// Pause freezes members, and resumes them when the fault ends.
 func (s *Scene) Pause(ctx context.Context, names ...string) error {
 	s.Says("pause %s", strings.Join(names, " "))
 	s.Undo(func(ctx context.Context) error { return s.Target.Resume(ctx, names...) })
 	return s.Target.Pause(ctx, names...)
 }
 
-// AwaitReady rests until a member may serve.
+// AwaitReady waits until a member is ready. It returns false if the fault ends first.
 func (s *Scene) AwaitReady(ctx context.Context, name string) bool {
 	return s.Await(ctx, func() bool { return s.Target.Ready(ctx, name) })
 }
 
-// end undoes everything, whatever became of the context.
+// end runs all undo steps, even if ctx is already canceled.
 func (s *Scene) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoing)
 	defer cancel()
@@ -182,7 +181,7 @@ func (s *Scene) end(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Whom a fault may act on.
+// Predicates that select the members a fault may act on.
 func voter(m Member) bool   { return m.Voter }
 func learner(m Member) bool { return !m.Voter && !m.Spare }
 func spare(m Member) bool   { return m.Spare }

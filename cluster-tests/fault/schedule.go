@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// Step is one fault of a plan.
+// Step is one scheduled fault in a plan.
 type Step struct {
 	Fault Fault
-	At    time.Duration // after the plan's begin, or later where a step before took longer
-	For   time.Duration // how long it acts
-	Seed  uint64        // of what is left open to chance: at whom, how bad
+	At    time.Duration // start time within the plan; later if an earlier step overran
+	For   time.Duration // duration of the fault
+	Seed  uint64        // seeds the fault's random choices, such as members and severity
 	// Monitor, if not nil, observes the cluster during a grey fault or a long partition.
 	Monitor Monitor
 }
@@ -23,10 +23,9 @@ func (s Step) String() string {
 	return fmt.Sprintf("%-28s at %7v for %7v", s.Fault.Name, s.At.Round(time.Millisecond), s.For.Round(time.Millisecond))
 }
 
-// Plan draws faults from a seed, one after the other with calm between them,
-// until the time within is full. Each fault is drawn once before one is drawn
-// again; every sixth or so has another one of them beside it. The same arguments
-// give the same plan.
+// Plan returns a random sequence of faults, separated by quiet periods, that fills the duration
+// within. Every fault is used once before any is repeated, and about one step in six combines two
+// faults. The same arguments always give the same plan.
 func Plan(seed uint64, faults []Fault, within time.Duration) []Step {
 	rng := rand.New(rand.NewPCG(seed, 0xfa17))
 	var plan []Step
@@ -56,20 +55,19 @@ func Plan(seed uint64, faults []Fault, within time.Duration) []Step {
 	return plan
 }
 
-// Record is a fault that has acted.
+// Record describes a fault that has ended.
 type Record struct {
 	Fault    string
-	What     string   // what it did, as far as the fault says
-	Nodes    []string // whose processes it acted on
+	What     string   // the fault's own description of its actions
+	Nodes    []string // the members that it claimed
 	From, To time.Time
-	// Err is why it did not act, or not whole: ErrMissed, or a failure.
+	// Err is ErrMissed or another error if the fault was not fully injected or undone.
 	Err error
 }
 
-// Run carries a plan out and heals the target. Each step is reported when it
-// is over; report may be nil. It returns at the plan's end or soon after ctx
-// ends, in either case with nothing left broken, unless it says otherwise. A
-// fault that missed its moment is no error.
+// Run executes a plan and then heals the target. It calls report, if not nil, after each step. Run
+// returns at the end of the plan or soon after ctx is done. In both cases all faults have been
+// undone, unless the error says otherwise. ErrMissed from a step is not treated as an error.
 func Run(ctx context.Context, t Target, plan []Step, report func(Record)) error {
 	began := time.Now()
 	var errs []error
@@ -92,7 +90,7 @@ func Run(ctx context.Context, t Target, plan []Step, report func(Record)) error 
 	return errors.Join(append(errs, Heal(ctx, t))...)
 }
 
-// act is one fault from its begin to its end.
+// act injects the step's fault, waits for its duration, and undoes it.
 func (step Step) act(ctx context.Context, t Target) Record {
 	check := step.Monitor != nil && step.Fault.Steady && step.For >= leastChecked && step.Monitor.AwaitHealthy(ctx, step.Fault.Name)
 	began := time.Now()
@@ -114,10 +112,10 @@ func (step Step) act(ctx context.Context, t Target) Record {
 	return Record{Fault: step.Fault.Name, What: strings.Join(s.what, "; "), Nodes: s.taken, From: began, To: time.Now(), Err: err}
 }
 
-// draw is a duration between two, both possible.
+// draw returns a random duration between least and most, inclusive.
 func draw(rng *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(rng.Int64N(int64(max(1, most-least+1))))
 }
 
-// between is a duration by chance.
+// between returns a random duration between least and most, using the scene's random source.
 func (s *Scene) between(least, most time.Duration) time.Duration { return draw(s.Rand, least, most) }

@@ -15,29 +15,29 @@ import (
 	"time"
 )
 
-// paper is a target that exists only on paper: it has every ability, keeps
-// count of what is broken, and refuses what breaks the contract of Target.
+// fakeTarget is an in-memory Target with every ability. It tracks what is broken, and fails the
+// test if a fault violates the contract of Target.
 type paper struct {
 	t       testing.TB
 	members []Member
 	down    map[string]bool
 	frozen  map[string]bool
-	sick    map[string]bool // their disks
-	gone    map[string]bool // removed, and not admitted yet
+	sick    map[string]bool // has a failing disk
+	gone    map[string]bool // removed and not yet admitted again
 	blocked []Pair
 	grey    []Pair
 	bad     map[string]Line
-	wrong   map[string]bool // the wall clock
-	scarce  map[string]bool // file descriptors
+	wrong   map[string]bool // has a wrong wall clock
+	scarce  map[string]bool // is out of file descriptors
 	calls   int
-	fail    func(call string) error // what a call comes to; nil for success
+	fail    func(call string) error // if set, decides the error of each call
 }
 
 func newPaper(t testing.TB, members []Member) *paper {
 	return &paper{t: t, members: members, down: map[string]bool{}, frozen: map[string]bool{}, sick: map[string]bool{}, gone: map[string]bool{}, bad: map[string]Line{}, wrong: map[string]bool{}, scarce: map[string]bool{}}
 }
 
-// call is at the head of every order.
+// call validates and counts a call. Every method that changes the target goes through it.
 func (p *paper) call(ctx context.Context, what string, names ...string) error {
 	p.calls++
 	for _, n := range names {
@@ -51,7 +51,7 @@ func (p *paper) call(ctx context.Context, what string, names ...string) error {
 	if p.fail != nil {
 		return p.fail(what)
 	}
-	time.Sleep(time.Millisecond) // an order takes its time
+	time.Sleep(time.Millisecond) // each call takes some virtual time
 	return nil
 }
 
@@ -225,7 +225,8 @@ func (p *paper) LosePower(ctx context.Context, _ uint64, names ...string) error 
 	return p.set(ctx, "lose power", p.down, true, names...)
 }
 
-// Folder is that of a member that has written a state, and writes more of it.
+// Folder returns a data directory with a state file. One page of the file changes 100 ms later, as
+// if the member had written it.
 func (p *paper) Folder(string) string {
 	p.calls++
 	dir := p.t.TempDir()
@@ -248,7 +249,7 @@ func (p *paper) Found(ctx context.Context) error {
 
 func (p *paper) Restore(ctx context.Context, _ []byte) error { return p.call(ctx, "restore") }
 
-// broken is what is not as it should be.
+// broken describes the faults that are still in effect, or returns "".
 func (p *paper) broken() string {
 	var b []string
 	for _, m := range p.members {
@@ -285,9 +286,9 @@ func (p *paper) broken() string {
 	return strings.Join(b, ", ")
 }
 
-// TestEachFaultActsAndLeavesNothingBroken runs every fault on its own, with
-// many seeds, and looks at the target while it acts and after it.
-func TestEachFaultActsAndLeavesNothingBroken(t *testing.T) {
+// Each fault runs alone with many seeds. It must act on the target, finish in time, and leave
+// nothing broken.
+func TestFaults_ActAndLeaveNothingBroken(t *testing.T) {
 	for _, f := range All() {
 		t.Run(f.Name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -316,7 +317,7 @@ func TestEachFaultActsAndLeavesNothingBroken(t *testing.T) {
 	}
 }
 
-func TestFaultsHaveNamesThatTellThemApart(t *testing.T) {
+func TestFaults_HaveUniqueNames(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range All() {
 		if f.Name == "" || f.What == "" || f.Group == "" || f.Act == nil || f.Most < f.Least || f.Most == 0 {
@@ -337,7 +338,7 @@ func TestFaultsHaveNamesThatTellThemApart(t *testing.T) {
 	}
 }
 
-func TestAPlanIsRepeatedFromItsSeed(t *testing.T) {
+func TestPlan_IsDeterminedBySeed(t *testing.T) {
 	show := func(seed uint64) string { return fmt.Sprint(Plan(seed, All(), 10*time.Minute)) }
 	first := show(1)
 	if again := show(1); again != first {
@@ -369,8 +370,8 @@ func TestAPlanIsRepeatedFromItsSeed(t *testing.T) {
 	}
 }
 
-// TestAPlanPutsFaultsBesideOthers that act at once, so that both act.
-func TestAPlanPutsFaultsBesideOthers(t *testing.T) {
+// In a combined step, the first fault must return at once so that the second one also acts.
+func TestPlan_CombinesFaults(t *testing.T) {
 	pairs := 0
 	for _, s := range Plan(3, All(), 2*time.Hour) {
 		parts := Split(s.Fault.Name)
@@ -394,9 +395,8 @@ func TestAPlanPutsFaultsBesideOthers(t *testing.T) {
 	})
 }
 
-// TestRunEndsWithAWholeTarget: at the plan's end, when it is broken off at any
-// moment, and when orders fail.
-func TestRunEndsWithAWholeTarget(t *testing.T) {
+// Run must heal the target both at the end of the plan and when it is canceled at any point.
+func TestRun_AlwaysHealsTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(200) {
 			p := newPaper(t, cluster(3))
@@ -422,7 +422,7 @@ func TestRunEndsWithAWholeTarget(t *testing.T) {
 	})
 }
 
-func TestRunReportsWhatFailed(t *testing.T) {
+func TestRun_ReportsFailuresButNotMisses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPaper(t, cluster(3))
 		full := errors.New("no such process")
@@ -450,10 +450,10 @@ func TestRunReportsWhatFailed(t *testing.T) {
 	})
 }
 
-// bare is a target without any ability.
+// bare is a Target without any optional ability.
 type bare struct{ Target }
 
-func TestAFaultSaysWhatItLacks(t *testing.T) {
+func TestFault_RejectsUnsuitableTarget(t *testing.T) {
 	for _, f := range All() {
 		lacks := f.Fits(bare{newPaper(t, cluster(3))})
 		if (lacks != nil) != (len(f.Needs) > 0) {

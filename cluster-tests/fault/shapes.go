@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// Shape says which directions a partition blocks among members, of whom leader
-// leads ("" when nobody does; then a voter is taken for it). What is left open
-// to it is drawn from rng. It changes nothing and asks nobody.
+// Shape computes the directions that a partition blocks. If leader is "", a shape that needs a
+// leader uses a random voter. A Shape takes all its random choices from rng and has no other side
+// effects.
 type Shape func(members []Member, leader string, rng *rand.Rand) []Pair
 
-// IsolateOne cuts one member, whoever it is, off from all others.
+// IsolateOne cuts one random member off from all others.
 func IsolateOne(members []Member, _ string, rng *rand.Rand) []Pair {
 	return apart(members, only(members[rng.IntN(len(members))].Name))
 }
@@ -20,15 +20,15 @@ func IsolateLeader(members []Member, leader string, rng *rand.Rand) []Pair {
 	return apart(members, only(leading(members, leader, rng)))
 }
 
-// Halves divides the voters into two sides of which one has at most one more
-// than the other, and each other member goes to either side.
+// Halves splits the voters into two sides whose sizes differ by at most one. Each other member
+// joins a random side.
 func Halves(members []Member, _ string, rng *rand.Rand) []Pair {
 	names := shuffled(voters(members), rng)
 	return apart(members, sides(members, names[:len(names)/2], rng))
 }
 
-// Minority cuts fewer than half of the voters off from the majority. Each
-// other member goes to either side.
+// Minority cuts fewer than half of the voters off from the majority. Each other member joins a
+// random side.
 func Minority(members []Member, _ string, rng *rand.Rand) []Pair {
 	names := shuffled(voters(members), rng)
 	return apart(members, sides(members, names[:minority(len(names), rng)], rng))
@@ -42,8 +42,8 @@ func LeaderInMinority(members []Member, leader string, rng *rand.Rand) []Pair {
 	return apart(members, sides(members, names[:minority(len(names), rng)], rng))
 }
 
-// Bridge divides the members into two sides that do not see each other, but
-// for one voter, which sees both.
+// Bridge splits the members into two sides that cannot reach each other, except for one voter that
+// can reach both.
 func Bridge(members []Member, _ string, rng *rand.Rand) []Pair {
 	names := shuffled(voters(members), rng)
 	bridge, rest := names[0], names[1:]
@@ -51,17 +51,17 @@ func Bridge(members []Member, _ string, rng *rand.Rand) []Pair {
 	return slices.DeleteFunc(apart(members, side), func(p Pair) bool { return p.From == bridge || p.To == bridge })
 }
 
-// MajoritiesRing lets each voter hear just a majority of the voters, and no
-// two of them the same majority. Other members hear, and are heard by, all.
-// With three voters, no two of them hear each other.
+// MajoritiesRing lets each voter receive from a bare majority of the voters, and gives every voter
+// a different majority. The links of other members are not affected. With three voters, no pair of
+// voters has a link that works in both directions.
 func MajoritiesRing(members []Member, _ string, rng *rand.Rand) []Pair {
 	ring := shuffled(voters(members), rng)
 	n := len(ring)
-	others := n / 2 // that a voter hears, to be one of a majority
+	others := n / 2 // other voters needed to form a majority
 	before := others / 2
 	var pairs []Pair
 	for i, to := range ring {
-		// The voters that follow those it hears, round the ring.
+		// Block the voters on the ring that are outside this voter's majority.
 		for k := others - before + 1; k < n-before; k++ {
 			pairs = append(pairs, Pair{ring[(i+k)%n], to})
 		}
@@ -69,32 +69,31 @@ func MajoritiesRing(members []Member, _ string, rng *rand.Rand) []Pair {
 	return pairs
 }
 
-// LeaderDeaf loses all that goes to the leader; it is heard as before.
+// LeaderDeaf drops all traffic to the leader. Traffic from the leader still arrives.
 func LeaderDeaf(members []Member, leader string, rng *rand.Rand) []Pair {
 	name := leading(members, leader, rng)
 	return directions(members, func(from, to Member) bool { return to.Name == name })
 }
 
-// LeaderMute loses all that comes from the leader; it hears as before.
+// LeaderMute drops all traffic from the leader. Traffic to the leader still arrives.
 func LeaderMute(members []Member, leader string, rng *rand.Rand) []Pair {
 	name := leading(members, leader, rng)
 	return directions(members, func(from, to Member) bool { return from.Name == name })
 }
 
-// FollowerDeaf loses all that goes to one voter that does not lead.
+// FollowerDeaf drops all traffic to one follower.
 func FollowerDeaf(members []Member, leader string, rng *rand.Rand) []Pair {
 	name := follower(members, leader, rng)
 	return directions(members, func(from, to Member) bool { return to.Name == name })
 }
 
-// FollowerMute loses all that comes from one voter that does not lead.
+// FollowerMute drops all traffic from one follower.
 func FollowerMute(members []Member, leader string, rng *rand.Rand) []Pair {
 	name := follower(members, leader, rng)
 	return directions(members, func(from, to Member) bool { return from.Name == name })
 }
 
-// LeaderFromFollower keeps the leader and one other voter apart, which both
-// see all others.
+// LeaderFromFollower cuts only the link between the leader and one follower.
 func LeaderFromFollower(members []Member, leader string, rng *rand.Rand) []Pair {
 	name := leading(members, leader, rng)
 	other := follower(members, name, rng)
@@ -103,8 +102,7 @@ func LeaderFromFollower(members []Member, leader string, rng *rand.Rand) []Pair 
 	})
 }
 
-// LeaderWithLearner leaves the leader one member that has no vote, and cuts
-// the two off from all others.
+// LeaderWithLearner cuts the leader and one non-voter off from all other members.
 func LeaderWithLearner(members []Member, leader string, rng *rand.Rand) []Pair {
 	side := []string{leading(members, leader, rng)}
 	if names := namesOf(slices.DeleteFunc(slices.Clone(members), voter)); len(names) > 0 {
@@ -113,8 +111,8 @@ func LeaderWithLearner(members []Member, leader string, rng *rand.Rand) []Pair {
 	return apart(members, only(side...))
 }
 
-// LeaderFromVoters keeps the leader and the other voters apart; members
-// without a vote see all of them.
+// LeaderFromVoters cuts the links between the leader and the other voters. Non-voters can still
+// reach everyone.
 func LeaderFromVoters(members []Member, leader string, rng *rand.Rand) []Pair {
 	name := leading(members, leader, rng)
 	return directions(members, func(from, to Member) bool {
@@ -129,34 +127,32 @@ func CutSite(members []Member, _ string, rng *rand.Rand) []Pair {
 	return directions(members, func(from, to Member) bool { return (from.Site == site) != (to.Site == site) })
 }
 
-// CutHome cuts the voters' site off from all others, which see each other.
+// CutHome cuts the home site off from all other sites, which can still reach each other.
 func CutHome(members []Member, _ string, _ *rand.Rand) []Pair {
 	home := Home(members)
 	return directions(members, func(from, to Member) bool { return (from.Site == home) != (to.Site == home) })
 }
 
-// SiteDeaf loses all that goes to one site without voters from elsewhere; what
-// it sends arrives.
+// SiteDeaf drops all traffic into one remote site. Traffic out of the site still arrives.
 func SiteDeaf(members []Member, _ string, rng *rand.Rand) []Pair {
 	far := Remote(members)
 	site := far[rng.IntN(len(far))]
 	return directions(members, func(from, to Member) bool { return from.Site != site && to.Site == site })
 }
 
-// SiteMute loses all that one site without voters sends elsewhere; what is
-// sent to it arrives.
+// SiteMute drops all traffic out of one remote site. Traffic into the site still arrives.
 func SiteMute(members []Member, _ string, rng *rand.Rand) []Pair {
 	far := Remote(members)
 	site := far[rng.IntN(len(far))]
 	return directions(members, func(from, to Member) bool { return from.Site == site && to.Site != site })
 }
 
-// Everyone lets nobody see anybody.
+// Everyone cuts every member off from every other member.
 func Everyone(members []Member, _ string, _ *rand.Rand) []Pair {
 	return directions(members, func(from, to Member) bool { return true })
 }
 
-// Sites are the sites of members, in the members' order.
+// Sites returns the distinct sites of the members, in order of first appearance.
 func Sites(members []Member) []string {
 	var sites []string
 	for _, m := range members {
@@ -167,16 +163,16 @@ func Sites(members []Member) []string {
 	return sites
 }
 
-// Home is the voters' site.
+// Home returns the site of the voters.
 func Home(members []Member) string { return members[slices.IndexFunc(members, voter)].Site }
 
-// Remote are the sites but the voters'.
+// Remote returns all sites except the home site.
 func Remote(members []Member) []string {
 	home := Home(members)
 	return slices.DeleteFunc(Sites(members), func(site string) bool { return site == home })
 }
 
-// directions are the directions between different members for which lost holds.
+// directions returns the directions between distinct members for which lost returns true.
 func directions(members []Member, lost func(from, to Member) bool) []Pair {
 	var pairs []Pair
 	for _, from := range members {
@@ -189,7 +185,7 @@ func directions(members []Member, lost func(from, to Member) bool) []Pair {
 	return pairs
 }
 
-// apart keeps those on a side and those not on it apart, in both directions.
+// apart returns both directions of every link between a member in side and a member outside it.
 func apart(members []Member, side map[string]bool) []Pair {
 	return directions(members, func(from, to Member) bool { return side[from.Name] != side[to.Name] })
 }
@@ -202,8 +198,8 @@ func only(names ...string) map[string]bool {
 	return side
 }
 
-// sides puts the named voters on a side, and each member without a vote by
-// chance.
+// sides returns a side of a partition that holds the named voters and a random subset of the
+// non-voters.
 func sides(members []Member, names []string, rng *rand.Rand) map[string]bool {
 	side := only(names...)
 	for _, m := range members {
@@ -218,7 +214,7 @@ func voters(members []Member) []string {
 	return namesOf(slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !m.Voter }))
 }
 
-// leading is the leader, or a voter in its place.
+// leading returns leader if it is a voter, and a random voter otherwise.
 func leading(members []Member, leader string, rng *rand.Rand) string {
 	if names := voters(members); !slices.Contains(names, leader) {
 		return names[rng.IntN(len(names))]
@@ -226,7 +222,7 @@ func leading(members []Member, leader string, rng *rand.Rand) string {
 	return leader
 }
 
-// follower is a voter that does not lead.
+// follower returns a random voter other than the leader.
 func follower(members []Member, leader string, rng *rand.Rand) string {
 	names := slices.DeleteFunc(voters(members), func(n string) bool { return n == leader })
 	return names[rng.IntN(len(names))]
@@ -237,5 +233,5 @@ func shuffled(names []string, rng *rand.Rand) []string {
 	return names
 }
 
-// minority is a number of voters below half of n, and at least one.
+// minority returns a random size for a minority of n voters. The result is at least 1.
 func minority(n int, rng *rand.Rand) int { return 1 + rng.IntN(max(1, (n-1)/2)) }

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// cluster is a home of so many voters, one spare and two sites with learners.
+// cluster returns the members of a cluster with the given number of voters, one spare, and two
+// remote sites with learners.
 func cluster(voters int) []Member {
 	var members []Member
 	for i := range voters {
@@ -18,7 +19,7 @@ func cluster(voters int) []Member {
 		Member{Name: "e1", Site: "east"}, Member{Name: "e2", Site: "east"}, Member{Name: "w1", Site: "west"})
 }
 
-// net is who hears whom under a partition.
+// net is the connectivity of a cluster under a partition.
 type net struct {
 	members []Member
 	lost    map[Pair]bool
@@ -26,15 +27,15 @@ type net struct {
 
 func (n net) hears(to, from string) bool { return to == from || !n.lost[Pair{from, to}] }
 
-// linked says whether both hear each other.
+// linked reports whether traffic flows in both directions between a and b.
 func (n net) linked(a, b string) bool { return n.hears(a, b) && n.hears(b, a) }
 
-// heard are those a member hears, itself included, among some.
+// heard returns the members of among whose traffic reaches the member by, including by itself.
 func (n net) heard(by string, among []string) []string {
 	return slices.DeleteFunc(slices.Clone(among), func(from string) bool { return !n.hears(by, from) })
 }
 
-// group are all whom a member reaches over links, with detours.
+// group returns all members that a member can reach, directly or through others.
 func (n net) group(name string) []string {
 	group := []string{name}
 	for i := 0; i < len(group); i++ {
@@ -48,7 +49,7 @@ func (n net) group(name string) []string {
 	return group
 }
 
-// symmetric says whether whatever is lost is lost in both directions.
+// symmetric reports whether every blocked link is blocked in both directions.
 func (n net) symmetric() bool {
 	for p := range n.lost {
 		if !n.lost[Pair{p.To, p.From}] {
@@ -58,8 +59,8 @@ func (n net) symmetric() bool {
 	return true
 }
 
-// sides are the groups that nobody hears across; an error unless each member
-// hears all of its own.
+// sides returns the connected groups of members. It returns an error unless every member receives
+// from all members of its own group and from no others.
 func (n net) sides() ([][]string, error) {
 	var sides [][]string
 	seen := map[string]bool{}
@@ -85,7 +86,8 @@ func votersOf(members []Member, among []string) []string {
 	return slices.DeleteFunc(voters(members), func(n string) bool { return !slices.Contains(among, n) })
 }
 
-// two demands two sides and gives the one with a member first.
+// two returns the side that contains the member first, and the other side. It returns an error
+// unless there are exactly two sides.
 func (n net) two(first string) (with, without []string, err error) {
 	sides, err := n.sides()
 	if err != nil {
@@ -100,12 +102,12 @@ func (n net) two(first string) (with, without []string, err error) {
 	return sides[1], sides[0], nil
 }
 
-// TestShapesHaveTheirDefiningProperty holds each shape against the sentence
-// that defines it, for clusters of three to five voters and many seeds.
-func TestShapesHaveTheirDefiningProperty(t *testing.T) {
+// Each shape is checked against its definition, for three to five voters and many seeds.
+func TestShapes_MatchTheirDefinitions(t *testing.T) {
 	const leader = "n2"
 	type property func(n net) error
-	// all directions that are lost touch one member at one end, and none there is kept.
+	// allOf checks that the blocked directions are exactly those that have one particular member at
+	// the given end.
 	allOf := func(end func(Pair) string, among func(net, string) bool) property {
 		return func(n net) error {
 			hit := map[string]int{}
@@ -271,7 +273,7 @@ func TestShapesHaveTheirDefiningProperty(t *testing.T) {
 					drawn[describe(pairs)] = true
 				}
 			}
-			// Without a leader a voter is taken for it.
+			// Without a leader, a shape uses a random voter instead.
 			if pairs := c.shape(cluster(3), "", rand.New(rand.NewPCG(1, 0))); len(pairs) == 0 {
 				t.Error("nothing is cut when nobody leads")
 			}
@@ -280,7 +282,7 @@ func TestShapesHaveTheirDefiningProperty(t *testing.T) {
 	}
 }
 
-// expect is an error of its own, or that what is wanted does not hold.
+// expect returns err if it is not nil, and otherwise a formatted error if want is false.
 func expect(err error, want bool, format string, args ...any) error {
 	if err != nil || want {
 		return err
@@ -288,7 +290,7 @@ func expect(err error, want bool, format string, args ...any) error {
 	return fmt.Errorf(format, args...)
 }
 
-func TestDescribeTellsOneWayFromBoth(t *testing.T) {
+func TestDescribe_DistinguishesOneWayCuts(t *testing.T) {
 	got := describe([]Pair{{"a", "b"}, {"b", "a"}, {"c", "a"}})
 	if want := "a--b c->a"; got != want {
 		t.Errorf("%q, want %q", got, want)

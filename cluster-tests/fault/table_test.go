@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The manual of the tests names every fault in the words used here.
-func TestTheTableOfFaultsIsComplete(t *testing.T) {
+// README.md must have a row with the name and description of every fault.
+func TestREADME_ListsEveryFault(t *testing.T) {
 	page, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)

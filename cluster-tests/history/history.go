@@ -1,6 +1,6 @@
-// Package history records what the clients of a cluster did and saw, and what
-// faults acted on it meanwhile, on one clock. It judges nothing: that is the
-// business of package workload.
+// Package history records the requests that clients sent to a cluster, their responses, and the
+// faults injected meanwhile, all on one clock. It does not check anything; the checkers are in
+// package workload.
 package history
 
 import (
@@ -14,15 +14,16 @@ import (
 	"time"
 )
 
-// Outcome is what a client knows of its request.
+// Outcome is what a client knows about the effect of its request.
 type Outcome uint8
 
 const (
-	// Unknown: it may have happened, or may yet. Also of a request without an answer.
+	// Unknown means that the request may have taken effect or may still do so. It is also the
+	// outcome of a request that has no response yet.
 	Unknown Outcome = iota
-	// Decided: the node gave its answer, which Op.Out holds.
+	// Decided means that the node returned a definite result, which is in Op.Out.
 	Decided
-	// Refused: certainly nothing happened.
+	// Refused means that the request certainly had no effect.
 	Refused
 )
 
@@ -31,35 +32,37 @@ func (o Outcome) String() string { return [...]string{"unknown", "decided", "ref
 // MarshalText implements encoding.TextMarshaler.
 func (o Outcome) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 
-// Never is Op.Return of a request without an answer.
+// Never is the Op.Return of a request whose outcome is unknown.
 const Never time.Duration = math.MaxInt64
 
-// Op is one request of a client and what came of it.
+// Op is one client request and its outcome.
 type Op struct {
-	// ID counts the requests of a history from 0, by their Call.
+	// ID numbers the requests of a history from 0, in the order of their calls.
 	ID       int    `json:"id"`
 	Workload string `json:"workload"`
-	// Client is one of the workload's. A client makes one request at a time.
+	// Client identifies the client within its workload. A client sends one request at a time.
 	Client int `json:"client"`
-	// Node is the one that was asked.
+	// Node is the node to which the request was sent.
 	Node string `json:"node"`
-	// Forgot is how often it had forgotten what it told: see History.Forgets.
+	// Forgot is the number of times that the node had lost state before the request. See
+	// History.RecordStateLoss.
 	Forgot int `json:"forgot,omitempty"`
-	// Name says what was asked for, in the workload's words.
+	// Name is the kind of request, as defined by the workload.
 	Name string `json:"op"`
-	// Call and Return are moments on the history's clock, which never goes back.
-	// Only what returned before something else was called is known to come first.
+	// Call and Return are times on the history's monotonic clock. A request is known to precede
+	// another only if it returned before the other was called.
 	Call    time.Duration `json:"call"`
 	Return  time.Duration `json:"return"`
 	Outcome Outcome       `json:"outcome"`
-	// In and Out are of types of the workload. Out is nil unless Outcome is Decided.
+	// In and Out have types defined by the workload. Out is nil unless Outcome is Decided.
 	In  any `json:"in,omitempty"`
 	Out any `json:"out,omitempty"`
-	// Why is what the client was told where Outcome is not Decided.
+	// Why is the error that the client got if Outcome is not Decided.
 	Why string `json:"why,omitempty"`
 }
 
-// Teller is the node, which is another one each time it has forgotten.
+// Incarnation identifies the node that served the request. The identity changes each time the node
+// loses state, so that checkers do not compare responses from before and after the loss.
 func (o Op) Teller() string {
 	if o.Forgot == 0 {
 		return o.Node
@@ -67,7 +70,7 @@ func (o Op) Teller() string {
 	return fmt.Sprintf("%s (%d)", o.Node, o.Forgot)
 }
 
-// Before says whether o was over when p was called.
+// Before reports whether o returned before p was called.
 func (o Op) Before(p Op) bool { return o.Return < p.Call }
 
 func (o Op) String() string {
@@ -82,19 +85,19 @@ func (o Op) String() string {
 	return fmt.Sprintf("%s -> %s (%s)", s, o.Outcome, o.Why)
 }
 
-// Fault is something that was done to the cluster.
+// Fault records one fault that was injected into the cluster.
 type Fault struct {
 	Name string `json:"fault"`
-	// On says to whom, and with what figures.
+	// On describes the affected members and the fault's parameters.
 	On   string        `json:"on"`
 	From time.Duration `json:"from"`
 	To   time.Duration `json:"to"`
 }
 
-// History collects requests and faults. Its methods may be called by many at once.
+// History collects requests and faults. It is safe for concurrent use.
 type History struct {
-	// Observe, if set before the first call, is told of each request when its
-	// outcome is recorded, by the client that made it.
+	// Observe, if not nil, is called with each request when its outcome is recorded, on the
+	// client's goroutine. It must be set before the first request.
 	Observe func(Op)
 
 	began time.Time
@@ -102,17 +105,17 @@ type History struct {
 	mu     sync.Mutex
 	ops    []*Op
 	faults []Fault
-	forgot map[string]int // node -> how often
+	forgot map[string]int // number of state losses, by node
 }
 
-// New begins a history at the moment 0 of its clock.
+// New returns an empty history whose clock starts now.
 func New() *History { return &History{began: time.Now()} }
 
-// Now is the moment on the history's clock.
+// Now returns the current time on the history's clock.
 func (h *History) Now() time.Duration { return time.Since(h.began) }
 
-// Call records that a request is about to be sent. Exactly one method of what it
-// returns is called with the answer; without that, the outcome stays unknown.
+// Call records that a request is about to be sent. The caller records the outcome by calling
+// Decided, Refused or Unknown on the result, at most once. Until then the outcome is unknown.
 func (h *History) Call(o Op) *Pending {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -121,29 +124,32 @@ func (h *History) Call(o Op) *Pending {
 	return &Pending{h, &o}
 }
 
-// Pending is a request without an answer yet.
+// Pending is a request whose outcome has not been recorded yet.
 type Pending struct {
 	h *History
 	o *Op
 }
 
-// Called is the moment of the call.
+// Called returns the time at which the request was sent.
 func (p *Pending) Called() time.Duration { return p.o.Call }
 
-// Decided records the answer.
+// Decided records the request's result.
 func (p *Pending) Decided(out any) { p.end(Decided, out, "") }
 
-// Refused records that certainly nothing happened, and why.
+// Refused records that the request certainly had no effect, and why.
 func (p *Pending) Refused(why string) { p.end(Refused, nil, why) }
 
-// Unknown records that it may have happened, or may yet: so it has no end either.
+// Unknown records that the request may have taken effect or may still do so. Its return time stays
+// Never.
 func (p *Pending) Unknown(why string) { p.end(Unknown, nil, why) }
 
 func (p *Pending) end(outcome Outcome, out any, why string) {
 	p.h.mu.Lock()
 	p.o.Outcome, p.o.Out, p.o.Why = outcome, out, why
 	if p.o.Forgot != p.h.forgot[p.o.Node] {
-		p.o.Forgot = -p.o.ID // it may have been sent again: nobody can say which of them answered
+		// The node lost state while the request was in flight, and the request may have been
+		// retried. Either incarnation could have responded, so give it an incarnation of its own.
+		p.o.Forgot = -p.o.ID
 	}
 	if outcome != Unknown {
 		p.o.Return = p.h.Now()
@@ -155,9 +161,9 @@ func (p *Pending) end(outcome Outcome, out any, why string) {
 	}
 }
 
-// Forgets records that a node, which does not run, may come back with less than it has
-// told, as after a loss of power: what it had not synced by then is gone. Whoever judges
-// by what one node told before goes by Op.Teller.
+// RecordStateLoss records that a stopped node may restart with older state than it has shown to
+// clients, for example because a power loss dropped unsynced data. Checkers that compare a node's
+// responses with its earlier ones must group them by Op.Incarnation.
 func (h *History) Forgets(node string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -167,15 +173,15 @@ func (h *History) Forgets(node string) {
 	h.forgot[node]++
 }
 
-// Struck records a fault that is over, by the moments of the clock that time.Now reads.
+// Struck records a fault that has ended. from and to are values of time.Now.
 func (h *History) Struck(name, on string, from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.faults = append(h.faults, Fault{Name: name, On: on, From: from.Sub(h.began), To: to.Sub(h.began)})
 }
 
-// Ops are copies of the requests so far, by their calls; of one workload unless
-// its name is "".
+// Ops returns copies of a workload's requests in the order of their calls. If workload is "", it
+// returns the requests of all workloads.
 func (h *History) Ops(workload string) []Op {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -188,15 +194,15 @@ func (h *History) Ops(workload string) []Op {
 	return ops
 }
 
-// Faults are copies of the faults so far, by their beginning.
+// Faults returns copies of the faults in the order in which they were recorded.
 func (h *History) Faults() []Fault {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.faults)
 }
 
-// Write writes all as JSON, a line each: faults first, then requests. Moments are
-// in nanoseconds since the history began.
+// Write writes the history as JSON lines, first the faults and then the requests. Times are in
+// nanoseconds since the start of the history.
 func (h *History) Write(w io.Writer) error {
 	out := bufio.NewWriter(w)
 	lines := json.NewEncoder(out)

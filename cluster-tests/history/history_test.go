@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// short is a history with a request of each outcome, and a fault.
+// short returns a history with one fault and a request of each outcome.
 func short() *history.History {
 	h := history.New()
 	struck := time.Now()
@@ -23,11 +23,11 @@ func short() *history.History {
 	h.Call(history.Op{Workload: "bank", Client: 0, Node: "n2", Name: "transfer", In: "</script>"}).Unknown("cut off")
 	time.Sleep(30 * time.Millisecond)
 	h.Struck("isolate the leader", "n1", struck, time.Now())
-	h.Call(history.Op{Workload: "set", Client: 2, Node: "n3", Name: "read"}) // for ever
+	h.Call(history.Op{Workload: "set", Client: 2, Node: "n3", Name: "read"}) // never gets a response
 	return h
 }
 
-func TestARequestWithoutAnAnswerNeverReturns(t *testing.T) {
+func TestOps_UnknownOutcomeNeverReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ops := short().Ops("")
 		if len(ops) != 4 {
@@ -47,7 +47,7 @@ func TestARequestWithoutAnAnswerNeverReturns(t *testing.T) {
 	})
 }
 
-func TestTheRecordIsOneJSONObjectALine(t *testing.T) {
+func TestWrite_OneJSONObjectPerLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var file bytes.Buffer
 		if err := short().Write(&file); err != nil {
@@ -74,8 +74,8 @@ func TestTheRecordIsOneJSONObjectALine(t *testing.T) {
 	})
 }
 
-// The page itself is looked at with a browser; this demands what it draws from.
-func TestTheTimelineHoldsEveryRequestAndIsOneFile(t *testing.T) {
+// The test checks the data embedded in the page. Its appearance has to be checked in a browser.
+func TestWriteTimeline_IsCompleteAndSelfContained(t *testing.T) {
 	var page bytes.Buffer
 	marks := []history.Mark{{Title: "set: lost", Text: "7 is gone", Ops: []int{0, 3}}}
 	if err := short().WriteTimeline(&page, "seed 7", marks); err != nil {
@@ -95,7 +95,7 @@ func TestTheTimelineHoldsEveryRequestAndIsOneFile(t *testing.T) {
 			t.Errorf("the page needs another file: %s", elsewhere)
 		}
 	}
-	if path := os.Getenv("HOLDFAST_TEST_TIMELINE"); path != "" { // to look at it
+	if path := os.Getenv("HOLDFAST_TEST_TIMELINE"); path != "" { // for viewing in a browser
 		if err := os.WriteFile(path, page.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// Mark points to requests of a history that somebody is to look at.
+// Mark highlights some requests in a timeline, such as those that show an anomaly.
 type Mark struct {
 	Title, Text string
-	Ops         []int // their IDs
+	Ops         []int // request IDs
 }
 
 //go:embed timeline.html
@@ -21,9 +21,9 @@ var timelineText string
 
 var timelinePage = template.Must(template.New("timeline").Parse(timelineText))
 
-// WriteTimeline draws the history as one HTML page without any other file: time runs
-// to the right, each client has a lane beside those of its workload, faults are bands over all of them, and marks
-// are links to what they point at.
+// WriteTimeline draws the history as a self-contained HTML page. Time runs from left to right. Each
+// client has a lane, grouped by workload, and each fault is a band across all lanes. Each mark is a
+// link to its requests.
 func (h *History) WriteTimeline(w io.Writer, title string, marks []Mark) error {
 	type bar struct {
 		Lane    int    `json:"l"`

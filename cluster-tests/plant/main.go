@@ -1,11 +1,11 @@
-// Plant puts bugs into the sources of a build, to prove that the checkers of cluster-tests find
-// real faults in running clusters. It writes changed copies of some files, and prints the name
-// of what tells the go command to use them:
+// Plant builds deliberate bugs into the sources, to prove that the checkers in cluster-tests find
+// real bugs in running clusters. It writes modified copies of some files, and prints the path of an
+// overlay file that makes the go command use them:
 //
 //	go build -overlay "$(go run ./cluster-tests/plant)" ./cmd/holdfast
 //
-// Such a program has one of the bugs: the one that HOLDFAST_PLANTED names. No file of the
-// product knows of it.
+// The resulting binary activates the one bug that the environment variable HOLDFAST_PLANTED names.
+// The product's own source files contain no trace of the bugs.
 package main
 
 import (
@@ -21,15 +21,16 @@ import (
 	"strings"
 )
 
-// plant is one bug: the text of a file that it stands in the place of. Where the text is no
-// longer there, or there twice, the bug must be planted anew.
+// plant describes one bug as a replacement of the text old with new in a file. old must occur
+// exactly once, so the entry has to be updated when that code changes.
 type plant struct {
 	bug, file, old, new string
 }
 
 const module = "github.com/holdfast-db/holdfast"
 
-// question is a file beside the changed ones, which they ask whether their bug is to be shown.
+// switchSource is the template of a file added to each modified package. It defines planted.Bug,
+// which reports whether a bug is active.
 const question = `package %s
 
 import "os"
@@ -54,7 +55,8 @@ func main() {
 	os.Exit(1)
 }
 
-// write makes the changed files below the module's bin, and returns the overlay that names them.
+// write writes the modified files under the module's bin directory, and returns the path of their
+// overlay file.
 func write(root string, plants []plant) (overlay string, err error) {
 	texts := map[string]string{}
 	for _, p := range plants {
@@ -71,12 +73,12 @@ func write(root string, plants []plant) (overlay string, err error) {
 		}
 		texts[p.file] = strings.Replace(text, p.old+"\n", p.new+"\n", 1)
 	}
-	dir := filepath.Join(root, "bin", "_planted") // a name that the go command leaves out of ./...
+	dir := filepath.Join(root, "bin", "_planted") // the underscore excludes it from ./...
 	replace := map[string]string{}
 	put := func(file, text string) {
 		changed := filepath.Join(dir, filepath.FromSlash(file))
 		replace[filepath.Join(root, filepath.FromSlash(file))] = changed
-		source, ferr := format.Source([]byte(text)) // whoever looks for unformatted files looks here, too
+		source, ferr := format.Source([]byte(text)) // the gofmt check also covers this directory
 		err = errors.Join(err, ferr, os.MkdirAll(filepath.Dir(changed), 0o755), os.WriteFile(changed, source, 0o644))
 	}
 	for file, text := range texts {
@@ -89,7 +91,7 @@ func write(root string, plants []plant) (overlay string, err error) {
 	return overlay, errors.Join(err, jerr, os.WriteFile(overlay, b, 0o644))
 }
 
-// withImports imports what only the bugs need.
+// withImports adds the imports that the planted code needs and the original file lacks.
 func withImports(text string) string {
 	head, rest, _ := strings.Cut(text, "\nimport (\n")
 	add := ""

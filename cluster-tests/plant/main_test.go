@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// The bugs fit the sources as they are now.
-func TestEachBugHasItsPlace(t *testing.T) {
+// The text that each bug replaces must still be in the sources.
+func TestWrite_AppliesEveryBug(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
@@ -17,7 +17,7 @@ func TestEachBugHasItsPlace(t *testing.T) {
 	}
 }
 
-func TestABugWithoutAPlaceIsAnError(t *testing.T) {
+func TestWrite_RejectsMissingSourceText(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

@@ -27,8 +27,8 @@ const (
 	prompt           = time.Second     // a slower response does not count as serving
 	maxLeaderChanges = 2
 
-	// A distant learner gets this many round trips on top of writeLimit: first to connect and
-	// catch up, and then between two successes.
+	// A distant learner gets extra round trips on top of writeLimit: firstRoundTrips to connect and
+	// catch up, and laterRoundTrips between two successful requests.
 	firstRoundTrips, laterRoundTrips = 12, 4
 )
 
@@ -36,7 +36,7 @@ const (
 type Tolerance struct {
 	Delay         time.Duration // added to each time limit
 	LeaderChanges int           // added to the number of leader changes allowed
-	RoundTrips    int           // added to those that a distant learner gets to connect and catch up
+	RoundTrips    int           // added to firstRoundTrips
 }
 
 // kind is a kind of request.
@@ -51,7 +51,7 @@ const (
 	readiness      kind = "readiness check"
 )
 
-// served are the requests that a ready voter must serve.
+// served lists the kinds of request that a ready voter must serve.
 var served = []kind{smallWrite, largeWrite, defaultRead}
 
 // request is one request and its result. Times are measured from the start of the fault.
@@ -147,8 +147,9 @@ func (o *observation) of(node string, kinds ...kind) (requests []request) {
 	return requests
 }
 
-// stall describes the first period without a successful request that exceeds its limit, or returns
-// "". The limit is first until the time first has passed or later after a success, whichever ends last.
+// stall describes the first gap between successful requests that is too long, or returns "". A
+// success is due within later of the previous one, but never sooner than first after the start of
+// the fault.
 func (o *observation) stall(node string, k kind, first, later time.Duration) string {
 	var last time.Duration
 	failure := "none"

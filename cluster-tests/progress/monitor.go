@@ -19,11 +19,11 @@ import (
 const (
 	interval     = 250 * time.Millisecond // between two requests of one kind to one node
 	healthyFor   = 3 * time.Second        // a cluster must be healthy for this long before a check
-	recoverLimit = 45 * time.Second       // how long to wait for that
+	recoverLimit = 45 * time.Second       // the longest wait for a healthy cluster
 	minLarge     = 4 << 10
 )
 
-// load is how often each node gets a large write, and its largest size.
+// load sets how often each node gets a large write, and the maximum size of that write.
 type load struct {
 	every   time.Duration
 	maxSize int
@@ -31,7 +31,8 @@ type load struct {
 
 var (
 	normalLoad = load{2 * interval, 100 << 10}
-	// TCP needs many round trips to reach a high rate, so a distant learner could not keep up with more.
+	// TCP needs many round trips to reach a high rate, so a distant learner could not keep up with
+	// the normal load.
 	distantLoad = load{8 * interval, 8 << 10}
 )
 
@@ -49,7 +50,7 @@ type Monitor struct {
 	tolerance Tolerance
 	rand      *rand.Rand
 	noise     []byte            // incompressible data for large values
-	modes     map[string]string // of each node, when the cluster was last found healthy
+	modes     map[string]string // mode of each node when the cluster was last found healthy
 }
 
 var _ fault.Monitor = (*Monitor)(nil)

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// backedUp is a cluster of n1 to n3, e1 and w1 that keeps a backup.
+// backedUp is a cluster with the members n1 to n3, e1 and w1 that has continuous backup enabled.
 type backedUp struct {
 	*Cluster
 	t     *testing.T
@@ -79,7 +79,7 @@ func (b backedUp) put(node, key, value string) uint64 {
 	return meta.Index
 }
 
-func TestTheBackupOutlivesItsWriterAndItsCheckFindsDamage(t *testing.T) {
+func TestBackup_SurvivesWriterLossAndDetectsCorruption(t *testing.T) {
 	withBackup(t, func(t *testing.T, b backedUp) {
 		first := b.await("n1", "the first check", func(s command.Backup) bool { return s.Check.Restored })
 		b.put("n2", "a", "1")
@@ -96,7 +96,7 @@ func TestTheBackupOutlivesItsWriterAndItsCheckFindsDamage(t *testing.T) {
 	})
 }
 
-func TestJournalsFollowToANewHomeAndKeepWhatTheOldOneLost(t *testing.T) {
+func TestBackup_FollowsSitePromotionAndKeepsLostWrites(t *testing.T) {
 	withBackup(t, func(t *testing.T, b backedUp) {
 		ctx := t.Context()
 		b.await("n1", "the first check", func(s command.Backup) bool { return s.Check.Restored })
@@ -107,7 +107,7 @@ func TestJournalsFollowToANewHomeAndKeepWhatTheOldOneLost(t *testing.T) {
 		b.put("n1", "app/key", "kept")
 		time.Sleep(3 * time.Second)
 		b.must(b.kill(b.members[3:]...))
-		lost := b.put("n1", "app/key", "lost") // a voter has taken over
+		lost := b.put("n1", "app/key", "lost") // a voter now writes the backup
 		time.Sleep(3 * time.Second)
 		b.must(b.kill(b.members[:3]...))
 		b.start(b.members[3])

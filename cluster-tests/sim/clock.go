@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// clock is a machine's: what its node judges leases and staleness by, and stamps entries
-// with. Its wall clock can be made wrong. Its steady one is that of the bubble: no
-// member's runs faster than another's.
+// clock is the clock of one simulated machine. Its node uses it for leases, staleness and entry
+// timestamps. Faults can change the wall clock. The monotonic clock is the synctest bubble's, so it
+// runs at the same rate for all members.
 type clock struct {
 	began time.Time
 
 	mu     sync.Mutex
-	ahead  time.Duration // at the moment since
+	ahead  time.Duration // offset of the wall clock at the time since
 	since  time.Time
-	gain   float64       // what it gains in each unit of time
-	swing  time.Duration // how much it is ahead besides, in every second period
-	period time.Duration // 0: it does not swing
+	gain   float64       // seconds gained per second
+	swing  time.Duration // extra offset during every second period
+	period time.Duration // 0 disables the swing
 }
 
 func newClock() *clock {
@@ -42,12 +42,13 @@ func (c *clock) Wall() time.Time {
 	return wall
 }
 
-// drift is how much it is ahead, swings left out; c.mu is held.
+// drift returns the offset of the wall clock, not counting the swing. The caller holds c.mu.
 func (c *clock) drift(now time.Time) time.Duration {
 	return c.ahead + time.Duration(c.gain*float64(now.Sub(c.since)))
 }
 
-// set changes how it runs, from what it shows now on.
+// set calls change with c.mu held, after folding the drift so far into c.ahead. A change of rate
+// therefore does not make the clock jump.
 func (c *clock) set(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,6 +90,6 @@ func (c *Cluster) SetRight(_ context.Context, names ...string) error {
 	return nil
 }
 
-// Suspend implements fault.Clocks. What a process measures time by does not stand still:
-// see Pause.
+// Suspend implements fault.Clocks. The simulation cannot stop a process's timers, so this is the
+// same as Pause.
 func (c *Cluster) Suspend(ctx context.Context, names ...string) error { return c.Pause(ctx, names...) }

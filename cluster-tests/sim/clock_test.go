@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 )
 
-func TestWallClocksJumpSwingGainAndAreSetRight(t *testing.T) {
+func TestClock_JumpStrobeSkewAndReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &Cluster{members: []*member{{Name: "n1", clock: newClock()}, {Name: "n2", clock: newClock()}}}
 		var _ fault.Clocks = c

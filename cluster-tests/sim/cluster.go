@@ -35,7 +35,7 @@ const (
 
 func at(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// member is one node of the cluster, with the machine it stands on.
+// member is one node of the cluster, together with its simulated machine.
 type member struct {
 	Name, Site   string
 	Voter, Spare bool
@@ -43,27 +43,27 @@ type member struct {
 	host  *simnet.Host
 	clock *clock
 	hw    hardware
-	ill   atomic.Bool  // its disk is: the process may end for that
-	late  atomic.Int64 // nanoseconds that each sync takes longer
+	ill   atomic.Bool  // while set, the process is allowed to exit by itself
+	late  atomic.Int64 // extra nanoseconds per sync
 	cfg   agent.Config
 	log   *os.File
-	// images counts the directories the node has had: a kill moves it to a copy.
+	// images counts the node's data directories. After each kill, the node continues in a new copy.
 	images int
-	moves  int  // how often its node port has moved
-	run    *run // the one that counts; nil: none
+	moves  int  // number of times that the node port has changed
+	run    *run // the current run, or nil if the node is stopped
 }
 
-// run is one life of a node's process.
+// run is one execution of a node's process, from start to exit.
 type run struct {
 	process *simnet.Process
 	dir     string
 	stop    context.CancelCauseFunc
-	ended   chan struct{} // closed behind err
+	ended   chan struct{} // closed after err is set
 	err     error
-	over    atomic.Bool // what becomes of it is nobody's business any more
+	over    atomic.Bool // if set, an exit is not reported as a failure
 }
 
-// running says whether the process is there.
+// running reports whether the member's process exists.
 func (m *member) running() bool {
 	if m.run == nil {
 		return false
@@ -76,60 +76,62 @@ func (m *member) running() bool {
 	}
 }
 
-// Cluster is a whole cluster in the bubble that made it. One goroutine at a time may
-// do things to it.
+// Cluster is a simulated cluster. It must be used inside the synctest bubble that created it, and
+// by one goroutine at a time.
 type Cluster struct {
 	dir     string
 	seed    uint64
 	net     *simnet.Network
 	members []*member
 	clients *simnet.Process
-	api     *http.Client // of the workloads
-	// orders go on connections of their own: one that is kept may have died with its
-	// member, and an order is not sent twice.
+	api     *http.Client // used by the workloads
+	// operator sends operator requests, each on a new connection. A pooled connection may have died
+	// with its member, and these requests are not retried.
 	orders *http.Client
-	// disks, when set, are what the members' data lies on; else it lies in dir.
+	// disks, if set, holds the members' data directories. Otherwise they are under dir.
 	disks *disks
-	// archivist, when set, makes and restores archives: who judges those of its own
-	// has to know of these, too.
+	// snapshotter, if set, saves and restores snapshot files on behalf of faults, because the
+	// checker of the restores workload must know about every restore.
 	archivist *workload.Archivist
-	// forgets, when set, is told of a member that may come back with less than it has told.
+	// onStateLoss, if set, is called for a member that may restart with older state than it has
+	// shown to clients.
 	forgets func(name string)
 	// encrypted says that the members use TLS.
 	encrypted bool
-	// putBack: some disk was put back to what it was before.
+	// rolledBack is set once a fault has rolled any disk back to a backup.
 	putBack bool
-	// ghosts are runs that were killed and have not noticed yet.
+	// zombies are runs that were killed but whose goroutines have not exited yet.
 	ghosts []*run
-	// died gets the news of a node that ended by itself.
+	// died receives a message for each node that exits unexpectedly.
 	died chan string
 }
 
-// plan is what a cluster is made of.
+// plan is the configuration of a simulated cluster.
 type plan struct {
 	dir      string
 	seed     uint64
 	voters   int
-	spare    bool // there is one
+	spare    bool // whether the cluster has a spare
 	logStore string
 	tls      bool
-	// shortLog: little of the log is kept, so that members catch up by copies, which take
-	// their time; shortHistory: history is soon dropped.
+	// shortLog retains little of the log, so that members must catch up by rate-limited state
+	// transfers. shortHistory makes members compact their history early.
 	shortLog, shortHistory bool
 
-	sites    map[string]int // remote sites, and how many learners stand there
+	sites    map[string]int // number of learners in each remote site
 	lines    func(a, b *simnet.Host) simnet.Line
 	hardware func(name string) hardware
 	edit     func(*agent.Config)
 	disks    *disks
 	level    hclog.Level
 
-	// net, when set, is shared with another cluster, and prefix keeps the names of their hosts and sites apart.
+	// net, if set, is a network shared with another cluster. prefix then keeps the host and site
+	// names of the two clusters distinct.
 	net    *simnet.Network
 	prefix string
 }
 
-// members are those of a plan, voters first.
+// members returns new members for the plan, voters first.
 func (p *plan) members() []*member {
 	var members []*member
 	for i := range p.voters {
@@ -177,8 +179,8 @@ func newCluster(p plan) (*Cluster, error) {
 			MaxValue: command.DefaultMaxValue, History: command.Retention{Age: time.Hour, Changes: 1_000_000, Bytes: 1 << 30},
 			SessionTTLMin: time.Second, OnceRetention: 15 * time.Minute, OnceBytes: 64 << 20,
 			LogRetention: 512 << 20, LogOutage: 24 * time.Hour,
-			// The least reserve there can be: the ballast and the files of the log are made
-			// in advance, and copied with each kill.
+			// Use the smallest possible reserve, because the ballast and log files are preallocated
+			// and are copied on every kill.
 			Disk:         disk.Limits{Stall: disk.DefaultLimits.Stall, Slow: disk.DefaultLimits.Slow, Reserve: 2 << 20},
 			StandbyAfter: 30 * time.Second, LogLevel: p.level, Version: "sim",
 			DataDir: filepath.Join(p.dir, m.Name+".0"),
@@ -209,7 +211,7 @@ func newCluster(p plan) (*Cluster, error) {
 	return c, nil
 }
 
-// start begins a run of a node that has none.
+// start starts the process of a stopped node.
 func (c *Cluster) start(m *member) {
 	m.host.Boot()
 	ctx, stop := context.WithCancelCause(context.Background())
@@ -228,7 +230,7 @@ func (c *Cluster) start(m *member) {
 
 var errStop = errors.New("the simulation stops it")
 
-// stop ends a node in good order.
+// stop shuts a node down gracefully.
 func (c *Cluster) stop(m *member) error {
 	r := m.run
 	if r == nil {
@@ -238,12 +240,12 @@ func (c *Cluster) stop(m *member) error {
 	r.stop(errStop)
 	<-r.ended
 	m.run = nil
-	m.host.Kill() // a connection may outlive the node, but not its process
+	m.host.Kill() // the process exits, which closes any remaining connections
 	return r.err
 }
 
-// kill ends processes at once, as kill -9 does. What they have given to the system at
-// that moment is what the next run finds.
+// kill stops processes simultaneously, as kill -9 does. The next run of each finds the data that
+// the process had handed to the operating system by then.
 func (c *Cluster) kill(members ...*member) error {
 	return c.end(false, members, func(m *member) (string, error) {
 		if c.disks != nil {
@@ -255,7 +257,9 @@ func (c *Cluster) kill(members ...*member) error {
 	})
 }
 
-// end ends processes at once and has them go on with an image of their directories.
+// crash stops processes simultaneously, and switches each member to the copy of its data directory
+// that image returns. If silent is set, the hosts lose power, so their peers see no connection
+// resets.
 func (c *Cluster) end(silent bool, members []*member, image func(*member) (dir string, err error)) error {
 	var killed []*member
 	for _, m := range members {
@@ -270,7 +274,7 @@ func (c *Cluster) end(silent bool, members []*member, image func(*member) (dir s
 			m.host.Kill()
 		}
 	}
-	// When nothing moves, no call to the disk is under way.
+	// Once all goroutines are blocked, no disk operation is in progress.
 	synctest.Wait()
 	for _, m := range killed {
 		dir, err := image(m)
@@ -287,7 +291,7 @@ func (c *Cluster) end(silent bool, members []*member, image func(*member) (dir s
 	return nil
 }
 
-// bury removes what those left behind that have ended since they were killed.
+// reap removes the old data directories of killed runs that have exited.
 func (c *Cluster) bury() {
 	c.ghosts = slices.DeleteFunc(c.ghosts, func(r *run) bool {
 		select {
@@ -300,7 +304,7 @@ func (c *Cluster) bury() {
 	})
 }
 
-// close ends everything. The goroutines of the bubble are gone when it returns.
+// close stops all members. When it returns, the cluster's goroutines have exited.
 func (c *Cluster) close() error {
 	var errs []error
 	for _, m := range c.members {
@@ -326,8 +330,8 @@ func (c *Cluster) close() error {
 	return errors.Join(errs...)
 }
 
-// wentBack says which members the others have found with an older disk than they had, though
-// nobody has put one back: what they had told was not on it.
+// wentBack reports the members that restarted with an older disk than their peers remember,
+// although no fault rolled a disk back. Such a member acknowledged data that was not durable.
 func (c *Cluster) wentBack() (found []string) {
 	for _, m := range c.members {
 		if log, err := os.ReadFile(m.log.Name()); err == nil && !c.putBack && strings.Contains(string(log), command.ErrWentBack.Message) {
@@ -337,7 +341,7 @@ func (c *Cluster) wentBack() (found []string) {
 	return found
 }
 
-// nodes are the members as workloads see them.
+// nodes returns all members as workload nodes.
 func (c *Cluster) nodes() []*workload.Node {
 	var nodes []*workload.Node
 	for _, m := range c.members {
@@ -346,13 +350,13 @@ func (c *Cluster) nodes() []*workload.Node {
 	return nodes
 }
 
-// client is a member as a workload sees it.
+// client returns one member as a workload node.
 func (c *Cluster) client(m *member) *workload.Node {
 	return &workload.Node{Name: m.Name, Site: m.Site, Voter: m.Voter, URL: "http://" + m.cfg.AdvertiseHTTP, Client: c.api}
 }
 
-// level waits until all nodes hold the same, within so much time; died is why they
-// never will.
+// awaitInSync waits until all nodes hold the same data, or the time limit passes. The error also
+// mentions a node that has exited unexpectedly.
 func (c *Cluster) level(within time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()

@@ -9,17 +9,18 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/faultfs"
 )
 
-// disks are file systems that know what was synced, one for each member.
+// disks holds one faultfs file system per member. Each tracks which data has been synced.
 type disks struct {
 	byName map[string]*faultfs.FS
-	// What speaks to other processes must not use the bubble's channels: work is done
-	// by a goroutine outside, and meanwhile time stands still inside.
+	// Code that talks to the file system processes must not use channels of the synctest bubble. It
+	// is sent on work to a goroutine outside the bubble, and virtual time stands still until it is
+	// done.
 	work chan func()
 	done chan struct{}
 }
 
-// mountDisks makes one for each of the members. Where that cannot be done it skips the
-// test. It is called outside of any bubble.
+// mountDisks mounts a file system for each named member, or skips the test if this machine cannot.
+// It must be called outside any synctest bubble.
 func mountDisks(t *testing.T, names []string) *disks {
 	d := &disks{byName: map[string]*faultfs.FS{}, work: make(chan func()), done: make(chan struct{})}
 	for _, name := range names {
@@ -35,22 +36,24 @@ func mountDisks(t *testing.T, names []string) *disks {
 	return d
 }
 
-// folder is where a member's data lies.
+// dataDir returns the path of a member's data directory.
 func (d *disks) folder(name string) string { return filepath.Join(d.byName[name].Path(), "data") }
 
-// losePower puts in the place of a member's disk what a loss of power leaves of it.
+// losePower replaces a member's disk with the state that a power loss would leave, and returns the
+// new data directory.
 func (d *disks) losePower(name string, seed uint64) (folder string) {
 	d.outside(func() { d.byName[name] = d.byName[name].Crash(-1, seed) })
 	return d.folder(name)
 }
 
-// copy puts in the place of a member's disk what the end of its process leaves of it.
+// copy replaces a member's disk with the state that a process crash would leave, and returns the
+// new data directory.
 func (d *disks) copy(name string) (folder string) {
 	d.outside(func() { d.byName[name] = d.byName[name].Copy() })
 	return d.folder(name)
 }
 
-// outside has f called by the goroutine outside of the bubble.
+// outside runs f on the goroutine outside the bubble and waits for it.
 func (d *disks) outside(f func()) {
 	d.work <- f
 	<-d.done

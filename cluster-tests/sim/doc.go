@@ -1,20 +1,19 @@
-// Package sim runs whole clusters in virtual time: every member as the program builds
-// it (package agent), HTTP API included, in one testing/synctest bubble, over a network
-// in memory. Nobody waits for a clock, so an hour of elections and faults takes
-// half a minute. The workloads, the faults and the judges are those of the tests with
-// real processes.
+// Package sim runs whole clusters in virtual time. Every member is built by package agent, as in
+// the real binary and including its HTTP API. All members run in one testing/synctest bubble and
+// communicate over the in-memory network of package simnet. Timers take no real time, so an hour of
+// elections and faults runs in about half a minute. The workloads, faults and checkers are the same
+// as in the tests with real processes.
 //
-//	network.go  hosts, lines between them, what is blocked; ports, dialling, the loss of power
-//	conn.go     connections as TCP shows them, in virtual time
-//	slow.go     machines whose disks take their time, and that lag behind
-//	image.go    what a killed process leaves on disk
-//	disks.go    disks that know what was synced, lose power, and fail
-//	cluster.go  a cluster: start, stop, kill, level
-//	target.go   the same as a target of package fault
-//	moments.go  members in the middle of a copy, a compaction, a hand-over
-//	run.go      a seed: the cluster, clients and faults it makes, and what came of them
-//	sim_test.go, planted_test.go
-//	            the seeds that are run (make sim SEEDS=n), and the bugs that some have to find
+//	cluster.go       building, starting, stopping and killing members
+//	target.go        the implementation of fault.Target
+//	phases.go        triggering state transfers, compactions and leadership transfers
+//	clock.go         a clock for each member
+//	slow.go          disk and apply latencies
+//	image.go         copying the data directory of a killed process
+//	disks.go         disks that track syncs, lose power and fail
+//	run.go           turning a seed into a scenario, and running it
+//	sim_test.go      the random seeds (make sim SEEDS=n)
+//	planted_test.go  the planted bugs that the simulation must find
 //
-// Nothing imports this package.
+// No other package imports sim.
 package sim

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 )
 
-// TestProgress_UnderEachFault runs each grey fault and each long partition alone on a cluster of
-// its own, with the progress checker and one workload that the seed draws.
+// TestProgress_UnderEachFault runs each grey fault and each long partition alone on its own
+// cluster, with the progress checker and one workload chosen by the seed.
 func TestProgress_UnderEachFault(t *testing.T) {
 	base := *first
 	if base == 0 {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// copyTree copies a directory; holes in its files stay holes.
+// copyTree copies a directory tree and preserves the holes in sparse files.
 func copyTree(from, to string) error {
 	err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {

@@ -19,22 +19,24 @@ import (
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
-// bulk is how many values of so many bytes a member must lack, so that the log, which keeps
-// some hundred entries at least, does without them, and a copy of them takes a while.
+// To force a state transfer, the simulation writes bulkKeys values of bulkValueSize bytes. That is
+// more than the few hundred entries that the log always retains, and enough data for the transfer
+// to take a while.
 const (
 	bulk      = 400
 	bulkValue = 1 << 10
 )
 
-// How often somebody looks whether a moment has come that is over soon, and one that stays.
+// Polling intervals for conditions that pass quickly and for conditions that last.
 const (
 	glances = 20 * time.Millisecond
 	looks   = 500 * time.Millisecond
 )
 
-// comes says whether members of such a cluster get to a moment.
+// reaches reports whether the members of a cluster with this plan can be made to perform the
+// operation m.
 func (p *plan) comes(m fault.Moment) bool {
-	// The log store wal gives up whole files only.
+	// The WAL log store deletes only whole segment files, so its log never gets short enough.
 	copies := p.shortLog && p.logStore == raftlog.Bolt
 	switch m {
 	case fault.FullCopy:
@@ -84,7 +86,7 @@ func (c *Cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 		leader := c.member(name)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operating)
 		ended := make(chan error, 1)
-		go func() { // ends with its context
+		go func() { // exits when ctx times out
 			defer cancel()
 			ended <- c.transfer(ctx, leader, "")
 		}()
@@ -93,20 +95,20 @@ func (c *Cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 			if err != nil {
 				return fmt.Errorf("%w: %w", fault.ErrMissed, err)
 			}
-		case <-time.After(3 * time.Millisecond): // it has been asked for, and has hardly begun
+		case <-time.After(3 * time.Millisecond): // the transfer has been requested and has barely started
 		}
 		return nil
 	}
 	return fmt.Errorf("%w: nobody knows the moment %s", fault.ErrMissed, m)
 }
 
-// outpace writes, under keys that nobody else uses, until the leader's log lacks an entry
-// that comes behind index: who has no more than that needs a copy.
+// outpace writes unrelated keys until the leader has dropped the log entry after index. A member
+// that has applied no more than index then needs a state transfer.
 func (c *Cluster) outpace(ctx context.Context, index uint64) error {
 	value := make([]byte, bulkValue)
 	source := rand.NewChaCha8([32]byte{})
 	for i := range bulk {
-		_, _ = source.Read(value) // so that it does not shrink on its way
+		_, _ = source.Read(value) // random data does not compress
 		err := c.leading(ctx, func(ctx context.Context, m *member) error {
 			_, err := c.do(ctx, m, http.MethodPut, fmt.Sprint("/v1/kv/bulk/", i), bytes.NewReader(value))
 			return err
@@ -132,9 +134,9 @@ func (c *Cluster) outpace(ctx context.Context, index uint64) error {
 	})
 }
 
-// sending waits until another member sends a copy.
+// awaitStateTransfer waits until any other member is sending a state transfer.
 func (c *Cluster) sending(ctx context.Context, to string) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // by then it is over, or was not needed
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // by then the transfer is over or was not needed
 	defer cancel()
 	return see(ctx, glances, "a copy to "+to, func() bool {
 		return slices.ContainsFunc(c.members, func(m *member) bool {
@@ -147,7 +149,8 @@ func (c *Cluster) sending(ctx context.Context, to string) error {
 	})
 }
 
-// see waits for a moment, and looks for it so often.
+// poll calls cond at the given interval until it returns true. It returns fault.ErrMissed if ctx is
+// done first.
 func see(ctx context.Context, often time.Duration, what string, here func() bool) error {
 	for !here() {
 		if simnet.Rest(ctx, often) != nil {
@@ -157,7 +160,8 @@ func see(ctx context.Context, often time.Duration, what string, here func() bool
 	return nil
 }
 
-// metric is what a member says of itself; "" when it does not answer.
+// metric returns the value of one of a member's metrics, or "" if the member does not respond or
+// lacks the metric.
 func (c *Cluster) metric(ctx context.Context, m *member, name string) string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

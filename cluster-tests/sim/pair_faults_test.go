@@ -19,9 +19,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
-// Each of two clusters owns a folder that the other mirrors, and one moves a third, while clients write and faults act on
-// both. In the end each mirror has the very history of its source: no change is lost, invented or out of order, and
-// each has its revision's company, its flags and its time.
+// Each of two clusters owns a prefix that the other mirrors, and one cluster moves a third prefix
+// to the other. Meanwhile clients write and faults hit both clusters. In the end each mirror must
+// have exactly the history of its source: no change is lost, invented or reordered, and each keeps
+// its flags, its time and its grouping into revisions.
 func TestSimBetweenClusters(t *testing.T) {
 	base := cmp.Or(*first, uint64(time.Now().Unix()))
 	for i := range (*seeds + 39) / 40 {
@@ -29,7 +30,7 @@ func TestSimBetweenClusters(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			p := plan{seed: seed, voters: 3, edit: func(c *agent.Config) {
-				if seed%3 == 0 { // members catch up by copies
+				if seed%3 == 0 { // force members to catch up by state transfer
 					c.LogRetention = 4 << 10
 				}
 			}}
@@ -84,7 +85,7 @@ func mirrorUnderFaults(r *rand.Rand, a, b *side) {
 	}
 }
 
-// strike does one thing to a cluster, often to a node that runs a job.
+// injectFault injects one random fault into the cluster s, often at a node that runs a job.
 func strike(r *rand.Rand, s, other *side) {
 	victim := s.members[r.IntN(len(s.members))]
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
@@ -103,16 +104,17 @@ func strike(r *rand.Rand, s, other *side) {
 		}
 	case 3:
 		victim.run.process.Pause()
-	case 4: // it still reaches the other cluster
+	case 4: // the victim can still reach the other cluster
 		s.net.Block(apart([]*member{victim}, s.members))
 	case 5:
 		s.net.Block(apart(s.members, other.members))
-	case 6: // requests arrive, and answers do not
+	case 6: // requests arrive, but responses are dropped
 		s.net.Block(slices.DeleteFunc(apart(s.members, other.members), func(d simnet.Direction) bool { return d.From[0] == victim.Name[0] }))
 	}
 }
 
-// writer changes a few keys again and again, the first time at once. What became of a write does not matter: history says.
+// writer writes one key under prefix, and returns a function that keeps changing a few more until
+// ctx is done. Write errors are ignored, because the test compares the clusters' histories.
 func (s *side) writer(ctx context.Context, seed uint64, folder string) func() {
 	c, r := s.as(""), rand.New(rand.NewPCG(seed, 3))
 	s.write(folder + "first=1")
@@ -132,7 +134,8 @@ func (s *side) writer(ctx context.Context, seed uint64, folder string) func() {
 	}
 }
 
-// history lists the changes in a folder in words that are the same in every cluster; nil when they cannot be read.
+// history lists the changes under a prefix in a form that can be compared between clusters. It
+// returns nil if they cannot be read.
 func (s *side) history(folder string) (all []string) {
 	var last uint64
 	if _, _, err := s.kv.Changes(s.ctx, folder, client.Span{From: 1}, func(c client.Change) error {

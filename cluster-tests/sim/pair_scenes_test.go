@@ -29,7 +29,7 @@ func wantError(t *testing.T, err, want error, text string) {
 	}
 }
 
-func TestPairLagGrowsDuringAnOutageAndDeletesArrive(t *testing.T) {
+func TestPairMirror_ReportsLagAndDeliversDeletesAfterOutage(t *testing.T) {
 	withPair(t, withLearner, plan{}, func(t *testing.T, a, b *side) {
 		a.write("gone=1 kept=1")
 		a.begin(jobTo(command.JobMirror, "m", b.at("")))
@@ -37,7 +37,7 @@ func TestPairLagGrowsDuringAnOutageAndDeletesArrive(t *testing.T) {
 		a.net.Block(apart(a.members, b.members))
 		a.write("gone kept=2 new=1")
 		began := time.Now()
-		// The learner leaves the job to the voter, which counts on.
+		// The learner hands the job to the voter, which keeps measuring the lag.
 		job := a.awaitJob("m", func(j command.Job) bool {
 			return j.Node == "a-n1" && j.State == command.JobWaiting && j.Lag.Changes == 3
 		})
@@ -50,7 +50,7 @@ func TestPairLagGrowsDuringAnOutageAndDeletesArrive(t *testing.T) {
 	})
 }
 
-func TestPairMirrorOutlastsAnyPast(t *testing.T) {
+func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 	short := plan{edit: func(c *agent.Config) { c.History = command.Retention{Age: time.Minute, Changes: 1, Bytes: 1 << 20} }}
 	withPair(t, short, plan{}, func(t *testing.T, a, b *side) {
 		a.write("k=1 old=1")
@@ -100,7 +100,7 @@ func TestPairMirrorOutlastsAnyPast(t *testing.T) {
 	})
 }
 
-func TestPairOwnershipFromBeginningToEnd(t *testing.T) {
+func TestPairMirror_OwnershipLifecycle(t *testing.T) {
 	withPair(t, plan{}, plan{}, func(t *testing.T, a, b *side) {
 		spec := jobTo(command.JobMirror, "m", b.at("theirs/"))
 		spec.From.Prefix, spec.Forward = "ours/", true
@@ -150,7 +150,7 @@ func TestPairOwnershipFromBeginningToEnd(t *testing.T) {
 	})
 }
 
-// results follows a job to its end, or with once no further than it is.
+// results returns the per-key results of a job. It waits for the job to finish, unless once is set.
 func (s *side) results(id string, once bool) (all []string) {
 	s.ordered(s.kv.FollowJob(s.ctx, id, client.Follow{
 		Until: func(command.Job) bool { return once },
@@ -169,7 +169,7 @@ func (s *side) wantResults(id string, once bool, want string) {
 	}
 }
 
-func TestPairValuesThatTheTargetFindsTooLarge(t *testing.T) {
+func TestPairJobs_ReportValuesTooLargeForTarget(t *testing.T) {
 	withPair(t, withLearner, plan{edit: func(c *agent.Config) { c.MaxValue = 4 }}, func(t *testing.T, a, b *side) {
 		a.begin(jobTo(command.JobMirror, "m", b.at("m/")))
 		a.write("m/large=12345 m/small=1 s/large=12345 s/small=1")
@@ -187,7 +187,7 @@ func TestPairValuesThatTheTargetFindsTooLarge(t *testing.T) {
 	})
 }
 
-func TestPairAMoveWaitsForAFullDisk(t *testing.T) {
+func TestPairMove_WaitsWhileTargetDiskIsFull(t *testing.T) {
 	withPair(t, plan{}, plan{disks: mountDisks(t, []string{"b-n1"})}, func(t *testing.T, a, b *side) {
 		a.fill("", 128)
 		cargo, move := a.keys(""), jobTo(command.JobSend, "s", b.at(""))
@@ -207,7 +207,7 @@ func TestPairAMoveWaitsForAFullDisk(t *testing.T) {
 	})
 }
 
-func TestPairJobsShareTheWANRate(t *testing.T) {
+func TestPairJobs_ShareWANRate(t *testing.T) {
 	const rate = 32 << 10
 	withPair(t, plan{edit: func(c *agent.Config) { c.WANRate = rate }}, plan{}, func(t *testing.T, a, b *side) {
 		a.fill("out/", 32)
@@ -222,7 +222,7 @@ func TestPairJobsShareTheWANRate(t *testing.T) {
 	})
 }
 
-// tokens bootstraps access control, and returns what makes a token of some rules.
+// tokens bootstraps ACLs, and returns a function that creates a token with the given rules.
 func (s *side) tokens() func(rules string) client.Token {
 	root, _, err := s.kv.BootstrapACL(s.ctx, "")
 	s.must(err)
@@ -238,7 +238,7 @@ func (s *side) tokens() func(rules string) client.Token {
 	}
 }
 
-func TestPairWrongCredentialsAtAResumeCostNoKeys(t *testing.T) {
+func TestPairMirror_KeepsKeysWhenResumedWithWrongCredentials(t *testing.T) {
 	guarded := plan{edit: func(c *agent.Config) { c.ACL = agent.ACL{Enabled: true, Allow: true} }}
 	withPair(t, plan{}, guarded, func(t *testing.T, a, b *side) {
 		b.tokens()
@@ -255,8 +255,8 @@ func TestPairWrongCredentialsAtAResumeCostNoKeys(t *testing.T) {
 	})
 }
 
-func TestPairTokensAreJudgedOnBothSidesAndEnd(t *testing.T) {
-	guarded := withLearner // what no rule is about is allowed, so that the test itself needs no token
+func TestPairJobs_AuthorizeOnBothSidesAndStopOnRevocation(t *testing.T) {
+	guarded := withLearner // the default policy is allow, so that the test itself needs no token
 	guarded.edit = func(c *agent.Config) { c.ACL = agent.ACL{Enabled: true, Allow: true} }
 	withPair(t, guarded, guarded, func(t *testing.T, a, b *side) {
 		ours, theirs := a.tokens(), b.tokens()
@@ -277,7 +277,7 @@ func TestPairTokensAreJudgedOnBothSidesAndEnd(t *testing.T) {
 
 		spec.From.Prefix, spec.To[0].Prefix = "m/", "m/"
 		a.ordered(a.as(here.SecretID).StartJob(a.ctx, spec))
-		job := a.awaitJob("m", func(j command.Job) bool { return caughtUp(j) && j.Node == "a-e1" }) // which has fetched the key
+		job := a.awaitJob("m", func(j command.Job) bool { return caughtUp(j) && j.Node == "a-e1" }) // the learner has fetched the key
 		a.must(filepath.WalkDir(a.members[0].cfg.DataDir, func(path string, _ fs.DirEntry, _ error) error {
 			if stored, _ := os.ReadFile(path); bytes.Contains(fmt.Appendf(stored, "%#v", job), []byte(there.SecretID)) {
 				t.Errorf("the secret can be read in %s, or in the job", path)

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
 )
 
-// side is one of two clusters on one network, with a client of it.
+// side is one of two clusters that share a network, together with a client for it.
 type side struct {
 	*Cluster
 	t   *testing.T
@@ -28,7 +28,8 @@ type side struct {
 	kv  *client.Client
 }
 
-// withPair runs a scene with the clusters "a" and "b", 20 ms apart. A plan without voters has one.
+// withPair runs a test with two clusters, "a" and "b", that are a round trip of 20 ms apart. A plan
+// that specifies no voters gets one.
 func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
 	dir, err := os.MkdirTemp(fastest(), "holdfast-pair-")
 	if err != nil {
@@ -49,7 +50,7 @@ func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
 			return simnet.Line{Latency: 200 * time.Microsecond}
 		})
 		var sides []*side
-		defer time.Sleep(time.Minute) // idle connections end
+		defer time.Sleep(time.Minute) // let idle connections time out
 		for i, p := range []plan{a, b} {
 			p.dir, p.net, p.prefix, p.voters, p.logStore, p.level = dir, network, []string{"a-", "b-"}[i], max(p.voters, 1), "wal", hclog.Info
 			p.hardware = func(string) hardware { return hardware{} }
@@ -79,7 +80,7 @@ func (s *side) startAll() {
 	}
 }
 
-// restart stops all nodes, and has between called before they start again.
+// restart stops all nodes, calls between for each, and starts them again.
 func (s *side) restart(between func(*member)) {
 	for _, m := range s.members {
 		s.must(s.stop(m))
@@ -89,7 +90,7 @@ func (s *side) restart(between func(*member)) {
 	s.must(s.level(recoverTime))
 }
 
-// as is a client with a token.
+// as returns a client that uses the given token.
 func (s *side) as(token string) *client.Client {
 	c, err := client.New(client.Config{Addresses: s.at("").Addresses, Token: token, HTTP: s.orders})
 	s.must(err)
@@ -104,7 +105,7 @@ func (s *side) at(prefix string) command.Endpoint {
 	return e
 }
 
-// apart is what keeps some members from others.
+// apart returns the directions to block in order to separate some members from others.
 func apart(some, others []*member) (blocked []simnet.Direction) {
 	for _, x := range some {
 		for _, y := range others {
@@ -116,7 +117,7 @@ func apart(some, others []*member) (blocked []simnet.Direction) {
 	return blocked
 }
 
-// write carries out words such as "a=1" and, for a delete, "b".
+// write executes space-separated commands: "a=1" sets a key, and "b" deletes one.
 func (s *side) write(words string) {
 	s.t.Helper()
 	for word := range strings.FieldsSeq(words) {
@@ -130,14 +131,14 @@ func (s *side) write(words string) {
 	}
 }
 
-// fill writes so many values of 16 KiB.
+// fill writes count values of 16 KiB under a prefix.
 func (s *side) fill(prefix string, count int) {
 	for i := range count {
 		s.write(fmt.Sprintf("%s%d=%016384d", prefix, i, i))
 	}
 }
 
-// keys are those under a prefix with their values; nil when they cannot be read.
+// keys returns the keys and values under a prefix, or nil if they cannot be read.
 func (s *side) keys(prefix string) map[string]string {
 	all := map[string]string{}
 	if _, err := s.as("").Export(s.ctx, prefix, func(p client.Pair) error { all[p.Key] = string(p.Value); return nil }, client.Consistent()); err != nil {
@@ -146,7 +147,8 @@ func (s *side) keys(prefix string) map[string]string {
 	return all
 }
 
-// await waits until check has nothing to object.
+// await polls until check returns "". After five minutes it fails the test with check's last
+// message.
 func (s *side) await(check func() string) {
 	s.t.Helper()
 	for end := time.Now().Add(5 * time.Minute); ; time.Sleep(250 * time.Millisecond) {
@@ -165,7 +167,7 @@ func unless(ok bool, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// awaitKeys waits until all keys are as in "a=1 b=2".
+// awaitKeys waits until the cluster holds exactly the given keys, written as "a=1 b=2".
 func (s *side) awaitKeys(want string) {
 	s.t.Helper()
 	s.await(func() string {
@@ -199,7 +201,7 @@ func jobTo(kind command.JobKind, id string, to command.Endpoint) command.JobSpec
 	return command.JobSpec{ID: id, Kind: kind, From: command.Endpoint{Prefix: to.Prefix}, To: []command.Endpoint{to}}
 }
 
-// begin starts a job, and waits until a mirror has caught up.
+// begin starts a job. For a mirror, it also waits until the mirror has caught up.
 func (s *side) begin(spec command.JobSpec) {
 	s.t.Helper()
 	s.ordered(s.kv.StartJob(s.ctx, spec))

@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 )
 
-// plantedBug is a fault in the code, shown on purpose (package planted), that some seed
-// has to find.
+// plantedBug is a deliberate bug (see cluster-tests/plant) that at least one seed must find.
 type plantedBug struct {
 	name string
-	// faults and workload are what the seeds are narrowed to, so that few are enough.
+	// faults and workload restrict the scenarios, so that a few seeds are enough to find the bug.
 	faults, workload string
-	// kinds are the anomalies of the workload that are this bug's; "parted" is that of
-	// nodes that hold different data, "older" that of one that its peers remember with more.
+	// kinds lists the anomalies that count as finding the bug. Besides the workload's own kinds,
+	// "parted" stands for replicas that diverged, and "older" for a node whose disk is older than
+	// its peers remember.
 	kinds []string
-	// ownDisks: members' disks may fail and lose power.
+	// ownDisks gives the members disks that can fail and lose power.
 	ownDisks bool
 }
 
@@ -41,10 +41,10 @@ var plantedBugs = []plantedBug{
 	{"clock-in-apply", "cut-site", "set", []string{"parted"}, false},
 }
 
-// mostSeeds is how many clusters may run until a bug is found.
+// maxSeeds is the number of seeds within which a bug must be found.
 const mostSeeds = 40
 
-func TestPlantedBugsAreFoundInVirtualTime(t *testing.T) {
+func TestPlantedBugs_AreFoundBySimulation(t *testing.T) {
 	for _, bug := range plantedBugs {
 		t.Run(bug.name+", by "+bug.workload, func(t *testing.T) {
 			t.Setenv("HOLDFAST_PLANTED", bug.name)

@@ -30,15 +30,16 @@ import (
 )
 
 const (
-	// form and recover are how long a cluster may take to be whole and level.
+	// formTime and recoverTime limit how long a cluster may take to get all members in sync, after
+	// its first start and after the last fault.
 	formTime    = time.Minute
 	recoverTime = 2 * time.Minute
-	// stuckAfter is how much real time may pass without virtual time: then somebody
-	// waits for what nobody will do, for a mutex, say.
+	// stuckAfter is how much real time may pass without a sign of progress from a run. After that
+	// the run is assumed to be deadlocked, for example on a mutex, which stops virtual time.
 	stuckAfter = 5 * time.Minute
 )
 
-// outcome is what came of one seed.
+// outcome is the result of simulating one seed.
 type outcome struct {
 	seed     uint64
 	virtual  time.Duration
@@ -46,42 +47,42 @@ type outcome struct {
 	faults   []fault.Record
 	checked  []string // faults during which progress was checked
 	failures []string
-	history  *history.History // nil: it did not come to that
-	folder   string           // with history and logs, of a run that failed
+	history  *history.History // nil if the run failed before the workloads started
+	folder   string           // holds the history and logs of a failed run
 }
 
-// scenario is what a seed makes: a cluster, its clients and its faults.
+// scenario is the cluster, workloads and faults generated from one seed.
 type scenario struct {
 	seed      uint64
 	plan      plan
-	ownDisks  bool          // members' disks fail and lose power: they are file systems of faultfs
-	replaced  time.Duration // how long a voter is dead until a spare votes in its place
+	ownDisks  bool          // members use faultfs disks, which can fail and lose power
+	replaced  time.Duration // how long a voter must be dead before the spare replaces it
 	think     time.Duration
 	clients   int
 	workloads []workload.Workload
 	steps     []fault.Step
-	// rewinds says that an operator takes the cluster back to an earlier state: what
-	// clients were promised ends there, and all that is left is that members come out
-	// equal. The workload that makes restores itself is judged all the same.
+	// rewinds says that a fault returns the cluster to an earlier state. That voids the guarantees
+	// that most workloads check, so the run only requires the members to end up with equal data.
+	// The restores workload, which expects restores, is still checked.
 	rewinds bool
 	// mustRecover requires all nodes to be ready and to serve soon after the last fault.
 	mustRecover bool
 }
 
-// options narrow what a seed may choose.
+// options restricts the scenarios that a seed can generate.
 type options struct {
 	faults    []fault.Fault
-	workloads []string // of these; nil: of all
-	ownDisks  bool     // members' disks fail and lose power
+	workloads []string // names to choose from; nil means all
+	ownDisks  bool     // members use disks that can fail and lose power
 	length    time.Duration
 }
 
-// newScenario draws one from a seed; the same for the same seed and options.
+// newScenario generates a scenario. The same seed and options always give the same scenario.
 func newScenario(seed uint64, o options) *scenario {
 	r := rand.New(rand.NewPCG(seed, 0x73696d))
 	s := &scenario{seed: seed, plan: plan{seed: seed, voters: 3, tls: seed%3 == 0, level: hclog.Info}}
 	if s.ownDisks = o.ownDisks; s.ownDisks {
-		s.plan.disks = &disks{} // until they are mounted
+		s.plan.disks = &disks{} // a placeholder until simulate mounts them
 	}
 	if r.IntN(5) == 0 {
 		s.plan.voters = 5
@@ -95,7 +96,7 @@ func newScenario(seed uint64, o options) *scenario {
 	if !slices.ContainsFunc(o.faults, func(f fault.Fault) bool { return !fault.NeedsPlaintext(f) }) {
 		s.plan.tls = false
 	}
-	for _, change := range []func(p *plan){ // where none of the faults can act
+	for _, change := range []func(p *plan){ // adjust the plan until a fault is applicable
 		func(p *plan) { p.spare = true },
 		func(p *plan) { p.shortHistory = true },
 		func(p *plan) { p.shortLog = false },
@@ -149,20 +150,21 @@ func newScenario(seed uint64, o options) *scenario {
 		s.workloads = s.workloads[i : i+1]
 	}
 	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool {
-		return !s.plan.fits(f) || fault.IsGrey(f) && f.Least > o.length // a plan ends at a fault that is too long
+		return !s.plan.fits(f) || fault.IsGrey(f) && f.Least > o.length // fault.Plan would stop at a fault that is too long
 	})
 	s.steps = fault.Plan(seed, someRewind(oneHarm(fault.ThinGrey(fitting, r), r), r), o.length)
 	s.rewinds = slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds })
 	return s
 }
 
-// fits says whether a fault can act on a cluster that is made by the plan.
+// supports reports whether a fault can be injected into a cluster with this plan.
 func (p *plan) fits(f fault.Fault) bool {
 	return f.Fits(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.comes(f.Brings) && !(f.NeedsLog && p.shortLog)
 }
 
-// oneHarm leaves a cluster with disks that fail and lose power, or with ones that change what
-// they hold. A page whose checksum was lost by the first is believed until the scrub.
+// limitDiskFaults randomly keeps either the disk failures and power losses, or the page
+// corruptions, but never both. The former can lose a page's checksum, and corruption of that page
+// would then go undetected until the next scrub.
 func oneHarm(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	changes := r.IntN(2) == 0
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
@@ -170,8 +172,8 @@ func oneHarm(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	})
 }
 
-// someRewind leaves the faults that rewind the cluster to one seed in ten, with few others
-// beside them, so that they act.
+// limitRewinds keeps the faults that rewind the cluster for only one seed in ten. For that seed it
+// drops all but two of the other faults, so that a rewind is likely to be scheduled.
 func someRewind(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	steady := slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool { return f.Rewinds })
 	switch {
@@ -188,7 +190,7 @@ func between(r *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(r.Int64N(int64(most-least)))
 }
 
-// simulate runs one seed in a bubble of its own.
+// simulate runs one scenario in its own synctest bubble.
 func simulate(t *testing.T, s *scenario) *outcome {
 	dir, err := os.MkdirTemp(fastest(), fmt.Sprintf("holdfast-sim-%d-", s.seed))
 	if err != nil {
@@ -222,10 +224,11 @@ func simulate(t *testing.T, s *scenario) *outcome {
 	return o
 }
 
-// discard removes what a run has left on disk.
+// discard removes the run's files.
 func (o *outcome) discard() { _ = os.RemoveAll(o.folder) }
 
-// fastest is the directory for data: one in memory, where there is one.
+// tempRoot returns a memory-backed directory for test data if there is one, and otherwise "" for
+// the default temporary directory.
 func fastest() string {
 	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
 		return "/dev/shm"
@@ -233,7 +236,8 @@ func fastest() string {
 	return ""
 }
 
-// live is the whole life of a cluster.
+// execute starts the scenario's cluster, runs its workloads and faults, checks the results, and
+// stops the cluster.
 func (o *outcome) live(s *scenario, w *watched) error {
 	ctx := context.Background()
 	c, err := newCluster(s.plan)
@@ -248,7 +252,7 @@ func (o *outcome) live(s *scenario, w *watched) error {
 		closed = true
 		return c.close()
 	}
-	defer func() { _ = end() }() // with an error, the first one counts
+	defer func() { _ = end() }() // on an early return, the first error is the one reported
 	for _, m := range c.members {
 		c.start(m)
 	}
@@ -268,7 +272,8 @@ func (o *outcome) live(s *scenario, w *watched) error {
 	judged := !s.rewinds
 	for _, load := range s.workloads {
 		if restores, ok := load.(*workload.Restores); ok {
-			// It knows of archives, and neither of disks nor of other clusters.
+			// This workload's checker understands restores, but not rolled-back disks or rebuilt
+			// clusters.
 			c.archivist = restores.Archivist(env)
 			judged = !slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds && step.Fault.Name != "restore" })
 		}
@@ -332,7 +337,7 @@ func (c *Cluster) tolerance() (t progress.Tolerance) {
 	return t
 }
 
-// write leaves the history in the folder, for a run that failed.
+// write saves the history and timeline of a failed run in its directory.
 func (o *outcome) write(h *history.History) {
 	for name, write := range map[string]func(*os.File) error{
 		"history.json":  func(f *os.File) error { return h.Write(f) },
@@ -348,7 +353,7 @@ func (o *outcome) write(h *history.History) {
 	}
 }
 
-// String tells of a run that failed.
+// String describes a failed run.
 func (o *outcome) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d failed after %v of virtual time and %d requests:\n", o.seed, o.virtual.Round(time.Millisecond), o.requests)
@@ -370,15 +375,15 @@ func describe(r fault.Record) string {
 	return s
 }
 
-// watched is a run from outside its bubble. There, time goes on when it stands still
-// inside.
+// watchdog monitors a run from outside its synctest bubble, where real time passes even if virtual
+// time is stuck.
 type watched struct {
 	seed  uint64
 	beats chan string
 }
 
-// watch ends the program, with what every goroutine does, when nothing is heard of the
-// run for too long. The returned function ends the watch.
+// watch starts the watchdog. If the run reports no progress for stuckAfter, the watchdog panics
+// with the stacks of all goroutines. The returned function stops it.
 func (w *watched) watch() (stop func()) {
 	w.beats = make(chan string)
 	done := make(chan struct{})
@@ -399,11 +404,11 @@ func (w *watched) watch() (stop func()) {
 	return func() { close(done) }
 }
 
-// stacks is what every goroutine does.
+// stacks returns the stack traces of all goroutines.
 func stacks() []byte {
 	b := make([]byte, 64<<20)
 	return b[:runtime.Stack(b, true)]
 }
 
-// alive is called inside the bubble.
+// alive reports progress to the watchdog. It is called from inside the bubble.
 func (w *watched) alive(where string) { w.beats <- where }

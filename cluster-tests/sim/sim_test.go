@@ -24,7 +24,8 @@ var (
 	loads  = flag.String("workloads", "", "names of workloads, divided by commas; without it all")
 )
 
-// Clusters leave much behind and hold little: the collector has no need to come so often.
+// Simulated clusters produce much garbage and have a small live heap, so the garbage collector can
+// run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	m.Run()
@@ -38,8 +39,8 @@ func TestSim(t *testing.T) {
 	runSeeds(t, *seeds, options{faults: chosen})
 }
 
-// The disks of these are file systems of another process, which costs time: so there
-// are fewer.
+// TestSimOnDisks runs fewer seeds than TestSim, because its disks are served by another process,
+// which is slow.
 func TestSimOnDisks(t *testing.T) {
 	chosen, err := fault.Named(*faults)
 	if err != nil {
@@ -62,7 +63,7 @@ func runSeeds(t *testing.T, seeds int, o options) {
 	}
 	var virtual, requests atomic.Int64
 	var mu sync.Mutex
-	acted, missed := map[string]int{}, map[string]int{} // how often, by the name of the fault
+	acted, missed := map[string]int{}, map[string]int{} // counts by fault name
 	began, name := time.Now(), t.Name()
 	t.Run("seeds", func(t *testing.T) {
 		for i := range seeds {

@@ -14,21 +14,22 @@ import (
 	"github.com/holdfast-db/holdfast/node"
 )
 
-// hardware says how long a machine's disk takes, and how busy it is. Nothing of it is
-// measured by the node itself: the calls that take long are those of Raft to its parts.
+// hardware describes the latencies of a simulated machine. The delays are added to Raft's calls to
+// its log store, stable store and state machine, so the node's own disk monitoring does not see
+// them.
 type hardware struct {
-	// sync is the mean time that something takes to be on disk; hiccup is how long it
-	// takes now and then, one time in a hundred.
+	// sync is the mean duration of a disk sync. One sync in a hundred instead takes a random time
+	// of up to hiccup.
 	sync, hiccup time.Duration
-	// apply is the mean time until what is committed is applied.
+	// apply is the mean time that it takes to apply a batch of committed entries.
 	apply time.Duration
 }
 
-// slow puts a machine's delays between a node and its parts. There are some before a
-// call and some behind it, so that a kill finds a write that nobody knows to be
-// on disk, as well as one that is not there.
+// slow returns a function that wraps a node's components with the machine's latencies. Part of each
+// delay comes before the call and part after it. A kill can therefore hit both a write that is not
+// on disk yet and one that is on disk but not yet acknowledged.
 //
-// Each sync takes late, in nanoseconds, longer.
+// late holds an extra delay for each sync, in nanoseconds.
 func slow(p *simnet.Process, hw hardware, late *atomic.Int64, seed uint64) func(node.Parts) node.Parts {
 	d := &delays{process: p, late: late, rand: rand.New(rand.NewPCG(seed, 0x64656c6179))}
 	return func(parts node.Parts) node.Parts {
@@ -39,7 +40,7 @@ func slow(p *simnet.Process, hw hardware, late *atomic.Int64, seed uint64) func(
 	}
 }
 
-// delays draws delays. A process that is paused does not come to an end of one.
+// delays generates random delays. A delay does not end while the process is paused.
 type delays struct {
 	process *simnet.Process
 	late    *atomic.Int64
@@ -56,7 +57,7 @@ func (d *delays) draw(mean, hiccup time.Duration) time.Duration {
 	return time.Duration(d.rand.ExpFloat64() * float64(mean))
 }
 
-// around makes a call between two parts of a delay.
+// around generates a delay and runs call at a random point within it.
 func (d *delays) around(mean, hiccup time.Duration, call func()) {
 	whole := d.draw(mean, hiccup)
 	before := time.Duration(0)
@@ -70,7 +71,7 @@ func (d *delays) around(mean, hiccup time.Duration, call func()) {
 	d.process.Runs()
 }
 
-// sync makes a call that takes as long as the disk needs to keep something.
+// sync runs call with the latency of one disk sync.
 func (d *delays) sync(hw hardware, call func()) {
 	d.around(hw.sync, hw.hiccup, call)
 	time.Sleep(time.Duration(d.late.Load()))
@@ -118,7 +119,7 @@ func (s *slowStable) Set(key, value []byte) (err error) {
 // SetUint64 implements raft.StableStore.
 func (s *slowStable) SetUint64(key []byte, value uint64) (err error) {
 	if now, err := s.GetUint64(key); err == nil && now == value {
-		return s.StableStore.SetUint64(key, value) // which is no work for a disk
+		return s.StableStore.SetUint64(key, value) // an unchanged value needs no sync
 	}
 	s.d.sync(s.hw, func() { err = s.StableStore.SetUint64(key, value) })
 	return err

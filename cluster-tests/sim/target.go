@@ -61,8 +61,8 @@ func (c *Cluster) Members() []fault.Member {
 	return members
 }
 
-// Leader implements fault.Target: who says that it leads; of several, whoever knows
-// most.
+// Leader implements fault.Target. If several members claim to be the leader, it returns the one
+// with the highest applied index.
 func (c *Cluster) Leader(ctx context.Context) (name string, ok bool) {
 	var mu sync.Mutex
 	var most uint64
@@ -123,11 +123,11 @@ func (c *Cluster) Start(_ context.Context, names ...string) error {
 	return nil
 }
 
-// Pause implements fault.Target, as nearly as virtual time can: the process is not
-// heard and hears nothing. What has come for it waits in the host's buffers, as does
-// what it has said; connections to it are made and not answered. But its timers run:
-// a leader that is paused steps down meanwhile, where one that is frozen would find
-// out only afterwards. That is for the tests with real processes.
+// Pause implements fault.Target as closely as virtual time allows. The process stops sending and
+// receiving: its traffic waits in the host's buffers, and new connections to it succeed but get no
+// response. Its timers keep running, however. A paused leader therefore steps down during the
+// pause, whereas a frozen one would notice only afterwards. The tests with real processes cover
+// that case.
 func (c *Cluster) Pause(_ context.Context, names ...string) error {
 	for _, m := range c.named(names) {
 		if m.run != nil {
@@ -147,8 +147,9 @@ func (c *Cluster) Resume(_ context.Context, names ...string) error {
 	return nil
 }
 
-// SetLine implements fault.Lines. As TCP shows it, what is lost or corrupt is sent
-// again, and what was overtaken waits; what arrives twice is not noticed.
+// SetLine degrades the link of a site, with the effects that an application sees through TCP. Lost
+// and corrupted packets are retransmitted, reordering becomes jitter, and duplicates have no
+// effect.
 func (c *Cluster) SetLine(_ context.Context, site string, l fault.Line) error {
 	c.net.SetLine(site, simnet.Line{
 		Latency: l.Delay, Jitter: l.Jitter + time.Duration(l.Reorder)*l.Delay/1000,
@@ -216,10 +217,10 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 		return err
 	}
 	select {
-	case <-m.run.ended: // it has heard of it
+	case <-m.run.ended: // the member has learned of its removal
 	case <-ctx.Done():
 	}
-	_ = c.stop(m) // it ends with what the cluster said to it
+	_ = c.stop(m) // a removed member exits with an error
 	return nil
 }
 
@@ -236,7 +237,7 @@ func (c *Cluster) Admit(ctx context.Context, name string) error {
 	return c.Start(ctx, name)
 }
 
-// backup is where the disk of a member is kept.
+// backup returns the path of a member's disk backup.
 func (c *Cluster) backup(m *member) string { return filepath.Join(c.dir, m.Name+".backup") }
 
 // Backup implements fault.Backups.
@@ -253,7 +254,7 @@ func (c *Cluster) PutBack(_ context.Context, name string) error {
 	m := c.member(name)
 	c.putBack = true
 	if c.forgets != nil {
-		c.forgets(name) // it serves what it has until it is told
+		c.forgets(name) // it serves the old state until its peers reject it
 	}
 	if err := os.RemoveAll(m.cfg.DataDir); err != nil {
 		return err
@@ -261,13 +262,13 @@ func (c *Cluster) PutBack(_ context.Context, name string) error {
 	if err := copyTree(c.backup(m), m.cfg.DataDir); err != nil {
 		return err
 	}
-	// A loss of power may come before the next start has synced it.
+	// Sync the files, because a power loss may come before the next start syncs them.
 	return errors.Join(disk.SyncPath(filepath.Dir(m.cfg.DataDir)), filepath.WalkDir(m.cfg.DataDir, func(path string, _ fs.DirEntry, _ error) error {
 		return disk.SyncPath(path)
 	}))
 }
 
-// Move implements fault.Memberships: the node port moves.
+// Move implements fault.Memberships by changing the member's node port.
 func (c *Cluster) Move(ctx context.Context, name string) error {
 	m := c.member(name)
 	if err := c.stop(m); err != nil {
@@ -303,7 +304,8 @@ func (c *Cluster) LosePower(_ context.Context, seed uint64, names ...string) err
 	})
 }
 
-// Sicken implements fault.Disks. What is slow is so in virtual time: see hardware.
+// Sicken implements fault.Disks. A slow disk is simulated in virtual time (see hardware), not by
+// the file system.
 func (c *Cluster) Sicken(_ context.Context, name string, ill fault.Illness) (err error) {
 	m := c.member(name)
 	m.ill.Store(true)
@@ -325,8 +327,8 @@ func (c *Cluster) Cure(_ context.Context, names ...string) (err error) {
 	return err
 }
 
-// MayHang implements fault.Disks. Who waits for the system holds virtual time up, and with
-// it whatever would end the waiting.
+// MayHang implements fault.Disks. It returns false, because a goroutine blocked in a system call
+// stops virtual time, and with it the timer that would heal the disk.
 func (c *Cluster) MayHang() bool { return false }
 
 // Folder implements fault.Disks.
@@ -382,7 +384,7 @@ func (c *Cluster) Found(context.Context) error {
 	return nil
 }
 
-// replaced sets how long a voter must be dead until a spare votes in its place.
+// setDeadServerTime sets how long a voter must be dead before a spare replaces it.
 func (c *Cluster) replaced(ctx context.Context, after time.Duration) error {
 	setting := fmt.Sprintf(`{"DeadServerTime":%q}`, after)
 	return c.leading(ctx, func(ctx context.Context, m *member) error {
@@ -391,10 +393,10 @@ func (c *Cluster) replaced(ctx context.Context, after time.Duration) error {
 	})
 }
 
-// operating is how long an operator's order may take.
+// operatorTimeout is the time limit for an operator request.
 const operating = 15 * time.Second
 
-// leading gives an order to the leader, as soon as there is one.
+// withLeader waits for a leader and calls request with it.
 func (c *Cluster) leading(ctx context.Context, order func(context.Context, *member) error) error {
 	ctx, cancel := context.WithTimeout(ctx, operating)
 	defer cancel()
@@ -408,7 +410,7 @@ func (c *Cluster) leading(ctx context.Context, order func(context.Context, *memb
 	}
 }
 
-// status asks a node how it does.
+// status returns a node's replica status.
 func (c *Cluster) status(ctx context.Context, m *member) (s command.ReplicaStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -419,7 +421,8 @@ func (c *Cluster) status(ctx context.Context, m *member) (s command.ReplicaStatu
 	return s, err
 }
 
-// do makes a request. The error says that the answer is not 200.
+// do sends an operator request and returns the response body. Any status other than 200 is an
+// error.
 func (c *Cluster) do(ctx context.Context, m *member, method, path string, body io.Reader) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+m.cfg.AdvertiseHTTP+path, body)
 	if err != nil {

@@ -10,64 +10,68 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// ReadMode is how a read is asked for.
+// ReadMode is the consistency mode of a read.
 type ReadMode string
 
-// The modes. What each promises is in docs/API.md, "Consistency".
+// The read modes. The section "Consistency" in docs/API.md describes their guarantees.
 const (
 	Consistent ReadMode = "consistent"
-	// Default is no mode, at a voter.
+	// Default is a read without a mode parameter, sent to a voter.
 	Default ReadMode = "default"
 	Stale   ReadMode = "stale"
-	// Copied is no mode, at a learner, where it means stale.
+	// LearnerDefault is a read without a mode parameter, sent to a learner, which treats it as
+	// stale.
 	Copied ReadMode = "default at a learner"
 )
 
-// local says whether the node answers from its own state, as it has it.
+// local reports whether a node serves reads in this mode from its local state, without contacting
+// the leader.
 func (m ReadMode) local() bool { return m == Stale || m == Copied }
 
-// Read is Op.In of "read": one key.
+// Read is the Op.In of a "read" of one key.
 type Read struct {
 	Key  string
 	Mode ReadMode
-	// MaxStale is the bound of the answer's age that was asked for, 0 for none.
+	// MaxStale is the requested limit on staleness, or 0 for none.
 	MaxStale time.Duration
-	// MinIndex is the revision that the answer has to know of, 0 for none.
+	// MinIndex is the lowest revision from which the read may be served, or 0 for any.
 	MinIndex uint64
-	// Crowded marks one of too many at once for the judge of linearizability. What it
-	// may miss is judged by the state that answered, and by the staleness that says.
+	// Crowded marks a read from a burst that is too large for the linearizability checker. Such a
+	// read is checked only against the revision and staleness in its response.
 	Crowded bool
 }
 
-// Seen is Op.Out of a read.
+// Seen is the Op.Out of a read.
 type Seen struct {
-	// Found says whether there was a record; Value and Revision are its.
+	// Found reports whether the key existed. If so, Value and Revision describe it.
 	Found    bool
 	Value    string
 	Revision uint64
-	// Applied is the revision of the state that answered.
+	// Applied is the revision of the state from which the read was served.
 	Applied        uint64
 	Staleness      time.Duration
 	StalenessKnown bool
 }
 
-// Write is Op.In of "put", "cas" and "delete". Every value is written once in a
-// history, so that a value tells which write a read saw.
+// Write is the Op.In of a "put", "cas" or "delete". Every value is written only once per history,
+// so the value that a read returns identifies the write.
 type Write struct {
 	Key, Value string
-	// Index is the revision that "cas" demands of the record; 0: that there is none.
+	// Index is the revision that "cas" requires the key to have. Zero requires the key to be
+	// absent.
 	Index uint64
 }
 
-// Written is Op.Out of a write.
+// Written is the Op.Out of a write.
 type Written struct {
-	// OK says whether it happened, Revision which one it made, or at which it was
-	// decided that it does not.
+	// OK reports whether the write was applied. Revision is the revision that it created or, if it
+	// was not applied, the revision at which its condition failed.
 	OK       bool
 	Revision uint64
 }
 
-// write makes one write and records it. No node has a reason to refuse it.
+// write sends one write and records it. The write is always valid, so a 4xx response is recorded as
+// a violation of the API.
 func (e *Env) write(ctx context.Context, workload string, client int, n *Node, name string, w Write) (history.Outcome, Written) {
 	p := e.History.Call(history.Op{Workload: workload, Client: client, Node: n.Name, Name: name, In: w})
 	method, path, body := http.MethodPut, Key(w.Key), []byte(w.Value)
@@ -96,8 +100,8 @@ func (e *Env) write(ctx context.Context, workload string, client int, n *Node, n
 	return outcome, got
 }
 
-// read makes one read and records it. One that fails has the outcome refused: it did
-// nothing. ok says whether it was answered.
+// read sends one read and records it. A failed read is recorded as refused, because it has no
+// effect. ok reports whether the read returned a valid result.
 func (e *Env) read(ctx context.Context, workload string, client int, n *Node, r Read) (seen Seen, ok bool) {
 	p := e.History.Call(history.Op{Workload: workload, Client: client, Node: n.Name, Name: "read", In: r})
 	query := url.Values{}
@@ -128,10 +132,10 @@ func (e *Env) read(ctx context.Context, workload string, client int, n *Node, r 
 	return seen, true
 }
 
-// minIndexWait is how long a node may take to get to a revision.
+// minIndexWait is how long a read with MinIndex waits for the node to reach that revision.
 const minIndexWait = 2 * time.Second
 
-// seen is what a read of one key was answered with.
+// seen parses and validates the response to a read of one key.
 func (a Answer) seen(n *Node, r Read) (s Seen, err error) {
 	if by := a.Header.Get("X-Holdfast-Node"); by != n.Name {
 		return s, fmt.Errorf("%s was asked, %q answered", n, by)
@@ -142,7 +146,7 @@ func (a Answer) seen(n *Node, r Read) (s Seen, err error) {
 	if s.Staleness, s.StalenessKnown, err = a.Staleness(); err != nil {
 		return s, err
 	}
-	// It is said in milliseconds, rounded up.
+	// The staleness header is rounded up to whole milliseconds.
 	if r.MaxStale > 0 && (!s.StalenessKnown || s.Staleness > r.MaxStale+time.Millisecond) {
 		return s, fmt.Errorf("it was to be at most %v old, and says that it is %v (known: %v)", r.MaxStale, s.Staleness, s.StalenessKnown)
 	}
@@ -157,7 +161,7 @@ func (a Answer) seen(n *Node, r Read) (s Seen, err error) {
 	return s, nil
 }
 
-// kind is what an access asks for.
+// kind is the type of an access.
 type kind uint8
 
 const (
@@ -167,25 +171,25 @@ const (
 	readOp
 )
 
-// access is a read or a write as the judges take it.
+// access is a read or write of one key, in the form that the checkers use.
 type access struct {
 	history.Op
 	kind kind
 	key  string
-	// Of a read that was answered.
+	// These fields are set for a successful read.
 	read Read
 	seen Seen
-	// Of a write. The revision of one of unknown outcome is that at which a read saw
-	// it, 0 when none did.
+	// These fields are set for a write. If its outcome is unknown, written.Revision is the revision
+	// at which a read saw its value, or 0 if no read did.
 	write   Write
 	written Written
 }
 
-// accesses are the reads that were answered, and all writes. A write whose answer was
-// broken is one of unknown outcome.
+// accesses returns the successful reads and all writes in ops. A write with a malformed response is
+// treated as having an unknown outcome.
 func accesses(ops []history.Op) []access {
 	var all []access
-	seen := map[string]uint64{} // by key and value
+	seen := map[string]uint64{} // revision by key and value
 	for _, o := range ops {
 		a := access{Op: o}
 		switch in := o.In.(type) {
@@ -217,7 +221,7 @@ func accesses(ops []history.Op) []access {
 	return all
 }
 
-// changed says that the access is a write that certainly took effect.
+// changed reports whether the access is a write that certainly took effect.
 func (a access) changed() bool {
 	return a.kind != readOp && a.Outcome == history.Decided && a.written.OK
 }

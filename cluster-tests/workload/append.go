@@ -13,40 +13,38 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Append is transactions that read lists and append to lists, several in one, after
-// Kingsbury and Alvaro: Elle (2020). Each element is appended once, so that a list
-// tells in which order its elements came, and which transactions a reader has seen.
-// From that follows which transaction must come before which, and that there is an
-// order of all of them at all: no cycle.
+// Append is a workload of transactions that read and append to several lists, following Kingsbury
+// and Alvaro, "Elle" (2020). Each element is appended only once, so a list reveals the order of the
+// appends and which transactions a reader has seen. The checker derives dependencies between the
+// transactions from this, and verifies that they form no cycle.
 //
-// The promise: transactions are strictly serializable, where a read that is not
-// `consistent` may be of an earlier state, but of one state; what a transaction that
-// was refused appended, nobody sees; of others they see all or nothing.
+// It checks that transactions are strictly serializable, except that a read that is not
+// `consistent` may see a single earlier state. The appends of a rejected transaction must never be
+// visible, and those of any other transaction must be visible all together or not at all.
 //
-// There are two kinds of list. A value list is a key that has the whole list: who
-// appends has read it before, and the transaction demands that it is the same still
-// (cas, check-index, check-not-exists). A tree list is a prefix with a key for each
-// element, in the order in which they were created: who appends need not know the
-// list.
+// There are two kinds of list. A value list is stored in one key. A client reads it before
+// appending, and the transaction requires it to be unchanged (with cas, check-index or
+// check-not-exists). A tree list is a prefix with one key per element, ordered by creation, so a
+// client can append without reading it.
 type Append struct {
 	mu      sync.Mutex
-	element int            // the last that was handed out
-	lists   [listSlots]int // the number of the list that each slot is at
-	planned [listSlots]int // how many elements were handed out for it
+	element int            // the last element allocated
+	lists   [listSlots]int // number of the list currently in each slot
+	planned [listSlots]int // number of elements allocated for that list
 }
 
 const (
-	// listSlots is how many lists are in use at the same time, every other a tree.
+	// listSlots is the number of lists in use at a time. Every second one is a tree list.
 	listSlots = 6
-	// listLength is for how many elements a list is used, more or less: whoever reads
-	// it reads all of it.
+	// listLength is the approximate number of elements after which a list is retired. Lists are
+	// kept short because every read returns the whole list.
 	listLength = 24
 
 	valueLists = "append/value/"
 	treeLists  = "append/tree/"
 )
 
-// NewAppend makes the workload.
+// NewAppend returns a new Append workload.
 func NewAppend() *Append {
 	a := &Append{}
 	for slot := range a.lists {
@@ -61,17 +59,18 @@ func (*Append) Name() string { return "append" }
 // Setup implements Workload.
 func (*Append) Setup(context.Context, *Env) error { return nil }
 
-// Step is one step of a transaction: it appends an element to a list or reads the list.
+// Step is one step of a transaction. It either appends an element to a list or reads the list.
 type Step struct {
 	List string `json:"list"`
-	// Append is the element, 0 for a read.
+	// Append is the element to append, or 0 for a read.
 	Append int `json:"append,omitempty"`
-	// Seen are the elements that were read, if Known. A read that is Known before the
-	// transaction is sent is one whose truth the transaction demands.
+	// Seen holds the elements that were read, if Known is set. A read that is already Known when
+	// the transaction is sent is a condition: the transaction requires the list to have these
+	// elements.
 	Seen  []int `json:"seen,omitempty"`
 	Known bool  `json:"known,omitempty"`
-	// At is the revision of the last change of the list that was read, 0 if it is empty
-	// or was not asked for.
+	// At is the revision of the last change to the list that was read. It is 0 if the list is empty
+	// or the revision was not requested.
 	At uint64 `json:"at,omitempty"`
 }
 
@@ -87,12 +86,14 @@ func (s Step) String() string {
 
 func (s Step) tree() bool { return strings.HasPrefix(s.List, treeLists) }
 
-// Transaction is In of a request and, with all its reads Known, Out of a decided one.
+// Transaction is the Op.In of a request. It is also the Op.Out of a decided request, in which all
+// reads are Known.
 type Transaction struct {
-	// Mode is how one that only reads does so.
+	// Mode is the read mode of a read-only transaction.
 	Mode  string `json:"mode,omitempty"`
 	Steps []Step `json:"steps"`
-	// Revision is the one it made, or that of the state it read.
+	// Revision is the revision that the transaction created or, if it only read, the revision that
+	// it saw.
 	Revision uint64 `json:"revision,omitempty"`
 }
 
@@ -111,7 +112,7 @@ func (t Transaction) writes() bool {
 	return slices.ContainsFunc(t.Steps, func(s Step) bool { return s.Append > 0 })
 }
 
-// Clients implements Workload: of four transactions one only reads.
+// Clients implements Workload. One transaction in four is read-only.
 func (w *Append) Clients(ctx context.Context, e *Env) {
 	e.each(e.Clients, func(id int) {
 		r := e.Rand(w.Name(), id)
@@ -127,7 +128,7 @@ func (w *Append) Clients(ctx context.Context, e *Env) {
 	})
 }
 
-// listName is where the list of a number is.
+// listName returns the key or prefix of the list with the given number.
 func listName(number int) string {
 	if number%2 == 1 {
 		return fmt.Sprintf("%s%06d/", treeLists, number)
@@ -135,7 +136,7 @@ func listName(number int) string {
 	return fmt.Sprintf("%s%06d/", valueLists, number)
 }
 
-// someLists are two or three of those in use.
+// someLists returns two or three random lists that are in use.
 func (w *Append) someLists(r *rand.Rand) (lists []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -145,7 +146,7 @@ func (w *Append) someLists(r *rand.Rand) (lists []string) {
 	return lists
 }
 
-// next hands out an element for a list.
+// next allocates a new element for a list, and retires the list if it is full.
 func (w *Append) next(list string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -163,14 +164,15 @@ func (w *Append) next(list string) int {
 	return w.element
 }
 
-// appendPlan is a transaction that is to be sent.
+// appendPlan is a transaction that is ready to be sent.
 type appendPlan struct {
 	steps []Step
 	ops   []txnOp
-	of    []int // the step of each operation
+	of    []int // index in steps of each operation
 }
 
-// do adds a step and, unless it is a mere consequence of the next, its operation.
+// do adds a step and the operations that implement it. A step has no operation if the condition of
+// the next step implies it.
 func (p *appendPlan) do(s Step, ops ...txnOp) {
 	for _, op := range ops {
 		p.ops = append(p.ops, op)
@@ -187,8 +189,8 @@ func (p *appendPlan) get(list string) {
 	}
 }
 
-// send makes a transaction. steps have what was read, and are nil unless there was a
-// sound answer.
+// send executes and records a transaction. It returns the steps with their read results, or nil if
+// there was no valid response.
 func (w *Append) send(ctx context.Context, e *Env, n *Node, client int, mode string, p *appendPlan) (steps []Step, o history.Outcome) {
 	t := Transaction{Mode: mode, Steps: p.steps}
 	name := "read"
@@ -220,7 +222,8 @@ func (w *Append) send(ctx context.Context, e *Env, n *Node, client int, mode str
 	return steps, o
 }
 
-// answered are the steps with what the operations gave; revision is that of the whole.
+// withResults returns the plan's steps, filled in with the results of their operations. revision is
+// the revision of the transaction.
 func (p *appendPlan) answered(entries []Entry, revision uint64) ([]Step, error) {
 	steps := slices.Clone(p.steps)
 	for i, op := range p.ops {
@@ -229,7 +232,7 @@ func (p *appendPlan) answered(entries []Entry, revision uint64) ([]Step, error) 
 		}
 		if op.Verb == "get-tree" {
 			n := 0
-			// What a set gave in the tree has no value.
+			// An entry without a value is the result of a later set, not part of this tree.
 			for n < len(entries) && strings.HasPrefix(entries[n].Key, op.Key) && len(entries[n].Value) > 0 {
 				n++
 			}
@@ -264,8 +267,8 @@ func (p *appendPlan) answered(entries []Entry, revision uint64) ([]Step, error) 
 	return steps, nil
 }
 
-// treeList is the list of these entries. Those of one transaction have one index, and
-// were appended as they are numbered.
+// treeList converts the entries of a tree list into a read step. Elements appended by one
+// transaction share a CreateIndex, and are ordered by their numbers.
 func treeList(list string, entries []Entry) (Step, error) {
 	s := Step{List: list, Known: true}
 	type element struct {
@@ -289,7 +292,7 @@ func treeList(list string, entries []Entry) (Step, error) {
 	return s, nil
 }
 
-// valueList is the list that a key has.
+// valueList converts the entry of a value list into a read step.
 func valueList(entry Entry) (Step, error) {
 	s := Step{List: entry.Key, Known: true, At: entry.ModifyIndex}
 	for _, word := range strings.Fields(string(entry.Value)) {
@@ -319,8 +322,8 @@ func (w *Append) read(ctx context.Context, e *Env, n *Node, client int, mode str
 	return w.send(ctx, e, n, client, mode, &p)
 }
 
-// write is a transaction that appends, and may read. It reads first what it needs to
-// know, in any mode: that an old state is no harm is what its conditions are for.
+// write executes a transaction that appends and may also read. It first reads the value lists in a
+// random mode. A stale result is harmless, because the transaction's conditions then fail.
 func (w *Append) write(ctx context.Context, e *Env, n *Node, client int, r *rand.Rand) (o history.Outcome) {
 	lists := w.someLists(r)
 	var known []Step
@@ -333,7 +336,8 @@ func (w *Append) write(ctx context.Context, e *Env, n *Node, client int, r *rand
 	return o
 }
 
-// plan makes a transaction on lists, of which those that are values are known.
+// plan generates a random transaction on the given lists. known holds the earlier reads of the
+// value lists among them.
 func (w *Append) plan(lists []string, known []Step, r *rand.Rand) *appendPlan {
 	d := &appendDraft{w: w, r: r, lists: map[string]*draftedList{}}
 	for _, list := range lists {
@@ -355,7 +359,7 @@ func (w *Append) plan(lists []string, known []Step, r *rand.Rand) *appendPlan {
 	return &d.appendPlan
 }
 
-// appendDraft is a transaction that is being planned.
+// appendDraft is a transaction that is being generated.
 type appendDraft struct {
 	appendPlan
 	w     *Append
@@ -363,18 +367,18 @@ type appendDraft struct {
 	lists map[string]*draftedList
 }
 
-// draftedList is a list within a draft.
+// draftedList is the state of one list within a draft.
 type draftedList struct {
-	base    *Step // of a value list: as it was read before
-	guarded bool  // there is a condition that it is so still
-	read    bool  // it has been read since the last append
-	own     []int // appended so far
+	base    *Step // for a value list, the earlier read
+	guarded bool  // the draft already requires the list to equal base
+	read    bool  // the draft has read the list since its last append
+	own     []int // elements that the draft has appended
 }
 
 func (d *appendDraft) read(list string) {
 	l := d.lists[list]
 	if l.read {
-		return // two trees in a row could not be told apart
+		return // the results of two consecutive get-tree operations could not be separated
 	}
 	l.read = true
 	if l.base == nil || l.guarded || d.r.IntN(2) == 0 {
@@ -395,21 +399,22 @@ func (d *appendDraft) append(list string) {
 	l.read, l.own = false, append(l.own, s.Append)
 	switch {
 	case l.base == nil:
-		// What a get gives has a value, what a set gives has none.
+		// The value must not be empty: withResults uses it to tell the results of get-tree from
+		// those of set.
 		d.do(s, txnOp{Verb: "set", Key: fmt.Sprintf("%s%08d", list, s.Append), Value: []byte("1")})
 	case l.guarded:
 		d.do(s, txnOp{Verb: "set", Key: list, Value: encodeList(l.base.Seen, l.own)})
 	default:
 		l.guarded = true
-		d.do(Step{List: list, Seen: l.base.Seen, Known: true}) // so says the condition
+		d.do(Step{List: list, Seen: l.base.Seen, Known: true}) // implied by the cas below
 		d.do(s, txnOp{Verb: "cas", Key: list, Index: l.base.At, Value: encodeList(l.base.Seen, l.own)})
 	}
 }
 
-// finishLists is how many lists a last read has.
+// finishLists is the maximum number of lists in one final read.
 const finishLists = 100
 
-// Finish implements Workload: reads of all lists at each node.
+// Finish implements Workload. It reads all lists at every node.
 func (w *Append) Finish(ctx context.Context, e *Env) error {
 	var lists []string
 	for number := range slices.Max(w.lists[:]) + 1 {

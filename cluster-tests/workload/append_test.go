@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Words for histories of Append.
+// Two lists for the test histories.
 
 const (
 	x = treeLists + "000001/"
@@ -17,7 +17,7 @@ const (
 func sees(list string, elements ...int) Step { return Step{List: list, Seen: elements, Known: true} }
 func adds(list string, element int) Step     { return Step{List: list, Append: element} }
 
-// asked is a transaction as it is sent.
+// asked returns a transaction as the client sends it, without read results.
 func asked(steps []Step) Transaction {
 	steps = slices.Clone(steps)
 	for i := range steps {
@@ -36,14 +36,14 @@ func (m *made) txnAt(call, ret time.Duration, revision uint64, steps ...Step) {
 	m.op(call, ret, "transaction", asked(steps), Transaction{Steps: steps, Revision: revision})
 }
 
-// look is a read in a mode.
+// look adds a read-only transaction in the given mode.
 func (m *made) look(call, ret time.Duration, mode string, steps ...Step) {
 	in := asked(steps)
 	in.Mode = mode
 	m.op(call, ret, "read", in, Transaction{Mode: mode, Steps: steps})
 }
 
-func TestAppendJudgeFindsEachAnomaly(t *testing.T) {
+func TestAppendCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		make  func(m *made)
@@ -157,8 +157,8 @@ func TestAppendJudgeFindsEachAnomaly(t *testing.T) {
 		}, []string{"G-single-realtime"}},
 		{"two orders that real time alone denies", func(m *made) {
 			m.txn(0, 1, adds(y, 1))
-			m.txn(0, 9, sees(y), adds(x, 2))  // before the first, and
-			m.look(2, 3, consistent, sees(x)) // before the second, though behind the first
+			m.txn(0, 9, sees(y), adds(x, 2))  // must precede the first transaction
+			m.look(2, 3, consistent, sees(x)) // must precede the second, but starts after the first
 			m.look(10, 11, consistent, sees(x, 2), sees(y, 1))
 		}, []string{"G2-realtime"}},
 
@@ -189,9 +189,9 @@ func TestAppendJudgeFindsEachAnomaly(t *testing.T) {
 	}
 }
 
-// TestAppendJudgeIsQuick judges twenty thousand transactions, sound ones and then with
-// one that went wrong in the middle.
-func TestAppendJudgeIsQuick(t *testing.T) {
+// The checker handles 20,000 transactions quickly, both in a correct history and in one with an
+// anomaly in the middle.
+func TestAppendCheck_HandlesLongHistories(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		kinds []string
@@ -208,8 +208,8 @@ func TestAppendJudgeIsQuick(t *testing.T) {
 	}
 }
 
-// longHistory is one of transactions of which five overlap at any time, in the order
-// of their calls.
+// longHistory returns n transactions that take effect in the order of their calls, with five
+// overlapping at any time. If wrong is set, one read in the middle returns an old state.
 func longHistory(n int, wrong bool) (m made) {
 	r := rand.New(rand.NewPCG(1, 2))
 	lists := map[string][]int{}

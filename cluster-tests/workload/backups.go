@@ -23,17 +23,22 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// Backups has a journal follow the cluster, into a store that is slow and refuses at times, by a writer that is stopped again
-// and again. Each write sets one key, deletes another, and leaves a key with its own name, so a restored state says which
-// writes it is made of. The promise: a restored moment has exactly the writes up to its revision; a write that has waited for
-// the journal was in it at that time, and stays; and in the end the journal is whole and level.
+// Backups is a workload that backs the cluster up into a journal. The journal's storage is slow and
+// sometimes fails, and the journal writer is restarted repeatedly. Each write sets one key, deletes
+// another, and creates a marker key with the write's name, so a restored state shows which writes
+// it contains.
+//
+// It checks that a restored revision contains exactly the writes up to that revision, that a write
+// acknowledged as journaled was in the journal at that time and stays there, and that the journal
+// is intact and caught up at the end.
 type Backups struct {
-	// rewound says that the cluster has rightly lost writes: then only what concerns the journal alone is judged.
+	// rewound is set if the cluster has legitimately lost writes. Only the properties of the
+	// journal itself are then checked.
 	rewound bool
 	files   journaltest.Memory
 }
 
-// NewBackups makes the workload.
+// NewBackups returns a new Backups workload.
 func NewBackups() *Backups { return &Backups{} }
 
 // Name implements Workload.
@@ -45,19 +50,21 @@ type (
 		Index     uint64
 		Journaled bool
 	}
-	// restoredMoment is a revision as the journal restores it. Revisions behind Follows and before First are of a lost home.
+	// restoredRevision is the state at one revision, as restored from the journal. The revisions
+	// after Follows and before First were lost with a former home site.
 	restoredMoment struct {
 		Revision, Follows, First uint64
 		Writes                   map[string]uint64
 		Keys                     map[string]string
 	}
-	// journaledWrites are all that the journal has, with their revisions.
+	// journaledWrites maps the name of each write in the journal to its revision.
 	journaledWrites map[string]uint64
 )
 
 const backupTraces = "backups/made/"
 
-// byHost sends each request by the client of its node.
+// byHost is an http.RoundTripper that sends each request through the transport of the node that it
+// addresses.
 type byHost []*Node
 
 func (nodes byHost) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -65,7 +72,8 @@ func (nodes byHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	return cmp.Or(n.Client.Transport, http.DefaultTransport).RoundTrip(r)
 }
 
-// follow writes the journal until ctx ends, and asks one node first.
+// follow runs a journal writer until ctx is done. The writer tries the node with index first before
+// the others.
 func (b *Backups) follow(ctx context.Context, e *Env, first int) {
 	cfg := client.Config{HTTP: &http.Client{Transport: byHost(e.Nodes)}, Timeout: 3 * time.Second}
 	for i := range e.Nodes {
@@ -75,7 +83,7 @@ func (b *Backups) follow(ctx context.Context, e *Env, first int) {
 	journal.NewWriter(journal.Config{Name: "judged", Source: c, Store: &b.files, BaseEvery: 4 * time.Second}).Run(ctx)
 }
 
-// Setup implements Workload: it returns once the journal is level.
+// Setup implements Workload. It returns once the journal has caught up.
 func (b *Backups) Setup(ctx context.Context, e *Env) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	var following sync.WaitGroup
@@ -140,7 +148,8 @@ func (b *Backups) write(ctx context.Context, e *Env, n *Node, id int, w backupWr
 	})
 }
 
-// Finish implements Workload: it reads the whole journal, and restores the ends of its spans and moments between them.
+// Finish implements Workload. It verifies the whole journal, and restores the first, the last and
+// some random revisions of each span.
 func (b *Backups) Finish(ctx context.Context, e *Env) error {
 	if !b.rewound {
 		if err := b.Setup(ctx, e); err != nil {
@@ -192,7 +201,7 @@ func restoreMoment(ctx context.Context, r *journal.Reader, s *journal.Span, revi
 		if name, ok := strings.CutPrefix(rec.Key, backupTraces); ok {
 			m.Writes[name] = rec.ModifyRevision
 		} else if rec.Key != "backups/level" {
-			m.Keys[rec.Key] += string(rec.Value) // so that a key that comes twice shows
+			m.Keys[rec.Key] += string(rec.Value) // concatenate, so that a duplicate key is detected
 		}
 		return nil
 	})
@@ -202,7 +211,7 @@ func restoreMoment(ctx context.Context, r *journal.Reader, s *journal.Span, revi
 // Check implements Workload.
 func (*Backups) Check(ops []history.Op) []Anomaly {
 	found, writes := broken(ops), map[string]history.Op{}
-	for _, o := range ops { // restores come last
+	for _, o := range ops { // the restores come after all writes
 		if w, ok := o.In.(backupWrite); ok {
 			writes[w.Name] = o
 		}

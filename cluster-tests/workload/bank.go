@@ -13,22 +13,22 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Bank is accounts between which clients move money by transactions, on condition
-// that each account is as it was read. The promise: whoever reads all accounts at
-// once, in whatever way and at whatever node, sees the state of one revision. So the
-// total is always the same, and no account is overdrawn.
+// Bank is a workload in which clients transfer money between accounts, with transactions that
+// require the accounts to be unchanged since they were read. It checks that every read of all
+// accounts, by any method and at any node, returns the state of a single revision. The total must
+// therefore be constant, and no account may be overdrawn.
 //
-// An account without a key has what it was opened with.
+// An account without a key has its opening balance.
 type Bank struct{}
 
 const (
 	accounts = 8
-	opening  = 100 // of each account
+	opening  = 100 // opening balance of each account
 
 	bankKeys = "bank/"
 )
 
-// NewBank makes the workload.
+// NewBank returns a new Bank workload.
 func NewBank() *Bank { return &Bank{} }
 
 // Name implements Workload.
@@ -37,45 +37,47 @@ func (*Bank) Name() string { return "bank" }
 // Setup implements Workload.
 func (*Bank) Setup(context.Context, *Env) error { return nil }
 
-// Account is what an account has, and the revision at which it came to have that: 0
-// for the opening.
+// Account is the balance of an account and the revision that set it. At is 0 for the opening
+// balance.
 type Account struct {
 	Balance int    `json:"balance"`
 	At      uint64 `json:"at,omitempty"`
 }
 
-// Transfer is In of a transfer.
+// Transfer is the Op.In of a transfer.
 type Transfer struct {
-	// From are the accounts as they were read, To as they are to be, by their numbers.
+	// From holds the accounts as the client read them, and To their new balances, both by account
+	// number.
 	From map[int]Account `json:"from"`
 	To   map[int]int     `json:"to"`
 }
 
-// Balances are Out of a read, and of a transfer that read all accounts in its midst.
+// Balances is the Op.Out of a read or a transfer. For a transfer, Accounts is set only if the
+// transaction also read all accounts.
 type Balances struct {
-	// Revision is that of the state, or that which the transfer made.
+	// Revision is the revision that was read, or the one that the transfer created.
 	Revision uint64    `json:"revision"`
 	Accounts []Account `json:"accounts,omitempty"`
 }
 
-// balanceRead is In of a read: how all accounts are read at once.
+// balanceRead is the Op.In of a read of all accounts.
 type balanceRead struct {
 	Way  string `json:"way"`
 	Mode string `json:"mode,omitempty"`
-	// Past is the revision of a past listing; 0 for all other ways.
+	// Past is the revision to read with byPast, and otherwise 0.
 	Past uint64 `json:"past,omitempty"`
 }
 
 const (
-	byGets    = "gets"    // a transaction of a get for each
-	byTree    = "tree"    // a transaction of one get-tree
+	byGets    = "gets"    // a transaction with one get per key
+	byTree    = "tree"    // a transaction with one get-tree
 	byListing = "listing" // GET ?recurse
-	byPast    = "past"    // GET ?recurse as of a revision
+	byPast    = "past"    // GET ?recurse at a past revision
 )
 
 var bankWays = []string{byGets, byTree, byListing, byPast}
 
-// Clients implements Workload: every client reads all accounts, then moves money
+// Clients implements Workload. Each client repeatedly reads all accounts and then transfers money
 // between some of them.
 func (b *Bank) Clients(ctx context.Context, e *Env) {
 	e.each(e.Clients, func(id int) {
@@ -109,7 +111,7 @@ func (b *Bank) Clients(ctx context.Context, e *Env) {
 
 func accountKey(i int) string { return fmt.Sprintf("%s%d", bankKeys, i) }
 
-// gets are operations that read all accounts.
+// gets returns transaction operations that read all accounts.
 func gets() (ops []txnOp) {
 	for i := range accounts {
 		ops = append(ops, txnOp{Verb: "get-or-empty", Key: accountKey(i)})
@@ -117,7 +119,7 @@ func gets() (ops []txnOp) {
 	return ops
 }
 
-// read reads all accounts. They are nil unless there was a sound answer.
+// read reads all accounts. seen is nil if there was no valid response.
 func (b *Bank) read(ctx context.Context, e *Env, n *Node, client int, how balanceRead) (seen *Balances, o history.Outcome) {
 	if how.Way != byPast {
 		how.Past = 0
@@ -154,11 +156,11 @@ func (b *Bank) read(ctx context.Context, e *Env, n *Node, client int, how balanc
 		}
 		seen = &out
 		return out, nil
-	}, http.StatusNotFound) // a listing of nothing
+	}, http.StatusNotFound) // an empty listing is a valid result
 	return seen, o
 }
 
-// balances are those of all accounts.
+// balances converts entries into the balances of all accounts.
 func balances(entries []Entry) ([]Account, error) {
 	all := make([]Account, accounts)
 	for i := range all {
@@ -169,7 +171,7 @@ func balances(entries []Entry) ([]Account, error) {
 		if _, err := fmt.Sscanf(entry.Key, bankKeys+"%d", &i); err != nil || i < 0 || i >= accounts {
 			return nil, fmt.Errorf("key %q is no account", entry.Key)
 		}
-		if entry.ModifyIndex == 0 { // there is none
+		if entry.ModifyIndex == 0 { // the key does not exist
 			continue
 		}
 		balance, err := strconv.Atoi(string(entry.Value))
@@ -181,8 +183,8 @@ func balances(entries []Entry) ([]Account, error) {
 	return all, nil
 }
 
-// transfer moves money from one account to one or two others, which are as they were
-// seen unless the transaction fails. One in four reads all accounts at its end.
+// transfer moves money from one account to one or two others, on the condition that they still
+// match seen. One transfer in four also reads all accounts at the end of its transaction.
 func (b *Bank) transfer(ctx context.Context, e *Env, n *Node, client int, r *rand.Rand, seen []Account) {
 	in := Transfer{From: map[int]Account{}, To: map[int]int{}}
 	some := r.Perm(accounts)[:2+r.IntN(2)]
@@ -197,7 +199,7 @@ func (b *Bank) transfer(ctx context.Context, e *Env, n *Node, client int, r *ran
 		}
 	}
 	if in.To[some[0]] == seen[some[0]].Balance {
-		return // it had nothing
+		return // the source account is empty
 	}
 	var checks, sets []txnOp
 	for _, i := range some {
@@ -235,7 +237,7 @@ func (b *Bank) transfer(ctx context.Context, e *Env, n *Node, client int, r *ran
 	})
 }
 
-// Finish implements Workload: reads in every way at each node.
+// Finish implements Workload. It reads the accounts with every method at every node.
 func (b *Bank) Finish(ctx context.Context, e *Env) error {
 	newest := uint64(0)
 	for i, n := range e.Nodes {
@@ -284,33 +286,33 @@ func (*Bank) Check(ops []history.Op) []Anomaly {
 	return append(j.found, readsOfThePast(all)...)
 }
 
-// bankJudge holds transfers and reads against each other.
+// bankChecker checks transfers and reads against each other.
 type bankJudge struct {
 	found []Anomaly
-	// moved are the acknowledged changes of each account, by their revisions.
+	// moved holds the acknowledged changes of each account, sorted by revision.
 	moved [][]movement
-	// known are balances as they were first seen.
+	// known holds the first observation of each account at each revision.
 	known map[balanceAt]movement
-	// states are the first reads of each revision.
+	// states holds the first read of each revision.
 	states map[uint64]history.Op
 }
 
-// balanceAt is a balance of an account: that which it came to have at a revision.
+// balanceAt identifies the balance that an account got at a revision.
 type balanceAt struct {
 	account  int
 	revision uint64
 }
 
-// movement is what an account was made, or seen to be, at a revision.
+// movement is a balance that a transfer wrote or a read saw, with its revision.
 type movement struct {
 	revision uint64
 	balance  int
-	// condition is the revision at which it was to be until then.
+	// condition is the revision that the transfer required the account to have.
 	condition uint64
 	op        history.Op
 }
 
-// transfer takes an acknowledged transfer.
+// transfer records an acknowledged transfer.
 func (j *bankJudge) transfer(o history.Op, in Transfer, out Balances) {
 	for i := range accounts {
 		if was, ok := in.From[i]; ok && in.To[i] != was.Balance {
@@ -319,7 +321,8 @@ func (j *bankJudge) transfer(o history.Op, in Transfer, out Balances) {
 	}
 }
 
-// lostUpdates looks for transfers that did not see the one before them.
+// lostUpdates reports transfers that succeeded although they had not seen the previous change of an
+// account.
 func (j *bankJudge) lostUpdates() {
 	for i, moved := range j.moved {
 		slices.SortFunc(moved, func(a, b movement) int { return cmp.Compare(a.revision, b.revision) })
@@ -331,7 +334,7 @@ func (j *bankJudge) lostUpdates() {
 	}
 }
 
-// balances judges what somebody saw of all accounts.
+// balances checks one read of all accounts.
 func (j *bankJudge) balances(o history.Op, seen Balances) {
 	wrong := func(kind, text string, ops ...history.Op) {
 		j.found = append(j.found, anomaly(kind, text, append(ops, o)...))
@@ -351,7 +354,7 @@ func (j *bankJudge) balances(o history.Op, seen Balances) {
 		} else if before.balance != a.Balance {
 			wrong("two balances of one revision", fmt.Sprintf("account %d at %d", i, a.At), before.op)
 		}
-		// The last acknowledged transfer up to the revision of the state.
+		// Find the last acknowledged transfer at or before the revision that was read.
 		k, _ := slices.BinarySearchFunc(j.moved[i], seen.Revision+1, func(m movement, r uint64) int { return cmp.Compare(m.revision, r) })
 		if k == 0 {
 			continue

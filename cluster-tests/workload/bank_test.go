@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Words for histories of Bank.
+// Helpers for building Bank histories.
 
-// bankState is all accounts as transfers have left them so far.
+// bankState is the state of all accounts after the transfers so far.
 type bankState struct {
 	revision uint64
 	all      []Account
@@ -25,13 +25,13 @@ func newBank() *bankState {
 
 func (s *bankState) seen() Balances { return Balances{s.revision, slices.Clone(s.all)} }
 
-// plan is a transfer on condition of what is there now.
+// plan returns a transfer that is conditional on the current state.
 func (s *bankState) plan(from, to, amount int) Transfer {
 	a, b := s.all[from], s.all[to]
 	return Transfer{map[int]Account{from: a, to: b}, map[int]int{from: a.Balance - amount, to: b.Balance + amount}}
 }
 
-// carryOut carries out a transfer, whatever its conditions.
+// carryOut applies a transfer without checking its conditions.
 func (s *bankState) carryOut(t Transfer) Balances {
 	s.revision++
 	for i, balance := range t.To {
@@ -49,7 +49,7 @@ func (m *made) balances(call, ret time.Duration, mode string, seen Balances) {
 	m.op(call, ret, "read", balanceRead{Way: byGets, Mode: mode}, seen)
 }
 
-func TestBankJudgeFindsEachAnomaly(t *testing.T) {
+func TestBankCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		make  func(m *made, s *bankState)
@@ -143,7 +143,7 @@ func TestBankJudgeFindsEachAnomaly(t *testing.T) {
 	}
 }
 
-func TestBankJudgeIsQuick(t *testing.T) {
+func TestBankCheck_HandlesLongHistories(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var m made
 	s := newBank()

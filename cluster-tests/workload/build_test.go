@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// made is a history made by hand. Each request is by its own client, so any two may
-// overlap; moments are in milliseconds.
+// testHistory is a history built by a test. Each request has its own client, so any two may
+// overlap. Its methods take times in milliseconds.
 type made []history.Op
 
 func (m *made) op(call, ret time.Duration, name string, in, out any) {
@@ -27,7 +27,8 @@ func (m *made) refused(call, ret time.Duration, name string, in any) {
 		Call: call * time.Millisecond, Return: ret * time.Millisecond, Outcome: history.Refused, Why: "409"})
 }
 
-// condemns demands that a judge finds exactly these kinds of anomalies.
+// wantAnomalies fails the test unless the workload's checker finds exactly the given kinds of
+// anomaly.
 func condemns(t *testing.T, w Workload, ops made, kinds ...string) {
 	t.Helper()
 	var found []string

@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Causal is clients that go from node to node and carry with them the revision of the
-// last answer they got, as min_index. The promises: whatever node such a client asks,
-// in whatever mode, it reads what it wrote before, sees nothing older than what it saw
-// before, and what it writes comes after what it read. Without the revision it may see
-// older things, but not at a node that has shown it newer ones.
+// Causal is a workload whose clients move from node to node and pass the revision of their last
+// response as min_index. It checks that such a client, at any node and in any mode, reads its own
+// writes, never sees an older state than before, and writes at a revision above everything it has
+// read. Without min_index a client may see an older state, but not at a node that has already
+// served a newer one.
 type Causal struct{}
 
-// NewCausal makes the workload.
+// NewCausal returns a new Causal workload.
 func NewCausal() *Causal { return &Causal{} }
 
 // Name implements Workload.
@@ -25,13 +25,13 @@ func (*Causal) Name() string { return "causal" }
 // Setup implements Workload.
 func (*Causal) Setup(context.Context, *Env) error { return nil }
 
-// causalKeys are as many as all clients share.
+// causalKeys is the number of keys that the clients share.
 const causalKeys = 4
 
 func causalKey(i int) string { return fmt.Sprint("causal/", i) }
 
-// Clients implements Workload: of five requests one writes, three carry the revision
-// along, and one does not.
+// Clients implements Workload. Of five requests, one is a write, three are reads with min_index,
+// and one is a read without it.
 func (c *Causal) Clients(ctx context.Context, e *Env) {
 	e.each(max(2, e.Clients/2), func(id int) {
 		r := e.Rand(c.Name(), id)
@@ -57,7 +57,7 @@ func (c *Causal) Clients(ctx context.Context, e *Env) {
 	})
 }
 
-// anyMode is one in which a node can be asked, mostly one in which it answers by itself.
+// anyMode returns a random read mode for a node, usually one that the node serves locally.
 func anyMode(r *rand.Rand, n *Node) ReadMode {
 	switch r.IntN(4) {
 	case 0:
@@ -71,7 +71,7 @@ func anyMode(r *rand.Rand, n *Node) ReadMode {
 	return Stale
 }
 
-// Finish implements Workload: the last word on every key, at every node.
+// Finish implements Workload. It reads every key at every node.
 func (c *Causal) Finish(ctx context.Context, e *Env) error {
 	var token uint64
 	for i := range causalKeys {
@@ -92,9 +92,9 @@ func (*Causal) Check(ops []history.Op) []Anomaly {
 	return slices.Concat(broken(ops), nonPrefix(all), goingBack(all), unordered(all))
 }
 
-// unordered looks for what breaks the order of one client's requests.
+// unordered reports violations of the order of a single client's requests.
 func unordered(all []access) (found []Anomaly) {
-	// latest is by client the access that knew of the highest revision so far.
+	// latest holds, for each client, the access with the highest revision so far.
 	latest := map[int]access{}
 	knows := func(a access) uint64 {
 		if a.kind == readOp {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-func TestCausalJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
+func TestCausalCheck_FindsEachAnomaly(t *testing.T) {
 	carrying := func(o history.Op, token uint64) history.Op {
 		r := o.In.(Read)
 		r.MinIndex = token
@@ -18,7 +18,7 @@ func TestCausalJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
 	a, b := wrote("k", "a", 0, 10, 5), wrote("k", "b", 20, 30, 6)
 	for _, c := range []struct {
 		name  string
-		ops   []history.Op // of one client
+		ops   []history.Op // all from one client
 		kinds []string
 	}{
 		{"nothing", nil, nil},
@@ -56,7 +56,7 @@ func TestCausalJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestCausalJudgeIsQuickOnLongHistories(t *testing.T) {
+func TestCausalCheck_HandlesLongHistories(t *testing.T) {
 	var ops made
 	for i := range 10_000 {
 		at := time.Duration(4 * i)

@@ -15,34 +15,36 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Counter is writes that happen once: some keys are counted up by compare-and-set, and
-// others are overwritten, all with an Idempotency-Key, by plain writes and by
-// transactions. What has no answer is sent again to another node until it has one;
-// what has one is sent again later, to see that it is the same. The promises: each
-// write happens once, at the revision that every answer to it names, or never if they
-// say false; and no increment overwrites another.
+// Counter is a workload that tests exactly-once writes. Clients update some keys with
+// compare-and-set and overwrite others, using plain writes and transactions that all carry an
+// Idempotency-Key. A write without a response is retried at other nodes until it gets one.
+// Completed writes are also repeated later, and must get the same response.
 //
-// The last word is the list of changes, which shows each write as often as it happened.
-// Clients follow it while they write, since a cluster may keep little of it.
+// It checks that each write is applied exactly once, at the revision that all its responses name,
+// or never if they say false. It also checks that no compare-and-set overwrites an update that it
+// had not seen.
+//
+// The reference is the cluster's list of changes, which shows each write as often as it was
+// applied. Clients read that list while they write, because the cluster may retain little history.
 type Counter struct {
 	mu     sync.Mutex
-	listed uint64               // guarded by mu; the revision from which on nobody has listed the changes
-	open   map[int]CounterWrite // guarded by mu; by client, what is not decided yet
+	listed uint64               // guarded by mu; the first revision whose changes no client has listed
+	open   map[int]CounterWrite // guarded by mu; the undecided write of each client
 }
 
-// CounterWrite is Op.In of "write", each try of it.
+// CounterWrite is the Op.In of each attempt of a "write".
 type CounterWrite struct {
 	// ID is the idempotency key.
 	ID, Key, Value string
-	// CAS says that it happens only if the key's record is of revision Index.
+	// CAS makes the write conditional on the key having revision Index.
 	CAS   bool
 	Index uint64
-	// Txn says that it is a transaction.
+	// Txn sends the write as a transaction.
 	Txn bool
 }
 
-// CounterChanges is Op.Out of "changes": all puts of the keys from one revision to
-// another, in order.
+// CounterChanges is the Op.Out of "changes". It lists all puts to the workload's keys in a range of
+// revisions, in order.
 type CounterChanges struct {
 	From, To uint64
 	Puts     []CounterChange
@@ -54,13 +56,13 @@ type CounterChange struct {
 	Revision   uint64
 }
 
-// NewCounter makes the workload.
+// NewCounter returns a new Counter workload.
 func NewCounter() *Counter { return &Counter{open: map[int]CounterWrite{}} }
 
 // Name implements Workload.
 func (*Counter) Name() string { return "counter" }
 
-// Setup implements Workload: it finds out where the changes begin.
+// Setup implements Workload. It notes the current revision as the start of the list of changes.
 func (c *Counter) Setup(ctx context.Context, e *Env) error {
 	a, err := e.Voters()[0].Do(ctx, http.MethodGet, Key("counter/none")+"?consistent", nil)
 	if err == nil {
@@ -70,11 +72,11 @@ func (c *Counter) Setup(ctx context.Context, e *Env) error {
 }
 
 const (
-	counted     = 2 // keys that are counted up
-	overwritten = 2 // keys that are overwritten
-	// remembered is how many decided writes of a client may be repeated.
+	counted     = 2 // number of keys updated by compare-and-set
+	overwritten = 2 // number of keys overwritten unconditionally
+	// remembered is the number of recent decided writes that a client keeps for repeating.
 	remembered = 40
-	// following is how many requests of a client come to one list of changes.
+	// listEvery is the average number of requests between two listings of changes by one client.
 	following = 20
 )
 
@@ -105,7 +107,8 @@ func (c *Counter) Clients(ctx context.Context, e *Env) {
 	})
 }
 
-// next is a new write. It is false when what it would follow could not be read.
+// next generates a new write. It returns false if it could not read the revision for a
+// compare-and-set.
 func (*Counter) next(ctx context.Context, n *Node, r *rand.Rand, id string) (CounterWrite, bool) {
 	w := CounterWrite{ID: "counter " + id, Value: id, Txn: r.IntN(3) == 0}
 	if r.IntN(3) == 0 {
@@ -134,7 +137,7 @@ func (c *Counter) undecided(client int) (CounterWrite, bool) {
 	return w, ok
 }
 
-// request is the write as it is sent, the same each time.
+// request returns the HTTP request for the write, which is the same for every attempt.
 func (w CounterWrite) request() (path string, body []byte) {
 	if !w.Txn {
 		if path = Key(w.Key); w.CAS {
@@ -150,7 +153,7 @@ func (w CounterWrite) request() (path string, body []byte) {
 		verb, w.Key, base64.StdEncoding.EncodeToString([]byte(w.Value)), w.Index)
 }
 
-// try sends a write, and says whether it is decided.
+// try sends a write once, and reports whether it was decided.
 func (c *Counter) try(ctx context.Context, e *Env, client int, n *Node, w CounterWrite) bool {
 	p := e.History.Call(history.Op{Workload: c.Name(), Client: client, Node: n.Name, Name: "write", In: w})
 	path, body := w.request()
@@ -160,8 +163,8 @@ func (c *Counter) try(ctx context.Context, e *Env, client int, n *Node, w Counte
 	defer c.mu.Unlock()
 	switch {
 	case err != nil:
-		// Also when the last connection could not be made: net/http sends a request
-		// with an Idempotency-Key again by itself.
+		// The outcome is unknown even after a dial error, because net/http retries a request with
+		// an Idempotency-Key by itself, and an earlier attempt may have been delivered.
 		p.Unknown(err.Error())
 		c.open[client] = w
 		return false
@@ -174,7 +177,7 @@ func (c *Counter) try(ctx context.Context, e *Env, client int, n *Node, w Counte
 	return true
 }
 
-// decided is what is recorded of an answer. The error says that there is none.
+// decided converts a response into an Op.Out. It returns an error if the outcome is unknown.
 func (w CounterWrite) decided(a Answer, err error) (any, error) {
 	switch {
 	case err != nil:
@@ -196,8 +199,8 @@ func (w CounterWrite) decided(a Answer, err error) (any, error) {
 	return got, nil
 }
 
-// Finish implements Workload: all that is not decided is sent until it is, and each
-// node lists what has happened.
+// Finish implements Workload. It retries all undecided writes until they are decided, and then
+// lists the changes at every node.
 func (c *Counter) Finish(ctx context.Context, e *Env) error {
 	for _, client := range slices.Sorted(maps.Keys(c.open)) {
 		for i := 0; ; i++ {
@@ -211,7 +214,7 @@ func (c *Counter) Finish(ctx context.Context, e *Env) error {
 			Rest(ctx, 100*time.Millisecond)
 		}
 	}
-	// All nodes list up to the same: nobody writes here any more.
+	// The workload has stopped writing, so all nodes can list up to the same revision.
 	a, err := e.Voters()[0].Do(ctx, http.MethodGet, Key("counter/none")+"?consistent", nil)
 	if err != nil {
 		return err
@@ -228,7 +231,7 @@ func (c *Counter) Finish(ctx context.Context, e *Env) error {
 	return nil
 }
 
-// follow lists what nobody has listed yet, as far as a node has it.
+// follow lists the changes that no client has listed yet, up to the node's current revision.
 func (c *Counter) follow(ctx context.Context, e *Env, client int, n *Node) {
 	c.mu.Lock()
 	from := c.listed
@@ -241,8 +244,9 @@ func (c *Counter) follow(ctx context.Context, e *Env, client int, n *Node) {
 	}
 }
 
-// list lists changes at a node, up to what it has if to is 0, from the oldest on that
-// it still knows. It returns the revision with which a list is to go on.
+// list records the changes that a node has between two revisions. If from has been compacted, it
+// starts at the oldest revision available. If to is 0, it lists up to the node's current revision.
+// It returns the revision at which the next listing should start.
 func (c *Counter) list(ctx context.Context, e *Env, client int, n *Node, from, to uint64) (next uint64, err error) {
 	p := e.History.Call(history.Op{Workload: c.Name(), Client: client, Node: n.Name, Name: "changes", In: from})
 	got := CounterChanges{From: from}
@@ -284,11 +288,11 @@ func (c *Counter) list(ctx context.Context, e *Env, client int, n *Node, from, t
 func (*Counter) Check(ops []history.Op) []Anomaly {
 	found := broken(ops)
 	report := func(kind, text string, ops ...history.Op) { found = append(found, anomaly(kind, text, ops...)) }
-	// write is one write with the first answer to it.
+	// write is one logical write, with the first response that it got.
 	type write struct {
 		CounterWrite
 		Written
-		op      history.Op // with the answer, or else the first try
+		op      history.Op // the first decided attempt, or else the first attempt
 		decided bool
 	}
 	writes := map[string]*write{} // by value
@@ -333,7 +337,8 @@ func (*Counter) Check(ops []history.Op) []Anomaly {
 			case w.decided && w.Revision != ch.Revision:
 				report("another answer", fmt.Sprintf("it happened at %d", ch.Revision), w.op, o)
 			case w.CAS && (known && w.Index != before || !known && w.Index >= changes.From):
-				// Where the list does not show what was there before, that was older than the list.
+				// If the list has no earlier change of the key, the required revision must predate
+				// the list.
 				report("lost update", fmt.Sprintf("it demanded revision %d, there was %d", w.Index, before), w.op, o)
 			}
 			happened[ch.Value], last[ch.Key], here[ch.Value] = ch, ch.Revision, true

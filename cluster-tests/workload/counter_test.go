@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestCounterJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
+func TestCounterCheck_FindsEachAnomaly(t *testing.T) {
 	put := CounterWrite{ID: "p", Key: "o", Value: "p"}
 	one := CounterWrite{ID: "a", Key: "k", Value: "a", CAS: true}
 	two := CounterWrite{ID: "b", Key: "k", Value: "b", CAS: true, Index: 5}
@@ -66,9 +66,9 @@ func TestCounterJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
 	}
 }
 
-// A cluster that keeps little history shows only the end of it. What is known from
-// several lists counts together.
-func TestCounterJudgeDemandsOfAListOnlyWhatItCovers(t *testing.T) {
+// A cluster that retains little history lists only recent changes. The checker combines several
+// partial lists.
+func TestCounterCheck_AcceptsPartialLists(t *testing.T) {
 	one := CounterWrite{ID: "a", Key: "k", Value: "a", CAS: true}
 	two := CounterWrite{ID: "b", Key: "k", Value: "b", CAS: true, Index: 5}
 	put := CounterWrite{ID: "p", Key: "o", Value: "p"}
@@ -100,7 +100,7 @@ func TestCounterJudgeDemandsOfAListOnlyWhatItCovers(t *testing.T) {
 	}
 }
 
-func TestCounterJudgeIsQuickOnLongHistories(t *testing.T) {
+func TestCounterCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	var changes []CounterChange
 	for i := range 10_000 {

@@ -8,40 +8,39 @@ import (
 	"time"
 )
 
-// A dependency says why one transaction must come before another in every order
-// that explains a history (Adya, Liskov, O'Neil: Generalized Isolation Level
-// Definitions, 2000). An order exists if and only if the dependencies have no cycle.
+// A dependency is a reason why one transaction must precede another in every serial order that
+// explains a history (Adya, Liskov and O'Neil, "Generalized Isolation Level Definitions", 2000).
+// Such an order exists if and only if the dependencies have no cycle.
 type dependency uint8
 
 const (
-	writeWrite dependency = 1 << iota // the second wrote right behind the first
-	writeRead                         // the second read what the first wrote
-	readWrite                         // the first read what was there right before the second wrote
-	realTime                          // the first was over before the second began
+	writeWrite dependency = 1 << iota // the second overwrote the first one's version
+	writeRead                         // the second read the first one's write
+	readWrite                         // the first read a version that the second overwrote
+	realTime                          // the first finished before the second began
 )
 
 func (d dependency) String() string {
 	return map[dependency]string{writeWrite: "ww", writeRead: "wr", readWrite: "rw", realTime: "real time"}[d]
 }
 
-// edge leads from one transaction to another that must come later.
+// edge points from one transaction to another that must come later.
 type edge struct {
 	to   int
 	kind dependency
 	why  reason
 }
 
-// reason is what an edge is inferred from: the element of a list that the second
-// transaction appended, or that it read.
+// reason is the evidence for an edge: the list element that the second transaction appended or
+// read.
 type reason struct {
 	list    string
 	element int
 }
 
-// graph holds transactions, numbered from 0, and their dependencies. Behind the
-// transactions come moments: real time is a chain of them, on which each
-// transaction has a place where it was over and one where it began, so that n
-// transactions need no n*n edges.
+// graph is a dependency graph. Its first nodes are the transactions, numbered from 0. The remaining
+// nodes are points in time, which form a chain. Each transaction links to that chain where it began
+// and where it ended, so the real-time order of n transactions does not need n*n edges.
 type graph struct {
 	transactions int
 	out          [][]edge
@@ -51,14 +50,14 @@ func newGraph(transactions int) *graph {
 	return &graph{transactions, make([][]edge, transactions)}
 }
 
-// add notes a dependency of two different transactions; of one on itself is none.
+// add adds an edge. It ignores a dependency of a transaction on itself.
 func (g *graph) add(from, to int, kind dependency, why reason) {
 	if from != to {
 		g.out[from] = append(g.out[from], edge{to, kind, why})
 	}
 }
 
-// moment adds a moment behind another, or behind none if after is negative.
+// addTimeNode adds a node for a point in time, linked after the node after unless that is negative.
 func (g *graph) moment(after int) int {
 	g.out = append(g.out, nil)
 	m := len(g.out) - 1
@@ -68,28 +67,27 @@ func (g *graph) moment(after int) int {
 	return m
 }
 
-// link is a dependency in a cycle.
+// link is an edge together with its source node.
 type link struct {
 	from int
 	edge
 }
 
-// cycle is a chain of dependencies that ends where it begins, and what it is called.
+// cycle is a dependency cycle and the name of its phenomenon.
 type cycle struct {
 	kind  string
 	links []link
 }
 
-// phenomenon is a kind of cycle: one dependency that closes it, and those that the
-// rest of it is made of.
+// phenomenon is a kind of cycle. It consists of one edge of the kind closing and a path of edges of
+// the kinds in path.
 type phenomenon struct {
 	name          string
 	closing, path dependency
 }
 
-// phenomena are ordered by what they break: a cycle of a later kind says less where
-// there is one of an earlier kind. What needs real time to be a cycle breaks strict
-// serializability alone.
+// phenomena is ordered by severity, and only the first kind that matches is reported. A cycle that
+// needs real-time edges violates strict serializability, but not serializability.
 var phenomena = []phenomenon{
 	{"G0", writeWrite, writeWrite},
 	{"G1c", writeRead, writeWrite | writeRead},
@@ -101,12 +99,12 @@ var phenomena = []phenomenon{
 	{"G2-realtime", readWrite, writeWrite | writeRead | readWrite | realTime},
 }
 
-// mostClosings is how many dependencies are tried, for each phenomenon of a tangle,
-// as the one that closes the shortest cycle.
+// maxClosings limits the number of closing edges tried when searching one component for the
+// shortest cycle of one phenomenon.
 const mostClosings = 300
 
-// cycles finds, for each set of transactions that depend on each other, a shortest
-// cycle of the first phenomenon there is. Without cycles that takes linear time.
+// cycles returns one short cycle of the most severe phenomenon for each strongly connected
+// component. It takes linear time if the graph has no cycles.
 func (g *graph) cycles() (found []cycle) {
 	all := make([]int, len(g.out))
 	for i := range all {
@@ -123,11 +121,11 @@ func (g *graph) cycles() (found []cycle) {
 	return found
 }
 
-// tangles are the strongly connected components, of two nodes or more, of the part of
-// the graph that has these nodes and the dependencies of mask (Tarjan, 1972).
+// components returns the strongly connected components with at least two nodes, in the subgraph
+// that has the given nodes and the edge kinds in mask. It uses Tarjan's algorithm.
 func (g *graph) tangles(nodes []int, mask dependency) (found [][]int) {
 	const unseen, done = 0, -1
-	order := make(map[int]int, len(nodes)) // when a node was reached; done once it has its component
+	order := make(map[int]int, len(nodes)) // visit number of each node, or done once it is in a component
 	within := make(map[int]bool, len(nodes))
 	for _, v := range nodes {
 		within[v] = true
@@ -186,8 +184,7 @@ func (g *graph) tangles(nodes []int, mask dependency) (found [][]int) {
 	return found
 }
 
-// shortest finds a shortest cycle of a phenomenon within a tangle; nil when there is
-// none.
+// shortest returns the shortest cycle of a phenomenon that it finds in a component, or nil.
 func (g *graph) shortest(tangle []int, p phenomenon) (best []link) {
 	for _, nodes := range g.tangles(tangle, p.closing|p.path) {
 		within := make(map[int]bool, len(nodes))
@@ -213,15 +210,15 @@ func (g *graph) shortest(tangle []int, p phenomenon) (best []link) {
 	return best
 }
 
-// path is a shortest one between two transactions: steps over moments count nothing
-// and are left out. nil when there is none.
+// path returns a shortest path between two transactions, or nil if there is none. Time nodes do not
+// count toward the length and are omitted from the result.
 func (g *graph) path(from, to int, mask dependency, within map[int]bool) []link {
 	type visit struct {
 		by   link
 		cost int
 	}
 	visits := map[int]visit{from: {}}
-	// Those at the present cost, and those at one more.
+	// near holds the nodes at the current cost, and far those at the next higher cost.
 	near, far := []int{from}, []int(nil)
 	for cost := 0; len(near) > 0 || len(far) > 0; {
 		if len(near) == 0 {
@@ -260,7 +257,7 @@ func (g *graph) path(from, to int, mask dependency, within map[int]bool) []link 
 	var path []link
 	for v := to; v != from; {
 		l := visits[v].by
-		for l.from >= g.transactions { // came by moments
+		for l.from >= g.transactions { // skip time nodes
 			l.from = visits[l.from].by.from
 		}
 		path = append(path, l)
@@ -270,17 +267,18 @@ func (g *graph) path(from, to int, mask dependency, within map[int]bool) []link 
 	return path
 }
 
-// span is when a transaction ran, on the history's clock. One that may still run is
-// not over. One that may read an older state is not bound by what was over before it,
-// while what comes later is bound by what it saw.
+// span is the interval during which a transaction ran, on the history's clock. over is false if the
+// transaction may still be running. bound is false if it may read stale state: it then need not
+// follow the transactions that finished before it began, but later transactions must still follow
+// it.
 type span struct {
 	transaction int
 	begin, end  time.Duration
 	over, bound bool
 }
 
-// inRealTime adds the order of real time: what was over before another began comes
-// first.
+// inRealTime adds the real-time edges: a transaction that finished before another began precedes
+// it.
 func (g *graph) inRealTime(spans []span) {
 	type event struct {
 		at    time.Duration
@@ -297,7 +295,7 @@ func (g *graph) inRealTime(spans []span) {
 		}
 	}
 	slices.SortFunc(events, func(a, b event) int {
-		if a.at == b.at && a.begin != b.begin { // what ends when another begins is not over before it
+		if a.at == b.at && a.begin != b.begin { // at equal times, the transactions count as concurrent
 			if a.begin {
 				return -1
 			}
@@ -305,7 +303,7 @@ func (g *graph) inRealTime(spans []span) {
 		}
 		return cmp.Compare(a.at, b.at)
 	})
-	last, open := -1, -1 // the last closed moment, and the one that takes ends
+	last, open := -1, -1 // the latest complete time node, and the one that is collecting ends
 	for _, e := range events {
 		if !e.begin {
 			if open < 0 {

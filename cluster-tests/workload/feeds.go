@@ -17,52 +17,56 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Feeds follows what changes under some prefixes: by lists of changes, each from
-// where the one before ended, and by streams, each resumed with the last event's id,
-// at another node now and then and whenever one dies.
+// Feeds is a workload that follows the changes under some prefixes. Some followers request one page
+// of changes after another. Others use streams, which they resume with the ID of the last event.
+// Followers switch nodes from time to time, and whenever a node fails.
 //
-// The promise: a follower gets each change exactly once, in order, whatever nodes he
-// asked; the changes are those that were acknowledged, all of them, each at its
-// index, and what was before is named; the id of a change is the same at all nodes; a
-// list that a stream begins with is the state at one index. Who is told that history
-// does not go back so far was indeed left behind by it, and begins again.
+// It checks that:
+//
+//   - A follower receives each change exactly once and in order, whichever nodes it uses.
+//   - The changes are exactly the acknowledged writes, each at its index and with the correct
+//     previous version.
+//   - A change has the same event ID at all nodes.
+//   - The initial listing of a stream is the state at a single index.
+//   - A follower is told that history was compacted only if it really fell behind. It then starts
+//     over.
 type Feeds struct{ followers []*follower }
 
-// NewFeeds makes the workload.
+// NewFeeds returns a new Feeds workload.
 func NewFeeds() *Feeds { return &Feeds{} }
 
 // Name implements Workload.
 func (*Feeds) Name() string { return "feeds" }
 
-const feedDirs, feedKeys = 3, 8 // in each
+const feedDirs, feedKeys = 3, 8 // prefixes, and keys per prefix
 
-// Follow asks for changes. Of a stream, After is the Last-Event-ID, and Init asks
-// for what there is, if there is no After; of a list, From is the first index.
+// Follow is the Op.In of a request for changes. For a stream, After is the Last-Event-ID, and Init
+// requests an initial listing if After is empty. For a page, From is the first index.
 type Follow struct {
 	Prefix, After string
 	Init          bool
 	From          uint64
 }
 
-// Event is one of a stream. ID is what a client would resume with after it; Name is
-// empty when it is nothing but an id.
+// Event is one event of a stream. ID is the position from which a client would resume after it.
+// Name is empty for an event that carries only an ID.
 type Event struct {
 	ID, Name string
 	Change
-	// Oldest is how far history goes back, where that is the news.
+	// Oldest is the oldest index still in the history. It is set in "compacted" events.
 	Oldest uint64
 }
 
-// Stretch is what came of a stream until it ended, or was left.
+// StreamEvents is the Op.Out of a stream: the events received until it was closed.
 type Stretch struct{ Events []Event }
 
-// follower follows one prefix, by a stream or by lists.
+// follower follows one prefix, with either a stream or pages.
 type follower struct {
 	id     int
 	r      *rand.Rand
 	in     Follow
 	stream bool
-	// over says that it saw the last change.
+	// over is set once the follower has seen the final change.
 	over bool
 }
 
@@ -81,7 +85,7 @@ func (w *Feeds) Clients(ctx context.Context, e *Env) {
 		if f.stream {
 			f.in.Init, f.in.From = i%3 == 0, 0
 			if !f.in.Init {
-				f.in.After = "0" // behind nothing: all there ever was
+				f.in.After = "0" // resume from the very beginning
 			}
 		}
 		w.followers = append(w.followers, f)
@@ -136,7 +140,8 @@ func (w *Feeds) write(ctx context.Context, e *Env, id int) {
 	}
 }
 
-// follow goes on at a node for a while. ok is false when it did not answer.
+// follow follows the prefix at one node for a random time. ok is false if the node failed to
+// respond.
 func (f *follower) follow(ctx context.Context, e *Env, n *Node) (ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(200+f.r.IntN(4000))*time.Millisecond)
 	defer cancel()
@@ -149,7 +154,7 @@ func (f *follower) follow(ctx context.Context, e *Env, n *Node) (ok bool) {
 	return ok
 }
 
-// list asks for the next list of changes.
+// list requests the next page of changes.
 func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 	p := e.History.Call(history.Op{Workload: "feeds", Client: f.id, Node: n.Name, Name: "list", In: f.in})
 	more := fmt.Sprintf("limit=%d&wait=%dms", 1+f.r.IntN(60), f.r.IntN(1500))
@@ -167,15 +172,15 @@ func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 	}, http.StatusGone) == history.Decided
 }
 
-// saw notes the last change.
+// saw sets f.over if c is the final change under the follower's prefix.
 func (f *follower) saw(c Change) {
 	f.over = f.over || string(c.KV.Value) == last && (f.in.Prefix != "feeds/" || c.KV.Key == lastFed(feedDirs-1))
 }
 
-// lastFed is the key that is written last under a prefix.
+// lastFed returns the key that Finish writes last under a prefix.
 func lastFed(dir int) string { return fmt.Sprintf("feeds/%d/last", dir) }
 
-// read follows the stream until ctx ends, or it does.
+// read reads a random number of events from a stream, or fewer if the stream ends or ctx is done.
 func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 	p := e.History.Call(history.Op{Workload: "feeds", Client: f.id, Node: n.Name, Name: "stream", In: f.in})
 	path := n.URL + "/v1/changes/" + f.in.Prefix + "?stream"
@@ -207,7 +212,7 @@ func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 	var got Stretch
 	var event Event
 	var data string
-	named := false // the event so far has an id
+	named := false // whether the current event has an id field
 	lines := bufio.NewScanner(res.Body)
 	lines.Buffer(nil, 4<<20)
 	for some := 1 + f.r.IntN(300); some > 0 && !f.over && lines.Scan(); {
@@ -247,8 +252,8 @@ func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 	return true
 }
 
-// Finish implements Workload: a last change under each prefix, which all followers
-// are to come to.
+// Finish implements Workload. It writes a final change under each prefix, and waits for all
+// followers to receive it.
 func (w *Feeds) Finish(ctx context.Context, e *Env) error {
 	for d := range feedDirs {
 		if err := e.editUntilDone(ctx, w.Name(), Edit{Target: lastFed(d), Value: last}); err != nil {
@@ -286,7 +291,7 @@ func (w *Feeds) Check(ops []history.Op) []Anomaly {
 		}
 		if in, ok := o.In.(Follow); ok && o.Outcome == history.Decided {
 			if kind, text := j.judge(o, in); kind != "" {
-				j.followers[o.Client].lost = true // all that follows would be wrong, too
+				j.followers[o.Client].lost = true // avoid follow-up anomalies
 				found = append(found, anomaly(kind, text, short(o)))
 			}
 		}
@@ -294,7 +299,7 @@ func (w *Feeds) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-// short is a request without what it brought.
+// short returns the request with its result replaced by a summary.
 func short(o history.Op) history.Op {
 	switch out := o.Out.(type) {
 	case Stretch:
@@ -305,25 +310,25 @@ func short(o history.Op) history.Op {
 	return o
 }
 
-// feedJudge holds what followers got against the log.
+// feedChecker checks the changes that followers received against the log.
 type feedJudge struct {
 	past      *past
-	ids       map[string]string // of a change, the id it had
+	ids       map[string]string // event ID by index and key
 	under     map[string][]Change
 	followers map[int]*followed
 }
 
-// followed is where one follower is.
+// followed is the checker's view of one follower's position.
 type followed struct {
 	placed, lost bool
-	rest         []Change // of the log under his prefix, what he has not got yet
-	index        uint64   // all before it he has got
-	k            int      // of the last change of that index that he got; -1 if he got all
-	listed       []Entry  // of a list that has not ended yet
+	rest         []Change // logged changes under the prefix that the follower has not received yet
+	index        uint64   // the follower has received all changes before this index
+	k            int      // position of the last change received within index, or -1 for all
+	listed       []Entry  // entries of an initial listing that is still in progress
 	listedAt     string
 }
 
-// changes are those of the log under a prefix, from an index on.
+// changes returns the logged changes under a prefix, starting at an index.
 func (j *feedJudge) changes(prefix string, from uint64) []Change {
 	all, ok := j.under[prefix]
 	if !ok {
@@ -337,12 +342,13 @@ func (j *feedJudge) changes(prefix string, from uint64) []Change {
 	return all[sort.Search(len(all), func(i int) bool { return all[i].Index >= from }):]
 }
 
-// place puts a follower behind all changes before an index.
+// place positions a follower just before the index from.
 func (j *feedJudge) place(f *followed, prefix string, from uint64) {
 	f.placed, f.rest, f.index, f.k = true, j.changes(prefix, from), from-1, -1
 }
 
-// judge follows one request of a follower and says what is wrong with its answer.
+// check advances a follower by one request. It returns the kind and description of an anomaly, or
+// two empty strings.
 func (j *feedJudge) judge(o history.Op, in Follow) (kind, text string) {
 	f := j.followers[o.Client]
 	if f == nil {
@@ -392,8 +398,8 @@ func (j *feedJudge) page(f *followed, in Follow, p Page) (kind, text string) {
 	return j.gotAll(f, p.Next-1, -1)
 }
 
-// gotAll judges that a follower is told that he has all up to an index, or up to
-// change k of it; k is -1 for all of the index.
+// gotAll checks a response which claims that the follower has all changes up to position k of an
+// index. A k of -1 means the whole index.
 func (j *feedJudge) gotAll(f *followed, index uint64, k int) (kind, text string) {
 	switch {
 	case len(f.rest) > 0 && (f.rest[0].Index < index || f.rest[0].Index == index && k < 0):
@@ -405,7 +411,7 @@ func (j *feedJudge) gotAll(f *followed, index uint64, k int) (kind, text string)
 	return "", ""
 }
 
-// event judges one event of a stream.
+// event checks one event of a stream.
 func (j *feedJudge) event(f *followed, in Follow, e Event) (kind, text string) {
 	id, key, listing := strings.Cut(e.ID, "@")
 	id, k, inside := strings.Cut(id, ".")
@@ -465,11 +471,11 @@ func (j *feedJudge) event(f *followed, in Follow, e Event) (kind, text string) {
 	return kind, text
 }
 
-// next judges that a change is the one that follows.
+// next checks that c is the next change that the follower should receive.
 func (j *feedJudge) next(f *followed, prefix string, c Change) (kind, text string) {
 	switch {
 	case c.Index < j.past.From:
-		return "", "" // of which the log tells nothing
+		return "", "" // older than the log, so it cannot be checked
 	case len(f.rest) > 0 && j.same(c, f.rest[0]):
 		f.rest, f.index = f.rest[1:], c.Index
 		return "", ""
@@ -478,7 +484,7 @@ func (j *feedJudge) next(f *followed, prefix string, c Change) (kind, text strin
 	for i := 0; i < len(later) && later[i].Index == c.Index; i++ {
 		switch {
 		case !j.same(c, later[i]):
-		case len(later)-i < len(f.rest): // it stands further behind than what is next
+		case len(later)-i < len(f.rest): // c comes later in the log than the expected change
 			return "gap", fmt.Sprintf("%+v came, %+v did not", c, f.rest[0])
 		default:
 			return "repeated", fmt.Sprintf("%+v came again", c)
@@ -487,8 +493,8 @@ func (j *feedJudge) next(f *followed, prefix string, c Change) (kind, text strin
 	return "not what happened", fmt.Sprintf("%+v", c)
 }
 
-// same says whether a change is that of the log. Of the oldest index that is kept it is
-// not told what was before, nor what follows from that.
+// same reports whether a received change equals a logged one. At the oldest retained index the log
+// does not know the previous version, so Prev and the kind of put are not compared there.
 func (j *feedJudge) same(c, logged Change) bool {
 	if logged.Index == j.past.From && j.past.From > 1 && (c.Op == "delete") == (logged.Op == "delete") {
 		c.Op, c.Prev = logged.Op, logged.Prev
@@ -496,7 +502,7 @@ func (j *feedJudge) same(c, logged Change) bool {
 	return c.Index == logged.Index && c.Op == logged.Op && c.KV.equal(logged.KV) && c.Prev == logged.Prev
 }
 
-// predecessors judges what each change names as the one before.
+// predecessors checks that each change names the key's previous change correctly.
 func (p *past) predecessors() (found []Anomaly) {
 	for _, key := range p.names {
 		var before uint64

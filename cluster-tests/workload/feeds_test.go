@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// told as an event: k is its place among the changes of its index.
+// event returns the change as a stream event. k is its position among the changes of its index.
 func (c Change) event(k int) Event {
 	return Event{ID: fmt.Sprintf("%d.%d", c.Index, k), Name: c.Op, Change: c}
 }
 
-func TestFeedsJudgeFindsWhatIsMissingAndWhatCameTwice(t *testing.T) {
+func TestFeedsCheck_FindsEachAnomaly(t *testing.T) {
 	at := func(c Change, before uint64) Change { c.Prev.ModifyIndex = before; return c }
 	x, y := "feeds/0/x", "feeds/1/y"
 	first := changed(2, x, "0.0", "", 0)
@@ -22,7 +22,7 @@ func TestFeedsJudgeFindsWhatIsMissingAndWhatCameTwice(t *testing.T) {
 	all := []Event{first.event(0), second[0].event(0), second[1].event(1), third.event(0)}
 	from := func(after string) Follow { return Follow{Prefix: "feeds/", After: after} }
 	init := Follow{Prefix: "feeds/", Init: true}
-	// A follower is one client, whatever he asks.
+	// All requests of a follower come from one client.
 	type answer struct {
 		in  Follow
 		out any
@@ -92,7 +92,7 @@ func TestFeedsJudgeFindsWhatIsMissingAndWhatCameTwice(t *testing.T) {
 		kept := logOf(append([]Change{at(second[0], 0)}, log[2:]...)...)
 		kept.From = 3
 		m.op(10, 11, "log", nil, kept)
-		condemns(t, NewFeeds(), m, "out of nothing") // nobody is recorded to have written them
+		condemns(t, NewFeeds(), m, "out of nothing") // the history has no writes for these changes
 	})
 	t.Run("the last change never comes", func(t *testing.T) {
 		var m made
@@ -102,7 +102,7 @@ func TestFeedsJudgeFindsWhatIsMissingAndWhatCameTwice(t *testing.T) {
 	})
 }
 
-func TestFeedsJudgeIsQuick(t *testing.T) {
+func TestFeedsCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	var log []Change
 	var events []Event

@@ -15,32 +15,33 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Journal is a journal for each of some clients, who append one key after the other
-// and go on to the next only when one is acknowledged. The promises: what was
-// acknowledged is never lost, at any node; a copy holds a prefix of what was written,
-// without a gap, and it never gets shorter; consistent reads have all of it, and stale
-// ones all but what is younger than they say.
+// Journal is a workload in which each writer appends numbered keys to its own sequence, and writes
+// the next key only after the previous one is acknowledged. It is unrelated to backup journals.
+//
+// It checks that no acknowledged entry is lost at any node, and that each replica holds a gapless
+// prefix of the sequence that never shrinks. A consistent read must return all acknowledged
+// entries, and a stale read all that are older than its reported staleness.
 type Journal struct {
-	length []atomic.Int64 // acknowledged entries of each journal
+	length []atomic.Int64 // number of acknowledged entries in each journal
 }
 
-// NewJournal makes the workload.
+// NewJournal returns a new Journal workload.
 func NewJournal() *Journal { return &Journal{} }
 
-// JournalEntry is Op.In of "append": the number, from 1, of an entry of a journal.
+// JournalEntry is the Op.In of "append". Number counts a journal's entries from 1.
 type JournalEntry struct{ Journal, Number int }
 
-// JournalRead is Op.In of "read": a journal behind an entry, as a node has it or
-// consistently.
+// JournalRead is the Op.In of "read". It reads the entries of a journal after the entry After, in
+// stale or consistent mode.
 type JournalRead struct {
 	Journal, After int
 	Consistent     bool
 }
 
-// JournalSeen is Op.Out of a read.
+// JournalSeen is the Op.Out of a read.
 type JournalSeen struct {
-	// First and Last are the entries it found behind After, 0 for none. Gap is the
-	// first that is missing between them, 0 for none.
+	// First and Last are the lowest and highest entry returned, or 0 if there were none. Gap is the
+	// first entry missing between them, or 0.
 	First, Last, Gap int
 	Staleness        time.Duration
 	StalenessKnown   bool
@@ -57,8 +58,8 @@ func (j *Journal) Setup(_ context.Context, e *Env) error {
 
 func journalKey(journal, number int) string { return fmt.Sprintf("journal/%02d/%08d", journal, number) }
 
-// Clients implements Workload: one that writes each journal through the voters, and
-// at each node one that reads.
+// Clients implements Workload. Each journal has one writer, which uses the voters, and each node
+// has one reader.
 func (j *Journal) Clients(ctx context.Context, e *Env) {
 	voters := e.Voters()
 	e.each(len(j.length)+len(e.Nodes), func(id int) {
@@ -70,7 +71,7 @@ func (j *Journal) Clients(ctx context.Context, e *Env) {
 	})
 }
 
-// write appends to a journal, each entry until it is acknowledged.
+// write appends to a journal, retrying each entry until it is acknowledged.
 func (j *Journal) write(ctx context.Context, e *Env, id int, nodes []*Node) {
 	r := e.Rand(j.Name(), id)
 	for number := 1; ; {
@@ -95,10 +96,10 @@ func (j *Journal) write(ctx context.Context, e *Env, id int, nodes []*Node) {
 	}
 }
 
-// tail is how many of the last entries a reader looks at.
+// tail is the number of recent entries that a reader requests.
 const tail = 100
 
-// follow reads the ends of journals at one node.
+// follow repeatedly reads the most recent entries of the journals at one node.
 func (j *Journal) follow(ctx context.Context, e *Env, id int, n *Node) {
 	r := e.Rand(j.Name(), id)
 	for ctx.Err() == nil {
@@ -161,7 +162,7 @@ func journalSeen(a Answer, prefix string) (s JournalSeen, err error) {
 	return s, nil
 }
 
-// Finish implements Workload: all of each journal, at each node.
+// Finish implements Workload. It reads every journal in full at every node.
 func (j *Journal) Finish(ctx context.Context, e *Env) error {
 	for id := range j.length {
 		for i, n := range e.Nodes {
@@ -179,9 +180,9 @@ func (j *Journal) Finish(ctx context.Context, e *Env) error {
 func (*Journal) Check(ops []history.Op) []Anomaly {
 	found := broken(ops)
 	report := func(kind, text string, ops ...history.Op) { found = append(found, anomaly(kind, text, ops...)) }
-	called := map[JournalEntry]history.Op{} // the first attempt
+	called := map[JournalEntry]history.Op{} // the first attempt for each entry
 	acknowledged := map[int][]history.Op{}  // by journal, in order
-	longest := map[[2]string][]history.Op{} // reads of a journal at a node, by their return
+	longest := map[[2]string][]history.Op{} // reads by journal and node, sorted by return time
 	reads := slices.DeleteFunc(slices.Clone(ops), func(o history.Op) bool { _, ok := o.Out.(JournalSeen); return !ok })
 	for _, o := range ops {
 		entry, ok := o.In.(JournalEntry)
@@ -201,7 +202,7 @@ func (*Journal) Check(ops []history.Op) []Anomaly {
 	}
 	for where, at := range longest {
 		slices.SortStableFunc(at, func(a, b history.Op) int { return cmp.Compare(a.Return, b.Return) })
-		records := at[:0] // reads that were longer than all before
+		records := at[:0] // keep only reads that saw more than all earlier ones
 		for _, o := range at {
 			if len(records) == 0 || o.Out.(JournalSeen).Last > records[len(records)-1].Out.(JournalSeen).Last {
 				records = append(records, o)
@@ -211,7 +212,7 @@ func (*Journal) Check(ops []history.Op) []Anomaly {
 	}
 	for _, o := range reads {
 		in, seen := o.In.(JournalRead), o.Out.(JournalSeen)
-		// last is the end of the journal as this read has it, or may have it.
+		// last is an upper bound for the journal's length in the state that this read saw.
 		last := max(seen.Last, in.After)
 		switch {
 		case seen.Gap > 0:
@@ -237,8 +238,8 @@ func (*Journal) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-// lastBefore is the last of ops, which are in the order of their returns, that had
-// returned before a moment.
+// lastBefore returns the last of ops that returned before the given time. ops must be sorted by
+// return time.
 func lastBefore(ops []history.Op, moment time.Duration) (history.Op, bool) {
 	i, _ := slices.BinarySearchFunc(ops, moment, func(o history.Op, m time.Duration) int { return cmp.Compare(o.Return, m) })
 	if i == 0 {

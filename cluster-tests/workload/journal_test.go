@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestJournalJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
+func TestJournalCheck_FindsEachAnomaly(t *testing.T) {
 	entry := func(n int) JournalEntry { return JournalEntry{0, n} }
 	stale, consistent := JournalRead{}, JournalRead{Consistent: true}
 	upTo := func(last int) JournalSeen { return JournalSeen{First: min(last, 1), Last: last} }
@@ -14,7 +14,7 @@ func TestJournalJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
 		s.Staleness, s.StalenessKnown = age*time.Millisecond, true
 		return s
 	}
-	// two entries are acknowledged, the second of them at 30.
+	// two adds two acknowledged entries. The second is acknowledged at 30 ms.
 	two := func(m *made) { m.op(0, 10, "append", entry(1), uint64(5)); m.op(20, 30, "append", entry(2), uint64(6)) }
 	for _, c := range []struct {
 		name  string
@@ -53,7 +53,7 @@ func TestJournalJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
 		{"a copy that went back since long ago", func(m *made) {
 			two(m)
 			m.op(40, 50, "read", stale, upTo(2))
-			m.op(42, 55, "read", stale, upTo(1)) // beside it
+			m.op(42, 55, "read", stale, upTo(1)) // concurrent with the previous read
 			m.op(60, 70, "read", stale, upTo(1))
 		}, []string{"went back"}},
 		{"reads of one copy that overlap", func(m *made) {
@@ -79,7 +79,7 @@ func TestJournalJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestJournalJudgeIsQuickOnLongHistories(t *testing.T) {
+func TestJournalCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	for i := range 20_000 {
 		at := time.Duration(2 * i)

@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// Status is what a node says of its copy (/v1/replica/status).
+// Status is a node's replica status, from /v1/replica/status.
 type Status struct {
 	Mode, Status string
-	// Applied is the revision, Lineage the hash over everything applied up to it.
+	// Applied is the node's revision, and Lineage is the hash of all changes up to it.
 	Applied uint64
 	Lineage string
-	// HistoryFrom is the revision from which on a new copy has history, 0 when it has all.
+	// HistoryFrom is the first revision for which a new replica has history, or 0 once it has all
+	// history.
 	HistoryFrom uint64
-	// Diverged is the revision from which on the node knows its copy to be wrong, 0
-	// when it does not.
+	// Diverged is the first revision at which the node knows its data to be wrong, or 0.
 	Diverged uint64
 }
 
-// Status asks the node what it is.
+// Status fetches the node's replica status.
 func (n *Node) Status(ctx context.Context) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -40,15 +40,15 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	return s, err
 }
 
-// Divergence is two nodes that hold different data at one revision: the worst that
-// can happen, and never mended by waiting.
+// Divergence is the error for two nodes that hold different data at the same revision. Unlike lag,
+// this does not go away by waiting.
 type Divergence struct{ What string }
 
 func (d *Divergence) Error() string { return "DIVERGED: " + d.What }
 
-// Level waits until all nodes stand at one revision with one lineage, which means that
-// they hold the same, and have all of history. The error is a *Divergence when two of them were seen at one
-// revision with two lineages; else ctx ended first.
+// Level waits until all nodes have the same revision and lineage, and thus the same data, and have
+// their full history. It returns a *Divergence if two nodes report different lineages for one
+// revision, and another error if ctx is done first.
 func Level(ctx context.Context, nodes []*Node) (Status, error) {
 	type seen struct {
 		node    *Node
@@ -92,7 +92,7 @@ func Level(ctx context.Context, nodes []*Node) (Status, error) {
 	}
 }
 
-// CheckLevel is Level, and compares the contents themselves too.
+// CheckLevel waits until all nodes are in sync, and then compares their contents with SameContents.
 func CheckLevel(ctx context.Context, nodes []*Node) error {
 	s, err := Level(ctx, nodes)
 	if err != nil {
@@ -101,13 +101,13 @@ func CheckLevel(ctx context.Context, nodes []*Node) error {
 	return SameContents(ctx, nodes, s.Applied)
 }
 
-// pageSize is how many entries are compared at once.
+// pageSize is the number of entries compared at a time.
 const pageSize = 2000
 
-// SameContents compares all that nodes hold at a revision that all of them have:
-// every key with its value, flags, revisions and lock, and, unless something changed
-// meanwhile, the sessions. The error is a *Divergence, or says that a node could not
-// be asked.
+// SameContents compares the nodes' data at a revision that all of them have. It compares every key
+// with its value, flags, revisions and lock. It also compares the sessions, unless a node has moved
+// past the revision. It returns a *Divergence if the data differs, and another error if a request
+// fails.
 func SameContents(ctx context.Context, nodes []*Node, revision uint64) error {
 	for after := ""; ; {
 		path := fmt.Sprintf("%s?recurse&stale&rev=%d&limit=%d&after=%s", Key(""), revision, pageSize, url.QueryEscape(after))
@@ -139,7 +139,7 @@ func SameContents(ctx context.Context, nodes []*Node, revision uint64) error {
 			return fmt.Errorf("sessions of %s: %d %.200s, %w", n, a.Status, a.Body, err)
 		}
 		if applied, err := a.Applied(); err != nil || applied != revision {
-			return err // a session has come to its end meanwhile
+			return err // a session has expired in the meantime
 		}
 		if i == 0 {
 			first = a
@@ -150,7 +150,8 @@ func SameContents(ctx context.Context, nodes []*Node, revision uint64) error {
 	return nil
 }
 
-// difference names the first entry that two lists do not share; empty when they are equal.
+// difference describes the first difference between two lists of entries, or returns "" if they are
+// equal.
 func difference(a, b []Entry) string {
 	for i := range max(len(a), len(b)) {
 		switch {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// pretend is a node that answers what it is told to.
+// fakeNode returns a node that serves the given lineage, entries and sessions at revision 7.
 func pretend(t *testing.T, name, lineage, entries, sessions string) *Node {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -29,7 +29,7 @@ func pretend(t *testing.T, name, lineage, entries, sessions string) *Node {
 	return &Node{Name: name, URL: s.URL, Client: s.Client()}
 }
 
-func TestNodesThatHoldDifferentThingsAtOneRevisionAreFound(t *testing.T) {
+func TestCheckInSync_FindsDivergence(t *testing.T) {
 	const one = `[{"Key":"a","Value":"eA==","Flags":1,"CreateIndex":2,"ModifyIndex":7}]`
 	for _, c := range []struct {
 		name                       string

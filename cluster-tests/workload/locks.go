@@ -11,36 +11,37 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Locks is a few locks, and for each a resource that its holder writes to, fenced by
-// {key, LockIndex, session}: the write is a transaction that checks the lock. Holders
-// renew their sessions, or do not; give locks back, or end their sessions, or write
-// on until that is refused.
+// Locks is a workload with a few locks, each of which protects a resource key. A holder writes to
+// the resource with a transaction that checks the lock, so that {key, LockIndex, session} acts as a
+// fencing token. Holders may renew their sessions or let them expire. They may release a lock,
+// destroy their session, or keep writing until a write is rejected.
 //
-// The promise, in the order of the list of changes: a lock has one holder; its
-// LockIndex grows by one each time it goes from free to held, and not otherwise; a
-// resource is never written by who does not hold the lock, nor by an older holder
-// after a newer one. And that of sessions, see sessions.go.
+// In the order of the cluster's list of changes, it checks that a lock has at most one holder, and
+// that its LockIndex increases by one exactly when it goes from free to held. A resource must be
+// written only by the current holder, and never by an older holder after a newer one. It also
+// checks the session guarantees listed in sessions.go.
 type Locks struct{ leasing }
 
-// NewLocks makes the workload.
+// NewLocks returns a new Locks workload.
 func NewLocks() *Locks { return &Locks{} }
 
 // Name implements Workload.
 func (*Locks) Name() string { return "locks" }
 
-// locksPerBehavior are the locks for sessions of one behaviour: what is deleted
-// with its session begins with LockIndex 1 again.
+// locksPerBehavior is the number of locks for each session behavior. The behaviors use separate
+// locks, because a key that is deleted with its session starts again at LockIndex 1.
 const locksPerBehavior = 3
 
-// Fenced is a write to the resource of a lock by its holder.
+// Fenced is the Op.In of a holder's write to the resource of its lock.
 type Fenced struct {
 	Lock, Session string
-	// LockIndex is the token, and Modify the ModifyIndex that the lock has to have.
+	// LockIndex is the fencing token, and Modify is the ModifyIndex that the lock must have.
 	LockIndex, Modify uint64
 	Value             string
 }
 
-// Look is a consistent read of a lock by who was told that he got it at an index.
+// LockRead is the Op.In of a consistent read of a lock, by a client that acquired it at index
+// After.
 type Look struct {
 	Key   string
 	After uint64
@@ -59,14 +60,14 @@ func (w *Locks) Clients(ctx context.Context, e *Env) {
 	}, (*holder).live)
 }
 
-// live takes locks until the session is over, or is left to itself.
+// live acquires and uses a few locks, and then destroys the session or lets it expire.
 func (h *holder) live(ctx context.Context) {
 	for range 1 + h.r.IntN(4) {
 		lock := h.take(ctx, h.r.IntN(4) > 0)
 		if lock == nil || ctx.Err() != nil {
 			continue
 		}
-		if h.r.IntN(4) == 0 { // a second one, so that a session may end with two
+		if h.r.IntN(4) == 0 { // take a second lock, so that some sessions end holding two
 			h.grab(ctx, "acquire", Grab{h.lock(), h.session, h.value("held")})
 		}
 		if h.r.IntN(6) == 0 {
@@ -93,7 +94,7 @@ func (h *holder) live(ctx context.Context) {
 	}
 }
 
-// outlive writes on without renewing the session, until that is refused.
+// outlive keeps writing without renewing the session, until a write is rejected.
 func (h *holder) outlive(ctx context.Context, lock *Entry) {
 	for began := h.e.History.Now(); ctx.Err() == nil && h.e.History.Now()-began < 3*h.TTL; {
 		if h.write(ctx, lock) == history.Refused {
@@ -103,12 +104,13 @@ func (h *holder) outlive(ctx context.Context, lock *Entry) {
 	}
 }
 
-// lock is one of those for the session's behaviour.
+// lock returns the key of a random lock for the session's behavior.
 func (h *holder) lock() string {
 	return fmt.Sprintf("locks/%s/%d", h.Behavior, h.r.IntN(locksPerBehavior))
 }
 
-// take tries for some time to get a lock, and returns it as it holds it.
+// take tries to acquire a random lock, and returns its entry or nil. If patient is set, it retries
+// for up to two TTLs.
 func (h *holder) take(ctx context.Context, patient bool) *Entry {
 	key := h.lock()
 	for began := h.e.History.Now(); h.keep(ctx) && ctx.Err() == nil; h.e.Pause(ctx, h.r) {
@@ -128,7 +130,7 @@ func (h *holder) take(ctx context.Context, patient bool) *Entry {
 	return nil
 }
 
-// transact takes a lock by a transaction, which shows it.
+// transact acquires a lock with a transaction, whose result contains the lock's entry.
 func (h *holder) transact(ctx context.Context, g Grab) (lock *Entry) {
 	body := txnBody(txnOp{Verb: "lock", Key: g.Key, Session: g.Session, Value: []byte(g.Value)})
 	h.ask(ctx, "acquire", g, http.MethodPut, "/v1/txn", body, func(p *history.Pending, a Answer, err error) {
@@ -151,7 +153,7 @@ func (h *holder) transact(ctx context.Context, g Grab) (lock *Entry) {
 	return lock
 }
 
-// look reads a lock that was acquired, for its LockIndex.
+// look reads a lock that was just acquired, to learn its LockIndex.
 func (h *holder) look(ctx context.Context, in Look, g Grab) (lock *Entry) {
 	h.ask(ctx, "look", in, http.MethodGet, Key(in.Key)+"?consistent", nil, func(p *history.Pending, a Answer, err error) {
 		ended(p, a, err, func(a Answer) (any, error) {
@@ -179,7 +181,8 @@ func (h *holder) write(ctx context.Context, lock *Entry) (outcome history.Outcom
 	return outcome
 }
 
-// Finish implements Workload: all sessions end, each lock can be had again.
+// Finish implements Workload. It waits for all sessions to expire, and then verifies that every
+// lock can be acquired again.
 func (w *Locks) Finish(ctx context.Context, e *Env) error {
 	if err := e.awaitExpiry(ctx, w.Name(), w.ttl); err != nil {
 		return err
@@ -216,7 +219,7 @@ func (w *Locks) Check(ops []history.Op) []Anomaly {
 			writes[f.Value] = o
 		}
 	}
-	there := map[string]uint64{} // where the log has a write
+	there := map[string]uint64{} // index of each write in the log, by value
 	newest := map[string]uint64{}
 	l, ok, found := judgeHolders(ops, func(t *tenure, c Change) {
 		if strings.HasPrefix(c.KV.Key, "locks/resource/") {
@@ -245,7 +248,7 @@ func (w *Locks) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-// fence judges a write to a resource.
+// fence checks a write to a resource against the state of its lock.
 func (t *tenure) fence(c Change, writes map[string]history.Op, newest map[string]uint64) {
 	o, ok := writes[string(c.KV.Value)]
 	if !ok {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// changed is a change of a key as a log tells it; without a value it is a delete.
+// changed returns a logged change of a key. An empty value means a delete.
 func changed(index uint64, key, value, session string, lock uint64) Change {
 	c := Change{Index: index, Op: "put", KV: Entry{Key: key, Value: []byte(value), Session: session, LockIndex: lock, ModifyIndex: index}}
 	if value == "" {
@@ -18,7 +18,7 @@ func changed(index uint64, key, value, session string, lock uint64) Change {
 	return c
 }
 
-// told ends a history with what all nodes tell.
+// addLogs appends the final requests in which two nodes return the same list of changes.
 func (m *made) told(changes ...Change) {
 	m.op(900_000, 900_001, "log", nil, logOf(changes...))
 	m.op(900_002, 900_003, "log", nil, Log{From: 1, To: logOf(changes...).To, Sum: logOf(changes...).Sum})
@@ -39,8 +39,8 @@ var (
 	anOther  = Grab{aLock, "s2", "held 2"}
 )
 
-// twoHoldings is what clients saw of two sessions, the second of which gets the lock
-// when the first has ended; and what the log tells of it.
+// twoHoldings returns the history and the log of two sessions. The second acquires the lock after
+// the first is destroyed.
 func twoHoldings() (made, []Change) {
 	var m made
 	m.op(0, 1, "session", aSession, Opened{"s1", 1})
@@ -66,7 +66,7 @@ func twoHoldings() (made, []Change) {
 	}
 }
 
-func TestLocksJudgeFindsWhatBreaksALock(t *testing.T) {
+func TestLocksCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		alter func(m *made, log []Change) []Change
@@ -74,7 +74,7 @@ func TestLocksJudgeFindsWhatBreaksALock(t *testing.T) {
 	}{
 		{"two holdings", func(_ *made, log []Change) []Change { return log }, nil},
 		{"granted while it was held", func(_ *made, log []Change) []Change {
-			return slices.Delete(log, 2, 3) // never given back
+			return slices.Delete(log, 2, 3) // never released
 		}, []string{"two holders", "lock index"}},
 		{"LockIndex stays", func(_ *made, log []Change) []Change {
 			log[3].KV.LockIndex, log[5].KV.LockIndex = 1, 1
@@ -118,7 +118,7 @@ func TestLocksJudgeFindsWhatBreaksALock(t *testing.T) {
 			return append(log, changed(70, aLock, "held 7", "s1", 3))
 		}, []string{"granted to an ended session"}},
 		{"a session ends before its TTL", func(m *made, log []Change) []Change {
-			*m = slices.Delete(*m, 7, 8) // nobody destroys it
+			*m = slices.Delete(*m, 7, 8) // drop the destroy request
 			return log
 		}, []string{"session ended early", "lock delay"}},
 		{"a session ends after its TTL", func(m *made, log []Change) []Change {
@@ -172,7 +172,7 @@ func TestLocksJudgeFindsWhatBreaksALock(t *testing.T) {
 	})
 }
 
-func TestLocksJudgeIsQuick(t *testing.T) {
+func TestLocksCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	var log []Change
 	for i := range 5000 {
@@ -195,7 +195,7 @@ func TestLocksJudgeIsQuick(t *testing.T) {
 	}
 }
 
-func TestSemaphoresJudgeFindsWhoIsOneTooMany(t *testing.T) {
+func TestSemaphoresCheck_FindsEachAnomaly(t *testing.T) {
 	const dir = "semaphores/0/"
 	seat := func(writer, session string, in bool, based uint64, holders ...string) Swap {
 		s := Swap{dir + ".lock", Seats{Limit: seats, Holders: map[string]bool{}, Writer: writer, Session: session, In: in, Based: based}}
@@ -207,7 +207,7 @@ func TestSemaphoresJudgeFindsWhoIsOneTooMany(t *testing.T) {
 	list := func(index uint64, s Swap) Change {
 		return changed(index, s.Key, fmt.Sprintf(`{"Writer":%q,"Session":%q,"In":%v,"Based":%d}`, s.Writer, s.Session, s.In, s.Based), "", 0)
 	}
-	// Three contenders, of whom two come in.
+	// There are three contenders, and two of them get a seat.
 	sound := func() (m made, log []Change) {
 		for i := range 3 {
 			at, s := time.Duration(10*i), fmt.Sprint("s", i)
@@ -262,8 +262,8 @@ func TestSemaphoresJudgeFindsWhoIsOneTooMany(t *testing.T) {
 	}
 }
 
-// A clockwork must not say more than follows.
-func TestClockworkBoundsWhenAnIndexWasMade(t *testing.T) {
+// indexTimes must not give tighter bounds than the requests imply.
+func TestIndexTimes_BoundsCreationTime(t *testing.T) {
 	var m made
 	m.op(10, 20, "x", nil, uint64(5))
 	m.op(15, 40, "x", nil, uint64(9))

@@ -15,14 +15,13 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// The list of changes of a prefix is the order in which everything happened, told by
-// the cluster itself. Judges that need this order have each node asked for the list
-// at the end, hold it against what clients were answered, and then against the
-// promise.
+// The cluster's list of changes under a prefix, called the log here, gives the order in which all
+// writes were applied. Workloads that need this order fetch the log from every node at the end.
+// Their checkers compare it with the responses that clients got, and then check their guarantees
+// against it.
 
-// Change is one of a list of changes. KV is the key as the change left it; of a
-// delete only its name and the index. Prev is the key's change before, if it was
-// there.
+// Change is one entry in a list of changes. KV is the key after the change; for a delete it has
+// only the name and index. Prev is the key's previous version, if the key existed.
 type Change struct {
 	Index uint64
 	Op    string
@@ -30,26 +29,27 @@ type Change struct {
 	Prev  struct{ ModifyIndex uint64 }
 }
 
-// Page is a list of changes as one answer gives it.
+// Page is one response of the changes endpoint.
 type Page struct {
 	Changes []Change
-	// Index is that of the answer: of the page's end, if more is there.
+	// Index is the index of the response. If more changes follow, it is the index at which the page
+	// ends.
 	Index uint64
-	// Next is the index to go on from.
+	// Next is the index at which the next page starts.
 	Next uint64
-	// Oldest is above 0 where history does not go back to where the list was to begin.
-	// Then there is nothing else.
+	// Oldest is the oldest available index if the requested start has been compacted, and otherwise
+	// 0. If it is set, the other fields are empty.
 	Oldest uint64
 }
 
-// changesPath asks for changes under a prefix, from an index on. more are further
-// parameters.
+// changesPath returns the URL path that lists the changes under a prefix, starting at an index.
+// more holds further query parameters.
 func changesPath(prefix string, from uint64, more string) string {
 	return fmt.Sprintf("/v1/changes/%s?from=%d&%s", prefix, from, more)
 }
 
-// page is what came of changesPath. The error says that the answer is neither 200 nor
-// 410, or cannot be understood.
+// page parses a response of the changes endpoint. It returns an error if the status is neither 200
+// nor 410, or if the response is malformed.
 func (a Answer) page() (p Page, err error) {
 	switch a.Status {
 	case http.StatusGone:
@@ -71,7 +71,7 @@ func (a Answer) page() (p Page, err error) {
 	return p, err
 }
 
-// changes asks a node for one page. The error says that there was no sound answer.
+// changes fetches one page of changes from the node.
 func (n *Node) changes(ctx context.Context, prefix string, from uint64, more string) (p Page, err error) {
 	a, err := n.Do(ctx, http.MethodGet, changesPath(prefix, from, more), nil)
 	if err == nil {
@@ -86,14 +86,14 @@ func (n *Node) changes(ctx context.Context, prefix string, from uint64, more str
 	return p, nil
 }
 
-// Log is what one node tells of a prefix.
+// Log is one node's complete list of changes under a prefix.
 type Log struct {
-	// From is the first index it speaks of, To the last. From is above 1 where
-	// history does not go back further.
+	// From and To are the first and last index that the log covers. From is above 1 if older
+	// history has been compacted.
 	From, To uint64
-	// Sum is that of all changes.
+	// Sum is a hash of all the changes.
 	Sum string
-	// Changes are left out where Sum is that of a node that was asked before.
+	// Changes is omitted if Sum equals that of the first node's log.
 	Changes []Change
 }
 
@@ -101,8 +101,8 @@ func (l Log) String() string {
 	return fmt.Sprintf("changes of indexes %d to %d with sum %.8s", l.From, l.To, l.Sum)
 }
 
-// tellAll has each node tell its list of changes of a workload's keys, in one
-// request of the name "log".
+// readAllLogs fetches the log of a workload's keys from every node, and records each as a request
+// named "log".
 func (e *Env) tellAll(ctx context.Context, workload string) error {
 	var first Log
 	for i, n := range e.Nodes {
@@ -122,11 +122,11 @@ func (e *Env) tellAll(ctx context.Context, workload string) error {
 	return nil
 }
 
-// teller is the client that asks for lists of changes.
+// finalClient is the client ID for the requests that Finish methods make.
 const teller = 1_000_000
 
-// tell reads a node's whole list of changes under a prefix, up to an index; 0 is
-// the newest there is.
+// readLog fetches a node's whole log under a prefix, up to the index to. If to is 0, it reads up to
+// the newest index.
 func (e *Env) tell(ctx context.Context, n *Node, prefix string, to uint64) (Log, error) {
 	l := Log{From: 1, To: to}
 	more := consistent
@@ -161,8 +161,8 @@ func (e *Env) tell(ctx context.Context, n *Node, prefix string, to uint64) (Log,
 	return l, nil
 }
 
-// theLog is the list of changes that all nodes told, and what is wrong when they
-// did not tell the same. ok is false before anybody was asked.
+// agreedLog returns the first log recorded in ops, and an anomaly for each node whose log differs
+// from it. ok is false if no log has been recorded yet.
 func theLog(ops []history.Op) (l Log, ok bool, found []Anomaly) {
 	var first history.Op
 	for _, o := range ops {
@@ -178,7 +178,7 @@ func theLog(ops []history.Op) (l Log, ok bool, found []Anomaly) {
 	return l, l.Sum != "", found
 }
 
-// whole says that the log begins with the cluster.
+// whole reports whether the log goes back to the creation of the cluster.
 func (l Log) whole() bool { return l.From <= 1 }
 
 // indexes calls yield with the changes of each index.
@@ -204,16 +204,17 @@ func unlike(a, b []Change) string {
 	return fmt.Sprintf("%d of them, and %d", len(a), len(b))
 }
 
-// Edit is a write of one key, or the delete of all under a prefix.
+// Edit is a write or delete of one key, or a delete of all keys under a prefix.
 type Edit struct {
-	Target, Value string // a value that nothing else writes; of a delete none
+	Target, Value string // Value is unique to this edit, and empty for a delete
 	Delete        bool
 }
 
-// last is the value of what is written when all is over, until that succeeds.
+// last is the value of the final writes. Unlike other values, it may be written several times,
+// because those writes are retried.
 const last = "last"
 
-// edit makes a write, or several in one transaction.
+// edit applies and records one edit, or several in one transaction.
 func (e *Env) edit(ctx context.Context, n *Node, workload string, client int, edits ...Edit) history.Outcome {
 	p := e.History.Call(history.Op{Workload: workload, Client: client, Node: n.Name, Name: "edit", In: edits})
 	method, path, body := http.MethodPut, "/v1/txn", []byte(nil)
@@ -244,7 +245,7 @@ func (e *Env) edit(ctx context.Context, n *Node, workload string, client int, ed
 	})
 }
 
-// editUntilDone makes a write at one node after the other until it is acknowledged.
+// editUntilDone retries an edit at one node after another until it is acknowledged.
 func (e *Env) editUntilDone(ctx context.Context, workload string, edit Edit) error {
 	for i := range 50 {
 		if e.edit(ctx, e.Nodes[i%len(e.Nodes)], workload, teller, edit) == history.Decided {
@@ -255,10 +256,10 @@ func (e *Env) editUntilDone(ctx context.Context, workload string, edit Edit) err
 	return fmt.Errorf("%+v is not acknowledged by anybody", edit)
 }
 
-// past is the state at each index, as far as the log goes.
+// keyHistory indexes a log by key, to look up the state at any index that the log covers.
 type past struct {
 	Log
-	names []string // of keys, in order
+	names []string // all keys, sorted
 	keys  map[string][]Change
 }
 
@@ -274,7 +275,7 @@ func newPast(l Log) *past {
 	return p
 }
 
-// under calls fn for each key that a target, a key or a prefix, means.
+// under calls fn for each key that target selects. A target that ends with a slash is a prefix.
 func (p *past) under(target string, fn func(key string, changes []Change)) {
 	if !strings.HasSuffix(target, "/") {
 		fn(target, p.keys[target])
@@ -286,12 +287,13 @@ func (p *past) under(target string, fn func(key string, changes []Change)) {
 	}
 }
 
-// upTo are the changes up to an index.
+// upTo returns the changes at or before an index.
 func upTo(changes []Change, index uint64) []Change {
 	return changes[:sort.Search(len(changes), func(i int) bool { return changes[i].Index > index })]
 }
 
-// next is the first index above one at which a target changed; 0 when there is none.
+// next returns the first index after the given one at which the target changed, or 0 if there is
+// none.
 func (p *past) next(target string, index uint64) (first uint64) {
 	p.under(target, func(_ string, changes []Change) {
 		if rest := changes[len(upTo(changes, index)):]; len(rest) > 0 && (first == 0 || rest[0].Index < first) {
@@ -301,8 +303,9 @@ func (p *past) next(target string, index uint64) (first uint64) {
 	return first
 }
 
-// differs says how entries differ from what was there under a target at an index;
-// empty when they do not. last is when the target changed last until then.
+// differs compares entries with the logged state of a target at index at. It describes a
+// difference, or returns "" if there is none. last is the index of the target's last change at or
+// before at.
 func (p *past) differs(target string, at uint64, entries []Entry) (last uint64, what string) {
 	got := map[string]Entry{}
 	for _, e := range entries {
@@ -332,8 +335,8 @@ func (p *past) differs(target string, at uint64, entries []Entry) (last uint64, 
 	return last, what
 }
 
-// judgeWriters holds what writers were told against the log. p is nil before anybody was
-// asked for it.
+// checkWriters checks the responses to all edits against the log. p is nil if no log has been
+// recorded yet.
 func judgeWriters(ops []history.Op) (p *past, found []Anomaly) {
 	l, ok, found := theLog(ops)
 	found = append(found, broken(ops)...)
@@ -344,7 +347,8 @@ func judgeWriters(ops []history.Op) (p *past, found []Anomaly) {
 	return p, append(found, p.edits(ops)...)
 }
 
-// edits holds what writers were told against the log.
+// edits checks that the log contains every acknowledged edit exactly once, and no rejected or
+// invented ones.
 func (p *past) edits(ops []history.Op) (found []Anomaly) {
 	made := map[string]history.Op{}
 	var deletes []history.Op
@@ -370,7 +374,7 @@ func (p *past) edits(ops []history.Op) (found []Anomaly) {
 				found = append(found, Anomaly{Kind: "out of nothing", Text: fmt.Sprintf("%+v", c)})
 			case o.Outcome == history.Refused:
 				found = append(found, anomaly("refused but there", fmt.Sprintf("at index %d", c.Index), o))
-			case at[name] > 0 && string(c.KV.Value) != last: // which is written until that succeeds
+			case at[name] > 0 && string(c.KV.Value) != last: // the final writes are retried
 				found = append(found, anomaly("happened twice", fmt.Sprintf("at indexes %d and %d", at[name], c.Index), o))
 			}
 			at[name] = c.Index

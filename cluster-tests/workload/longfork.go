@@ -13,24 +13,24 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// LongFork is clients that write different keys at the same time, each key once and
-// without a condition, through different nodes, and others that read them at different
-// nodes. The promise: what a node has is a prefix of one order of all writes. So of two
-// reads, wherever they were made, one sees all that the other sees: never has one the
-// first write without the second, and another the second without the first.
+// LongFork is a workload in which clients concurrently write different keys through different
+// nodes, each key once and unconditionally, while other clients read them at different nodes. It
+// checks that the state of every node is a prefix of a single order of all writes. Of any two
+// reads, one must therefore see everything that the other sees. A "long fork" is the opposite: one
+// read sees only the first of two writes, and another sees only the second.
 type LongFork struct {
 	mu      sync.Mutex
-	written int // keys handed out
+	written int // number of keys allocated
 }
 
 const (
-	// forkKeys is how many keys make a group, which is read at once.
+	// forkKeys is the number of keys in a group. A group is read in one request.
 	forkKeys = 4
-	// forkGroups is how many groups readers look at: those in use.
+	// forkGroups is the number of recent groups from which readers choose.
 	forkGroups = 3
 )
 
-// NewLongFork makes the workload.
+// NewLongFork returns a new LongFork workload.
 func NewLongFork() *LongFork { return &LongFork{} }
 
 // Name implements Workload.
@@ -39,7 +39,7 @@ func (*LongFork) Name() string { return "longfork" }
 // Setup implements Workload.
 func (*LongFork) Setup(context.Context, *Env) error { return nil }
 
-// ForkKey is In of a write.
+// ForkKey is the Op.In of a write.
 type ForkKey struct {
 	Group int `json:"group"`
 	Key   int `json:"key"`
@@ -47,31 +47,31 @@ type ForkKey struct {
 
 func (k ForkKey) String() string { return forkGroup(k.Group) + fmt.Sprint(k.Key) }
 
-// forkGroup is the prefix of a group's keys.
+// forkGroup returns the prefix of a group's keys.
 func forkGroup(group int) string { return fmt.Sprintf("longfork/%06d/", group) }
 
-// forkRead is In of a read: of a group by a way of bankWays, or of one key.
+// forkRead is the Op.In of a read of a group or of one key. Way is one of forkWays.
 type forkRead struct {
 	Group int    `json:"group"`
 	Way   string `json:"way"`
 	Mode  string `json:"mode,omitempty"`
-	// Key is the one that is read by byKey.
+	// Key is the key to read if Way is byKey.
 	Key int `json:"key,omitempty"`
 }
 
-// byKey is GET of one key.
+// byKey is a GET of a single key.
 const byKey = "key"
 
 var forkWays = []string{byGets, byTree, byListing, byKey}
 
-// Sight is Out of a read: which keys were there, with their revisions, in the state of
-// a revision.
+// ForkView is the Op.Out of a read. It has the revision that was read, and the keys that existed
+// with their creation revisions.
 type Sight struct {
 	Revision uint64         `json:"revision"`
 	Keys     map[int]uint64 `json:"keys,omitempty"`
 }
 
-// Clients implements Workload: every other client writes.
+// Clients implements Workload. Half of the clients write, and the others read.
 func (w *LongFork) Clients(ctx context.Context, e *Env) {
 	e.each(max(e.Clients, 2), func(id int) {
 		r := e.Rand(w.Name(), id)
@@ -86,14 +86,14 @@ func (w *LongFork) Clients(ctx context.Context, e *Env) {
 	})
 }
 
-// group is the one whose keys are handed out now.
+// group returns the group from which keys are currently allocated.
 func (w *LongFork) group() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.written / forkKeys
 }
 
-// next hands out a key.
+// next allocates a new key.
 func (w *LongFork) next() ForkKey {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -159,7 +159,7 @@ func (w *LongFork) read(ctx context.Context, e *Env, n *Node, client int, how fo
 	}, http.StatusNotFound)
 }
 
-// Finish implements Workload: a read of the last groups at each node.
+// Finish implements Workload. It reads the most recent groups at every node.
 func (w *LongFork) Finish(ctx context.Context, e *Env) error {
 	for i, n := range e.Nodes {
 		for back := range forkGroups {
@@ -209,12 +209,13 @@ func (*LongFork) Check(ops []history.Op) []Anomaly {
 	return append(found, readsOfThePast(all)...)
 }
 
-// forkJudge judges what was written and seen of one group.
+// forkChecker checks the writes and reads of one group.
 type forkJudge struct {
 	found  []Anomaly
 	writes map[int]history.Op
 	reads  []history.Op
-	// revisions are those of the keys, as they were told to, or seen by, who is in saw.
+	// revisions holds the revision of each key, and saw holds the request that reported that
+	// revision.
 	revisions map[int]uint64
 	saw       map[int]history.Op
 }
@@ -244,7 +245,7 @@ func (j *forkJudge) judge() {
 			}
 		}
 	}
-	// Of each read, by the revisions: what it saw is exactly what there was at its own.
+	// Check by revision: each read must see exactly the keys that existed at its revision.
 	var whole []history.Op
 	for _, o := range j.reads {
 		in, out := o.In.(forkRead), o.Out.(Sight)
@@ -259,8 +260,8 @@ func (j *forkJudge) judge() {
 			}
 		}
 	}
-	// Without the revisions: ordered by how much they saw, each has all that the one
-	// before it has.
+	// Check without revisions: when the reads are sorted by the number of keys they saw, each must
+	// include all keys of the previous one.
 	slices.SortStableFunc(whole, func(a, b history.Op) int {
 		return cmp.Compare(len(a.Out.(Sight).Keys), len(b.Out.(Sight).Keys))
 	})
@@ -273,8 +274,9 @@ func (j *forkJudge) judge() {
 			}
 		}
 	}
-	// In real time: a consistent read has all that somebody had seen before it began.
-	seen := map[int]history.Op{} // the first that knew of a key
+	// Check by real time: a consistent read must see every key that any client had seen before the
+	// read began.
+	seen := map[int]history.Op{} // the earliest request that knew of each key
 	know := func(key int, o history.Op) {
 		if before, ok := seen[key]; !ok || o.Return < before.Return {
 			seen[key] = o

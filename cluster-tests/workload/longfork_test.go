@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// glance is a read of a whole group: keys 1 to 3 are written at revisions 11 to 13.
+// readGroup adds a read of a whole group, in which keys 1 to 3 have the revisions 11 to 13.
 func (m *made) glance(call, ret time.Duration, mode string, revision uint64, keys ...int) {
 	out := Sight{Revision: revision, Keys: map[int]uint64{}}
 	for _, key := range keys {
@@ -18,7 +18,7 @@ func (m *made) put(call, ret time.Duration, key int) {
 	m.op(call, ret, "write", ForkKey{0, key}, uint64(10+key))
 }
 
-func TestLongForkJudgeFindsEachAnomaly(t *testing.T) {
+func TestLongForkCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		make  func(m *made)
@@ -81,7 +81,7 @@ func TestLongForkJudgeFindsEachAnomaly(t *testing.T) {
 	}
 }
 
-func TestLongForkJudgeIsQuick(t *testing.T) {
+func TestLongForkCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	for i := range 20000 {
 		group := i / 100

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// front is how far something had come by a moment.
+// watermark records the highest value, such as a revision, that had been reached at each point in
+// time.
 type front struct {
 	steps []step
 }
@@ -22,7 +23,7 @@ type step struct {
 
 func (f *front) add(at time.Duration, reach uint64) { f.steps = append(f.steps, step{at, reach}) }
 
-// settle puts all in order, once it is there.
+// prepare must be called after the last add and before any query.
 func (f *front) settle() {
 	slices.SortFunc(f.steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 	for i := 1; i < len(f.steps); i++ {
@@ -30,7 +31,8 @@ func (f *front) settle() {
 	}
 }
 
-// before is how far it had come before a moment, and since when.
+// before returns the highest value reached before the time at, and the time of the last sample
+// before at.
 func (f *front) before(at time.Duration) (reach uint64, since time.Duration) {
 	i := sort.Search(len(f.steps), func(i int) bool { return f.steps[i].at >= at })
 	if i == 0 {
@@ -39,7 +41,7 @@ func (f *front) before(at time.Duration) (reach uint64, since time.Duration) {
 	return f.steps[i-1].reach, f.steps[i-1].at
 }
 
-// first is when it had come so far; never if it had not.
+// first returns the time at which a value was first reached, or math.MaxInt64 if it never was.
 func (f *front) first(reach uint64) time.Duration {
 	i := sort.Search(len(f.steps), func(i int) bool { return f.steps[i].reach >= reach })
 	if i == len(f.steps) {
@@ -48,10 +50,10 @@ func (f *front) first(reach uint64) time.Duration {
 	return f.steps[i].at
 }
 
-// serving is what one node answered.
+// nodeResponses records the timing and revisions of one node's responses.
 type serving struct {
 	answered front
-	calls    []period // in order of call; ret is then the earliest of this or a later call
+	calls    []period // sorted by call; after prepare, ret is the earliest return of this or any later call
 }
 
 type period struct{ call, ret time.Duration }
@@ -69,7 +71,8 @@ func (s *serving) settle() {
 	}
 }
 
-// firstAnswerTo is when something was answered that was asked at a moment or later.
+// firstResponseAfter returns the time of the earliest response to a request sent at or after the
+// time at, or math.MaxInt64 if there is none.
 func (s *serving) firstAnswerTo(at time.Duration) time.Duration {
 	i := sort.Search(len(s.calls), func(i int) bool { return s.calls[i].call >= at })
 	if i == len(s.calls) {
@@ -78,16 +81,17 @@ func (s *serving) firstAnswerTo(at time.Duration) time.Duration {
 	return s.calls[i].ret
 }
 
-// clockwork tells when indexes were made, as far as that follows from requests
-// that were answered with one.
+// indexTimes bounds the time at which each index was created, using the requests whose responses
+// contained an index.
 type clockwork struct {
 	indexes []uint64
-	// begun is, for each of indexes, the latest call of a request answered with it
-	// or a lower one; seen the earliest answer with it or a higher one.
+	// For each element of indexes, begun is the latest call of a request that returned this or a
+	// lower index, and seen is the earliest response with this or a higher index.
 	begun, seen []time.Duration
 }
 
-// newClockwork takes the index of each request that was answered with one.
+// newIndexTimes builds the bounds from the decided requests for which the function index returns
+// true.
 func newClockwork(ops []history.Op, index func(history.Op) (uint64, bool)) *clockwork {
 	type at struct {
 		index     uint64
@@ -114,18 +118,18 @@ func newClockwork(ops []history.Op, index func(history.Op) (uint64, bool)) *cloc
 	return c
 }
 
-// notBefore is a moment before which an index was not made: something with a lower
-// index was not even asked for.
+// notBefore returns a lower bound for the time at which an index was created: the latest call of a
+// request that returned a lower index.
 func (c *clockwork) notBefore(index uint64) time.Duration {
-	i, _ := slices.BinarySearch(c.indexes, index) // the first that is not lower
+	i, _ := slices.BinarySearch(c.indexes, index) // the first element that is not lower
 	if i == 0 {
 		return 0
 	}
 	return c.begun[i-1]
 }
 
-// notAfter is a moment after which an index was not made: somebody had been
-// answered with it, or with a higher one. ok is false when nobody was.
+// notAfter returns an upper bound for the time at which an index was created: the earliest response
+// with that or a higher index. ok is false if there was no such response.
 func (c *clockwork) notAfter(index uint64) (at time.Duration, ok bool) {
 	i, _ := slices.BinarySearch(c.indexes, index)
 	if i == len(c.indexes) {

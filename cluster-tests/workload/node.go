@@ -18,40 +18,42 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Node is a member as clients see it.
+// Node is a cluster member as clients see it.
 type Node struct {
 	Name, Site string
-	// Voter says that it votes when the run begins.
+	// Voter is true if the node is a voter at the start of the run.
 	Voter bool
-	// URL is the root of its API, without a slash at the end.
+	// URL is the base URL of the node's API, without a trailing slash.
 	URL string
-	// Client reaches it. Its dial errors are *net.OpError with Op "dial": then
-	// certainly nothing was sent.
+	// Client sends requests to the node. It must report dial failures as a *net.OpError with Op
+	// "dial", which proves that the request was not sent.
 	Client *http.Client
 }
 
 func (n *Node) String() string { return n.Name }
 
-// Patience is how long a client waits for an answer: longer than the 7 s for
-// which a node looks for a leader.
+// Patience is how long a client waits for a response. It is longer than the 7 s that a node waits
+// for a leader.
 const Patience = 10 * time.Second
 
-// Answer is a node's answer to one request.
+// Answer is a node's complete response to one request.
 type Answer struct {
 	Status int
 	Body   []byte
 	Header http.Header
 }
 
-// Do makes one request and reads the answer whole, within the client's patience.
-// The error says that there is no answer, or that it was cut off.
+// Do sends a request and reads the whole response. It ignores the cancellation of ctx and uses a
+// fixed timeout instead, so that stopping a workload does not leave writes with unknown outcomes.
+// It returns an error if the response is missing or incomplete. headers holds alternating names and
+// values.
 func (n *Node) Do(ctx context.Context, method, path string, body []byte, headers ...string) (Answer, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), Patience)
 	defer cancel()
 	return n.Ask(ctx, method, path, body, headers...)
 }
 
-// Ask is Do within ctx alone.
+// Ask is like Do, but is limited only by ctx.
 func (n *Node) Ask(ctx context.Context, method, path string, body []byte, headers ...string) (Answer, error) {
 	req, err := http.NewRequestWithContext(ctx, method, n.URL+path, bytes.NewReader(body))
 	if err != nil {
@@ -69,16 +71,17 @@ func (n *Node) Ask(ctx context.Context, method, path string, body []byte, header
 	return Answer{resp.StatusCode, answer, resp.Header}, err
 }
 
-// Key is the path of a key of the KV store, each part escaped.
+// Key returns the URL path of a key in the KV API, with each segment escaped.
 func Key(key string) string {
 	return "/v1/kv/" + strings.ReplaceAll(url.PathEscape(key), "%2F", "/")
 }
 
-// Outcome tells what an answer, or none, says of a write: a 5xx and a broken
-// connection leave it open, a connection that was never made does not. (A request
-// with an Idempotency-Key is sent again by net/http itself when its connection
-// breaks, so there a connection that was not made leaves it open as well: the
-// workload that sends such requests has to say so.)
+// Outcome classifies the result of a write. A 5xx status or a broken connection leaves the outcome
+// unknown, whereas a failed dial means that the write did not happen.
+//
+// The last rule does not hold for a request with an Idempotency-Key, because net/http retries it by
+// itself when a connection breaks. A workload that sends such requests must treat a failed dial as
+// unknown too.
 func Outcome(a Answer, err error) (o history.Outcome, why string) {
 	var dial *net.OpError
 	switch {
@@ -94,8 +97,9 @@ func Outcome(a Answer, err error) (o history.Outcome, why string) {
 	return history.Decided, ""
 }
 
-// ended records what came of a request; decided makes Op.Out of an answer, one with
-// status 200 or with one of those that settle this kind of request, too.
+// recordOutcome records and returns the outcome of a request. The request is decided if its status
+// is 200 or is listed in settle. The function decided then converts the response into Op.Out; an
+// error from it is recorded as a violation of the API.
 func ended(p *history.Pending, a Answer, err error, decided func(Answer) (any, error), settle ...int) history.Outcome {
 	o, why := Outcome(a, err)
 	if err == nil && slices.Contains(settle, a.Status) {
@@ -116,7 +120,7 @@ func ended(p *history.Pending, a Answer, err error, decided func(Answer) (any, e
 	return o
 }
 
-// lastRead repeats a read of Finish until it is decided.
+// lastRead retries one of the final reads until it is decided.
 func lastRead(ctx context.Context, n *Node, read func() history.Outcome) error {
 	for range 50 {
 		if read() == history.Decided {
@@ -129,10 +133,10 @@ func lastRead(ctx context.Context, n *Node, read func() history.Outcome) error {
 	return fmt.Errorf("%s does not answer a last read", n)
 }
 
-// Broken is Op.Out of an answer that breaks the API: always an anomaly.
+// Broken is the Op.Out of a response that violates the API. It is always an anomaly.
 type Broken struct{ What string }
 
-// broken looks for answers that break the API.
+// broken returns an anomaly for each response that violates the API.
 func broken(ops []history.Op) (found []Anomaly) {
 	for _, o := range ops {
 		if b, ok := o.Out.(Broken); ok {
@@ -142,16 +146,18 @@ func broken(ops []history.Op) (found []Anomaly) {
 	return found
 }
 
-// True says whether the body is that of a write that happened.
+// True reports whether the body is "true", which means that a write was applied.
 func (a Answer) True() bool { return strings.TrimSpace(string(a.Body)) == "true" }
 
-// Index is the revision a write was made or decided at, or a read's index.
+// Index returns the X-Consul-Index header: the revision at which a write was applied or rejected,
+// or the index of a read.
 func (a Answer) Index() (uint64, error) { return a.number("X-Consul-Index") }
 
-// Applied is the revision of the state that answered.
+// Applied returns the revision of the state from which the response was served.
 func (a Answer) Applied() (uint64, error) { return a.number("X-Holdfast-Applied") }
 
-// Staleness is how old the answer may be; not known when it says so.
+// Staleness returns the node's upper bound for the age of the response. known is false if the node
+// reported "unknown".
 func (a Answer) Staleness() (d time.Duration, known bool, err error) {
 	if a.Header.Get("X-Holdfast-Staleness") == "unknown" {
 		return 0, false, nil
@@ -168,7 +174,7 @@ func (a Answer) number(header string) (uint64, error) {
 	return n, nil
 }
 
-// Entry is a key as the API shows it.
+// Entry is a key as the API returns it.
 type Entry struct {
 	Key         string
 	Value       []byte
@@ -184,8 +190,8 @@ func (e Entry) equal(o Entry) bool {
 		e.LockIndex == o.LockIndex && e.CreateIndex == o.CreateIndex && e.ModifyIndex == o.ModifyIndex
 }
 
-// Entries are those of a read: none for 404. The error says that the answer is
-// neither, or cannot be understood.
+// Entries parses the response to a read. It returns no entries for status 404, and an error for a
+// malformed body or any other status except 200.
 func (a Answer) Entries() ([]Entry, error) {
 	if a.Status == http.StatusNotFound {
 		return nil, nil
@@ -200,8 +206,8 @@ func (a Answer) Entries() ([]Entry, error) {
 	return entries, nil
 }
 
-// persistent repeats a request on one node after the other until it is answered
-// with 200 or 404: for Setup and Finish, when the cluster is whole.
+// doWithRetry retries a request at one node after another until it gets status 200 or 404. It is
+// meant for Setup and Finish, when no fault is active.
 func (e *Env) persistent(ctx context.Context, method, path string, body []byte) (Answer, error) {
 	for i := 0; ; i++ {
 		a, err := e.Nodes[i%len(e.Nodes)].Do(ctx, method, path, body)

@@ -8,46 +8,47 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// appendJudge infers, from what was appended to lists and read of them, in which order the
-// transactions of Append must have come. It knows them by their places in ops.
+// appendChecker infers the order of the Append workload's transactions from the elements that they
+// appended and read. It identifies a transaction by its index in ops.
 type appendJudge struct {
 	ops   []history.Op
 	found []Anomaly
-	// steps are those of each transaction: of one that was not decided, as it was sent.
+	// steps holds the steps of each transaction. For an undecided transaction, they are the steps
+	// as sent.
 	steps [][]Step
-	// happened says of each transaction that it was decided, or that what it appended
-	// was seen.
+	// happened is true for each transaction that was decided or whose appends some read saw.
 	happened []bool
-	// writers are where elements come from.
+	// writers maps each element to the append that wrote it.
 	writers map[int]place
-	// reads are those of each transaction, of what others wrote.
+	// reads holds each transaction's reads, without its own appends.
 	reads [][]listRead
-	// orders are the lists as they came to be.
+	// orders holds the inferred order of the elements of each list.
 	orders map[string]*listOrder
-	// revisions are those of the transactions; 0 if not known.
+	// revisions holds the revision of each transaction, or 0 if it is unknown.
 	revisions []uint64
 }
 
-// place is where an element was appended.
+// place identifies the list and the transaction of an append.
 type place struct {
 	list string
 	by   int
-	// last: nothing came behind it in the same transaction.
+	// last is true if this was the transaction's final append to the list.
 	last bool
 }
 
-// listRead is what a transaction saw of a list, without its own elements.
+// listRead is one transaction's view of a list, without its own elements.
 type listRead struct {
 	list string
 	seen []int
-	at   uint64 // if nothing of its own was there
+	at   uint64 // the list's revision; 0 if the transaction had already appended to it
 }
 
-// listOrder is a list as it was seen when it was longest.
+// listOrder is the longest version of a list that any transaction read.
 type listOrder struct {
 	elements []int
-	by       int // who saw it so
-	// lastRead is the consistent read of the list that was called last, if read.
+	by       int // the transaction that read this version
+	// lastRead is the consistent read of the list that started last. It is valid only if read is
+	// true.
 	lastRead int
 	read     bool
 }
@@ -60,7 +61,7 @@ func (j *appendJudge) anomaly(kind, text string, by ...int) {
 	j.found = append(j.found, anomaly(kind, text, ops...))
 }
 
-// collect takes the steps of all transactions and where each element comes from.
+// collect gathers the steps of all transactions and the writer of each element.
 func (j *appendJudge) collect() {
 	j.steps, j.reads = make([][]Step, len(j.ops)), make([][]listRead, len(j.ops))
 	for i, o := range j.ops {
@@ -86,8 +87,9 @@ func (j *appendJudge) collect() {
 	}
 }
 
-// look finds what a transaction read of others, and demands that it saw its own
-// elements and the rest unchanged.
+// collectReads extracts what transaction i read from other transactions. It also checks internal
+// consistency: the transaction must see its own appends, and the rest of each list must not change
+// between its reads.
 func (j *appendJudge) look(i int) {
 	own, before := map[string][]int{}, map[string][]int{}
 	for _, s := range j.steps[i] {
@@ -120,14 +122,14 @@ func (j *appendJudge) look(i int) {
 	}
 }
 
-// consistent says that a transaction read the newest state.
+// consistent reports whether a transaction is guaranteed to read the newest state.
 func (j *appendJudge) consistent(i int) bool {
 	in := j.ops[i].In.(Transaction)
 	return in.writes() || in.Mode == consistent
 }
 
-// inferOrders takes the longest read of each list for the order of its elements, of
-// which all others must be beginnings.
+// inferOrders takes the longest read of each list as the order of its elements, and checks that
+// every other read is a prefix of it.
 func (j *appendJudge) inferOrders() {
 	for i := range j.ops {
 		if !j.happened[i] {
@@ -150,7 +152,7 @@ func (j *appendJudge) inferOrders() {
 			}
 		}
 	}
-	told := map[string]bool{} // one branch of a list is followed by many reads
+	told := map[string]bool{} // report each list once, because many reads may see the same fork
 	for i := range j.ops {
 		if !j.happened[i] {
 			continue
@@ -168,8 +170,8 @@ func (j *appendJudge) inferOrders() {
 	}
 }
 
-// judgeElements holds the elements of each list against those who appended them, and
-// finds out which transactions of unknown outcome have happened.
+// checkElements checks the elements of each list against the transactions that appended them. It
+// also determines which transactions with unknown outcomes took effect.
 func (j *appendJudge) judgeElements() {
 	for _, list := range slices.Sorted(maps.Keys(j.orders)) {
 		o := j.orders[list]
@@ -191,7 +193,7 @@ func (j *appendJudge) judgeElements() {
 	}
 }
 
-// judgeList judges the elements of a list as a transaction saw it.
+// checkList checks the elements that the transaction by read from a list.
 func (j *appendJudge) judgeList(list string, elements []int, by int) {
 	there := map[int]bool{}
 	for _, element := range elements {
@@ -210,9 +212,9 @@ func (j *appendJudge) judgeList(list string, elements []int, by int) {
 	}
 }
 
-// judgeLosses looks for appended elements that are missing where they must have been
-// seen: those that were acknowledged before the last consistent read of their list
-// began, and those of a transaction of which others had been seen by then.
+// checkLosses reports elements that are missing from the last consistent read of their list. An
+// element must be present if its transaction was acknowledged before that read began, or if another
+// element of the same transaction had been seen by then.
 func (j *appendJudge) judgeLosses() {
 	there := map[int]bool{}
 	for _, o := range j.orders {
@@ -242,9 +244,9 @@ func (j *appendJudge) judgeLosses() {
 	}
 }
 
-// judgeRevisions holds what was seen against the revisions that came with it: each
-// transaction that writes has one of its own, which all that it wrote shares, and
-// each read sees the state of one, exactly.
+// checkRevisions checks the reads against the revisions in the responses. Each writing transaction
+// must have its own revision, shared by all its writes, and each read must see exactly the state of
+// one revision.
 func (j *appendJudge) judgeRevisions() {
 	for i := range j.ops {
 		if !j.happened[i] {
@@ -280,7 +282,7 @@ func (j *appendJudge) judgeRevisions() {
 			continue
 		}
 		if j.ops[i].In.(Transaction).writes() {
-			at-- // it reads what was there before
+			at-- // a writing transaction reads the previous revision
 		}
 		for _, read := range j.reads[i] {
 			last, next := j.around(i, read)
@@ -294,8 +296,8 @@ func (j *appendJudge) judgeRevisions() {
 	}
 }
 
-// around are the transactions, others than i, that wrote the last element that i read
-// of a list and the one behind it; -1 where there is none.
+// around returns the transactions that wrote the last element that transaction i read from a list,
+// and the element after it. Each result is -1 if there is no such transaction other than i.
 func (j *appendJudge) around(i int, read listRead) (last, next int) {
 	writer := func(element int) int {
 		if w, ok := j.writers[element]; ok && w.by != i && w.list == read.list {
@@ -314,7 +316,7 @@ func (j *appendJudge) around(i int, read listRead) (last, next int) {
 	return last, next
 }
 
-// judgeOrder looks for cycles.
+// checkOrder builds the dependency graph and reports its cycles.
 func (j *appendJudge) judgeOrder() {
 	g := newGraph(len(j.ops))
 	for _, list := range slices.Sorted(maps.Keys(j.orders)) {

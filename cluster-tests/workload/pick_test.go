@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Clients who never rest leave room for one who does.
-func TestEveryClientGetsItsTurn(t *testing.T) {
+// Clients that never pause must not starve a client that does.
+func TestPick_DoesNotStarveClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
@@ -30,7 +30,7 @@ func TestEveryClientGetsItsTurn(t *testing.T) {
 				}
 				now := asked.Add(1)
 				most.Store(max(most.Load(), now))
-				time.Sleep(time.Millisecond) // the node takes so long to answer
+				time.Sleep(time.Millisecond) // the node's response time
 				asked.Add(-1)
 				release()
 				if id == 0 {
@@ -48,7 +48,7 @@ func TestEveryClientGetsItsTurn(t *testing.T) {
 	})
 }
 
-func TestANodeThatIsLeftIsNotPicked(t *testing.T) {
+func TestPick_SkipsExcludedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -71,7 +71,7 @@ func TestANodeThatIsLeftIsNotPicked(t *testing.T) {
 	})
 }
 
-// refusing is a host on which nobody listens.
+// refusing is an http.RoundTripper for which every dial fails. It calls itself on each request.
 type refusing func()
 
 func (f refusing) RoundTrip(*http.Request) (*http.Response, error) {
@@ -79,10 +79,10 @@ func (f refusing) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Err: errors.New("connection refused")}
 }
 
-// A refusal takes no time. Whoever does not think before the next request rests a moment
-// all the same.
-func TestClientsDoNotSpinOnRefusals(t *testing.T) {
-	const seconds, mostASecond = 10, 260 // each rests 4 ms or more
+// A refused connection fails instantly. Clients must pause before the next request even if
+// Env.Think is zero.
+func TestClients_DoNotSpinOnRefusedConnections(t *testing.T) {
+	const seconds, mostASecond = 10, 260 // each client pauses for at least 4 ms
 	for _, w := range []Workload{NewSet(), NewRegister(), NewCounter(), NewCausal(), NewAppend(), NewLongFork(), NewRestores()} {
 		t.Run(w.Name(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -90,10 +90,10 @@ func TestClientsDoNotSpinOnRefusals(t *testing.T) {
 				defer cancel()
 				e := &Env{History: history.New(), Seed: 1, Clients: 2}
 				var asked atomic.Int32
-				most := int32(5 * seconds * mostASecond) // no workload has more clients here
+				most := int32(5 * seconds * mostASecond) // no workload has more than five clients here
 				client := &http.Client{Transport: refusing(func() {
 					if asked.Add(1) > most {
-						cancel() // no time passes for who spins, so it would not end
+						cancel() // a spinning client stops virtual time, so the timeout would never fire
 					}
 				})}
 				e.Nodes = []*Node{{Name: "n1", Voter: true, URL: "http://n1", Client: client}, {Name: "n2", URL: "http://n2", Client: client}}

@@ -15,35 +15,33 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Register is a handful of keys that clients put, compare-and-set, delete and read
-// through all nodes, in all read modes. The promises:
+// Register is a workload in which clients put, compare-and-set, delete and read a few keys, through
+// all nodes and in all read modes. It checks that:
 //
-//   - writes and consistent reads of a key are linearizable, and so are default reads
-//     at a voter when they may be 100 ms late;
-//   - revisions follow real time, and each change has its own;
-//   - every read sees what the history has up to the revision it is answered at, not
-//     more and not less;
-//   - reads of one node never go back, also over a crash of its process;
-//   - no answer is older than the staleness it names, nor than the max_stale it was
-//     asked for.
+//   - Writes and consistent reads of a key are linearizable. So are default reads at a voter, if
+//     they are allowed to be 100 ms old.
+//   - Revisions follow real time, and each change has its own revision.
+//   - Every read sees exactly the changes up to the revision in its response.
+//   - Reads at one node never return an older revision, even after its process crashes.
+//   - No response is older than its reported staleness or the requested max_stale.
 type Register struct {
 	slots   [6]slot
-	crowded atomic.Int64 // reads of crowds so far
+	crowded atomic.Int64 // number of reads sent by Crowd so far
 }
 
-// slot is a hot key in use. It is given up for a new one after some operations, and
-// whenever an outcome on it is unknown: the judge of linearizability is quick on short
-// histories with few open ends.
+// slot holds one of the keys currently in use. The key is replaced after opsPerKey operations, and
+// after any write with an unknown outcome, because the linearizability checker is fast only on
+// short histories with few unfinished operations.
 type slot struct {
 	sync.Mutex
 	epoch int
 	used  int
-	last  uint64 // revision somebody saw last, for cas
+	last  uint64 // the last revision that any client saw, for cas
 }
 
 const opsPerKey = 80
 
-// NewRegister makes the workload.
+// NewRegister returns a new Register workload.
 func NewRegister() *Register { return &Register{} }
 
 // Name implements Workload.
@@ -54,7 +52,7 @@ func (*Register) Setup(context.Context, *Env) error { return nil }
 
 func hotKey(i, epoch int) string { return fmt.Sprintf("register/%d/%04d", i, epoch) }
 
-// take returns the key of a slot and the last revision seen of it.
+// take counts one use of the slot, and returns its key and the last revision seen for that key.
 func (s *slot) take(i int) (key string, last uint64) {
 	s.Lock()
 	defer s.Unlock()
@@ -64,7 +62,7 @@ func (s *slot) take(i int) (key string, last uint64) {
 	return hotKey(i, s.epoch), s.last
 }
 
-// saw notes a revision of the slot's key; abandon gives the key up.
+// saw records a revision of the slot's key. If abandon is set, the slot switches to a new key.
 func (s *slot) saw(i int, key string, revision uint64, abandon bool) {
 	s.Lock()
 	defer s.Unlock()
@@ -76,7 +74,8 @@ func (s *slot) saw(i int, key string, revision uint64, abandon bool) {
 	}
 }
 
-// hotKey is a key in use or, with back, one of those in its place before it.
+// hotKey returns the current key of a random slot or, if back is positive, the key that the slot
+// had that many replacements ago.
 func (g *Register) hotKey(r *rand.Rand, back int) string {
 	i := r.IntN(len(g.slots))
 	g.slots[i].Lock()
@@ -84,9 +83,10 @@ func (g *Register) hotKey(r *rand.Rand, back int) string {
 	return hotKey(i, max(g.slots[i].epoch-back, 0))
 }
 
-// Clients implements Workload. Of three clients that write and read two ask all nodes
-// and one the voters, so that work goes on while whole sites hang. Beside them one
-// reads at each node what it has, unless it is too old, and one more at each learner.
+// Clients implements Workload. Two thirds of the clients that write and read use all nodes. The
+// rest use only voters, so that the load continues while remote sites hang. In addition, each node
+// has a client that does stale reads with and without max_stale, and each learner has a second one
+// without.
 func (g *Register) Clients(ctx context.Context, e *Env) {
 	learners := e.Learners()
 	e.each(e.Clients+len(e.Nodes)+len(learners), func(id int) {
@@ -104,7 +104,7 @@ func (g *Register) Clients(ctx context.Context, e *Env) {
 	})
 }
 
-// mix writes and reads.
+// mix runs a client that sends a random mix of writes and reads.
 func (g *Register) mix(ctx context.Context, e *Env, r *rand.Rand, id int, nodes []*Node) {
 	e.loop(ctx, r, nodes, func(n *Node, seq int) bool {
 		i := r.IntN(len(g.slots))
@@ -131,7 +131,7 @@ func (g *Register) mix(ctx context.Context, e *Env, r *rand.Rand, id int, nodes 
 	})
 }
 
-// write makes a write of a slot's key. It is false when that was not decided.
+// write writes the key of slot i, and reports whether the write was decided.
 func (g *Register) write(ctx context.Context, e *Env, i, id int, n *Node, name string, w Write) bool {
 	outcome, got := e.write(ctx, g.Name(), id, n, name, w)
 	switch {
@@ -146,8 +146,9 @@ func (g *Register) write(ctx context.Context, e *Env, i, id int, n *Node, name s
 	return outcome == history.Decided
 }
 
-// readLocally reads hot keys at one node, as it has them: by a bound that a level copy
-// keeps at times only, by one that it keeps unless it is behind, or by none.
+// readLocally runs a client that does stale reads at one node, cycling through the given max_stale
+// bounds. A bound of 0 means no limit. Callers pass a tight bound that even a caught-up replica
+// meets only sometimes, and a loose one that it meets unless it lags.
 func (g *Register) readLocally(ctx context.Context, e *Env, r *rand.Rand, id int, n *Node, bounds ...time.Duration) {
 	for seq := 0; ctx.Err() == nil; seq++ {
 		read := Read{Key: g.hotKey(r, max(seq%4-2, 0)), Mode: Stale, MaxStale: bounds[seq%len(bounds)]}
@@ -160,8 +161,8 @@ func (g *Register) readLocally(ctx context.Context, e *Env, r *rand.Rand, id int
 	}
 }
 
-// Crowd sends reads of hot keys to one node all at once, beside what the clients do.
-// What it returns waits until all are answered.
+// Crowd sends a burst of concurrent reads to one node, in addition to the regular clients. The
+// returned function waits until all of them have finished.
 func (g *Register) Crowd(ctx context.Context, e *Env, n *Node, reads ...Read) (answered func()) {
 	var wg sync.WaitGroup
 	for i, read := range reads {
@@ -172,7 +173,7 @@ func (g *Register) Crowd(ctx context.Context, e *Env, n *Node, reads ...Read) (a
 	return wg.Wait
 }
 
-// Finish implements Workload: the last word on every key, at every node.
+// Finish implements Workload. It reads every key at every node.
 func (g *Register) Finish(ctx context.Context, e *Env) error {
 	for i := range g.slots {
 		for epoch := range g.slots[i].epoch + 1 {
@@ -200,14 +201,14 @@ func (*Register) Check(ops []history.Op) []Anomaly {
 type register struct {
 	found bool
 	value string
-	// revision is of the last change; when exact is false it is only known to
-	// be greater.
+	// revision is the revision of the last change. If exact is false, the real revision is only
+	// known to be greater.
 	revision uint64
 	exact    bool
 }
 
-// at says whether the register's record stands at revision index, as cas asks:
-// 0 means that there is none. A revision no client ever saw equals none.
+// at reports whether a cas with the given index would match the register. Index 0 matches an absent
+// key. A revision that no client has seen matches no index.
 func (r register) at(index uint64) bool {
 	if index == 0 {
 		return !r.found
@@ -215,10 +216,11 @@ func (r register) at(index uint64) bool {
 	return r.found && r.exact && r.revision == index
 }
 
-// after says whether a change may have revision n now; 0 is not known.
+// after reports whether the next change can have revision n. An n of 0 means unknown and is always
+// possible.
 func (r register) after(n uint64) bool { return n == 0 || n > r.revision }
 
-// set is the register once a write took effect with revision n, 0 unknown.
+// set returns the register after a write with revision n, which is 0 if unknown.
 func (r register) set(found bool, value string, n uint64) register {
 	if n == 0 {
 		return register{found: found, value: value, revision: r.revision}
@@ -226,7 +228,7 @@ func (r register) set(found bool, value string, n uint64) register {
 	return register{found: found, value: value, revision: n, exact: true}
 }
 
-// step judges a against the register and returns what it leaves.
+// step reports whether the access a is legal in this state, and returns the state after it.
 func (r register) step(a access) (bool, register) {
 	revision := a.written.Revision
 	switch a.kind {
@@ -249,7 +251,8 @@ func (r register) step(a access) (bool, register) {
 		return r.after(revision), r.set(true, a.write.Value, revision)
 	case deleteOp:
 		if !r.found && a.Outcome == history.Decided {
-			// Nothing changed: the answer names a revision it was decided at.
+			// The delete changed nothing, so its response has the revision at which it was
+			// evaluated.
 			return revision >= r.revision, r
 		}
 		return r.after(revision), r.set(false, "", revision)
@@ -257,9 +260,9 @@ func (r register) step(a access) (bool, register) {
 	panic("unknown kind of access")
 }
 
-// registers is the model: one register with compare-and-set per key. A write
-// of unknown outcome may take effect at any time after its call, also after
-// everything else, which is as if it never happened.
+// registers is the porcupine model, with one compare-and-set register per key. A write with an
+// unknown outcome may take effect at any time after its call. That includes after all other
+// operations, which is the same as never.
 var registers = porcupine.Model{
 	Partition: func(ops []porcupine.Operation) [][]porcupine.Operation {
 		keys := map[string]int{}
@@ -283,11 +286,11 @@ var registers = porcupine.Model{
 	DescribeOperation: func(input, _ any) string { return input.(access).String() },
 }
 
-// leaderLease is how far a default read may be behind: its answer rides on a
-// leadership round that began at most that long before it.
+// leaderLease is how stale a default read may be. Such a read may rely on a leadership confirmation
+// that began up to this long before it.
 const leaderLease = 100 * time.Millisecond
 
-// operations turns accesses into porcupine's form.
+// operations converts the accesses that must be linearizable into porcupine operations.
 func operations(all []access) []porcupine.Operation {
 	var out []porcupine.Operation
 	for _, a := range all {
@@ -298,18 +301,18 @@ func operations(all []access) []porcupine.Operation {
 		if a.kind == readOp && a.read.Mode == Default {
 			call -= int64(leaderLease)
 		}
-		// What has no answer returns at history.Never: after all else.
+		// An operation with an unknown outcome returns at history.Never, after all others.
 		out = append(out, porcupine.Operation{ClientId: a.Client, Input: a, Call: call, Return: int64(a.Return)})
 	}
 	return out
 }
 
-// nonLinearizable looks for keys whose writes and reads have no order that fits both
-// their answers and real time.
+// nonLinearizable reports the keys whose operations have no order that is consistent with both
+// their results and real time.
 func nonLinearizable(all []access) (found []Anomaly) {
 	for _, part := range registers.Partition(operations(all)) {
 		if len(found) == 3 {
-			break // enough, and what does not fit takes long to judge
+			break // three are enough, and illegal histories are slow to check
 		}
 		key := part[0].Input.(access).key
 		var ops []history.Op
@@ -330,14 +333,14 @@ func nonLinearizable(all []access) (found []Anomaly) {
 	return found
 }
 
-// revisionDisorder looks for two changes with one revision, and for a
-// change that began after another had been acknowledged and yet has a lower one.
+// revisionDisorder reports two changes that have the same revision, and a change that has a lower
+// revision than one acknowledged before it began.
 func revisionDisorder(all []access) (found []Anomaly) {
 	var changes []access
 	made := map[uint64]access{}
 	for _, a := range all {
 		if !a.changed() || a.kind == deleteOp {
-			continue // a delete may have found nothing to change
+			continue // a delete of a missing key creates no revision
 		}
 		if other, dup := made[a.written.Revision]; dup {
 			found = append(found, anomaly("revision given twice", fmt.Sprint(a.written.Revision), other.Op, a.Op))
@@ -353,8 +356,8 @@ func revisionDisorder(all []access) (found []Anomaly) {
 	return found
 }
 
-// eachAfter calls judge for each access of later together with that one of earlier
-// that has the highest rank among those that had returned strictly before its moment.
+// eachAfter calls check for each access a in later. The first argument is the highest-ranked access
+// in earlier that returned strictly before moment(a). If there is none, a is skipped.
 func eachAfter(earlier, later []access, judge func(highest, a access), moment func(access) time.Duration, rank func(access) uint64) {
 	earlier, later = slices.Clone(earlier), slices.Clone(later)
 	slices.SortStableFunc(earlier, func(a, b access) int { return cmp.Compare(a.Return, b.Return) })
@@ -374,14 +377,14 @@ func eachAfter(earlier, later []access, judge func(highest, a access), moment fu
 	}
 }
 
-// changesOf is what is known of the writes of one key.
+// changesOf holds the known writes of one key.
 type changesOf struct {
-	byValue map[string]access // that happened or may have
-	sure    []access          // acknowledged, by revision
-	unsure  []access          // deletes of unknown outcome
+	byValue map[string]access // puts that were or may have been applied
+	sure    []access          // acknowledged changes, sorted by revision
+	unsure  []access          // deletes with an unknown outcome
 }
 
-// last is the last acknowledged change up to a revision.
+// last returns the last acknowledged change at or before a revision.
 func (c *changesOf) last(revision uint64) (access, bool) {
 	i, found := slices.BinarySearchFunc(c.sure, revision, func(a access, r uint64) int { return cmp.Compare(a.written.Revision, r) })
 	switch {
@@ -393,7 +396,7 @@ func (c *changesOf) last(revision uint64) (access, bool) {
 	return c.sure[i-1], true
 }
 
-// changesByKey sorts the writes.
+// changesByKey groups the writes by key.
 func changesByKey(all []access) map[string]*changesOf {
 	keys := map[string]*changesOf{}
 	for _, a := range all {
@@ -420,8 +423,8 @@ func changesByKey(all []access) map[string]*changesOf {
 	return keys
 }
 
-// nonPrefix holds every read against the changes of its key up to the
-// revision it says it was answered at.
+// nonPrefix checks every read against the changes of its key up to the revision in the read's
+// response.
 func nonPrefix(all []access) (found []Anomaly) {
 	keys := changesByKey(all)
 	report := func(kind, text string, ops ...history.Op) { found = append(found, anomaly(kind, text, ops...)) }
@@ -454,8 +457,8 @@ func nonPrefix(all []access) (found []Anomaly) {
 	return found
 }
 
-// goingBack looks for a read answered from an older state than an earlier
-// one on the same node, also across restarts of it.
+// goingBack reports reads that were served from an older state than an earlier read at the same
+// node, even if the node restarted in between.
 func goingBack(all []access) (found []Anomaly) {
 	byNode := map[string][]access{}
 	for _, a := range all {
@@ -473,8 +476,8 @@ func goingBack(all []access) (found []Anomaly) {
 	return found
 }
 
-// olderThan looks for a read that lacks a change acknowledged before the moment that
-// lies an age before its request. What says no such thing is not judged.
+// olderThan reports reads that miss a change acknowledged more than age before the read was sent.
+// It skips reads for which age returns false.
 func olderThan(all []access, kind string, age func(access) (time.Duration, bool)) (found []Anomaly) {
 	var changes, reads []access
 	for _, a := range all {

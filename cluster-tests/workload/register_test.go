@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// The words histories are made of. Times are in milliseconds; every op is by
-// its own client, so any two may overlap.
+// The following helpers build histories. Times are in milliseconds. Every operation has its own
+// client, so any two may overlap.
 
 func done(name string, in, out any, call, ret time.Duration) history.Op {
 	return history.Op{Workload: "register", Node: "n1", Name: name, In: in, Out: out,
@@ -32,14 +32,14 @@ func deleted(key string, call, ret time.Duration, revision uint64) history.Op {
 	return done("delete", Write{Key: key}, Written{true, revision}, call, ret)
 }
 
-// saw is a read at node that found value at revision in a state at applied.
+// saw returns a read at node, served at revision applied, that found value with the given revision.
 func saw(node string, m ReadMode, key, value string, revision, applied uint64, call, ret time.Duration) history.Op {
 	o := done("read", Read{Key: key, Mode: m}, Seen{Found: value != "", Value: value, Revision: revision, Applied: applied}, call, ret)
 	o.Node = node
 	return o
 }
 
-// aged adds the staleness the answer named, in milliseconds.
+// aged sets the staleness of a read's response, in milliseconds.
 func aged(o history.Op, staleness time.Duration) history.Op {
 	s := o.Out.(Seen)
 	s.Staleness, s.StalenessKnown = staleness*time.Millisecond, true
@@ -47,7 +47,7 @@ func aged(o history.Op, staleness time.Duration) history.Op {
 	return o
 }
 
-// within adds the bound that the read was given, in milliseconds.
+// within sets the max_stale of a read, in milliseconds.
 func within(o history.Op, bound time.Duration) history.Op {
 	r := o.In.(Read)
 	r.MaxStale = bound * time.Millisecond
@@ -55,7 +55,7 @@ func within(o history.Op, bound time.Duration) history.Op {
 	return o
 }
 
-// crowded marks a read as one of very many.
+// crowded marks a read as part of a burst.
 func crowded(o history.Op) history.Op {
 	r := o.In.(Read)
 	r.Crowded = true
@@ -73,7 +73,7 @@ func unsure(o history.Op) history.Op {
 	return o
 }
 
-// numbered makes a history of ops, each by its own client.
+// numbered turns ops into a history in which each has its own client.
 func numbered(ops []history.Op) made {
 	for i := range ops {
 		ops[i].ID, ops[i].Client = i, i
@@ -81,7 +81,7 @@ func numbered(ops []history.Op) made {
 	return ops
 }
 
-func TestRegisterJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
+func TestRegisterCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		ops   []history.Op
@@ -240,9 +240,9 @@ func TestRegisterJudgeCondemnsWhatIsBrokenAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestRegisterJudgeIsQuickOnLongHistories(t *testing.T) {
-	// Eight clients, each behind the other by one op, one key for each eighty
-	// ops and a write of unknown outcome on every key: what a scene records.
+func TestRegisterCheck_HandlesLongHistories(t *testing.T) {
+	// Imitate a real run: eight overlapping clients, a new key every eighty operations, and one
+	// write with an unknown outcome per key.
 	const us = time.Microsecond
 	var ops []history.Op
 	for i := range 40_000 {

@@ -23,51 +23,56 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Restores archives the cluster and puts archives back, while clients write and
-// read. Each writer has a pair of keys, which it writes together.
+// Restores is a workload that saves and restores snapshot files while clients write and read. Each
+// writer owns a pair of keys, which it writes in one transaction.
 //
-// The promise: an archive holds the state at its index; a restore takes all nodes to
-// what the archive holds, in one step, at a revision above all before; what is
-// acknowledged after it stays, what was written before is gone; each read is the
-// state at its X-Holdfast-Applied, which goes back on no node; and who waits is
-// woken. A restore replaces what others have written, so it runs alone.
+// It checks that:
+//
+//   - A snapshot file holds the state at its index.
+//   - A restore takes all nodes to that state atomically, at a revision above all earlier ones.
+//   - Writes acknowledged after a restore survive, and writes between the snapshot and the restore
+//     are gone.
+//   - Each read returns the state at its X-Holdfast-Applied, which never decreases at any node.
+//   - A restore wakes blocking queries.
+//
+// A restore overwrites the keys of other workloads, so this workload must run alone.
 type Restores struct {
 	mu       sync.Mutex
 	archives [][]byte // guarded by mu
-	// one is held by who restores: of two at a time the judge would not know which came
-	// first. Setup makes it, where the clients are: in virtual time a channel from outside
-	// would hold the clock up.
+	// one is a semaphore that allows one restore at a time, because the checker could not order
+	// concurrent restores. Setup creates it so that it belongs to the clients' synctest bubble.
+	// Waiting on a channel from outside the bubble would stop virtual time.
 	one chan struct{}
 }
 
-// NewRestores makes the workload.
+// NewRestores returns a new Restores workload.
 func NewRestores() *Restores { return &Restores{} }
 
 // Name implements Workload.
 func (*Restores) Name() string { return "restores" }
 
-// Alone says that a restore breaks what others are promised.
+// Alone returns true, because a restore violates the guarantees that other workloads check.
 func (*Restores) Alone() bool { return true }
 
-// quietKey is never written after Setup, so that nothing but a restore wakes who
-// waits for it.
+// quietKey is never written after Setup, so only a restore can wake a blocking query on it.
 const quietKey = "restores/quiet"
 
-// Both is a pair of keys, or what somebody wants it to be.
+// KeyPair is the value and revision of a pair of keys. It is also the Op.In of a write.
 type Both struct {
 	Pair   string
 	Value  string
 	Modify uint64
 }
 
-// Picture is all pairs as of one revision. Torn says how it is none.
+// PairsView is the state of all pairs at one revision. Torn, if not empty, describes a pair whose
+// two keys disagree.
 type Picture struct {
 	Applied uint64
 	Pairs   map[string]Both
 	Torn    string
 }
 
-// Archived is an archive: its number, and what it holds.
+// SavedSnapshot is the Op.Out of "save": the number of a snapshot file and its contents.
 type Archived struct {
 	Number int
 	Picture
@@ -80,7 +85,8 @@ func (w *Restores) Setup(ctx context.Context, e *Env) error {
 	return err
 }
 
-// Clients implements Workload: one archives and restores, the others write and read.
+// Clients implements Workload. One client saves and restores snapshots, and the others write and
+// read.
 func (w *Restores) Clients(ctx context.Context, e *Env) {
 	e.each(e.Clients+1, func(id int) {
 		r := e.Rand(w.Name(), id)
@@ -107,24 +113,24 @@ func (w *Restores) restorer(ctx context.Context, e *Env, r *rand.Rand, id int) {
 	}
 }
 
-// saved is how many archives there are.
+// saved returns the number of snapshot files saved so far.
 func (w *Restores) saved() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.archives)
 }
 
-// Archivist makes archives and restores them as a client of the workload does. Whoever
-// does so beside its clients does it through this, since the judge has to know of each.
+// Snapshotter saves and restores snapshot files as an additional client of the workload. Faults
+// must use it while the workload runs, because the checker has to know about every restore.
 type Archivist struct {
 	w *Restores
 	e *Env
 }
 
-// Archivist makes one.
+// Snapshotter returns a Snapshotter that records its requests in e's history.
 func (w *Restores) Archivist(e *Env) *Archivist { return &Archivist{w, e} }
 
-// Save takes an archive of a node's state as it is now.
+// Save returns a snapshot file of the current state, taken through the node n.
 func (a *Archivist) Save(ctx context.Context, n *Node) ([]byte, error) {
 	if a.w.save(ctx, a.e, n, a.id(), false) != history.Decided {
 		return nil, fmt.Errorf("%s made no archive", n.Name)
@@ -134,7 +140,7 @@ func (a *Archivist) Save(ctx context.Context, n *Node) ([]byte, error) {
 	return a.w.archives[len(a.w.archives)-1], nil
 }
 
-// Restore puts an archive that Save has returned in place, by way of a node.
+// Restore restores a snapshot file returned by Save, through the node n.
 func (a *Archivist) Restore(ctx context.Context, n *Node, archive []byte) error {
 	a.w.mu.Lock()
 	number := slices.IndexFunc(a.w.archives, func(o []byte) bool { return bytes.Equal(o, archive) })
@@ -145,10 +151,10 @@ func (a *Archivist) Restore(ctx context.Context, n *Node, archive []byte) error 
 	return nil
 }
 
-// id is the client's behind those of the workload.
+// id returns a client ID that none of the workload's own clients use.
 func (a *Archivist) id() int { return a.e.Clients + 1 }
 
-// halves are the keys of a pair.
+// halves returns the two keys of a pair.
 func halves(pair string) [2]string {
 	return [2]string{"restores/" + pair + "/a", "restores/" + pair + "/b"}
 }
@@ -186,7 +192,7 @@ func (w *Restores) read(ctx context.Context, e *Env, n *Node, client int, mode s
 	}, http.StatusNotFound)
 }
 
-// picture puts the halves together.
+// pairsView groups entries into pairs, and notes any pair whose keys disagree.
 func picture(applied uint64, entries []Entry) Picture {
 	p := Picture{Applied: applied, Pairs: map[string]Both{}}
 	found := map[string]int{}
@@ -210,7 +216,7 @@ func picture(applied uint64, entries []Entry) Picture {
 	return p
 }
 
-// save archives a node's state.
+// save takes and records a snapshot through a node. If local is set, the node uses its local state.
 func (w *Restores) save(ctx context.Context, e *Env, n *Node, client int, local bool) history.Outcome {
 	path := "/v1/snapshot"
 	if local {
@@ -234,7 +240,8 @@ func (w *Restores) save(ctx context.Context, e *Env, n *Node, client int, local 
 	})
 }
 
-// restore puts an archive in place.
+// restore restores the snapshot file with the given number, and returns the revision of the
+// restore.
 func (w *Restores) restore(ctx context.Context, e *Env, n *Node, client, number int) (index uint64, ok bool) {
 	select {
 	case w.one <- struct{}{}:
@@ -256,8 +263,8 @@ func (w *Restores) restore(ctx context.Context, e *Env, n *Node, client, number 
 	return index, ok
 }
 
-// Finish implements Workload: a restore while somebody waits at each node, then a
-// read at each, a write of each pair, and a read again.
+// Finish implements Workload. It restores a snapshot while a blocking query waits at each node. It
+// then reads at each node, writes each pair, and reads again.
 func (w *Restores) Finish(ctx context.Context, e *Env) error {
 	w.save(ctx, e, e.Nodes[0], teller, false)
 	if w.saved() == 0 {
@@ -271,7 +278,7 @@ func (w *Restores) Finish(ctx context.Context, e *Env) error {
 		for range cap(began) {
 			<-began
 		}
-		Rest(ctx, 500*time.Millisecond) // they are about to ask
+		Rest(ctx, 500*time.Millisecond) // give the queries time to be sent
 		for i, ok := 0, false; i < 20 && !ok; i++ {
 			restored, ok = w.restore(ctx, e, e.Nodes[i%len(e.Nodes)], teller, w.saved()-1)
 		}
@@ -305,8 +312,8 @@ func (w *Restores) Finish(ctx context.Context, e *Env) error {
 	return nil
 }
 
-// unpack reads the keys of an archive, and of which revision it is, as the manual of
-// its format has it (store/archive.go).
+// unpack returns the keys and the revision of a snapshot file. It parses the file independently of
+// package store, following the format that is documented there.
 func unpack(archive []byte) (entries []Entry, revision uint64, err error) {
 	zip, err := gzip.NewReader(bytes.NewReader(archive))
 	if err != nil {
@@ -359,8 +366,8 @@ func unpackState(r *bufio.Reader) (entries []Entry, revision uint64, err error) 
 	}
 }
 
-// unpackEntry reads revision, k, created, flags and lock index, then session, key and
-// value with their lengths.
+// unpackEntry decodes a record. It consists of the varints revision, position, creation revision,
+// flags and lock index, followed by the length-prefixed session, key and value.
 func unpackEntry(body []byte) (e Entry, err error) {
 	r := bytes.NewReader(body)
 	var k uint64
@@ -467,19 +474,19 @@ func (*Restores) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-// restoreJudge knows what was written and restored.
+// restoreChecker holds the writes, snapshots and restores of a history.
 type restoreJudge struct {
 	archives     map[int]Picture
 	writes       map[string]history.Op // by value
-	acknowledged map[string][]Both     // by pair, in order
+	acknowledged map[string][]Both     // by pair, sorted by revision
 	pairs        []string
-	restores     []history.Op // in order, but those that were refused
+	restores     []history.Op // in order, without the rejected ones
 }
 
-// picture judges that all pairs are what they were at the picture's revision.
+// checkView checks that every pair in a view has the value that it had at the view's revision.
 func (j *restoreJudge) picture(o history.Op, p Picture) (found []Anomaly) {
-	// base is what the last restore before it put in place; others are restores since
-	// then of which nobody knows whether they have happened.
+	// base is the snapshot of the last restore before the view, and began is the revision of that
+	// restore. others lists the later restores whose outcome is unknown.
 	var began uint64
 	var base Picture
 	var others []history.Op
@@ -488,14 +495,14 @@ func (j *restoreJudge) picture(o history.Op, p Picture) (found []Anomaly) {
 		switch {
 		case known && index <= p.Applied:
 			began, base, others = index, j.archives[r.In.(int)], nil
-		case known: // it comes later
+		case known: // after the view
 		case r.Call < o.Return:
 			others = append(others, r)
 		}
 	}
 	for _, pair := range j.pairs {
 		got, there := p.Pairs[pair]
-		var newest Both // of what was acknowledged since then
+		var newest Both // the last acknowledged write since the restore
 		all := j.acknowledged[pair]
 		if n := sort.Search(len(all), func(i int) bool { return all[i].Modify > p.Applied }); n > 0 && all[n-1].Modify > began {
 			newest = all[n-1]

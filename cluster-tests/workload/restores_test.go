@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// at is a picture of pair 0 as of a revision.
+// at returns a view of pair 0 at a revision.
 func at(applied uint64, value string, modify uint64) Picture {
 	return Picture{Applied: applied, Pairs: map[string]Both{"0": {"0", value, modify}}}
 }
 
-func TestRestoresJudgeFindsWhatIsNotOneStep(t *testing.T) {
+func TestRestoresCheck_FindsEachAnomaly(t *testing.T) {
 	write := func(value string) Both { return Both{Pair: "0", Value: value} }
-	// The pair is written, archived at 3 and written again; the archive is restored
-	// at 10, and the pair written once more.
+	// In every case the pair is written, saved in a snapshot at revision 3, and written again. The
+	// snapshot is restored at revision 10, and the pair is written once more.
 	for _, c := range []struct {
 		name  string
 		make  func(m *made)
@@ -64,7 +64,7 @@ func TestRestoresJudgeFindsWhatIsNotOneStep(t *testing.T) {
 	}
 }
 
-func TestRestoresJudgeIsQuick(t *testing.T) {
+func TestRestoresCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	for i := range 10_000 {
 		begin, value := time.Duration(10*i), fmt.Sprint("0.", i)

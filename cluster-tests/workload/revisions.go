@@ -8,22 +8,21 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// dated is a request that belongs to a revision: that which it made, or that of the
-// state it read.
+// revisionOp is a request together with the revision that it created or read.
 type dated struct {
 	op       history.Op
 	revision uint64
-	// newest: it is a write, or a read that promises the newest state.
+	// newest is true for a write, and for a read that must see the newest state.
 	newest bool
 }
 
-// readsOfThePast looks for requests at a revision older than one that somebody had
-// seen, or made, before they began.
+// readsOfThePast reports requests that must see the newest state, but have a lower revision than a
+// request that finished before they began.
 func readsOfThePast(all []dated) (found []Anomaly) {
 	byCall, byReturn := slices.Clone(all), slices.Clone(all)
 	slices.SortFunc(byCall, func(a, b dated) int { return cmp.Compare(a.op.Call, b.op.Call) })
 	slices.SortFunc(byReturn, func(a, b dated) int { return cmp.Compare(a.op.Return, b.op.Return) })
-	var last dated // of those that are over, the one of the greatest revision
+	var last dated // the finished request with the highest revision
 	for _, d := range byCall {
 		for ; len(byReturn) > 0 && byReturn[0].op.Before(d.op); byReturn = byReturn[1:] {
 			if byReturn[0].revision > last.revision {

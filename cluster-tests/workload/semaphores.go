@@ -11,41 +11,41 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Semaphores lets a few clients at a time into a place, as Consul's recipe does: a
-// contender is a key that its session locks; the key .lock lists the holders, and
-// changes by compare-and-set alone. Who wants in drops those from the list whose
-// contender is gone, and adds himself if there is room.
+// Semaphores is a workload that follows Consul's semaphore recipe. Each contender locks its own key
+// with its session. The key .lock lists the holders, and is changed only by compare-and-set. To
+// acquire a seat, a client removes the holders whose contender key is no longer locked, and adds
+// itself if there is room.
 //
-// The promise, in the order of the list of changes: never are more in than the
-// limit. One is in from the compare-and-set that let him in until the one by which
-// he left, or until his contender is unlocked. No compare-and-set that succeeds was
-// made of a list that had changed. And that of sessions, see sessions.go.
+// In the order of the cluster's list of changes, it checks that the number of holders never exceeds
+// the limit. A client holds a seat from the compare-and-set that added it until it removes itself
+// or its contender key is unlocked. It also checks that no successful compare-and-set was based on
+// an outdated list, and the session guarantees listed in sessions.go.
 type Semaphores struct{ leasing }
 
-// NewSemaphores makes the workload.
+// NewSemaphores returns a new Semaphores workload.
 func NewSemaphores() *Semaphores { return &Semaphores{} }
 
 // Name implements Workload.
 func (*Semaphores) Name() string { return "semaphores" }
 
 const (
-	// semaphores is how many there are, seats how many each lets in.
+	// semaphores is the number of semaphores, and seats is the limit of each.
 	semaphores = 2
 	seats      = 2
 )
 
-// Seats is the list of holders, as it was written.
+// Seats is the value of a .lock key: the list of holders.
 type Seats struct {
 	Limit   int
-	Holders map[string]bool // by their sessions
-	// Writer came or left with this, and Based is the ModifyIndex of the list it
-	// was made of.
+	Holders map[string]bool // by session ID
+	// Writer uniquely identifies this write, with which Session took a seat (In) or gave it up.
+	// Based is the ModifyIndex of the list that the client had read.
 	Writer, Session string
 	In              bool
 	Based           uint64
 }
 
-// Swap is a compare-and-set of a list of holders.
+// Swap is the Op.In of a compare-and-set on a list of holders.
 type Swap struct {
 	Key string
 	Seats
@@ -58,7 +58,7 @@ func (w *Semaphores) Clients(ctx context.Context, e *Env) {
 	}, (*holder).contend)
 }
 
-// contend comes in and leaves, until the session is over, or is left to itself.
+// contend takes and gives up a seat a few times, and then destroys the session or lets it expire.
 func (h *holder) contend(ctx context.Context) {
 	dir := fmt.Sprintf("semaphores/%d/", h.r.IntN(semaphores))
 	if !h.grab(ctx, "acquire", Grab{dir + h.session, h.session, h.value("contender")}).OK {
@@ -75,7 +75,7 @@ func (h *holder) contend(ctx context.Context) {
 			}
 		}
 		switch h.r.IntN(5) {
-		case 0: // gone without a word: the others find out when the session has ended
+		case 0: // vanish, so that the seat is freed only when the session expires
 			return
 		case 1:
 			h.destroy(ctx, h.session)
@@ -88,7 +88,8 @@ func (h *holder) contend(ctx context.Context) {
 	h.destroy(ctx, h.session)
 }
 
-// swap comes in or leaves, with as many tries as it takes.
+// swap takes a seat if in is true, and otherwise gives it up. It retries until it succeeds, the
+// session is gone, or ctx is done.
 func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 	for ; ctx.Err() == nil && h.keep(ctx); h.e.Pause(ctx, h.r) {
 		list, ok := h.list(ctx, dir)
@@ -124,7 +125,7 @@ func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 	return false
 }
 
-// list reads the list of holders, without those whose contender is not locked.
+// list reads the list of holders, and drops those whose contender key is not locked.
 func (h *holder) list(ctx context.Context, dir string) (s Seats, ok bool) {
 	h.ask(ctx, "list", dir, http.MethodGet, Key(dir)+"?recurse&consistent", nil, func(p *history.Pending, a Answer, err error) {
 		ended(p, a, err, func(a Answer) (any, error) {
@@ -156,7 +157,8 @@ func (h *holder) list(ctx context.Context, dir string) (s Seats, ok bool) {
 	return s, ok
 }
 
-// Finish implements Workload: all sessions end, and each semaphore lets somebody in.
+// Finish implements Workload. It waits for all sessions to expire, and then verifies that every
+// semaphore can be acquired.
 func (w *Semaphores) Finish(ctx context.Context, e *Env) error {
 	if err := e.awaitExpiry(ctx, w.Name(), w.ttl); err != nil {
 		return err
@@ -179,15 +181,15 @@ func (w *Semaphores) Finish(ctx context.Context, e *Env) error {
 
 // Check implements Workload.
 func (w *Semaphores) Check(ops []history.Op) []Anomaly {
-	swaps := map[string]history.Op{} // by their writers
+	swaps := map[string]history.Op{} // by Writer
 	for _, o := range ops {
 		if s, ok := o.In.(Swap); ok {
 			swaps[s.Writer] = o
 		}
 	}
-	there := map[string]uint64{}         // where the log has a swap
-	in := map[string]map[string]uint64{} // by semaphore: sessions, and since when
-	modified := map[string]uint64{}      // of the lists
+	there := map[string]uint64{}         // index of each swap in the log
+	in := map[string]map[string]uint64{} // by semaphore and session, the index at which the seat was taken
+	modified := map[string]uint64{}      // last index of each semaphore's list
 	l, ok, found := judgeHolders(ops, func(t *tenure, c Change) {
 		dir, name, _ := strings.Cut(strings.TrimPrefix(c.KV.Key, "semaphores/"), "/")
 		if in[dir] == nil {
@@ -216,7 +218,8 @@ func (w *Semaphores) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-// swapped judges a new list of holders: in are those who are in, by when they came.
+// swapped checks a change to a list of holders. in maps the sessions that hold a seat to the index
+// at which they took it, and is updated.
 func (t *tenure) swapped(c Change, dir string, swaps map[string]history.Op, in, modified, there map[string]uint64) {
 	var s Seats
 	o, ok := history.Op{}, json.Unmarshal(c.KV.Value, &s) == nil

@@ -14,27 +14,27 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Clients of locks and of semaphores have sessions. These are their requests:
+// The Locks and Semaphores workloads both use sessions. They record these requests:
 //
-//	session  In Session, Out Opened
-//	renew    In id, Out bool: it lives
-//	destroy  In id, Out index
-//	acquire  In Grab, Out Got
-//	release  In Grab, Out Got
-//	left     Out []string: sessions of the workload that there are, at the end
+//	session  In Session, Out CreatedSession
+//	renew    In ID, Out bool: whether the session exists
+//	destroy  In ID, Out index
+//	acquire  In LockRequest, Out LockResult
+//	release  In LockRequest, Out LockResult
+//	left     Out []string: the workload's sessions that remain at the end
 //
-// Their promise: a session ends when it is destroyed, or when nobody has renewed it
-// for twice its TTL, and not before its TTL is over. When it ends, all keys it holds
-// are given back, or deleted, in one revision. Nobody gets one of them before the
-// lock-delay is over, whoever leads meanwhile.
+// They check these guarantees. A session ends when it is destroyed, or when it has not been renewed
+// for twice its TTL, and never expires before its TTL has passed. When it ends, all keys that it
+// holds are released or deleted in one revision. No other session can acquire one of those keys
+// until the lock delay has passed, even if the leader changes.
 
-// Session is what is asked for.
+// Session holds the settings of a session to create.
 type Session struct {
 	TTL, LockDelay time.Duration
 	Behavior       string
 }
 
-// leasing is what the workloads of sessions have in common: a TTL, the shortest that the
+// sessionWorkload is embedded in the workloads that use sessions. ttl is the shortest TTL that the
 // cluster allows.
 type leasing struct{ ttl time.Duration }
 
@@ -44,38 +44,39 @@ func (w *leasing) Setup(ctx context.Context, e *Env) (err error) {
 	return err
 }
 
-// Opened is a session that was made, and at which index.
+// CreatedSession is the ID of a new session and the index at which it was created.
 type Opened struct {
 	ID    string
 	Index uint64
 }
 
-// Grab asks for a lock, or gives it back. Both write a value that nothing else writes.
+// LockRequest acquires or releases a lock. Either way it writes a unique value.
 type Grab struct{ Key, Session, Value string }
 
-// Got is what came of it. Without OK it was refused, because there is no such
-// session if Gone. Lock is the LockIndex, or 0 where the answer does not tell.
+// LockResult is the result of a LockRequest. If OK is false the request was rejected, and Gone says
+// whether that was because the session does not exist. Lock is the LockIndex, or 0 if the response
+// does not contain it.
 type Got struct {
 	OK, Gone    bool
 	Index, Lock uint64
 }
 
-// lessee is one client of sessions.
+// sessionClient is a client that uses sessions.
 type lessee struct {
 	e    *Env
 	r    *rand.Rand
-	name string // of the workload
+	name string // name of the workload
 	id   int
-	made int // values
+	made int // number of values generated
 }
 
-// lessee is one of the clients of a workload.
+// sessionClient returns the client with the given ID for a workload.
 func (e *Env) lessee(workload string, id int) *lessee {
 	return &lessee{e: e, r: e.Rand(workload, id), name: workload, id: id}
 }
 
-// ask makes a request at any node once one has time for it. ok is false when ctx
-// has ended instead.
+// ask sends a request to a node chosen by Env.Pick, and passes the result to record. It returns
+// false if ctx is done before a node is available.
 func (c *lessee) ask(ctx context.Context, name string, in any, method, path string, body []byte, record func(*history.Pending, Answer, error)) (ok bool) {
 	n, release, ok := c.e.Pick(ctx, c.r, c.e.Nodes)
 	if !ok {
@@ -88,13 +89,13 @@ func (c *lessee) ask(ctx context.Context, name string, in any, method, path stri
 	return true
 }
 
-// value is one that nothing else writes.
+// value returns a unique value.
 func (c *lessee) value(what string) string {
 	c.made++
 	return fmt.Sprintf("%s %d.%d", what, c.id, c.made)
 }
 
-// open makes a session. ok is false when there is none, as far as the client knows.
+// open creates a session. ok is false if the client did not get a session ID.
 func (c *lessee) open(ctx context.Context, s Session) (id string, ok bool) {
 	body := fmt.Appendf(nil, `{"Name":%q,"TTL":%q,"LockDelay":%q,"Behavior":%q}`, c.name, s.TTL, s.LockDelay, s.Behavior)
 	c.ask(ctx, "session", s, http.MethodPut, "/v1/session/create", body, func(p *history.Pending, a Answer, err error) {
@@ -111,13 +112,13 @@ func (c *lessee) open(ctx context.Context, s Session) (id string, ok bool) {
 	return id, ok
 }
 
-// hold opens a session and becomes its holder.
+// hold creates a session and returns a holder for it.
 func (c *lessee) hold(ctx context.Context, s Session) (h *holder, ok bool) {
 	id, ok := c.open(ctx, s)
 	return &holder{lessee: c, Session: s, session: id, renewed: c.e.History.Now()}, ok
 }
 
-// renew starts the session's time anew. gone says that there is none any more.
+// renew renews a session. gone is true if the session no longer exists.
 func (c *lessee) renew(ctx context.Context, id string) (gone bool) {
 	c.ask(ctx, "renew", id, http.MethodPut, "/v1/session/renew/"+id, nil, func(p *history.Pending, a Answer, err error) {
 		ended(p, a, err, func(a Answer) (any, error) {
@@ -134,7 +135,7 @@ func (c *lessee) destroy(ctx context.Context, id string) {
 	})
 }
 
-// grab takes a lock, or gives it back; name is acquire or release.
+// grab acquires or releases a lock. name is "acquire" or "release".
 func (c *lessee) grab(ctx context.Context, name string, g Grab) (got Got) {
 	c.ask(ctx, name, g, http.MethodPut, Key(g.Key)+"?"+name+"="+g.Session, []byte(g.Value), func(p *history.Pending, a Answer, err error) {
 		if err == nil && a.Status == http.StatusInternalServerError && strings.HasPrefix(string(a.Body), "invalid session") {
@@ -160,7 +161,8 @@ type holder struct {
 	renewed time.Duration
 }
 
-// keep renews the session in time, and says whether it is there.
+// keep renews the session if a third of its TTL has passed. It returns false if the session turns
+// out to be gone.
 func (h *holder) keep(ctx context.Context) bool {
 	if h.e.History.Now()-h.renewed < h.TTL/3 {
 		return true
@@ -169,8 +171,8 @@ func (h *holder) keep(ctx context.Context) bool {
 	return !h.renew(ctx, h.session)
 }
 
-// holders runs n clients of a workload. Each has one session after the other, as draw
-// makes them, and lives with it.
+// holders runs n clients of a workload. Each repeatedly creates a session with the settings from
+// draw, and calls live with it.
 func (e *Env) holders(ctx context.Context, workload string, n int, draw func(*rand.Rand) Session, live func(*holder, context.Context)) {
 	e.each(n, func(id int) {
 		c := e.lessee(workload, id)
@@ -183,7 +185,7 @@ func (e *Env) holders(ctx context.Context, workload string, n int, draw func(*ra
 	})
 }
 
-// shortestTTL is the shortest TTL that the cluster allows.
+// shortestTTL returns the shortest session TTL that the cluster allows.
 func (e *Env) shortestTTL(ctx context.Context) (time.Duration, error) {
 	a, err := e.persistent(ctx, http.MethodGet, "/v1/agent/self", nil)
 	if err != nil {
@@ -201,12 +203,12 @@ func (e *Env) shortestTTL(ctx context.Context) (time.Duration, error) {
 	return self.Config.SessionTTLMin, nil
 }
 
-// overtime is what a session may live beyond twice its TTL on a whole cluster, also
-// when its leader changes once more.
+// expirySlack is how long a session may outlive twice its TTL in a healthy cluster. It allows for
+// one more leader change.
 const overtime = 15 * time.Second
 
-// awaitExpiry waits until all sessions of a workload are over, but no longer than
-// nobody's renewing them allows, and records those that are not.
+// awaitExpiry waits until all sessions of a workload have expired, or until they should have. It
+// records the sessions that remain.
 func (e *Env) awaitExpiry(ctx context.Context, workload string, ttl time.Duration) error {
 	p := e.History.Call(history.Op{Workload: workload, Client: teller, Node: e.Nodes[0].Name, Name: "left"})
 	for {
@@ -233,21 +235,22 @@ func (e *Env) awaitExpiry(ctx context.Context, workload string, ttl time.Duratio
 	}
 }
 
-// lease is what the history tells of one session.
+// lease is the checker's record of one session.
 type lease struct {
 	id string
 	Session
 	opened history.Op
-	// renewed are the requests that started its time, the first made it.
+	// renewed lists the requests that restarted the session's TTL, beginning with the one that
+	// created it.
 	renewed []history.Op
-	// destroyed is when somebody first asked for its end; never if nobody did.
+	// destroyed is the time of the first request to destroy the session, or history.Never.
 	destroyed time.Duration
-	// over is the index at which it ended, as the log tells by what it held; 0 if
-	// the log does not.
+	// over is the index at which the session ended, as inferred from the release of its locks in
+	// the log. It is 0 if the log does not show this.
 	over uint64
 }
 
-// leases are the sessions of a history by their ids.
+// leases returns the sessions of a history by ID.
 func leases(ops []history.Op) map[string]*lease {
 	all := map[string]*lease{}
 	for _, o := range ops {
@@ -269,8 +272,8 @@ func leases(ops []history.Op) map[string]*lease {
 	return all
 }
 
-// mayEnd is the first moment at which the session may have ended, if it ended
-// before a moment: a renewal that began later proves nothing.
+// mayEnd returns the earliest time at which the session can have ended, given that it ended before
+// the time before. Renewals that began later are ignored. by is the renewal that sets the bound.
 func (l *lease) mayEnd(before time.Duration) (at time.Duration, by history.Op) {
 	for _, o := range l.renewed {
 		if o.Call < before && o.Call+l.TTL >= at {
@@ -280,10 +283,10 @@ func (l *lease) mayEnd(before time.Duration) (at time.Duration, by history.Op) {
 	return min(at, l.destroyed), by
 }
 
-// judgeLeases holds what is known of the ends of sessions against their time to
-// live. clock tells when the ends in the log were.
+// checkLeases checks the observed ends of sessions against their TTLs. clock gives the times of the
+// ends that appear in the log.
 func judgeLeases(ops []history.Op, all map[string]*lease, clock *clockwork) (found []Anomaly) {
-	// gone is told of a session that had ended by a moment.
+	// gone checks a session that the request o shows to have ended by the time at.
 	gone := func(id string, at time.Duration, o history.Op) {
 		l := all[id]
 		if l == nil || l.destroyed < at {
@@ -316,7 +319,7 @@ func judgeLeases(ops []history.Op, all map[string]*lease, clock *clockwork) (fou
 				text := "nobody renews it, and it does not end"
 				if l := all[id]; l != nil {
 					found = append(found, anomaly("session never ends", text, l.renewed[len(l.renewed)-1], o))
-				} else { // whose maker got no answer
+				} else { // the response to its creation was lost
 					found = append(found, anomaly("session never ends", text, o))
 				}
 			}
@@ -332,31 +335,31 @@ func judgeLeases(ops []history.Op, all map[string]*lease, clock *clockwork) (fou
 	return found
 }
 
-// tenure follows the holders of locks through a log. Each key it is told of is
-// taken by acquire and given back by release alone.
+// lockChecker replays a log and tracks the holder of each lock. It assumes that clients write these
+// keys only with acquire and release.
 type tenure struct {
 	leases map[string]*lease
 	clock  *clockwork
-	grabs  map[string]history.Op // by the value they write
+	grabs  map[string]history.Op // acquire and release requests, by the value they write
 	keys   map[string]*tenant
-	whole  bool // the log begins with the cluster
+	whole  bool // the log goes back to the creation of the cluster
 	found  []Anomaly
 }
 
-// tenant is a key while a log is followed.
+// lockState is the state of one lock key during the replay.
 type tenant struct {
-	now Entry // Key is empty when there is none
-	// was says that now is what the log tells: before it began anything may have
-	// been.
+	now Entry // Key is empty if the key does not exist
+	// was is true if now is known. It is false until the key's first change in a log whose
+	// beginning has been compacted.
 	was bool
-	// lost is the session that lost it last by ending, delayed the first index at
-	// which one with a lock-delay did.
+	// lost is the last session that lost the lock by ending. delayed is the first index at which a
+	// session with a lock delay did so.
 	lost    *lease
 	delayed uint64
 	past    []Change
 }
 
-// newTenure prepares to follow a log.
+// newLockChecker returns a checker that is ready to replay the log l.
 func newTenure(ops []history.Op, all map[string]*lease, clock *clockwork, l Log) *tenure {
 	t := &tenure{leases: all, clock: clock, grabs: map[string]history.Op{}, keys: map[string]*tenant{}, whole: l.whole()}
 	for _, o := range ops {
@@ -377,7 +380,7 @@ func (t *tenure) broken(kind, text string, c Change, ops ...history.Op) {
 	t.found = append(t.found, anomaly(kind, fmt.Sprintf("%s at index %d: %s", c.KV.Key, c.Index, text), ops...))
 }
 
-// index follows the changes of one index.
+// index replays the changes of one index.
 func (t *tenure) index(changes []Change) {
 	var over []*lease
 	for _, c := range changes {
@@ -396,7 +399,8 @@ func (t *tenure) index(changes []Change) {
 	}
 }
 
-// change follows one change of a lock and returns the session whose end it shows.
+// change replays one change of a lock. If the change shows that a session ended, it returns that
+// session.
 func (t *tenure) change(key *tenant, c Change) (ended *lease) {
 	before, was := key.now, key.was
 	key.was, key.past = true, append(key.past, c)
@@ -444,7 +448,7 @@ func (t *tenure) change(key *tenant, c Change) (ended *lease) {
 	return ended
 }
 
-// makers are the requests that made sessions.
+// creations returns the requests that created the given sessions.
 func (t *tenure) makers(ids ...string) (ops []history.Op) {
 	for _, id := range ids {
 		if l := t.leases[id]; l != nil {
@@ -454,7 +458,7 @@ func (t *tenure) makers(ids ...string) (ops []history.Op) {
 	return ops
 }
 
-// over notes that a session ended with a change.
+// over records and checks that the change c was caused by the end of the session l.
 func (t *tenure) over(key *tenant, l *lease, c Change, behavior string) *lease {
 	if l.Behavior != behavior {
 		t.broken("behaviour", fmt.Sprintf("a session of behaviour %s ended by %s", l.Behavior, behavior), c, l.opened)
@@ -469,7 +473,7 @@ func (t *tenure) over(key *tenant, l *lease, c Change, behavior string) *lease {
 	return l
 }
 
-// taken judges that a session got a free lock.
+// taken checks a change in which a session acquired a free lock.
 func (t *tenure) taken(key *tenant, c Change) {
 	l := t.leases[c.KV.Session]
 	switch {
@@ -493,7 +497,7 @@ func (t *tenure) taken(key *tenant, c Change) {
 	}
 }
 
-// at is a lock as an index left it. ok is false when the log does not tell.
+// at returns the lock's entry at an index. ok is false if the log does not go back that far.
 func (t *tenant) at(index uint64, whole bool) (e Entry, ok bool) {
 	i := sort.Search(len(t.past), func(i int) bool { return t.past[i].Index > index })
 	switch {
@@ -505,7 +509,7 @@ func (t *tenant) at(index uint64, whole bool) (e Entry, ok bool) {
 	return t.past[i-1].KV, true
 }
 
-// answers holds what clients were told of locks against the log.
+// checkResponses checks the responses to acquire and release requests against the log.
 func (t *tenure) answers(ops []history.Op, l Log) (found []Anomaly) {
 	for _, o := range ops {
 		got, ok := o.Out.(Got)
@@ -531,9 +535,9 @@ func (t *tenure) answers(ops []history.Op, l Log) (found []Anomaly) {
 	return found
 }
 
-// judgeHolders holds what clients of sessions were told against the log, and against
-// each other. It follows the log, and calls also for each change when it has followed
-// the index of the change. ok is false before anybody was asked for the log.
+// checkHolders checks the responses to session and lock requests against the log and against each
+// other. It replays the log, and calls also for each change after it has replayed that change's
+// whole index. ok is false if no log has been recorded yet.
 func judgeHolders(ops []history.Op, also func(*tenure, Change)) (l Log, ok bool, found []Anomaly) {
 	l, ok, found = theLog(ops)
 	found = append(found, broken(ops)...)
@@ -550,11 +554,11 @@ func judgeHolders(ops []history.Op, also func(*tenure, Change)) (l Log, ok bool,
 		}
 	}
 	found = append(found, t.found...)
-	found = append(found, judgeLeases(ops, all, clock)...) // which knows now what has ended, and when
+	found = append(found, judgeLeases(ops, all, clock)...) // after the replay, which finds out when sessions ended
 	return l, true, append(found, t.answers(ops, l)...)
 }
 
-// sessionIndex is the index that a request of a client of sessions was answered with.
+// sessionIndex returns the index in the response to a session or lock request, if there is one.
 func sessionIndex(o history.Op) (uint64, bool) {
 	switch out := o.Out.(type) {
 	case Opened:

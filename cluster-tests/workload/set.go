@@ -13,13 +13,13 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Set is a set of numbers to which clients add, each number once, and which they
-// read whole. The promise: what was acknowledged is there for ever after, for every
-// consistent read that began later; what was refused never is; nothing is there
-// that nobody added; and at the end all nodes have the same.
+// Set is a workload in which clients add unique numbers to a set and read the whole set. It checks
+// that an acknowledged number appears in every consistent read that begins later, that a rejected
+// number never appears, that no number appears unless it was added, and that this holds at every
+// node in the end.
 type Set struct{}
 
-// NewSet makes the workload.
+// NewSet returns a new Set workload.
 func NewSet() *Set { return &Set{} }
 
 // Name implements Workload.
@@ -28,7 +28,7 @@ func (*Set) Name() string { return "set" }
 // Setup implements Workload.
 func (*Set) Setup(context.Context, *Env) error { return nil }
 
-// Clients implements Workload: of three requests two add and one reads.
+// Clients implements Workload. Two thirds of the requests add a number, and the rest read the set.
 func (s *Set) Clients(ctx context.Context, e *Env) {
 	e.each(e.Clients, func(id int) {
 		r := e.Rand(s.Name(), id)
@@ -75,7 +75,7 @@ func (s *Set) read(ctx context.Context, e *Env, n *Node, client int) history.Out
 	}, http.StatusNotFound)
 }
 
-// Finish implements Workload: a read at each node.
+// Finish implements Workload. It reads the set at every node.
 func (s *Set) Finish(ctx context.Context, e *Env) error {
 	for i, n := range e.Nodes {
 		s.read(ctx, e, n, e.Clients+i)
@@ -87,7 +87,7 @@ func (s *Set) Finish(ctx context.Context, e *Env) error {
 func (*Set) Check(ops []history.Op) []Anomaly {
 	found := broken(ops)
 	adds := map[int]history.Op{}
-	var acknowledged []history.Op // adds, by their return
+	var acknowledged []history.Op // sorted by return time
 	highest := 0
 	for _, o := range ops {
 		if o.Name == "add" {
@@ -98,7 +98,7 @@ func (*Set) Check(ops []history.Op) []Anomaly {
 			}
 		}
 	}
-	has := make([]bool, highest+1) // what a read has of what was ever added
+	has := make([]bool, highest+1) // the numbers in the current read
 	slices.SortStableFunc(acknowledged, func(a, b history.Op) int { return cmp.Compare(a.Return, b.Return) })
 	for _, read := range ops {
 		seen, ok := read.Out.([]int)

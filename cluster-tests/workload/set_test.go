@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestSetJudgeFindsWhatIsLostAndWhatCameFromNowhere(t *testing.T) {
+func TestSetCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		make  func(m *made)
@@ -33,7 +33,7 @@ func TestSetJudgeFindsWhatIsLostAndWhatCameFromNowhere(t *testing.T) {
 	}
 }
 
-func TestSetJudgeIsQuickOnLongHistories(t *testing.T) {
+func TestSetCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	var numbers []int
 	for i := range 15_000 {

@@ -15,7 +15,7 @@ type txnOp struct {
 	Index     uint64 `json:",omitempty"`
 }
 
-// txnBody is the body of PUT /v1/txn.
+// txnBody returns the request body for PUT /v1/txn.
 func txnBody(ops ...txnOp) []byte {
 	type element struct{ KV txnOp }
 	elements := make([]element, len(ops))
@@ -29,8 +29,7 @@ func txnBody(ops ...txnOp) []byte {
 	return body
 }
 
-// txn sends a transaction. mode is how it reads if it writes nothing: one of
-// readModes.
+// txn sends a transaction. mode is one of readModes, and matters only for a read-only transaction.
 func (n *Node) txn(ctx context.Context, mode string, ops []txnOp) (Answer, error) {
 	path := "/v1/txn"
 	if mode != byDefault {
@@ -39,8 +38,8 @@ func (n *Node) txn(ctx context.Context, mode string, ops []txnOp) (Answer, error
 	return n.Do(ctx, http.MethodPut, path, txnBody(ops...))
 }
 
-// Modes of a read. What names none is answered by a voter as the leader saw it up
-// to 100 ms ago, and by a learner from its own copy.
+// The read modes, as query parameters. Without a parameter, a voter returns the leader's state of
+// at most 100 ms ago, and a learner returns its local state.
 const (
 	byDefault  = ""
 	consistent = "consistent"
@@ -49,7 +48,7 @@ const (
 
 var readModes = []string{byDefault, consistent, stale}
 
-// results are what the operations of a transaction gave.
+// results parses the entries in the response to a transaction.
 func (a Answer) results() ([]Entry, error) {
 	var reply struct {
 		Results []struct{ KV *Entry }

@@ -13,35 +13,39 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Watches reads keys and prefixes by blocking queries, at every node and in every
-// mode, each with the index of the answer before, at the same node or at another one,
-// while few writers change little.
+// Watches is a workload that watches keys and prefixes with blocking queries, at every node and in
+// every read mode, while a few clients write slowly. Each query passes the index of the previous
+// response, which may have come from another node.
 //
-// The promise: an answer is the state at its X-Holdfast-Applied, and its index that
-// of the last change of what was read, neither older nor newer. What a node answers
-// never goes back. A consistent answer has all that was acknowledged before the
-// request, one in the default mode all but the last 100 ms. Who waits is woken: an
-// answer does not speak of a moment long after the node had what was waited for. And
-// when all is over, everybody sees the last value soon.
+// It checks that:
+//
+//   - A response is the state at its X-Holdfast-Applied, and its index is exactly that of the last
+//     change to the keys that were read.
+//   - The revisions in a node's responses never decrease.
+//   - A consistent response includes every write acknowledged before the request. A default
+//     response may miss only the last 100 ms.
+//   - A query is woken: it does not return long after the node had the change that it was waiting
+//     for.
+//   - At the end, every watcher soon sees the final value.
 type Watches struct{}
 
-// NewWatches makes the workload.
+// NewWatches returns a new Watches workload.
 func NewWatches() *Watches { return &Watches{} }
 
 // Name implements Workload.
 func (*Watches) Name() string { return "watches" }
 
 const (
-	watchDirs, watchKeys = 2, 3 // in each
-	// watchersPerNode begin at each node.
+	watchDirs, watchKeys = 2, 3 // prefixes, and keys per prefix
+	// watchersPerNode is the number of watchers that start at each node.
 	watchersPerNode = 2
-	// awakening is how long a node may take to answer who waits, while it answers
-	// others. It leaves room for a machine that does much else.
+	// wakeLimit is how long a node may take to wake a blocking query while it is serving other
+	// requests. It allows for a heavily loaded machine.
 	awakening = 3 * time.Second
 )
 
-// Wait is a read that waits for an index above Index. Mode is the one that counts:
-// on a learner the default is stale.
+// Wait is the Op.In of a blocking query that waits for an index above Index. Mode is the effective
+// read mode, so a default read at a learner is recorded as stale.
 type Wait struct {
 	Target string // a key, or a prefix if it ends with a slash
 	Mode   string
@@ -49,7 +53,7 @@ type Wait struct {
 	For    time.Duration
 }
 
-// Woken is the answer to a Wait.
+// WaitResult is the Op.Out of a blocking query.
 type Woken struct {
 	Index, Applied uint64
 	Entries        []Entry
@@ -88,13 +92,13 @@ func (w *Watches) write(ctx context.Context, e *Env, id int) {
 		}
 		e.edit(ctx, n, w.Name(), id, edit)
 		release()
-		// So rarely that who waits does wait, and is not woken by the next change
-		// when this one was missed.
+		// Write rarely, so that the queries really block and a missed wake-up is not hidden by the
+		// next change.
 		Rest(ctx, time.Duration(r.Int64N(int64(40*max(e.Think, 10*time.Millisecond)))))
 	}
 }
 
-// watch follows one thing after the other.
+// watch runs a client that watches one random key or prefix after another.
 func (w *Watches) watch(ctx context.Context, e *Env, id int, n *Node) {
 	r := e.Rand(w.Name(), id)
 	for ctx.Err() == nil {
@@ -124,7 +128,7 @@ func (w *Watches) watch(ctx context.Context, e *Env, id int, n *Node) {
 	}
 }
 
-// wait makes one blocking query.
+// wait sends and records one blocking query.
 func (w *Watches) wait(ctx context.Context, e *Env, n *Node, client int, in Wait) (seen Woken, ok bool) {
 	path := Key(in.Target) + fmt.Sprintf("?index=%d&wait=%v", in.Index, in.For)
 	if strings.HasSuffix(in.Target, "/") {
@@ -152,8 +156,8 @@ func (w *Watches) wait(ctx context.Context, e *Env, n *Node, client int, in Wait
 	return seen, ok
 }
 
-// Finish implements Workload: at each node somebody waits for everything, it is
-// written a last time, and everybody sees that.
+// Finish implements Workload. It starts a watch on every key and prefix at every node, writes a
+// final value to every key, and records whether each watch sees it.
 func (w *Watches) Finish(ctx context.Context, e *Env) error {
 	var targets []string
 	for d := range watchDirs {
@@ -230,8 +234,8 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 	for _, s := range answering {
 		s.settle()
 	}
-	// Puts alone make the index that they are answered with: a delete of nothing is
-	// answered with what was last.
+	// Only a put is sure to create the index in its response. A delete of a missing key returns the
+	// current index.
 	clock := newClockwork(ops, func(o history.Op) (uint64, bool) {
 		i, ok := o.Out.(uint64)
 		edits, _ := o.In.([]Edit)
@@ -265,7 +269,8 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 		if what := past.wrong(in.Target, seen); what != "" {
 			found = append(found, anomaly("not the state it says", what, o))
 		}
-		// Answers long after the fact, of what needs no leader.
+		// Look for a late wake-up. Only stale queries are checked, because the others may be
+		// waiting for a leader.
 		if wake := past.next(in.Target, in.Index); in.Mode == stale && in.Index > 0 && wake > 0 && wake <= seen.Applied {
 			at := max(answering[o.Teller()].answered.first(wake), o.Call)
 			proof := answering[o.Teller()].firstAnswerTo(at + awakening)
@@ -277,10 +282,12 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-// wrong says what is wrong with an answer, by the log; empty when nothing is.
+// wrong compares the response to a blocking query with the log. It describes a mismatch, or returns
+// "".
 func (p *past) wrong(target string, seen Woken) string {
 	index, what := p.differs(target, seen.Applied, seen.Entries)
-	// Of what never was, or of a key that is no more, the index may be that of all keys.
+	// For a target that never existed, or a deleted key, the index may be that of the whole key
+	// space.
 	none := index == 0 || len(seen.Entries) == 0 && !strings.HasSuffix(target, "/")
 	switch {
 	case what != "":

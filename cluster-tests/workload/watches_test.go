@@ -8,7 +8,7 @@ import (
 
 const aKey, aDir = "watches/0/0", "watches/0/"
 
-// waited is a read that waited at n1.
+// waited adds a blocking query at n1.
 func (m *made) waited(call, ret time.Duration, in Wait, index, applied uint64, entries ...Change) {
 	seen := Woken{Index: index, Applied: applied}
 	for _, c := range entries {
@@ -17,11 +17,11 @@ func (m *made) waited(call, ret time.Duration, in Wait, index, applied uint64, e
 	m.op(call, ret, "wait", in, seen)
 }
 
-func TestWatchesJudgeFindsWhoIsNotWokenOrMisled(t *testing.T) {
+func TestWatchesCheck_FindsEachAnomaly(t *testing.T) {
 	local := func(target string, index uint64) Wait { return Wait{target, stale, index, time.Minute} }
 	one, two := changed(2, aKey, "0.0", "", 0), changed(4, aKey, "0.1", "", 0)
-	// A key is written at 2 and 4, another one under the same prefix at 3, and
-	// something else meanwhile and later.
+	// One key is written at indexes 2 and 4, another key under the same prefix at 3, and an
+	// unrelated key at 20.
 	other := changed(3, "watches/0/1", "0.2", "", 0)
 	log := []Change{one, other, two, changed(20, "watches/1/0", "0.3", "", 0)}
 	written := func(m *made) {
@@ -98,7 +98,7 @@ func TestWatchesJudgeFindsWhoIsNotWokenOrMisled(t *testing.T) {
 	}
 }
 
-func TestWatchesJudgeIsQuick(t *testing.T) {
+func TestWatchesCheck_HandlesLongHistories(t *testing.T) {
 	var m made
 	var log []Change
 	for i := range 10_000 {

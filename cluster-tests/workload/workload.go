@@ -1,12 +1,12 @@
-// Package workload holds the clients that put a cluster to the test, each kind
-// together with the judge of the promise it is about.
+// Package workload provides the client workloads that test a cluster, each with a checker for the
+// guarantees that it exercises.
 //
-// A workload knows the cluster by its HTTP API alone, through one http.Client per
-// node. So the same code runs against processes, against containers, and against
-// a cluster in virtual time whose network is in memory. Its judge sees nothing but
-// the history: what was asked, what was answered, and when.
+// A workload uses only the HTTP API, through one http.Client per node. The same code therefore runs
+// against processes, containers, and simulated clusters with an in-memory network. A checker sees
+// only the history: the requests, their responses, and their times.
 //
-// What a judge may demand is written in docs/API.md and at the top of each file.
+// The guarantees that the checkers enforce are described in docs/API.md and in the comment on each
+// workload type.
 package workload
 
 import (
@@ -20,35 +20,37 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
 )
 
-// Workload is a kind of client and the judge of what it saw. A value serves one run.
+// Workload is a set of clients together with the checker for their history. A value is used for
+// only one run.
 type Workload interface {
-	// Name is a short word, the same for every run. Keys of a workload begin with
-	// it and a slash, so that several can run beside each other.
+	// Name returns a short, constant name. All keys of the workload start with this name and a
+	// slash, so that several workloads can share a cluster.
 	Name() string
-	// Setup writes what the clients start from, on a cluster without faults.
+	// Setup prepares the initial state. It is called before any fault is injected.
 	Setup(ctx context.Context, e *Env) error
-	// Clients runs the clients and returns when ctx has ended and all of them have.
+	// Clients runs the clients. It returns after ctx is done and all clients have stopped.
 	Clients(ctx context.Context, e *Env)
-	// Finish makes the last reads, when the cluster is whole and level again.
+	// Finish makes the final requests. It is called after all faults are healed and the nodes are
+	// in sync.
 	Finish(ctx context.Context, e *Env) error
-	// Check judges the history of this workload alone.
+	// Check returns the anomalies in ops, which holds only this workload's requests.
 	Check(ops []history.Op) []Anomaly
 }
 
-// Anomaly is a broken promise.
+// Anomaly is a violation of a guarantee.
 type Anomaly struct {
 	Workload string `json:"workload"`
-	// Kind is a short name: "G-single", "lost update", "read of the past".
+	// Kind is a short name, such as "G-single", "lost update" or "read of the past".
 	Kind string `json:"kind"`
-	// Text says what was seen, for a person who knows the API.
+	// Text describes the violation for a reader who knows the API.
 	Text string `json:"text"`
-	// Ops are the requests that show it.
+	// Ops holds the IDs of the requests that show the violation.
 	Ops []int `json:"ops"`
 }
 
 func (a Anomaly) String() string { return fmt.Sprintf("%s: %s: %s", a.Workload, a.Kind, a.Text) }
 
-// anomaly makes an Anomaly of the requests that show it, whose text ends with them.
+// anomaly returns an Anomaly for the given requests, and appends their descriptions to its text.
 func anomaly(kind, text string, ops ...history.Op) Anomaly {
 	a := Anomaly{Kind: kind, Text: text}
 	for _, o := range ops {
@@ -59,33 +61,34 @@ func anomaly(kind, text string, ops ...history.Op) Anomaly {
 	return a
 }
 
-// Env is what a workload runs in.
+// Env is the environment in which workloads run.
 type Env struct {
-	// Nodes are all members, running or not, in a fixed order.
+	// Nodes lists all members, running or not, in a fixed order.
 	Nodes []*Node
-	// History takes what is done and seen.
+	// History records the requests and their outcomes.
 	History *history.History
-	// Seed decides what each client does, though not how fast.
+	// Seed determines the random choices of each client, but not their timing.
 	Seed uint64
 	// Think is the mean time a client waits between two requests.
 	Think time.Duration
-	// Clients is how many a workload has, more or less.
+	// Clients is the approximate number of clients per workload.
 	Clients int
 
 	mu    sync.Mutex
-	asked map[*Node]int  // clients that wait for a node now
-	left  map[*Node]bool // nodes that are left alone
-	queue []*turn        // clients that wait for any node, by their arrival
+	asked map[*Node]int  // number of requests in flight to each node
+	left  map[*Node]bool // nodes that Pick must not choose
+	queue []*turn        // clients waiting in Pick, in order of arrival
 }
 
-// turn is a client that waits for one of some nodes.
+// turn is a client that is waiting for one of the given nodes to become available.
 type turn struct {
 	nodes []*Node
 	rand  *rand.Rand
-	got   chan *Node // holds one
+	got   chan *Node // has capacity 1
 }
 
-// Rand is the source of a client's choices, the same for the same seed.
+// Rand returns a random source for one client. The same seed, workload and client give the same
+// sequence.
 func (e *Env) Rand(workload string, client int) *rand.Rand {
 	h := e.Seed
 	for _, b := range []byte(workload) {
@@ -94,21 +97,22 @@ func (e *Env) Rand(workload string, client int) *rand.Rand {
 	return rand.New(rand.NewPCG(h, uint64(client)))
 }
 
-// Voters and Learners are the nodes that do, or do not, vote at the start.
+// Voters returns the nodes that are voters at the start of the run.
 func (e *Env) Voters() []*Node {
 	return slices.DeleteFunc(slices.Clone(e.Nodes), func(n *Node) bool { return !n.Voter })
 }
+// Learners returns the nodes that are not voters at the start of the run.
 func (e *Env) Learners() []*Node {
 	return slices.DeleteFunc(slices.Clone(e.Nodes), func(n *Node) bool { return n.Voter })
 }
 
-// atOnce is how many clients ask one node at the same time, so that a node that
-// hangs holds up few of them and the others go on. Each waits for what it has sent.
+// maxPerNode limits the number of clients with a request in flight to one node. A node that hangs
+// then blocks only a few clients, and the others continue.
 const atOnce = 3
 
-// Pick chooses one of nodes to ask, and counts the client as waiting for it until
-// release is called. When all are asked by enough others it waits for its turn, so
-// that clients who ask all the time keep nobody out; ok is false once ctx has ended.
+// Pick chooses a random node from nodes, and reserves a request slot at it until release is called.
+// If all the nodes are busy, clients wait in order of arrival, so that fast clients cannot starve
+// slow ones. ok is false if ctx is done.
 func (e *Env) Pick(ctx context.Context, r *rand.Rand, nodes []*Node) (n *Node, release func(), ok bool) {
 	if ctx.Err() != nil {
 		return nil, nil, false
@@ -141,7 +145,7 @@ func (e *Env) release(n *Node) {
 	e.serve()
 }
 
-// serve gives nodes to those who wait for one, in their order. Called with mu held.
+// serve assigns available nodes to the waiting clients, in order. The caller holds mu.
 func (e *Env) serve() {
 	if e.asked == nil {
 		e.asked = map[*Node]int{}
@@ -158,8 +162,8 @@ func (e *Env) serve() {
 	})
 }
 
-// Leave keeps Pick from choosing a node, and returns when no client that chose it
-// waits for it any more or ctx has ended. ComeBack ends that.
+// Leave stops Pick from choosing a node. It returns when the node's request slots have all been
+// released, or when ctx is done.
 func (e *Env) Leave(ctx context.Context, n *Node) {
 	for e.leave(n) > 0 && ctx.Err() == nil {
 		Rest(ctx, 5*time.Millisecond)
@@ -176,7 +180,7 @@ func (e *Env) leave(n *Node) (asked int) {
 	return e.asked[n]
 }
 
-// ComeBack lets clients choose a node again.
+// ComeBack lets Pick choose an excluded node again.
 func (e *Env) ComeBack(n *Node) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -184,7 +188,7 @@ func (e *Env) ComeBack(n *Node) {
 	e.serve()
 }
 
-// Pause is a client's time to think: between nothing and twice Think.
+// Pause waits for a client's think time, a random duration between zero and twice Think.
 func (e *Env) Pause(ctx context.Context, r *rand.Rand) {
 	if e.Think > 0 {
 		Rest(ctx, time.Duration(r.Int64N(int64(2*e.Think))))
@@ -201,9 +205,9 @@ func Rest(ctx context.Context, d time.Duration) {
 	}
 }
 
-// loop is a client that makes one request after the other, numbered from 0, each at one
-// of nodes, until ctx ends. When request says that it was not decided the client rests a
-// moment before it thinks, so that refusals, which come at once, do not make it spin.
+// loop runs one client until ctx is done. It repeatedly picks one of nodes and calls request with a
+// sequence number that starts at 0. After an undecided request it adds a short pause, so that
+// instant failures do not make the client spin.
 func (e *Env) loop(ctx context.Context, r *rand.Rand, nodes []*Node, request func(n *Node, seq int) (decided bool)) {
 	for seq := 0; ; seq++ {
 		n, release, ok := e.Pick(ctx, r, nodes)
@@ -219,7 +223,7 @@ func (e *Env) loop(ctx context.Context, r *rand.Rand, nodes []*Node, request fun
 	}
 }
 
-// each runs n clients, numbered from 0, and returns when all have.
+// each runs n clients concurrently, numbered from 0, and waits for all of them.
 func (e *Env) each(n int, client func(id int)) {
 	var running sync.WaitGroup
 	for id := range n {
@@ -228,7 +232,7 @@ func (e *Env) each(n int, client func(id int)) {
 	running.Wait()
 }
 
-// All makes one of each workload.
+// All returns a new instance of every workload.
 func All() []Workload {
 	return []Workload{
 		NewSet(), NewRegister(), NewJournal(), NewCounter(), NewCausal(), NewAppend(), NewBank(), NewLongFork(),
@@ -236,14 +240,14 @@ func All() []Workload {
 	}
 }
 
-// Alone says whether a workload can only run alone on a cluster, since what it does
-// breaks the promises that others judge. Such a workload has the method Alone.
+// Alone reports whether a workload must have a cluster to itself, because it violates the
+// guarantees that other workloads check. Such a workload has an Alone method that returns true.
 func Alone(w Workload) bool {
 	a, ok := w.(interface{ Alone() bool })
 	return ok && a.Alone()
 }
 
-// Run is a set of workloads at work on one cluster.
+// Run is a set of workloads running against one cluster.
 type Run struct {
 	env       *Env
 	workloads []Workload
@@ -251,7 +255,7 @@ type Run struct {
 	running   sync.WaitGroup
 }
 
-// Start sets workloads up, one after the other, and starts their clients.
+// Start sets up the workloads one after another, and then starts their clients.
 func Start(ctx context.Context, e *Env, workloads ...Workload) (*Run, error) {
 	for _, w := range workloads {
 		if err := w.Setup(ctx, e); err != nil {
@@ -266,14 +270,14 @@ func Start(ctx context.Context, e *Env, workloads ...Workload) (*Run, error) {
 	return r, nil
 }
 
-// Stop ends the clients and waits for them: each for the answer it waits for.
+// Stop stops the clients, and waits until their requests in flight have finished.
 func (r *Run) Stop() {
 	r.end()
 	r.running.Wait()
 }
 
-// Judge makes the last reads of each workload on the whole and level cluster and
-// returns all anomalies. The error says that the last reads could not be made.
+// Judge calls Finish on each workload and returns all anomalies. The cluster must be healed and in
+// sync. An error means that the final requests failed.
 func (r *Run) Judge(ctx context.Context) ([]Anomaly, error) {
 	for _, w := range r.workloads {
 		if err := w.Finish(ctx, r.env); err != nil {
@@ -283,7 +287,8 @@ func (r *Run) Judge(ctx context.Context) ([]Anomaly, error) {
 	return r.Check(), nil
 }
 
-// Rewound leaves only those workloads to be judged that promise something of a cluster which has rightly lost writes.
+// Rewound tells the run that the cluster has legitimately lost writes, for example through a
+// restore. Only the workloads whose guarantees still hold are then checked.
 func (r *Run) Rewound() {
 	r.workloads = slices.DeleteFunc(slices.Clone(r.workloads), func(w Workload) bool {
 		b, ok := w.(*Backups)
@@ -294,7 +299,7 @@ func (r *Run) Rewound() {
 	})
 }
 
-// Check judges what was recorded so far.
+// Check returns the anomalies in the history recorded so far.
 func (r *Run) Check() (found []Anomaly) {
 	for _, w := range r.workloads {
 		shown := map[string]int{}
@@ -309,6 +314,6 @@ func (r *Run) Check() (found []Anomaly) {
 	return found
 }
 
-// mostAnomalies are shown of one kind and workload: one lost write may be missed by a
-// thousand reads.
+// maxAnomalies limits the reported anomalies of one kind per workload, because a single lost write
+// may be missed by a thousand reads.
 const mostAnomalies = 5

@@ -7,17 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// yield has this process take its turns on the processors like a batch job (SCHED_BATCH in
-// sched(7)), until the returned function is called. Else each answer interrupts the server
-// that sends it, if they share a processor: a closed loop then reads one answer at a time,
-// and measures how the kernel switches between the two.
-func yield() (end func()) {
+// useBatchScheduling switches this process to the SCHED_BATCH policy (see sched(7)) until the
+// returned function is called. Without it, each response preempts the server that sends it whenever
+// both share a CPU. A closed loop would then read one response at a time and mostly measure context
+// switches.
+func useBatchScheduling() (end func()) {
 	schedule(unix.SCHED_BATCH)
 	return func() { schedule(unix.SCHED_NORMAL) }
 }
 
-// schedule gives all threads of the process a scheduling policy, and with them those that
-// they will start. One that cannot have it keeps its own.
+// schedule sets the scheduling policy of all threads of the process. Threads started later inherit
+// it. A thread whose policy cannot be changed keeps its old one.
 func schedule(policy uint32) {
 	eachThread(func(id int, attr *unix.SchedAttr) {
 		attr.Policy = policy
@@ -25,7 +25,7 @@ func schedule(policy uint32) {
 	})
 }
 
-// eachThread calls f with each thread of the process and how it is scheduled.
+// eachThread calls f with the ID and scheduling attributes of each thread of the process.
 func eachThread(f func(id int, attr *unix.SchedAttr)) {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
@@ -36,7 +36,7 @@ func eachThread(f func(id int, attr *unix.SchedAttr)) {
 		if err != nil {
 			continue
 		}
-		if attr, err := unix.SchedGetAttr(id, 0); err == nil { // else it has ended
+		if attr, err := unix.SchedGetAttr(id, 0); err == nil { // fails if the thread has exited
 			f(id, attr)
 		}
 	}

@@ -14,7 +14,7 @@ func policies() map[uint32]int {
 	return count
 }
 
-func TestAClosedLoopDoesNotInterruptTheServers(t *testing.T) {
+func TestRun_UsesBatchSchedulingOnlyInClosedLoop(t *testing.T) {
 	for _, c := range []struct {
 		rate float64
 		want uint32

@@ -2,5 +2,5 @@
 
 package bench
 
-// yield does nothing: there is no such policy.
+// useBatchScheduling does nothing, because only Linux has a batch scheduling policy.
 func yield() (end func()) { return func() {} }

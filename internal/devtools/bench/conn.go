@@ -20,15 +20,15 @@ import (
 	"github.com/holdfast-db/holdfast/internal/httpwire/lockstep"
 )
 
-// address is where a server is.
+// address is a parsed server address.
 type address struct {
 	given string // as the user wrote it
 	host  string // host:port
 	tls   bool
-	conf  *tls.Config // nil: the system's authorities are trusted
+	conf  *tls.Config // nil means that the system's CAs are trusted
 }
 
-// parseAddress reads host:port, or a URL without a path. A port that is not given is port.
+// parseAddress parses host:port or a URL without a path. If given has no port, it uses port.
 func parseAddress(given, port string) (address, error) {
 	text := strings.TrimSpace(given)
 	if !strings.Contains(text, "://") {
@@ -45,25 +45,25 @@ func parseAddress(given, port string) (address, error) {
 	return address{given: strings.TrimSpace(given), host: net.JoinHostPort(u.Hostname(), port), tls: u.Scheme == "https"}, nil
 }
 
-// Conn is an HTTP/1.1 connection that has one request under way at a time, reduced to what
-// load needs. After an error it is of no use any more.
+// Conn is a minimal HTTP/1.1 client connection for generating load. It has one request in flight at
+// a time, and must not be used after an error.
 type Conn struct {
 	net.Conn
-	// Index is the X-Consul-Index of the last answer that had one.
+	// Index is the X-Consul-Index of the last response that had this header.
 	Index uint64
 
-	turns turns
-	in    *bufio.Reader // of turns
-	head  head
-	body  []byte // of the last answer, until the next request
+	reader exchangeReader
+	in     *bufio.Reader // reads from reader
+	head   head
+	body   []byte // body of the last response, valid until the next request
 }
 
-// head is what of an answer's head matters.
+// head holds the parts of a response header that the benchmark needs.
 type head struct {
 	status  int
-	length  int64 // of the body; -1 when the head does not say
-	chunked bool  // then length does not count
-	closes  bool  // the server closes the connection after this answer
+	length  int64 // body length, or -1 if there is no Content-Length
+	chunked bool  // if set, length is ignored
+	closes  bool  // the server closes the connection after this response
 }
 
 // Dial connects to a server at host:port.
@@ -71,7 +71,7 @@ func Dial(host string, timeout time.Duration) (*Conn, error) {
 	return dial(address{host: host}, time.Now().Add(timeout))
 }
 
-// dial connects to a server, within a deadline.
+// dial connects to a server, or fails at the deadline.
 func dial(a address, deadline time.Time) (*Conn, error) {
 	d := &net.Dialer{Deadline: deadline}
 	var c net.Conn
@@ -88,19 +88,20 @@ func dial(a address, deadline time.Time) (*Conn, error) {
 }
 
 func newConn(nc net.Conn) *Conn {
-	c := &Conn{Conn: nc, turns: turns{conn: nc, socket: lockstep.Of(nc, nil)}}
-	c.in = bufio.NewReaderSize(&c.turns, 4<<10)
+	c := &Conn{Conn: nc, reader: exchangeReader{conn: nc, socket: lockstep.Of(nc, nil)}}
+	c.in = bufio.NewReaderSize(&c.reader, 4<<10)
 	return c
 }
 
-// turns reads answers, and sends a request with the first read of its answer.
-type turns struct {
+// exchangeReader reads responses from a connection. If a request is pending, the next Read sends it
+// before it waits for the response, which lets package lockstep save a system call.
+type exchangeReader struct {
 	conn    net.Conn
 	socket  *lockstep.Socket // may be nil
 	request []byte
 }
 
-func (t *turns) Read(b []byte) (int, error) {
+func (t *exchangeReader) Read(b []byte) (int, error) {
 	if request := t.request; request != nil {
 		t.request = nil
 		written, n, _ := t.socket.Exchange(request, b)
@@ -116,23 +117,24 @@ func (t *turns) Read(b []byte) (int, error) {
 	return t.conn.Read(b)
 }
 
-// Do sends a request, the bytes of it as they go over the wire, and reads the answer to it, both
-// within the deadline; the zero time is none. A status that tells of a failure is no error.
+// Do sends a request, given in wire format, and reads the response. Both must finish before the
+// deadline; the zero time means no deadline. An HTTP error status is not returned as an error.
 func (c *Conn) Do(request []byte, deadline time.Time) (status int, err error) {
-	if err := c.ask(request, deadline); err != nil {
+	if err := c.sendRequest(request, deadline); err != nil {
 		return 0, err
 	}
 	return c.head.status, c.readBody()
 }
 
-// ask is Do up to the body of the answer.
-func (c *Conn) ask(request []byte, deadline time.Time) error {
+// sendRequest sends a request and reads the response header, but not the body.
+func (c *Conn) sendRequest(request []byte, deadline time.Time) error {
 	if err := c.SetDeadline(deadline); err != nil {
 		return err
 	}
-	// A server may refuse a new connection before it is asked anything.
-	if c.turns.socket != nil && c.head.status != 0 && c.in.Buffered() == 0 {
-		c.turns.request = request
+	// The first request is written directly, because a server may reject a new connection before it
+	// has received any request.
+	if c.reader.socket != nil && c.head.status != 0 && c.in.Buffered() == 0 {
+		c.reader.request = request
 	} else if _, err := c.Write(request); err != nil {
 		return err
 	}
@@ -140,13 +142,13 @@ func (c *Conn) ask(request []byte, deadline time.Time) error {
 		if err := c.readHead(); err != nil {
 			return err
 		}
-		if c.head.status >= 200 { // what is below only says that the answer is to come
+		if c.head.status >= 200 { // skip 1xx responses
 			return nil
 		}
 	}
 }
 
-var errAnswer = errors.New("answer not understood")
+var errBadResponse = errors.New("answer not understood")
 
 func (c *Conn) readHead() error {
 	c.head = head{length: -1}
@@ -155,11 +157,11 @@ func (c *Conn) readHead() error {
 		return err
 	}
 	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) {
-		return fmt.Errorf("%w: status line %.40q", errAnswer, line)
+		return fmt.Errorf("%w: status line %.40q", errBadResponse, line)
 	}
 	c.head.closes = line[7] == '0'
 	if c.head.status, err = strconv.Atoi(string(line[9:12])); err != nil {
-		return fmt.Errorf("%w: status line %.40q", errAnswer, line)
+		return fmt.Errorf("%w: status line %.40q", errBadResponse, line)
 	}
 	for {
 		if line, err = c.readLine(); err != nil {
@@ -175,17 +177,18 @@ func (c *Conn) readHead() error {
 	}
 }
 
-// field takes note of a field of the head. Most are told apart by the length of their name.
+// field records one header field. It compares the length of the name first, which rules out most
+// fields cheaply.
 func (c *Conn) field(name, value []byte) (err error) {
 	is := func(known string) bool { return len(name) == len(known) && strings.EqualFold(string(name), known) }
 	switch {
 	case is("Content-Length"):
 		if c.head.length, err = strconv.ParseInt(string(value), 10, 63); err != nil || c.head.length < 0 {
-			return fmt.Errorf("%w: Content-Length %.40q", errAnswer, value)
+			return fmt.Errorf("%w: Content-Length %.40q", errBadResponse, value)
 		}
 	case is("X-Consul-Index"):
 		if c.Index, err = strconv.ParseUint(string(value), 10, 64); err != nil {
-			return fmt.Errorf("%w: X-Consul-Index %.40q", errAnswer, value)
+			return fmt.Errorf("%w: X-Consul-Index %.40q", errBadResponse, value)
 		}
 	case is("Transfer-Encoding"):
 		c.head.chunked = strings.EqualFold(string(value), "chunked")
@@ -195,12 +198,12 @@ func (c *Conn) field(name, value []byte) (err error) {
 	return nil
 }
 
-// readLine returns a line without its end, valid until the next read.
+// readLine returns the next line without its line ending. The result is valid until the next read.
 func (c *Conn) readLine() ([]byte, error) {
 	line, err := c.in.ReadSlice('\n')
 	switch {
 	case errors.Is(err, bufio.ErrBufferFull):
-		return nil, fmt.Errorf("%w: a line of the head is longer than %d bytes", errAnswer, c.in.Size())
+		return nil, fmt.Errorf("%w: a line of the head is longer than %d bytes", errBadResponse, c.in.Size())
 	case errors.Is(err, io.EOF) && len(line) > 0:
 		return nil, io.ErrUnexpectedEOF
 	case err != nil:
@@ -219,7 +222,7 @@ func (c *Conn) readBody() error {
 		if err := c.readAll(httputil.NewChunkedReader(c.in)); err != nil {
 			return err
 		}
-		for { // what may follow the last chunk
+		for { // skip the trailers
 			line, err := c.readLine()
 			if err != nil || len(line) == 0 {
 				return err
@@ -229,13 +232,13 @@ func (c *Conn) readBody() error {
 		c.body = slices.Grow(c.body, int(h.length))[:h.length]
 		_, err := io.ReadFull(c.in, c.body)
 		return err
-	default: // it ends with the connection
+	default: // the body lasts until the connection is closed
 		h.closes = true
 		return c.readAll(c.in)
 	}
 }
 
-// readAll reads what there is into body.
+// readAll appends the rest of r to c.body.
 func (c *Conn) readAll(r io.Reader) error {
 	for {
 		c.body = slices.Grow(c.body, 512)
@@ -250,23 +253,24 @@ func (c *Conn) readAll(r io.Reader) error {
 	}
 }
 
-// refusal is an answer that tells of a failure where there is no dialect to judge it.
-type refusal struct{ trouble string }
+// responseError is an error response to a request that no dialect classifies, such as a watch or
+// the initial server check.
+type responseError struct{ failure string }
 
-func (r *refusal) Error() string { return r.trouble }
+func (r *responseError) Error() string { return r.failure }
 
-// troubleOf names why a request has no answer.
-func troubleOf(err error) string {
-	var refused *refusal
+// failureOf returns the label under which a failed request is counted in the results.
+func failureOf(err error) string {
+	var refused *responseError
 	switch {
 	case errors.As(err, &refused):
-		return refused.trouble
+		return refused.failure
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return "no answer in time"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "connection refused"
-	case errors.Is(err, errAnswer):
-		return errAnswer.Error()
+	case errors.Is(err, errBadResponse):
+		return errBadResponse.Error()
 	}
 	if op := new(net.OpError); errors.As(err, &op) && op.Op == "dial" {
 		if op.Timeout() {

@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// answering is a connection to somebody who says text, in pieces of a size, and then goes.
-func answering(text string, piece int) *Conn { return newConn(&script{rest: text, piece: piece}) }
+// respondingWith returns a connection whose server sends text, at most piece bytes per read, and
+// then closes the connection.
+func respondingWith(text string, piece int) *Conn { return newConn(&script{rest: text, piece: piece}) }
 
 func (c *Conn) get() error {
 	_, err := c.Do([]byte("GET / HTTP/1.1\r\n\r\n"), time.Now().Add(10*time.Second))
 	return err
 }
 
-func TestAnswersAreRead(t *testing.T) {
+func TestConn_ParsesResponses(t *testing.T) {
 	for name, c := range map[string]struct {
 		text   string
 		status int
@@ -40,7 +41,7 @@ func TestAnswersAreRead(t *testing.T) {
 			if !c.closes {
 				text += "HTTP/1.1 299 Next\r\nContent-Length: 0\r\n\r\n"
 			}
-			got := answering(text, piece)
+			got := respondingWith(text, piece)
 			err := got.get()
 			if err != nil || got.head.status != c.status || string(got.body) != c.body || got.Index != c.index || got.head.closes != c.closes {
 				t.Errorf("%s, %d bytes at a time: %+v, body %q, %v", name, piece, got.head, got.body, err)
@@ -52,7 +53,7 @@ func TestAnswersAreRead(t *testing.T) {
 	}
 }
 
-func TestBrokenAnswersAreErrors(t *testing.T) {
+func TestConn_RejectsMalformedResponses(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"nothing":                {"", "connection lost"},
 		"half a head":            {"HTTP/1.1 200 OK\r\nContent-Le", "connection lost"},
@@ -65,14 +66,14 @@ func TestBrokenAnswersAreErrors(t *testing.T) {
 		"a length below 0":       {"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", "answer not understood"},
 		"a field without an end": {"HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 5000) + "\r\n\r\n", "answer not understood"},
 	} {
-		got := answering(c.text, 1000)
-		if err := got.get(); err == nil || troubleOf(err) != c.want {
+		got := respondingWith(c.text, 1000)
+		if err := got.get(); err == nil || failureOf(err) != c.want {
 			t.Errorf("%s: %+v, body %q, %v", name, got.head, got.body, err)
 		}
 	}
 }
 
-func TestAddresses(t *testing.T) {
+func TestParseAddress(t *testing.T) {
 	for given, want := range map[string]address{
 		"127.0.0.1":             {host: "127.0.0.1:8500"},
 		"127.0.0.1:1":           {host: "127.0.0.1:1"},
@@ -92,15 +93,15 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-func TestNoAnswerInTime(t *testing.T) {
+func TestConn_ReportsTimeout(t *testing.T) {
 	near, far := net.Pipe()
 	defer func() { _ = near.Close(); _ = far.Close() }()
 	go func() { _, _ = io.Copy(io.Discard, far) }()
 	_, err := newConn(near).Do([]byte("GET / HTTP/1.1\r\n\r\n"), time.Now().Add(10*time.Millisecond))
-	if err == nil || troubleOf(err) != "no answer in time" {
+	if err == nil || failureOf(err) != "no answer in time" {
 		t.Error(err)
 	}
-	if got := troubleOf(errors.Join(&refusal{"503 no"})); got != "503 no" {
+	if got := failureOf(errors.Join(&responseError{"503 no"})); got != "503 no" {
 		t.Error(got)
 	}
 }

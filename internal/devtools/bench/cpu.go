@@ -17,20 +17,21 @@ import (
 	"time"
 )
 
-// meter reads the processor time that a process has used since it began.
+// meter returns the CPU time that a process has used since it started.
 type meter func() (time.Duration, error)
 
-// reading is what a meter said at a moment.
+// reading is the result of one call to a meter, with the time of the call.
 type reading struct {
 	used time.Duration
 	at   time.Time
 	err  error
 }
 
-// meters are those of several processes.
+// meters holds one meter per process.
 type meters []meter
 
-// metersOf finds those of servers, and says of whom there is none, and why.
+// metersOf returns a meter for each server whose CPU time can be read, and an explanation for each
+// of the other servers.
 func metersOf(servers []address, p product, token string) (all meters, problems []string) {
 	for _, a := range servers {
 		m, err := meterOf(a, p, token)
@@ -43,7 +44,7 @@ func metersOf(servers []address, p product, token string) (all meters, problems 
 	return all, problems
 }
 
-// read reads them all at once.
+// read reads all meters concurrently.
 func (all meters) read() []reading {
 	readings := make([]reading, len(all))
 	var done sync.WaitGroup
@@ -57,11 +58,12 @@ func (all meters) read() []reading {
 	return readings
 }
 
-// cpuOf is the processor time per operation between two readings, with so many operations per
-// second. problems say which processes have no meter.
+// cpuOf computes the CPU time per operation between two sets of readings, given the number of
+// operations per second. problems describes the processes that have no meter.
 func cpuOf(before, after []reading, perSecond float64, problems []string) CPU {
 	c := CPU{Problems: problems}
-	// A busy server is slow to tell, so its share of the processors counts, not the difference.
+	// A busy server is slow to report its CPU time, so each pair of readings covers a different
+	// interval. Add up the utilization of each process, not the CPU times.
 	var busy float64
 	for i, b := range before {
 		if err := errors.Join(b.err, after[i].err); err != nil {
@@ -77,8 +79,8 @@ func cpuOf(before, after []reading, perSecond float64, problems []string) CPU {
 	return c
 }
 
-// meterOf finds out how the processor time of a server can be read: from its metrics, which
-// works from afar, else as a process of this machine.
+// meterOf returns a meter for a server. It prefers the server's metrics endpoint, which also works
+// for remote servers, and falls back to looking for a local process.
 func meterOf(a address, p product, token string) (meter, error) {
 	fromMetrics := func() (time.Duration, error) { return readMetrics(a, p, token) }
 	_, err := fromMetrics()
@@ -121,19 +123,19 @@ func readMetrics(a address, p product, token string) (time.Duration, error) {
 	return 0, fmt.Errorf("%s has no process_cpu_seconds_total", p.metrics)
 }
 
-// processTime is the processor time of a process of this machine, by /proc.
+// processTime returns the CPU time of a local process, read from /proc.
 func processTime(pid int) (time.Duration, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, err
 	}
-	// The second field is the program's name in brackets, with whatever it contains.
+	// The second field is the program name in parentheses, which may contain any character.
 	f := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
 	if len(f) < 13 {
 		return 0, fmt.Errorf("/proc/%d/stat is not understood", pid)
 	}
 	var ticks int64
-	for _, field := range f[11:13] { // in user and in system mode
+	for _, field := range f[11:13] { // user time and system time
 		n, err := strconv.ParseInt(string(field), 10, 64)
 		if err != nil {
 			return 0, fmt.Errorf("/proc/%d/stat is not understood", pid)
@@ -143,12 +145,12 @@ func processTime(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * tick, nil
 }
 
-// tick is the unit of processor times in /proc: the kernel's USER_HZ is 100 everywhere.
+// tick is the unit of CPU times in /proc. The kernel's USER_HZ is 100 on all supported platforms.
 const tick = time.Second / 100
 
-var errElsewhere = errors.New("its process is not to be found on this machine")
+var errNotLocal = errors.New("its process is not to be found on this machine")
 
-// processAt finds the process of this machine that listens at host:port.
+// processAt returns the ID of the local process that listens on host:port.
 func processAt(host string) (int, error) {
 	a, err := net.ResolveTCPAddr("tcp", host)
 	if err != nil {
@@ -156,7 +158,7 @@ func processAt(host string) (int, error) {
 	}
 	ip, ok := netip.AddrFromSlice(a.IP)
 	if !ok || !isLocal(ip.Unmap()) {
-		return 0, errElsewhere
+		return 0, errNotLocal
 	}
 	sockets := listeners(netip.AddrPortFrom(ip.Unmap(), uint16(a.Port)))
 	found, _ := filepath.Glob("/proc/[0-9]*/fd/*")
@@ -167,11 +169,11 @@ func processAt(host string) (int, error) {
 		}
 		pid := strings.Split(fd, "/")[2]
 		if name, _ := os.ReadFile("/proc/" + pid + "/comm"); bytes.HasPrefix(name, []byte("docker-proxy")) {
-			return 0, errElsewhere // it stands in for a container
+			return 0, errNotLocal // the real server runs in a container
 		}
 		return strconv.Atoi(pid)
 	}
-	return 0, errElsewhere
+	return 0, errNotLocal
 }
 
 func isLocal(ip netip.Addr) bool {
@@ -185,7 +187,8 @@ func isLocal(ip netip.Addr) bool {
 	})
 }
 
-// listeners lists the sockets that take connections to an address, as links in /proc name them.
+// listeners returns the sockets that accept connections to an address, in the form that the links
+// in /proc/PID/fd use.
 func listeners(to netip.AddrPort) (sockets []string) {
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		f, err := os.Open(table)
@@ -194,7 +197,7 @@ func listeners(to netip.AddrPort) (sockets []string) {
 		}
 		lines := bufio.NewScanner(f)
 		for lines.Scan() {
-			// sl local_address rem_address st ... inode: 0A is LISTEN
+			// The columns are "sl local_address rem_address st ... inode". State 0A is LISTEN.
 			col := strings.Fields(lines.Text())
 			if len(col) < 10 || col[3] != "0A" {
 				continue
@@ -209,8 +212,8 @@ func listeners(to netip.AddrPort) (sockets []string) {
 	return sockets
 }
 
-// procAddress reads an address as /proc/net/tcp has it: words of four bytes in the
-// order of the machine, which is taken to be little-endian, and the port.
+// procAddress parses an address from /proc/net/tcp. The IP address is a sequence of 4-byte words in
+// host byte order, which is assumed to be little-endian.
 func procAddress(text string) (netip.AddrPort, bool) {
 	ip, port, _ := strings.Cut(text, ":")
 	b, err := hex.DecodeString(ip)

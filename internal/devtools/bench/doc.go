@@ -1,21 +1,20 @@
-// Package bench puts a load on a cluster and measures what becomes of it. It drives
-// Holdfast and, with the same loads through their own HTTP APIs, its peers, so that figures can be
-// compared.
+// Package bench generates load on a cluster and measures throughput, latency and CPU time. It can
+// send the same load to Holdfast, Consul, etcd and rqlite, each through its own HTTP API, so that
+// the results can be compared.
 //
-// A run goes through these steps (run.go): every server is asked whether it is what it
-// is taken for; every key is written once, so that reads find something and writes overwrite; the
-// load begins, and after the warm-up what happens is counted.
+// A run (run.go) first checks that every server is the expected product. It then writes every key
+// once, so that reads find a value and writes overwrite one. Finally it starts the load, and begins
+// to measure after the warm-up.
 //
-// The load is closed or open. In a closed one each connection sends its next
-// request when it has the answer to the one before: it shows what the servers can do, but
-// whoever is slow is asked less often. In an open one requests are due at fixed moments, whatever
-// became of those before, and a request's latency counts from the moment it was due. So a
-// stall of the servers is charged to all requests that were due in it, not only to those that were
-// under way.
+// The load is a closed or an open loop. In a closed loop, each connection sends its next request
+// when it has received the previous response. This shows the maximum throughput, but a slow server
+// receives fewer requests. In an open loop, requests are due at fixed times regardless of earlier
+// requests, and latency is measured from the due time. A server stall therefore counts against all
+// requests that were due during the stall, not only against those in flight.
 //
-// The seed fixes which requests each connection makes, and in which order (requests.go).
+// The seed determines the requests of each connection and their order (requests.go).
 //
-// Load and servers often share a machine. So the way of a request through this package is
-// short: it is put together in a buffer that is used again, written to the connection, and its
-// answer is parsed in place (conn.go). net/http would take several times as much.
+// The load generator often shares a machine with the servers, so it must use little CPU. It builds
+// each request in a reused buffer, writes it to the connection, and parses the response in place
+// (conn.go). net/http would need several times as much CPU.
 package bench

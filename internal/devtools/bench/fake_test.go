@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// script is a connection that says a text, whatever it is asked.
+// script is a connection that ignores writes and returns a fixed text to reads.
 type script struct {
 	net.Conn
-	text  string // said again and again; may be empty
-	rest  string // said before
-	piece int    // how many bytes can be read at a time; 0: any number
+	text  string // repeated forever after rest; may be empty
+	rest  string // returned first
+	piece int    // maximum bytes per read; 0 means no limit
 }
 
 func (s *script) Write(b []byte) (int, error) { return len(b), nil }
@@ -42,22 +42,23 @@ func (s *script) Read(b []byte) (int, error) {
 
 func (s *script) SetDeadline(time.Time) error { return nil }
 
-// fake is a server of some target that holds its keys in memory and demands of each request that
-// it is as the target's documentation says.
+// fake is an in-memory server for one target. It fails the test if a request does not follow the
+// target's documented API.
 type fake struct {
 	t   *testing.T
 	url string
 
-	mu sync.Mutex // guards all below
-	// before is called with each request for keys; what answers by itself returns true.
+	mu sync.Mutex // guards the fields below
+	// before is called for each key request. It returns true if it has sent the response itself.
 	before func(w http.ResponseWriter, r *http.Request) bool
-	// watched is called when a client of Holdfast's stream has come; nil if nobody cares. It is set before there are clients.
+	// watched, if not nil, is called when a client opens Holdfast's change stream. It must be set
+	// before any client connects.
 	watched func()
 	changed *sync.Cond
 	values  map[string][]byte
 	news    []string // keys, in the order of their changes
 	asked   map[string]int
-	table   bool // rqlite's has been made
+	table   bool // whether the rqlite table has been created
 }
 
 func newFake(t *testing.T, target Target, before func(http.ResponseWriter, *http.Request) bool) *fake {
@@ -82,10 +83,11 @@ func newFake(t *testing.T, target Target, before func(http.ResponseWriter, *http
 	return f
 }
 
-// began is when the fakes began to use half a processor.
+// began is the origin of the CPU time that the fakes report. They claim to use half a CPU.
 var began = time.Now()
 
-// kv wraps a handler of requests for keys.
+// kv wraps a handler for key requests. It runs the before hook, counts the request, and calls
+// handle with mu held.
 func (f *fake) kv(name string, handle func(w http.ResponseWriter, r *http.Request, body []byte)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -181,7 +183,7 @@ func (f *fake) serveConsul(mux *http.ServeMux, target Target) {
 	}))
 }
 
-// streamChanges is Holdfast's stream of the changes of a key.
+// streamChanges serves Holdfast's change stream for one key.
 func (f *fake) streamChanges(w http.ResponseWriter, r *http.Request) {
 	if !r.URL.Query().Has("stream") {
 		f.t.Errorf("%s", r.URL)
@@ -194,7 +196,7 @@ func (f *fake) streamChanges(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// follow tells of a key's changes until the client goes.
+// follow sends each change of a key to the client until the client disconnects.
 func (f *fake) follow(w http.ResponseWriter, r *http.Request, key, hello string, tell func(value []byte)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -214,7 +216,7 @@ func (f *fake) follow(w http.ResponseWriter, r *http.Request, key, hello string,
 	}
 }
 
-// wakeAtEndOf wakes whoever waits when a client goes.
+// wakeAtEndOf wakes all goroutines that wait on f.changed when the client of r disconnects.
 func (f *fake) wakeAtEndOf(r *http.Request) (stop func()) {
 	done := make(chan struct{})
 	go func() {

@@ -10,27 +10,26 @@ import (
 	"time"
 )
 
-// Library is a client library, through which the requests of all connections go instead of over
-// connections of their own. Its methods are called concurrently; keys and values are theirs for the
-// time of the call.
+// Library is a client library that carries the load in place of this package's own connections. Its
+// methods are called concurrently, and must not retain keys or values after they return.
 type Library interface {
 	Put(ctx context.Context, key string, value []byte) error
-	// Get reads a key in the way that an Op of reads asks for.
+	// Get reads a key with the consistency that op specifies.
 	Get(ctx context.Context, op Op, key string) error
 }
 
-// ErrOutcomeUnknown is in the error of a write that may have happened all the same.
+// ErrOutcomeUnknown is wrapped by the error of a failed write that may still have been applied.
 var ErrOutcomeUnknown = errors.New("outcome unknown")
 
-// doer carries out the requests of a connection.
+// doer executes the requests of one connection.
 type doer interface {
-	do(ctx context.Context, r *request, timeout time.Duration) verdict
-	// lost reports whether the connection has to be made anew.
+	do(ctx context.Context, r *request, timeout time.Duration) outcome
+	// lost reports whether the connection has to be dialed again.
 	lost() bool
 	close()
 }
 
-// doer is what carries out the requests of the i-th connection.
+// doer returns the doer for the i-th connection.
 func (r *run) doer(i int) doer {
 	if r.cfg.Library != nil {
 		return caller{r.cfg.Library}
@@ -38,10 +37,10 @@ func (r *run) doer(i int) doer {
 	return r.peer(i)
 }
 
-// caller calls a library.
+// caller is a doer that sends requests through a Library.
 type caller struct{ library Library }
 
-func (c caller) do(ctx context.Context, r *request, timeout time.Duration) verdict {
+func (c caller) do(ctx context.Context, r *request, timeout time.Duration) outcome {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var err error
@@ -51,16 +50,17 @@ func (c caller) do(ctx context.Context, r *request, timeout time.Duration) verdi
 		err = c.library.Get(ctx, r.op, key)
 	}
 	if err != nil {
-		return verdict{trouble: err.Error(), unknown: r.op.writes() && (errors.Is(err, ErrOutcomeUnknown) || ctx.Err() != nil)}
+		return outcome{failure: err.Error(), unknown: r.op.writes() && (errors.Is(err, ErrOutcomeUnknown) || ctx.Err() != nil)}
 	}
-	return verdict{}
+	return outcome{}
 }
 
 func (caller) lost() bool { return false }
 func (caller) close()     {}
 
-// RunIn is Run in another program, which has a client library that this one is not to carry. The
-// program gets cfg and prints the result, both as JSON.
+// RunIn is like Run, but runs the benchmark in another program, so that this binary need not link
+// that program's client library. The program reads cfg from stdin and writes the result to stdout,
+// both as JSON.
 func RunIn(program *exec.Cmd, cfg Config) (*Result, error) {
 	load, err := json.Marshal(cfg)
 	if err != nil {

@@ -9,24 +9,25 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// retryPause is how long a connection rests when it could not be made.
+// retryPause is the delay before a failed connection is dialed again.
 const retryPause = 100 * time.Millisecond
 
-// peer is a connection to one server that is made again when it was lost.
+// peer is a connection to one server that reconnects after an error.
 type peer struct {
 	at      address
 	dialect dialect
-	conn    *Conn       // nil while there is none
-	unbind  func() bool // see connect
+	conn    *Conn       // nil while disconnected
+	unbind  func() bool // stops conn from being closed when the context is done
 }
 
-// peer is the i-th connection.
+// peer returns a new, unconnected peer for the i-th connection.
 func (r *run) peer(i int) *peer {
 	at := r.servers[i%len(r.servers)]
 	return &peer{at: at, dialect: r.product.dialect(fields(at.host, r.product.tokenField, r.cfg.Token))}
 }
 
-// connect makes the connection, if there is none. It is closed when ctx ends.
+// connect dials the server unless p is already connected. The connection is closed when ctx is
+// done.
 func (p *peer) connect(ctx context.Context, deadline time.Time) error {
 	if p.conn != nil {
 		return nil
@@ -50,30 +51,30 @@ func (p *peer) close() {
 	}
 }
 
-// do carries out a request.
-func (p *peer) do(ctx context.Context, r *request, timeout time.Duration) verdict {
+// do encodes and executes a request.
+func (p *peer) do(ctx context.Context, r *request, timeout time.Duration) outcome {
 	return p.send(ctx, p.dialect.bytes(r), r, timeout)
 }
 
-// send is do with the bytes of the request.
-func (p *peer) send(ctx context.Context, bytes []byte, r *request, timeout time.Duration) verdict {
+// send executes a request that is already encoded.
+func (p *peer) send(ctx context.Context, bytes []byte, r *request, timeout time.Duration) outcome {
 	deadline := time.Now().Add(timeout)
 	if err := p.connect(ctx, deadline); err != nil {
-		return verdict{trouble: troubleOf(err)}
+		return outcome{failure: failureOf(err)}
 	}
 	status, err := p.conn.Do(bytes, deadline)
 	if err != nil {
 		p.close()
-		return verdict{trouble: troubleOf(err), unknown: r.op.writes()}
+		return outcome{failure: failureOf(err), unknown: r.op.writes()}
 	}
-	v := p.dialect.judge(r, status, p.conn.body)
+	v := p.dialect.classify(r, status, p.conn.body)
 	if p.conn.head.closes {
 		p.close()
 	}
 	return v
 }
 
-// connection makes the requests of the i-th connection until the run is over.
+// connection sends the requests of the i-th connection until the run is over.
 func (r *run) connection(ctx context.Context, i int) {
 	p, s := r.doer(i), r.load.stream(i)
 	defer p.close()
@@ -94,25 +95,25 @@ func (r *run) connection(ctx context.Context, i int) {
 		v := p.do(ctx, q, r.cfg.Timeout)
 		now := r.now()
 		if ctx.Err() != nil {
-			return // it was cut short by us
+			return // the run was canceled, so this is not the server's failure
 		}
-		if marked && v.trouble == "" {
+		if marked && v.failure == "" {
 			r.acks.acknowledged(q.mark, now)
 		}
 		counted := r.measures(due)
 		r.seen.note(q.op.String(), now-due, v, counted, r.inTime(now, counted))
-		if v.trouble != "" && p.lost() {
+		if v.failure != "" && p.lost() {
 			pause(ctx, retryPause)
 		}
 	}
 }
 
-// measures reports whether what was due at a moment is measured.
+// measures reports whether a request due at the given time is inside the measured interval.
 func (r *run) measures(due time.Duration) bool {
 	return int64(due) >= r.begin.Load() && int64(due) < r.end.Load()
 }
 
-// inTime reports whether what was carried out at a moment counts for what the servers did per second.
+// inTime reports whether a request that completed at time now counts toward throughput.
 func (r *run) inTime(now time.Duration, counted bool) bool {
 	if r.cfg.Count > 0 {
 		return counted
@@ -120,8 +121,8 @@ func (r *run) inTime(now time.Duration, counted bool) bool {
 	return r.measures(now)
 }
 
-// closedTurn says when the next request of a connection is due in a closed loop: now. ok is false
-// when there is none.
+// closedTurn returns the due time of a connection's next request in a closed loop, which is always
+// now. ok is false if the run has no more requests.
 func (r *run) closedTurn() (due time.Duration, ok bool) {
 	due = r.now()
 	switch {
@@ -134,14 +135,14 @@ func (r *run) closedTurn() (due time.Duration, ok bool) {
 	}
 }
 
-// openTurn waits until a request is due that no other connection makes.
+// openTurn waits until the next request of an open loop is due, and claims it for this connection.
 func (r *run) openTurn() (due time.Duration, ok bool) {
 	due, ok = <-r.turns
 	return due, ok
 }
 
-// pace hands out the moments at which requests of an open loop are due: to whichever connection
-// is idle, not before the moment has come, and late if all are busy.
+// pace sends the due time of each request of an open loop to an idle connection. A request is never
+// handed out early. It is handed out late if all connections are busy.
 func (r *run) pace(ctx context.Context) {
 	defer close(r.turns)
 	p := newPacer()
@@ -149,7 +150,7 @@ func (r *run) pace(ctx context.Context) {
 	warm := r.begin.Load() != math.MaxInt64
 	for n := 0; ; n++ {
 		if begin := r.begin.Load(); !warm && begin != math.MaxInt64 {
-			warm, n = true, max(n, r.dueBefore(begin)) // what the warm-up could not send is not made up for
+			warm, n = true, max(n, r.dueBefore(begin)) // drop the backlog of the warm-up
 		}
 		due := r.dueTime(n)
 		for now := r.now(); now < due; now = r.now() {
@@ -179,31 +180,32 @@ func (r *run) pace(ctx context.Context) {
 	}
 }
 
-// longestWait is how soon pace looks whether the run is over.
+// longestWait is the longest time that pace sleeps before it checks whether the run is over.
 const longestWait = 50 * time.Millisecond
 
-// dueTime is when the n-th request of an open loop is due.
+// dueTime returns the time at which the n-th request of an open loop is due.
 func (r *run) dueTime(n int) time.Duration {
 	return r.base + time.Duration(float64(n)/r.cfg.Rate*float64(time.Second))
 }
 
-// dueBefore is how many requests of an open loop are due before a moment.
+// dueBefore returns the number of requests of an open loop that are due before end.
 func (r *run) dueBefore(end int64) int {
 	return int(math.Ceil(float64(end-int64(r.base)) * r.cfg.Rate / float64(time.Second)))
 }
 
-// arriving is how many watchers at most are on their way at once: what is to be measured are those that wait.
-const arriving = 200
+// maxConnecting limits the number of watchers that connect at the same time. The benchmark measures
+// established watches, not a burst of new ones.
+const maxConnecting = 200
 
-// startWatchers returns when all are told of all that is written from then on.
+// startWatchers starts the watchers and returns when all of their watches are established.
 func (r *run) startWatchers(ctx context.Context, all *sync.WaitGroup) error {
 	if r.cfg.Watchers == 0 {
 		return nil
 	}
 	r.acks = newAcks(r.cfg.Connections)
-	ready := make(chan error, arriving)
-	for i := range r.cfg.Watchers + arriving {
-		if i >= arriving { // one that came before has to be ready
+	ready := make(chan error, maxConnecting)
+	for i := range r.cfg.Watchers + maxConnecting {
+		if i >= maxConnecting { // wait for an earlier watcher to become ready
 			select {
 			case err := <-ready:
 				if err != nil {
@@ -224,8 +226,8 @@ func (r *run) startWatchers(ctx context.Context, all *sync.WaitGroup) error {
 	return nil
 }
 
-// noteWatch keeps when a watcher was told of a write, or what it met with instead.
-func (r *run) noteWatch(v verdict, delay time.Duration) {
+// noteWatch records the delay of a watch notification, or the error that a watcher got instead.
+func (r *run) noteWatch(v outcome, delay time.Duration) {
 	counted := r.measures(r.now())
 	r.seen.note(watchRow, delay, v, counted, counted)
 }

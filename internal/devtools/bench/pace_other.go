@@ -4,7 +4,7 @@ package bench
 
 import "time"
 
-// pacer waits for moments.
+// pacer sleeps with time.Sleep on systems other than Linux.
 type pacer struct{}
 
 func newPacer() pacer { return pacer{} }

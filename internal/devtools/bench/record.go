@@ -11,71 +11,72 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// tally is what became of the requests of one kind.
-type tally struct {
-	latency *hdrhistogram.Histogram // of those that were carried out
-	inTime  int64                   // how many of them were before the end
-	failed  map[string]int64        // by kind of error
-	unknown int64                   // failed writes that may have happened
+// stats holds the latencies and errors of one kind of request.
+type stats struct {
+	latency *hdrhistogram.Histogram // successful requests only
+	inTime  int64                   // successful requests that completed in the measured interval
+	failed  map[string]int64        // number of failures by label
+	unknown int64                   // failed writes that may have been applied
 }
 
-// Latencies are kept in nanoseconds with three digits, from 100 ns to an hour.
-func newTally() *tally {
-	return &tally{latency: hdrhistogram.New(100, int64(time.Hour), 3), failed: map[string]int64{}}
+// newStats returns empty statistics. Latencies are stored in nanoseconds with three significant
+// digits, from 100 ns to one hour.
+func newStats() *stats {
+	return &stats{latency: hdrhistogram.New(100, int64(time.Hour), 3), failed: map[string]int64{}}
 }
 
-// mostTroubles bounds how many kinds of errors are told apart.
-const mostTroubles = 20
+// maxFailureKinds limits the number of distinct error labels. Further ones are counted as "others".
+const maxFailureKinds = 20
 
-func (t *tally) fail(v verdict) {
-	if _, known := t.failed[v.trouble]; !known && len(t.failed) >= mostTroubles {
-		v.trouble = "others"
+func (t *stats) fail(v outcome) {
+	if _, known := t.failed[v.failure]; !known && len(t.failed) >= maxFailureKinds {
+		v.failure = "others"
 	}
-	t.failed[v.trouble]++
+	t.failed[v.failure]++
 	if v.unknown {
 		t.unknown++
 	}
 }
 
-func (t *tally) add(o *tally) {
+func (t *stats) add(o *stats) {
 	t.latency.Merge(o.latency)
 	t.inTime += o.inTime
-	for trouble, n := range o.failed {
-		t.failed[trouble] += n
+	for failure, n := range o.failed {
+		t.failed[failure] += n
 	}
 	t.unknown += o.unknown
 }
 
-// watchRow names what watchers were told, beside the kinds of requests.
+// watchRow is the name of the result row for watch notifications.
 const watchRow = "watch"
 
-// record is what a run has seen. All connections write to it: with few processors one
-// lock, held for some 50 ns, costs less than to add up many records of 200 KiB.
+// record collects the statistics of a run. All connections share it: on a machine with few CPUs,
+// one lock held for about 50 ns is cheaper than merging many records of 200 KiB each.
 type record struct {
 	mu     sync.Mutex
-	kinds  map[string]*tally // by name of the kind of request; watchRow, too
-	recent *tally            // of all requests since the last look
+	kinds  map[string]*stats // by Op name or watchRow
+	recent *stats            // all requests since the last call to progress
 }
 
 func newRecord(mix Mix, watchers bool) *record {
-	r := &record{kinds: map[string]*tally{}, recent: newTally()}
+	r := &record{kinds: map[string]*stats{}, recent: newStats()}
 	for op := range mix {
-		r.kinds[op.String()] = newTally()
+		r.kinds[op.String()] = newStats()
 	}
 	if watchers {
-		r.kinds[watchRow] = newTally()
+		r.kinds[watchRow] = newStats()
 	}
 	return r
 }
 
-// note keeps what became of a request, or of a notice. counted says whether it belongs to what is
-// measured; inTime, whether it came before the end.
-func (r *record) note(kind string, took time.Duration, v verdict, counted, inTime bool) {
+// note records the outcome of a request or a watch notification. counted says whether its latency
+// or error belongs in the result, and inTime whether it counts toward throughput.
+func (r *record) note(kind string, took time.Duration, v outcome, counted, inTime bool) {
 	took = min(took, time.Hour)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := r.kinds[kind]
-	if v.trouble != "" {
+	if v.failure != "" {
 		if counted {
 			t.fail(v)
 		}
@@ -83,7 +84,7 @@ func (r *record) note(kind string, took time.Duration, v verdict, counted, inTim
 		return
 	}
 	if counted {
-		_ = t.latency.RecordValue(int64(took)) // it is in range
+		_ = t.latency.RecordValue(int64(took)) // cannot fail, because took is in range
 	}
 	if inTime {
 		t.inTime++
@@ -93,17 +94,18 @@ func (r *record) note(kind string, took time.Duration, v verdict, counted, inTim
 	}
 }
 
-// Moment is how a run is going.
+// Moment is a progress report of a running benchmark.
 type Moment struct {
 	Elapsed   time.Duration // since the load began
 	WarmingUp bool
-	PerSecond float64 // requests carried out since the last Moment
+	PerSecond float64 // successful requests per second since the last report
 	P50, P99  time.Duration
 	Errors    int64
 }
 
-// look returns what has been since the last look, which was so long ago.
-func (r *record) look(since time.Duration) Moment {
+// progress returns the statistics since its last call and resets them. since is the time that has
+// passed since that call.
+func (r *record) progress(since time.Duration) Moment {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := r.recent.latency
@@ -119,12 +121,12 @@ func (r *record) look(since time.Duration) Moment {
 	return m
 }
 
-// Result is what a run came to.
+// Result holds the settings and measurements of a run.
 type Result struct {
 	Target       Target
 	Addresses    []string
 	Connections  int
-	Rate         float64 `json:",omitempty"` // requests per second that were due; 0: a closed loop
+	Rate         float64 `json:",omitempty"` // target requests per second; 0 for a closed loop
 	Keys         int
 	Distribution Distribution
 	ValueSize    int
@@ -132,50 +134,52 @@ type Result struct {
 	Watchers     int     `json:",omitempty"`
 	WatchBy      WatchBy `json:",omitempty"`
 	Seed         uint64
-	Seconds      float64 // that were measured
+	Seconds      float64 // length of the measured interval
 	Interrupted  bool    `json:",omitempty"`
-	// Operations are the kinds of requests in the order of their names, "watch" for what watchers were told, and
-	// "all" requests if there is more than one kind.
+	// Operations has one row per kind of request, sorted by name. They are followed by the row
+	// "all" if there is more than one kind, and by the row "watch" if there were watchers.
 	Operations []Operation
-	// Unsent are requests of an open loop that were due and could not be sent before the
-	// end, because all connections waited for answers. They are in no latency.
+	// Unsent is the number of requests of an open loop that were due but never sent, because all
+	// connections were waiting for responses until the run ended. They are not included in any
+	// latency.
 	Unsent int64
 	Server CPU
 	Client CPU // this process
 }
 
-// Operation is what became of one kind of request.
+// Operation holds the measurements for one kind of request.
 type Operation struct {
 	Name         string
-	Count        int64   // carried out
-	PerSecond    float64 // of them, what was carried out before the end
+	Count        int64   // successful requests
+	PerSecond    float64 // counts only requests that completed in the measured interval
 	Milliseconds Latency
 	Errors       map[string]int64 `json:",omitempty"` // by kind
-	// OutcomeUnknown is how many of the errors were writes that may have happened all the same.
+	// OutcomeUnknown is the number of failed writes that may still have been applied.
 	OutcomeUnknown int64
 }
 
-// Latency is how long requests took that were carried out. For watchers it is how long after the
-// acknowledgement of a write they were told of it, 0 when they were told before.
+// Latency summarizes the latencies of successful requests. For watchers, the latency is the time
+// from the acknowledgment of a write to its notification, or 0 if the notification came first.
 type Latency struct{ Mean, P50, P90, P99, P999, Max float64 }
 
-// CPU is the processor time that was used while it was measured.
+// CPU is the CPU time used during the measured interval.
 type CPU struct {
-	// MicrosecondsPerOperation is nil if it could not be found out for all servers, or nothing was carried out.
+	// MicrosecondsPerOperation is nil if the CPU time of any server is unknown, or if no request
+	// succeeded.
 	MicrosecondsPerOperation *float64
-	// Problems say why it could not be found out.
+	// Problems explains why the CPU time could not be read.
 	Problems []string `json:",omitempty"`
 }
 
-// AllRow names the row of all requests together.
+// AllRow is the name of the result row that sums up all kinds of requests.
 const AllRow = "all"
 
-// operations sums up what was seen in so many seconds.
+// operations returns the result rows for a measured interval of the given length.
 func (r *record) operations(seconds float64) []Operation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var rows []Operation
-	all, requests := newTally(), 0
+	all, requests := newStats(), 0
 	for _, name := range slices.SortedFunc(maps.Keys(r.kinds), strings.Compare) {
 		if name != watchRow {
 			rows = append(rows, r.kinds[name].operation(name, seconds))
@@ -192,7 +196,7 @@ func (r *record) operations(seconds float64) []Operation {
 	return rows
 }
 
-// perSecond is how many requests were carried out, of all kinds.
+// perSecond returns the throughput of all kinds of requests together.
 func (r *record) perSecond(seconds float64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -205,7 +209,7 @@ func (r *record) perSecond(seconds float64) float64 {
 	return float64(n) / seconds
 }
 
-func (t *tally) operation(name string, seconds float64) Operation {
+func (t *stats) operation(name string, seconds float64) Operation {
 	at := func(percent float64) float64 { return millis(float64(t.latency.ValueAtPercentile(percent))) }
 	o := Operation{
 		Name: name, Count: t.latency.TotalCount(), Errors: maps.Clone(t.failed), OutcomeUnknown: t.unknown,
@@ -219,7 +223,7 @@ func (t *tally) operation(name string, seconds float64) Operation {
 	return o
 }
 
-// millis are those of nanoseconds, without what is below a microsecond.
+// millis converts nanoseconds to milliseconds, truncated to whole microseconds.
 func millis(nanoseconds float64) float64 {
 	return math.Trunc(nanoseconds/float64(time.Microsecond)) / 1000
 }

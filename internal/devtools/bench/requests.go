@@ -11,25 +11,25 @@ import (
 // Op is a kind of request.
 type Op int
 
-// The kinds of requests. What the reads promise depends on the target.
+// The kinds of requests. The exact guarantees of the reads depend on the target.
 const (
 	Put        Op = iota
-	Get           // a read that names no mode
-	Stale         // a read of what the asked server has
+	Get           // a read with the target's default consistency
+	Stale         // a read of the server's local state
 	Consistent    // a linearizable read
-	Txn           // several keys set in one step
+	Txn           // a transaction that sets several keys
 	ops
 )
 
 var opNames = [ops]string{"put", "get", "stale", "consistent", "txn"}
 
-// String gives the name of a kind of request.
+// String returns the name of the Op.
 func (o Op) String() string { return opNames[o] }
 
-// OpNames lists the names of all kinds of requests.
+// OpNames returns the names of all kinds of requests.
 func OpNames() []string { return slices.Clone(opNames[:]) }
 
-// OpNamed finds a kind of request by its name.
+// OpNamed returns the Op with the given name, and reports whether there is one.
 func OpNamed(name string) (Op, bool) {
 	i := slices.Index(opNames[:], name)
 	return Op(i), i >= 0
@@ -37,36 +37,36 @@ func OpNamed(name string) (Op, bool) {
 
 func (o Op) writes() bool { return o == Put || o == Txn }
 
-// Mix says in which proportion kinds of requests are made: the weight of each.
+// Mix maps each kind of request to its relative weight in the load.
 type Mix map[Op]int
 
-// Distribution is how keys are chosen.
+// Distribution is the probability distribution from which keys are chosen.
 type Distribution string
 
-// The distributions.
+// The supported distributions.
 const (
-	// Uniform: each key as often as any other.
+	// Uniform chooses all keys equally often.
 	Uniform Distribution = "uniform"
-	// Zipf: the n-th key in the order of their popularity is asked for in proportion to 1/n to the
-	// power of zipfExponent. Popular keys are scattered over all keys.
+	// Zipf chooses the n-th most popular key with a probability proportional to 1/n^zipfExponent.
+	// The popular keys are scattered over the key space.
 	Zipf Distribution = "zipf"
 )
 
-// Distributions lists them all.
+// Distributions returns the names of all distributions.
 func Distributions() []string { return []string{string(Uniform), string(Zipf)} }
 
-// zipfExponent is as near to the 0.99 that is usual as math/rand/v2 can come.
+// zipfExponent approximates the customary 0.99. math/rand/v2 requires an exponent above 1.
 const zipfExponent = 1.01
 
-// request is one request of a connection, valid until the next one is drawn.
+// request is one request of a connection. It is valid until its stream generates the next one.
 type request struct {
 	op     Op
-	keys   [][]byte // one; several with Txn
-	values [][]byte // of writes, as many as keys
+	keys   [][]byte // one key, or several for Txn
+	values [][]byte // one per key; used by writes only
 	mark   mark
 }
 
-// workload is what the requests of all connections are drawn from.
+// workload holds the parameters from which all connections generate their requests.
 type workload struct {
 	seed         uint64
 	prefix       string
@@ -76,24 +76,26 @@ type workload struct {
 	txnOps       int
 	mix          Mix
 
-	weights int // the sum of those in mix
+	weights int // sum of the weights in mix
 	filler  []byte
-	// The key of rank r is (r*stride + shift) mod keys: all keys, in a scattered order.
+	// The key of rank r is (r*stride + shift) mod keys. This visits every key once, in a scattered
+	// order.
 	stride, shift uint64
 }
 
-// fillerSpread is from how many places in the filler a value can begin. It makes values
-// that differ, as users' do, where the servers compress.
+// fillerSpread is the number of offsets in the filler at which a value can start. Varying the
+// offset makes values differ as real ones do, which matters for servers that compress.
 const fillerSpread = 1 << 18
 
 const (
 	// maxKeys keeps a rank times the stride within 64 bits.
 	maxKeys = 1 << 31
-	// maxConnections leaves room in a mark for what fills.
+	// maxConnections leaves one connection number of a mark free for the writes that fill the key
+	// space.
 	maxConnections = 1<<16 - 2
 	fillConnection = 1<<16 - 1
-	// leastValue is what a mark takes.
-	leastValue = 8
+	// minValueSize is the size of an encoded mark.
+	minValueSize = 8
 )
 
 func (w *workload) prepare() {
@@ -108,24 +110,25 @@ func (w *workload) prepare() {
 	w.filler = base64.RawURLEncoding.AppendEncode(nil, raw)
 	w.shift = rng.Uint64N(w.keys)
 	w.stride = rng.Uint64N(w.keys) + 1
-	for divisor(w.stride, w.keys) != 1 {
+	for gcd(w.stride, w.keys) != 1 {
 		w.stride++
 	}
 }
 
-// divisor is the greatest one that both have.
-func divisor(a, b uint64) uint64 {
+// gcd returns the greatest common divisor of a and b.
+func gcd(a, b uint64) uint64 {
 	for b > 0 {
 		a, b = b, a%b
 	}
 	return a
 }
 
-// keyOfRank is the number of the key that is in this place of popularity, from 0.
+// keyOfRank returns the number of the key with the given popularity rank. Rank 0 is the most
+// popular.
 func (w *workload) keyOfRank(rank uint64) uint64 { return (rank*(w.stride%w.keys) + w.shift) % w.keys }
 
-// appendKey appends the name of a key. All have the same length, so that none is
-// a prefix of another.
+// appendKey appends the name of key number n. All names have the same length, so that none is a
+// prefix of another.
 func (w *workload) appendKey(b []byte, n uint64) []byte {
 	b = append(b, w.prefix...)
 	var digits [20]byte
@@ -136,16 +139,16 @@ func (w *workload) appendKey(b []byte, n uint64) []byte {
 	return append(b, d...)
 }
 
-// stream is the requests of one connection, one after the other.
+// stream generates the requests of one connection.
 type stream struct {
 	w            *workload
 	rng          *rand.Rand
-	zipf         *rand.Zipf // nil: uniform
-	count        uint32     // of requests that were drawn
+	zipf         *rand.Zipf // nil for the uniform distribution
+	count        uint32     // number of requests generated so far
 	conn         uint16
 	r            request
-	numbers      []uint64 // of the request's keys
-	keys, values [][]byte // what requests are made in
+	numbers      []uint64 // key numbers of the current request
+	keys, values [][]byte // buffers reused by all requests
 }
 
 func (w *workload) stream(connection int) *stream {
@@ -157,7 +160,7 @@ func (w *workload) stream(connection int) *stream {
 	return s
 }
 
-// next draws a request.
+// next generates the next request.
 func (s *stream) next() *request {
 	r := &s.r
 	left := s.rng.IntN(s.w.weights)
@@ -174,7 +177,7 @@ func (s *stream) next() *request {
 	s.numbers = s.numbers[:0]
 	for range n {
 		rank := s.rank()
-		for slices.Contains(s.numbers, s.w.keyOfRank(rank)) { // the keys of a transaction differ
+		for slices.Contains(s.numbers, s.w.keyOfRank(rank)) { // a transaction's keys must differ
 			rank = (rank + 1) % s.w.keys
 		}
 		s.numbers = append(s.numbers, s.w.keyOfRank(rank))
@@ -189,17 +192,17 @@ func (s *stream) rank() uint64 {
 	return s.rng.Uint64N(s.w.keys)
 }
 
-// fillStream is for the requests that write every key once.
+// fillStream returns the stream for the requests that write every key once before the load starts.
 func (w *workload) fillStream() *stream { return w.stream(fillConnection) }
 
-// put is the request that writes the key with this number.
+// put returns a request that writes the key with the given number.
 func (s *stream) put(number uint64) *request {
 	s.r.op, s.count = Put, uint32(number)
 	s.numbers = append(s.numbers[:0], number)
 	return s.finish()
 }
 
-// finish names the keys of a request that is decided, and makes its values.
+// finish fills in the key names, mark and values of a request whose Op and key numbers are set.
 func (s *stream) finish() *request {
 	r := &s.r
 	for len(s.keys) < len(s.numbers) {
@@ -222,14 +225,15 @@ func (s *stream) finish() *request {
 	return r
 }
 
-// mark tells a write from all others of its run. It stands at the beginning of each value, so no
-// write leaves a key as it was, and who sees the value knows the write.
+// mark identifies a write within a run. Every value starts with its mark, so every write changes
+// its key, and a watcher can tell which write a value came from.
 type mark struct {
 	conn  uint16
-	count uint32 // which request of the connection
+	count uint32 // request number within the connection
 }
 
-// put writes the mark into the first 8 bytes of a value. Marks of runs with different seeds differ.
+// put encodes the mark into the first 8 bytes of value. The encoding depends on the seed, so runs
+// with different seeds write different values.
 func (m mark) put(value []byte, seed uint64) {
 	var b [6]byte
 	bits := (uint64(m.conn)<<32 | uint64(m.count)) ^ scramble(seed)
@@ -241,8 +245,8 @@ func (m mark) put(value []byte, seed uint64) {
 
 var errNoMark = errors.New("value without a mark")
 
-// markOf reads the mark of a value. That of a value that was not written by a request is
-// nonsense, or an error.
+// markOf decodes the mark of a value. For a value that this run did not write, it returns an
+// arbitrary mark or an error.
 func markOf(value []byte, seed uint64) (mark, error) {
 	var b [6]byte
 	if len(value) < 8 {
@@ -259,5 +263,5 @@ func markOf(value []byte, seed uint64) (mark, error) {
 	return mark{conn: uint16(bits >> 32), count: uint32(bits)}, nil
 }
 
-// scramble makes 48 bits of a seed.
+// scramble hashes a seed to 48 bits.
 func scramble(seed uint64) uint64 { return seed * 0x9e3779b97f4a7c15 >> 16 }

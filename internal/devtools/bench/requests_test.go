@@ -16,7 +16,7 @@ func newWorkload(change func(*workload)) *workload {
 	return w
 }
 
-// sample is the first requests of a connection, as bytes.
+// sample returns the first n requests of a connection as text.
 func sample(w *workload, connection, n int) string {
 	var b bytes.Buffer
 	s := w.stream(connection)
@@ -31,7 +31,7 @@ func sample(w *workload, connection, n int) string {
 	return b.String()
 }
 
-func TestASeedFixesTheRequestsOfEachConnection(t *testing.T) {
+func TestStream_IsDeterminedBySeedAndConnection(t *testing.T) {
 	for _, d := range []Distribution{Uniform, Zipf} {
 		of := func(seed uint64, connection int, mix Mix) string {
 			return sample(newWorkload(func(w *workload) { w.seed, w.distribution, w.mix = seed, d, mix }), connection, 200)
@@ -46,7 +46,7 @@ func TestASeedFixesTheRequestsOfEachConnection(t *testing.T) {
 	}
 }
 
-func TestRequestsAreAsAskedFor(t *testing.T) {
+func TestStream_FollowsMixAndValueSize(t *testing.T) {
 	w := newWorkload(nil)
 	s, n := w.stream(0), 20_000
 	var of [ops]int
@@ -82,7 +82,7 @@ func TestRequestsAreAsAskedFor(t *testing.T) {
 	}
 }
 
-func TestRanksGoOnceThroughAllKeys(t *testing.T) {
+func TestKeyOfRank_IsAPermutation(t *testing.T) {
 	for _, keys := range []uint64{1, 2, 3, 10, 1000, 1 << 12, maxKeys} {
 		w := newWorkload(func(w *workload) { w.keys = keys })
 		seen := map[uint64]bool{}
@@ -96,8 +96,8 @@ func TestRanksGoOnceThroughAllKeys(t *testing.T) {
 	}
 }
 
-// The shares of keys follow the law, and popular keys do not stand side by side.
-func TestZipfShape(t *testing.T) {
+// Key frequencies follow Zipf's law, and the most popular keys are not adjacent.
+func TestStream_ZipfDistribution(t *testing.T) {
 	w := newWorkload(func(w *workload) { w.distribution, w.mix = Zipf, Mix{Get: 1} })
 	const n = 400_000
 	asked := map[string]int{}
@@ -121,7 +121,7 @@ func TestZipfShape(t *testing.T) {
 	}
 }
 
-func TestUniformShape(t *testing.T) {
+func TestStream_UniformDistribution(t *testing.T) {
 	w := newWorkload(func(w *workload) { w.keys, w.mix = 100, Mix{Get: 1} })
 	asked := map[string]int{}
 	s := w.stream(0)
@@ -138,8 +138,8 @@ func TestUniformShape(t *testing.T) {
 	}
 }
 
-// BenchmarkRequest is what a request costs here, all but the calls to the system: it is drawn, put
-// together, and its answer is parsed and noted.
+// BenchmarkRequest measures the client's cost of a request without system calls: generating and
+// encoding it, and parsing and recording the response.
 func BenchmarkRequest(b *testing.B) {
 	w := newWorkload(func(w *workload) { w.keys, w.valueSize, w.mix = 10_000, 256, Mix{Put: 1} })
 	text := "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nVary: Accept-Encoding\r\nX-Consul-Index: 123456\r\n" +
@@ -151,7 +151,7 @@ func BenchmarkRequest(b *testing.B) {
 	for b.Loop() {
 		q := s.next()
 		v := p.do(b.Context(), q, 1e9)
-		if v.trouble != "" {
+		if v.failure != "" {
 			b.Fatal(v)
 		}
 		r.seen.note(q.op.String(), 1e6, v, true, true)

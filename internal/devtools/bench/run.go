@@ -17,53 +17,55 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// Config says what load is put on which servers.
+// Config describes the load and the servers that receive it.
 type Config struct {
 	Target Target
-	// Addresses are the servers that the connections are spread over, host:port or a URL. The port
-	// may be left away if it is the usual one.
+	// Addresses lists the servers, each as host:port or as a URL. Connections are spread evenly
+	// over them. The port defaults to the target's standard port.
 	Addresses []string
-	// TLS is for servers at https addresses; nil trusts the system's authorities.
+	// TLS is used for https addresses. If it is nil, the system's CAs are trusted.
 	TLS *tls.Config `json:"-"`
-	// Token is sent with each request; empty sends none.
+	// Token, if not empty, is sent with each request.
 	Token string
-	// Library, when set, carries out the requests of all connections, which are goroutines then.
+	// Library, if set, executes all requests. Each "connection" is then a goroutine that calls it.
 	Library Library `json:"-"`
-	// Connections is how many there are, and so how many requests can be under way.
+	// Connections is the number of connections, and thus the maximum number of requests in flight.
 	Connections int
-	// Rate is how many requests are due per second, of all connections together; 0 for a closed loop.
+	// Rate is the total number of requests per second in an open loop. Zero selects a closed loop.
 	Rate float64
-	// Mix is which kinds of requests are made.
+	// Mix selects the kinds of requests and their proportions.
 	Mix Mix
-	// TxnOps is how many keys each Txn sets.
+	// TxnOps is the number of keys that each Txn sets.
 	TxnOps int
-	// Keys is how many there are, and Prefix what their names begin with.
+	// Keys is the number of distinct keys. Their names start with Prefix.
 	Keys         int
 	Prefix       string
 	Distribution Distribution
-	// ValueSize is in bytes, at least 8: each write has a value of its own.
+	// ValueSize is the size of each value in bytes. It must be at least 8, so that every write can
+	// have a unique value.
 	ValueSize int
 	// Fill writes each key once before the load begins.
 	Fill bool
-	// Seed fixes the requests of each connection.
+	// Seed determines the requests of each connection.
 	Seed uint64
-	// WarmUp is how long there is load before it is measured; then for Duration,
-	// or until there were Count requests, if that is above 0.
+	// WarmUp is how long the load runs before measuring starts. The measurement then lasts for
+	// Duration or, if Count is positive, for Count requests.
 	WarmUp, Duration time.Duration
 	Count            int
-	// Timeout is how long a request may take.
+	// Timeout is the time limit for each request.
 	Timeout time.Duration
-	// Watchers is how many clients wait for changes beside the load, each of one key, the most
-	// popular first, over a connection of its own. WatchBy may be empty for what the target does best.
+	// Watchers is the number of clients that watch for changes during the load. Each has its own
+	// connection and watches one key, assigned in order of popularity. If WatchBy is empty, the
+	// target's preferred method is used.
 	Watchers int
 	WatchBy  WatchBy
-	// CPUOf are servers whose processor time counts; nil for Addresses.
+	// CPUOf lists the servers whose CPU time is measured. It defaults to Addresses.
 	CPUOf []string
-	// Progress is called once a second while there is load; nil if nobody looks.
+	// Progress, if not nil, is called once per second while the load runs.
 	Progress func(Moment) `json:"-"`
 }
 
-// check refuses what cannot be, and puts in what was left open.
+// check validates the configuration and fills in defaults.
 func (cfg *Config) check() error {
 	p, known := products[cfg.Target]
 	if !known {
@@ -76,7 +78,7 @@ func (cfg *Config) check() error {
 		return problem.Refuse("give requests per second, or leave it out for as many as the servers answer", "--rate %v is no rate", cfg.Rate)
 	case cfg.Keys < 1 || cfg.Keys > maxKeys:
 		return problem.Refuse(fmt.Sprintf("give 1 to %d", maxKeys), "--keys %d is out of range", cfg.Keys)
-	case cfg.ValueSize < leastValue:
+	case cfg.ValueSize < minValueSize:
 		return problem.Refuse("give 8 or more", "--value-size %d leaves no room for what tells one write from another", cfg.ValueSize)
 	case cfg.Mix[Txn] > 0 && (cfg.TxnOps < 1 || cfg.TxnOps > min(p.largestTxn, cfg.Keys)):
 		return problem.Refuse(fmt.Sprintf("give 1 to %d", min(p.largestTxn, cfg.Keys)), "--txn-ops %d is out of range for %s and %d keys", cfg.TxnOps, cfg.Target, cfg.Keys)
@@ -123,7 +125,7 @@ func (cfg *Config) check() error {
 
 const keyLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./"
 
-// run is a run under way. Moments are counted from its start.
+// run is the state of a running benchmark. All its times are durations since start.
 type run struct {
 	cfg     Config
 	product product
@@ -134,18 +136,20 @@ type run struct {
 	start   time.Time
 	base    time.Duration // when the load began
 
-	// What was due between begin and end is measured. Both are math.MaxInt64 until they are known.
+	// Requests that are due between begin and end are measured. Each is math.MaxInt64 until it is
+	// known.
 	begin, end atomic.Int64
-	left       atomic.Int64       // with Count: what is still to be measured
-	turns      chan time.Duration // in an open loop, when requests are due
-	over       chan struct{}      // closed at the end
-	unsent     int64              // set by pace, to be read when the connections have ended
+	left       atomic.Int64       // with Config.Count, the number of requests still to be measured
+	turns      chan time.Duration // due times of requests; nil in a closed loop
+	over       chan struct{}      // closed when the measurement ends
+	unsent     int64              // set by pace; read only after all connections have stopped
 }
 
 func (r *run) now() time.Duration { return time.Since(r.start) }
 
-// Run puts the load on the servers and returns what came of it. When ctx ends earlier, the
-// result is that of the time until then; before anything was measured, there is none.
+// Run sends the load to the servers and returns the measurements. If ctx is canceled during the
+// measurement, the result covers the time until then. If it is canceled earlier, Run returns an
+// error.
 func Run(ctx context.Context, cfg Config) (*Result, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
@@ -178,8 +182,8 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			return nil, err
 		}
 	}
-	if cfg.Rate == 0 { // or requests would leave late
-		defer yield()()
+	if cfg.Rate == 0 { // in an open loop, batch scheduling would delay requests
+		defer useBatchScheduling()()
 	}
 	if err := r.prepare(ctx); err != nil {
 		return nil, err
@@ -199,21 +203,21 @@ func (r *run) addresses(given []string) (list []address, err error) {
 	return list, nil
 }
 
-// checkServer makes sure that a server is there and is what it is taken for.
+// checkServer verifies that a server is reachable and is the configured target.
 func (r *run) checkServer(a address) error {
 	deadline := time.Now().Add(r.cfg.Timeout)
 	c, err := dial(a, deadline)
 	if err != nil {
-		return problem.Refuse("start it, or name one that runs with --http-addr", "no server answers at %s: %s", a.given, troubleOf(err))
+		return problem.Refuse("start it, or name one that runs with --http-addr", "no server answers at %s: %s", a.given, failureOf(err))
 	}
 	defer func() { _ = c.Close() }()
 	var m message
 	_, err = c.Do(m.request("GET", r.product.hello, fields(a.host, r.product.tokenField, r.cfg.Token)), deadline)
 	if err == nil && c.head.status == http.StatusForbidden && bytes.Contains(c.body, []byte("Permission denied")) {
-		return nil // it judges by tokens, and this one need not see the server's status
+		return nil // ACLs are enabled, and the token need not be allowed to read the status
 	}
 	if err == nil && !bytes.Contains(c.body, []byte(r.product.helloHas)) {
-		err = &refusal{trouble(c.head.status, c.body)}
+		err = &responseError{describeFailure(c.head.status, c.body)}
 	}
 	if err != nil {
 		return problem.Refuse("check --http-addr and --target", "what answers at %s is not %s: GET %s: %w", a.given, r.cfg.Target, r.product.hello, err)
@@ -221,16 +225,18 @@ func (r *run) checkServer(a address) error {
 	return nil
 }
 
-// fillers is how many connections at least write all keys: one alone would take long.
-const fillers = 64
+// minFillConnections is the minimum number of connections that write the initial keys. A single
+// connection would take too long.
+const minFillConnections = 64
 
-// prepare makes what the load needs to be there.
+// prepare sends the target's setup request, if it has one, and writes every key once if Config.Fill
+// is set.
 func (r *run) prepare(ctx context.Context) error {
 	if r.product.setup {
 		p := r.peer(0)
 		defer p.close()
-		if v := p.send(ctx, p.dialect.setup(), &request{op: Put}, r.cfg.Timeout); v.trouble != "" {
-			return problem.Refuse("see why the server refuses it", "%s cannot be prepared: %s", r.cfg.Target, v.trouble)
+		if v := p.send(ctx, p.dialect.setup(), &request{op: Put}, r.cfg.Timeout); v.failure != "" {
+			return problem.Refuse("see why the server refuses it", "%s cannot be prepared: %s", r.cfg.Target, v.failure)
 		}
 	}
 	if !r.cfg.Fill {
@@ -240,7 +246,7 @@ func (r *run) prepare(ctx context.Context) error {
 	defer stop(nil)
 	var next atomic.Uint64
 	var all sync.WaitGroup
-	for i := range min(max(r.cfg.Connections, fillers), r.cfg.Keys) {
+	for i := range min(max(r.cfg.Connections, minFillConnections), r.cfg.Keys) {
 		all.Go(func() {
 			p, s := r.peer(i), r.load.fillStream()
 			defer p.close()
@@ -249,8 +255,8 @@ func (r *run) prepare(ctx context.Context) error {
 				if n >= r.load.keys {
 					return
 				}
-				if v := p.do(ctx, s.put(n), r.cfg.Timeout); v.trouble != "" && ctx.Err() == nil {
-					stop(problem.Refuse("see why the server refuses it, or leave them as they are with --fill=false", "%d keys cannot be written before the load begins: %s: %s", r.cfg.Keys, p.at.given, v.trouble))
+				if v := p.do(ctx, s.put(n), r.cfg.Timeout); v.failure != "" && ctx.Err() == nil {
+					stop(problem.Refuse("see why the server refuses it, or leave them as they are with --fill=false", "%d keys cannot be written before the load begins: %s: %s", r.cfg.Keys, p.at.given, v.failure))
 				}
 			}
 		})
@@ -259,7 +265,7 @@ func (r *run) prepare(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// measure is the load, and what is seen of it.
+// measure runs the load and collects the result. measured lists the servers whose CPU time is read.
 func (r *run) measure(ctx context.Context, measured []address) (*Result, error) {
 	servers, problems := metersOf(measured, r.product, r.cfg.Token)
 	watching, stopWatching := context.WithCancel(ctx)
@@ -273,7 +279,7 @@ func (r *run) measure(ctx context.Context, measured []address) (*Result, error) 
 	before, selfBefore := servers.read(), self.read()
 	r.base = r.now()
 	if r.cfg.WarmUp == 0 {
-		r.measureFrom(r.base) // so that no request goes uncounted
+		r.measureFrom(r.base) // before the connections start, so that every request is counted
 	}
 	var connections sync.WaitGroup
 	if r.cfg.Rate > 0 {
@@ -318,7 +324,7 @@ func (r *run) measure(ctx context.Context, measured []address) (*Result, error) 
 	return res, nil
 }
 
-// result is what was seen in so long a time.
+// result builds the Result for a measured interval of the given length.
 func (r *run) result(measured time.Duration) *Result {
 	cfg, seconds := &r.cfg, measured.Seconds()
 	res := &Result{
@@ -333,7 +339,7 @@ func (r *run) result(measured time.Duration) *Result {
 	return res
 }
 
-// measureFrom begins what is measured.
+// measureFrom starts the measured interval at now.
 func (r *run) measureFrom(now time.Duration) {
 	if r.cfg.Count == 0 {
 		r.end.Store(int64(now + r.cfg.Duration))
@@ -341,7 +347,8 @@ func (r *run) measureFrom(now time.Duration) {
 	r.begin.Store(int64(now))
 }
 
-// await waits for a time, or until something else ends it, and tells how it is going.
+// await waits until d has passed or one of the two channels in ends is closed. Meanwhile it reports
+// progress on each tick.
 func (r *run) await(d time.Duration, every *time.Ticker, ends ...<-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -359,7 +366,7 @@ func (r *run) await(d time.Duration, every *time.Ticker, ends ...<-chan struct{}
 				continue
 			}
 			now := r.now()
-			m := r.seen.look(now - last)
+			m := r.seen.progress(now - last)
 			m.Elapsed, m.WarmingUp = now-r.base, r.begin.Load() == math.MaxInt64
 			r.cfg.Progress(m)
 			last = now

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/problem"
 )
 
-// config is a small closed loop on a server.
+// config returns the configuration of a small closed loop against one server.
 func config(target Target, url string) Config {
 	return Config{
 		Target: target, Addresses: []string{url}, Connections: 4, Mix: Mix{Put: 1, Get: 1, Stale: 1, Consistent: 1, Txn: 1}, TxnOps: 3,
@@ -26,7 +26,7 @@ func config(target Target, url string) Config {
 	}
 }
 
-// result runs a configuration that must work.
+// result runs a benchmark and fails the test on an error.
 func result(t *testing.T, cfg Config) *Result {
 	t.Helper()
 	res, err := Run(t.Context(), cfg)
@@ -36,7 +36,7 @@ func result(t *testing.T, cfg Config) *Result {
 	return res
 }
 
-// row is one kind of requests in a result.
+// row returns the result row with the given name.
 func (r *Result) row(name string) Operation {
 	for _, o := range r.Operations {
 		if o.Name == name {
@@ -46,7 +46,7 @@ func (r *Result) row(name string) Operation {
 	return Operation{}
 }
 
-func TestEachTargetIsAskedInItsOwnWords(t *testing.T) {
+func TestRun_UsesEachTargetsAPI(t *testing.T) {
 	for _, name := range Targets() {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t, Target(name), nil)
@@ -74,7 +74,9 @@ func TestEachTargetIsAskedInItsOwnWords(t *testing.T) {
 			if int64(f.asked["stale"]) != asked["stale"] || asked["stale"] == 0 {
 				t.Errorf("%d stale reads came; want %d", f.asked["stale"], asked["stale"])
 			}
-			if Target(name) != Etcd && int64(f.asked["consistent"]) != asked["consistent"] { // its reads without a mode are
+			// etcd's default reads are already linearizable, so its fake cannot count consistent
+			// reads.
+			if Target(name) != Etcd && int64(f.asked["consistent"]) != asked["consistent"] {
 				t.Errorf("%d consistent reads came; want %d", f.asked["consistent"], asked["consistent"])
 			}
 			if int64(f.asked["txn"]) != asked["txn"] || f.asked["keys of txn"] != 3*f.asked["txn"] {
@@ -84,7 +86,7 @@ func TestEachTargetIsAskedInItsOwnWords(t *testing.T) {
 	}
 }
 
-func TestMissingKeysAreErrors(t *testing.T) {
+func TestRun_CountsMissingKeysAsErrors(t *testing.T) {
 	for _, name := range Targets() {
 		cfg := config(Target(name), newFake(t, Target(name), nil).url)
 		cfg.Mix, cfg.Fill, cfg.Count = Mix{Get: 1}, false, 10
@@ -94,24 +96,24 @@ func TestMissingKeysAreErrors(t *testing.T) {
 	}
 }
 
-// Requests that were due while the server stalled are charged with what was left of the stall.
-func TestAnOpenLoopChargesAStallToAllRequestsThatWereDue(t *testing.T) {
+// The latency of a request that was due during a server stall includes the rest of the stall.
+func TestOpenLoop_ChargesStallToAllDueRequests(t *testing.T) {
 	const stall = 300 * time.Millisecond
 	var asked atomic.Int64
 	f := newFake(t, Holdfast, func(http.ResponseWriter, *http.Request) bool {
 		if asked.Add(1) == 100 {
-			time.Sleep(stall) // it is what is tested
+			time.Sleep(stall) // the stall under test
 		}
 		return false
 	})
 	cfg := config(Holdfast, f.url)
 	cfg.Mix, cfg.Fill, cfg.Connections, cfg.Rate, cfg.Count = Mix{Put: 1}, false, 1, 1000, 600
 	put := result(t, cfg).row("put")
-	// Of 600 requests some 200 were due in the first 200 ms of the stall.
+	// About 200 of the 600 requests were due in the first 200 ms of the stall.
 	if put.Count != 600 || put.Milliseconds.Max < 300 || put.Milliseconds.P90 < 100 {
 		t.Errorf("%+v", put)
 	}
-	// A closed loop shows one slow request.
+	// A closed loop sees only one slow request.
 	asked.Store(0)
 	cfg.Rate = 0
 	if closed := result(t, cfg).row("put").Milliseconds; closed.Max < 300 || closed.P90 >= put.Milliseconds.P90 {
@@ -119,8 +121,8 @@ func TestAnOpenLoopChargesAStallToAllRequestsThatWereDue(t *testing.T) {
 	}
 }
 
-// What was due and could not be sent is counted: nothing that was due gets lost.
-func TestAnOpenLoopCountsWhatItCouldNotSend(t *testing.T) {
+// Every request that was due is counted, either as completed or as unsent.
+func TestOpenLoop_CountsUnsentRequests(t *testing.T) {
 	release := make(chan struct{})
 	f := newFake(t, Holdfast, func(http.ResponseWriter, *http.Request) bool { <-release; return false })
 	cfg := config(Holdfast, f.url)
@@ -132,7 +134,7 @@ func TestAnOpenLoopCountsWhatItCouldNotSend(t *testing.T) {
 	}
 }
 
-func TestErrorsAreToldApart(t *testing.T) {
+func TestRun_ClassifiesErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		target  Target
 		answer  func(w http.ResponseWriter)
@@ -188,7 +190,7 @@ func hangUp(w http.ResponseWriter) {
 	}
 }
 
-func TestAStatusAloneAcknowledgesNoWrite(t *testing.T) {
+func TestAcknowledges_ChecksStatusAndBody(t *testing.T) {
 	for target, answers := range map[Target]struct{ done, refused string }{
 		Holdfast: {"true", "false"},
 		Consul:   {"true", "false"},
@@ -204,7 +206,7 @@ func TestAStatusAloneAcknowledgesNoWrite(t *testing.T) {
 	}
 }
 
-func TestWatchersAreToldOfWrites(t *testing.T) {
+func TestWatchers_ReceiveWrites(t *testing.T) {
 	for name, c := range map[string]struct {
 		target Target
 		by     WatchBy
@@ -216,7 +218,8 @@ func TestWatchersAreToldOfWrites(t *testing.T) {
 			cfg := config(c.target, f.url)
 			cfg.Mix, cfg.Keys, cfg.Watchers, cfg.WatchBy, cfg.Count = Mix{Put: 1}, 2, 3, c.by, 400
 			res := result(t, cfg)
-			// Notices may be on their way when the run ends, and a query sees only the last of several changes.
+			// Notifications may still be in flight when the run ends, and a blocking query sees
+			// only the last of several changes.
 			if watch := res.row(watchRow); watch.Count == 0 || watch.Count > 3*400 || len(watch.Errors) > 0 {
 				t.Errorf("%+v", watch)
 			}
@@ -224,14 +227,15 @@ func TestWatchersAreToldOfWrites(t *testing.T) {
 	}
 }
 
-// The load begins when the last watcher waits, also when there are more than come at once.
-func TestLoadBeginsWhenAllWatchersWait(t *testing.T) {
-	const many = 2*arriving + 3
+// The load starts only when the last watch is established, even with more than maxConnecting
+// watchers.
+func TestRun_WaitsForAllWatchers(t *testing.T) {
+	const many = 2*maxConnecting + 3
 	var came atomic.Int64
-	written := make(chan int, 1) // how many waited when the first write came
+	written := make(chan int, 1) // number of established watches at the first write
 	f := newFake(t, Holdfast, nil)
 	f.watched = func() {
-		if came.Add(1) == many { // the last one takes its time
+		if came.Add(1) == many { // the last watcher is slow
 			select {
 			case n := <-written:
 				written <- n
@@ -256,8 +260,8 @@ func TestLoadBeginsWhenAllWatchersWait(t *testing.T) {
 	}
 }
 
-// Of what a watcher is told, only what was written counts, not what was there before.
-func TestNoticesTellWhatWasWritten(t *testing.T) {
+// Only the new value in a notification counts, not the previous value.
+func TestDialect_ExtractsWrittenValues(t *testing.T) {
 	for piece, c := range map[string]struct {
 		target Target
 		by     WatchBy
@@ -277,7 +281,7 @@ func TestNoticesTellWhatWasWritten(t *testing.T) {
 	}
 }
 
-func TestDelaysOfNotices(t *testing.T) {
+func TestAcks_Delay(t *testing.T) {
 	a := newAcks(2)
 	m := mark{conn: 1, count: 5}
 	if _, known := a.delay(m, 10); known {
@@ -305,7 +309,7 @@ func TestDelaysOfNotices(t *testing.T) {
 	}
 }
 
-func TestProcessorTime(t *testing.T) {
+func TestRun_MeasuresServerCPU(t *testing.T) {
 	f := newFake(t, Holdfast, nil)
 	cfg := config(Holdfast, f.url)
 	cfg.Count, cfg.Duration, cfg.WarmUp = 0, 500*time.Millisecond, 10*time.Millisecond
@@ -314,7 +318,7 @@ func TestProcessorTime(t *testing.T) {
 	if each == nil {
 		t.Fatal(res.Server.Problems)
 	}
-	// It says that it uses half a processor.
+	// The fake reports that it uses half a CPU.
 	if busy := *each * res.row(AllRow).PerSecond / 1e6; busy < 0.4 || busy > 0.6 {
 		t.Errorf("%.3f processors are busy; want 0.5", busy)
 	}
@@ -324,7 +328,7 @@ func TestProcessorTime(t *testing.T) {
 	}
 }
 
-func TestTheProcessBehindAPort(t *testing.T) {
+func TestProcessAt_FindsListener(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
 	}
@@ -353,7 +357,7 @@ func TestTheProcessBehindAPort(t *testing.T) {
 	}
 }
 
-func TestARunThatIsInterrupted(t *testing.T) {
+func TestRun_Interrupted(t *testing.T) {
 	var once sync.Once
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -377,7 +381,7 @@ func TestARunThatIsInterrupted(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeIsRefused(t *testing.T) {
+func TestRun_RejectsInvalidConfig(t *testing.T) {
 	f := newFake(t, Holdfast, nil)
 	nobody, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// Target is a product that can be driven.
+// Target is a product that can be benchmarked.
 type Target string
 
-// The targets.
+// The supported targets.
 const (
 	Holdfast Target = "holdfast"
 	Consul   Target = "consul"
@@ -22,40 +22,40 @@ const (
 	Rqlite   Target = "rqlite"
 )
 
-// Targets lists them all.
+// Targets returns the names of all targets.
 func Targets() []string {
 	return []string{string(Holdfast), string(Consul), string(Etcd), string(Rqlite)}
 }
 
-// DefaultAddress is where a server of the target listens on this machine, if nothing else was said.
+// DefaultAddress returns the address of a local server of the target on its standard port.
 func (t Target) DefaultAddress() string { return "127.0.0.1:" + products[t].port }
 
-// Acknowledges reports whether an answer says that a write of one key was carried out. The status
-// alone does not tell: rqlite answers 200 with an error in the body, Consul with false.
+// Acknowledges reports whether a response confirms the write of one key. The status alone is not
+// enough: with status 200, rqlite may return an error in the body and Consul may return false.
 func (t Target) Acknowledges(status int, body []byte) bool {
-	return products[t].dialect("").judge(&request{op: Put}, status, body).trouble == ""
+	return products[t].dialect("").classify(&request{op: Put}, status, body).failure == ""
 }
 
-// WatchBy is a way to be told of changes.
+// WatchBy is a method of watching a key for changes.
 type WatchBy string
 
-// The ways.
+// The supported watch methods.
 const (
-	WatchStream WatchBy = "stream" // one answer without an end, with each change
-	WatchQuery  WatchBy = "query"  // a query that is answered when there is a change, and asked again
+	WatchStream WatchBy = "stream" // one streaming response that carries every change
+	WatchQuery  WatchBy = "query"  // a blocking query, repeated after each change
 )
 
-// product is what has to be known of a target.
+// product describes the API of a target.
 type product struct {
-	port string // that it listens on, if nothing else is said
-	// hello is a path that is answered with something that contains helloHas.
+	port string // default port
+	// hello is a path that identifies the product: the response to it contains helloHas.
 	hello, helloHas string
-	metrics         string // the path that has process_cpu_seconds_total; empty: there is none
+	metrics         string // path that serves process_cpu_seconds_total, or empty
 	largestTxn      int
-	watches         []WatchBy // the first is used when none is asked for
-	tokenField      string    // where a token goes
+	watches         []WatchBy // the first one is the default
+	tokenField      string    // name of the header that carries the token
 	dialect         func(fields string) dialect
-	setup           bool // the dialect has a request that comes before all else
+	setup           bool // whether the dialect's setup request must be sent first
 }
 
 var products = map[Target]product{
@@ -89,7 +89,8 @@ var products = map[Target]product{
 	},
 }
 
-// fields are the fields that the heads of all requests to a server have.
+// fields returns the header lines that all requests to a server share. name is the name of the
+// token header.
 func fields(host, name, token string) string {
 	f := "Host: " + host + "\r\n"
 	if token != "" {
@@ -98,34 +99,35 @@ func fields(host, name, token string) string {
 	return f
 }
 
-// dialect puts requests into the words of a product, and says what its answers mean. One
-// connection uses it.
+// dialect encodes requests for one product and interprets its responses. Each connection has its
+// own dialect value.
 type dialect interface {
-	// bytes are those of a request, valid until the next.
+	// bytes encodes a request. The result is valid until the next request is encoded.
 	bytes(r *request) []byte
-	// judge says what an answer means.
-	judge(r *request, status int, body []byte) verdict
-	// setup is a request that makes room for keys, where that has to be done first.
+	// classify returns the outcome of a request, given its response.
+	classify(r *request, status int, body []byte) outcome
+	// setup returns the request that must precede all writes, such as creating a table, or nil.
 	setup() []byte
-	// watch is a request to be told of changes of a key; index is that of the last answer to a query.
+	// watch returns a request that watches key. For blocking queries, index is the index of the
+	// previous response.
 	watch(by WatchBy, key []byte, index uint64) []byte
-	// written lists the values that changes in a piece of an answer to watch wrote: a line of a
-	// stream, or the whole answer to a query.
+	// written returns the new values in a watch notification. piece is one line of a stream, or the
+	// whole response to a blocking query.
 	written(by WatchBy, piece []byte) [][]byte
 }
 
-// verdict is what an answer means.
-type verdict struct {
-	trouble string // a kind of error; empty: the request was carried out
-	unknown bool   // a write that may have happened all the same
+// outcome is the result of one request.
+type outcome struct {
+	failure string // label of the error, or empty on success
+	unknown bool   // the request is a failed write that may have been applied
 }
 
 const noSuchKey = "no such key"
 
-// message is a request that is put together in buffers that are used again.
+// message holds the reusable buffers in which a request is built.
 type message struct{ head, body []byte }
 
-// request adds body to a request line and its fields.
+// request returns a complete HTTP request. Unless the method is GET, its body is m.body.
 func (m *message) request(method, path, fields string) []byte {
 	b := append(m.head[:0], method...)
 	b = append(b, ' ')
@@ -147,7 +149,7 @@ func (m *message) request(method, path, fields string) []byte {
 
 func appendBase64(b, value []byte) []byte { return base64.StdEncoding.AppendEncode(b, value) }
 
-// valuesIn lists the base64 values that stand behind a name in JSON.
+// valuesIn returns the decoded base64 values of all JSON fields with the given name in piece.
 func valuesIn(piece []byte, name string) (found [][]byte) {
 	mark := []byte(`"` + name + `":`)
 	for {
@@ -167,12 +169,12 @@ func valuesIn(piece []byte, name string) (found [][]byte) {
 	}
 }
 
-// trouble names an answer that tells of a failure by its status and its text.
-func trouble(status int, body []byte) string {
+// describeFailure returns a short label for an error response, made of its status and message.
+func describeFailure(status int, body []byte) string {
 	text := string(body)
 	var wire struct {
 		Error, Message string
-		Results        []struct{ Error string } // rqlite's, of each statement
+		Results        []struct{ Error string } // rqlite reports one error per statement
 	}
 	if json.Unmarshal(body, &wire) == nil {
 		text = cmp.Or(wire.Error, wire.Message, text)
@@ -187,12 +189,12 @@ func trouble(status int, body []byte) string {
 	return strings.TrimSpace(fmt.Sprint(status, " ", text))
 }
 
-// saysOneOf reports whether a text says one of these.
-func saysOneOf(text string, what ...string) bool {
+// containsAny reports whether text contains any of the given substrings.
+func containsAny(text string, what ...string) bool {
 	return slices.ContainsFunc(what, func(w string) bool { return strings.Contains(text, w) })
 }
 
-// consulDialect is that of Consul, and of Holdfast.
+// consulDialect speaks the API of Consul and Holdfast.
 type consulDialect struct {
 	message
 	fields   string
@@ -229,20 +231,20 @@ func (d *consulDialect) kv(key []byte, query string) string {
 	return string(d.path)
 }
 
-func (d *consulDialect) judge(r *request, status int, body []byte) verdict {
+func (d *consulDialect) classify(r *request, status int, body []byte) outcome {
 	switch {
 	case status == 200 && (r.op != Put || bytes.HasPrefix(body, []byte("true"))):
-		return verdict{}
+		return outcome{}
 	case status == 404 && !r.op.writes():
-		return verdict{trouble: noSuchKey}
+		return outcome{failure: noSuchKey}
 	}
-	v := verdict{trouble: trouble(status, body)}
+	v := outcome{failure: describeFailure(status, body)}
 	switch {
 	case !r.op.writes() || status < 500:
-	case d.holdfast: // all other codes promise that nothing was written
-		v.unknown = saysOneOf(v.trouble, "outcome_unknown", "request_cancelled", "internal", "peer_failed") || !bytes.HasPrefix(body, []byte("{"))
+	case d.holdfast: // all other error codes guarantee that nothing was written
+		v.unknown = containsAny(v.failure, "outcome_unknown", "request_cancelled", "internal", "peer_failed") || !bytes.HasPrefix(body, []byte("{"))
 	default:
-		v.unknown = !saysOneOf(v.trouble, "No cluster leader")
+		v.unknown = !containsAny(v.failure, "No cluster leader")
 	}
 	return v
 }
@@ -261,10 +263,10 @@ func (d *consulDialect) written(by WatchBy, piece []byte) [][]byte {
 		return nil
 	}
 	values := valuesIn(piece, "Value")
-	return values[:min(1, len(values))] // what was there before may follow
+	return values[:min(1, len(values))] // the previous value may follow
 }
 
-// etcdDialect is that of etcd's JSON gateway.
+// etcdDialect speaks the API of etcd's JSON gateway.
 type etcdDialect struct {
 	message
 	fields string
@@ -297,25 +299,25 @@ func (d *etcdDialect) bytes(r *request) []byte {
 	}
 }
 
-// pair appends the i-th key of a request and its value, and the end of the object they are in.
+// pair appends the i-th key and value of a request as JSON fields, followed by the closing brace.
 func (d *etcdDialect) pair(b []byte, r *request, i int) []byte {
 	b = appendBase64(append(b, `"key":"`...), r.keys[i])
 	b = appendBase64(append(b, `","value":"`...), r.values[i])
 	return append(b, `"}`...)
 }
 
-func (d *etcdDialect) judge(r *request, status int, body []byte) verdict {
+func (d *etcdDialect) classify(r *request, status int, body []byte) outcome {
 	switch {
 	case status != 200:
-		v := verdict{trouble: trouble(status, body)}
-		v.unknown = r.op.writes() && status >= 500 && !saysOneOf(v.trouble, "no leader")
+		v := outcome{failure: describeFailure(status, body)}
+		v.unknown = r.op.writes() && status >= 500 && !containsAny(v.failure, "no leader")
 		return v
 	case !r.op.writes() && !bytes.Contains(body, []byte(`"kvs"`)):
-		return verdict{trouble: noSuchKey}
+		return outcome{failure: noSuchKey}
 	case r.op == Txn && !bytes.Contains(body, []byte(`"succeeded":true`)):
-		return verdict{trouble: "transaction refused"}
+		return outcome{failure: "transaction refused"}
 	}
-	return verdict{}
+	return outcome{}
 }
 
 func (*etcdDialect) setup() []byte { return nil }
@@ -327,7 +329,7 @@ func (d *etcdDialect) watch(_ WatchBy, key []byte, _ uint64) []byte {
 
 func (d *etcdDialect) written(_ WatchBy, piece []byte) [][]byte { return valuesIn(piece, "value") }
 
-// rqliteDialect is that of rqlite, where keys and values are rows of a table.
+// rqliteDialect speaks the API of rqlite, and stores each key as a row of a table.
 type rqliteDialect struct {
 	message
 	fields string
@@ -357,16 +359,16 @@ func (d *rqliteDialect) bytes(r *request) []byte {
 	return d.request("POST", "/db/execute", d.fields)
 }
 
-func (d *rqliteDialect) judge(r *request, status int, body []byte) verdict {
+func (d *rqliteDialect) classify(r *request, status int, body []byte) outcome {
 	switch {
 	case status != 200 || bytes.Contains(body, []byte(`"error":`)):
-		v := verdict{trouble: trouble(status, body)}
-		v.unknown = r.op.writes() && status >= 500 && !saysOneOf(v.trouble, "leader not found")
+		v := outcome{failure: describeFailure(status, body)}
+		v.unknown = r.op.writes() && status >= 500 && !containsAny(v.failure, "leader not found")
 		return v
 	case !r.op.writes() && !bytes.Contains(body, []byte(`"values"`)):
-		return verdict{trouble: noSuchKey}
+		return outcome{failure: noSuchKey}
 	}
-	return verdict{}
+	return outcome{}
 }
 
 func (d *rqliteDialect) setup() []byte {

@@ -8,13 +8,14 @@ import (
 	"time"
 )
 
-// acks says when writes were acknowledged, by their marks. Each connection writes its own part.
+// acks records when each write was acknowledged, indexed by the write's mark. Each connection
+// updates only its own element.
 type acks struct{ of []ackedWrites }
 
-// ackedWrites are the newest writes of one connection.
+// ackedWrites holds the most recent writes of one connection.
 type ackedWrites struct {
-	current atomic.Int64 // 1 + the number of the request under way
-	newest  []ackedWrite // a ring, by the request's number
+	current atomic.Int64 // 1 + the number of the request in flight
+	newest  []ackedWrite // ring buffer, indexed by request number
 }
 
 type ackedWrite struct {
@@ -22,17 +23,18 @@ type ackedWrite struct {
 	at    atomic.Int64 // nanoseconds since the run began
 }
 
-// About ackSlots acknowledgements are kept at all: with the fastest of servers for some seconds.
+// The rings of all connections together hold about ackSlots acknowledgments, which covers a few
+// seconds of the fastest server.
 const (
-	ackSlots  = 1 << 19
-	leastRing = 1 << 8
-	mostRing  = 1 << 15
+	ackSlots = 1 << 19
+	minRing  = 1 << 8
+	maxRing  = 1 << 15
 )
 
 func newAcks(connections int) *acks {
 	a := &acks{of: make([]ackedWrites, connections)}
 	for i := range a.of {
-		a.of[i].newest = make([]ackedWrite, min(max(ackSlots/connections, leastRing), mostRing))
+		a.of[i].newest = make([]ackedWrite, min(max(ackSlots/connections, minRing), maxRing))
 	}
 	return a
 }
@@ -47,8 +49,8 @@ func (a *acks) acknowledged(m mark, at time.Duration) {
 	slot.count.Store(int64(m.count) + 1)
 }
 
-// delay is how long after its acknowledgement a write was seen; 0 if it is not acknowledged
-// yet. It is not known of a write that never was, or long ago.
+// delay returns the time from the acknowledgment of a write until a watcher saw it, or 0 if the
+// write is still in flight. known is false if the write was never sent or is no longer in the ring.
 func (a *acks) delay(m mark, seen time.Duration) (d time.Duration, known bool) {
 	if int(m.conn) >= len(a.of) {
 		return 0, false
@@ -66,18 +68,18 @@ func (a *acks) delay(m mark, seen time.Duration) (d time.Duration, known bool) {
 	return 0, underWay
 }
 
-// watcher is told of the changes of one key, over a connection of its own.
+// watcher watches one key over its own connection.
 type watcher struct {
 	run *run
 	key []byte
 	p   *peer
 }
 
-// watchTimeout is above all that a query may wait.
+// watchTimeout is longer than the wait time of any blocking query.
 const watchTimeout = 90 * time.Second
 
-// watch goes on until ctx ends. ready is called once, when the watcher is told of all that is
-// written from then on, or with why it will not be.
+// watch watches the key, reconnecting after errors, until ctx is done. It calls ready with nil when
+// the watch is established, or with the error that prevented this. Only the first call matters.
 func (w *watcher) watch(ctx context.Context, ready func(error)) {
 	for ctx.Err() == nil {
 		err := w.once(ctx, func() { ready(nil) })
@@ -85,13 +87,13 @@ func (w *watcher) watch(ctx context.Context, ready func(error)) {
 		if ctx.Err() != nil {
 			return
 		}
-		ready(err) // of use the first time only
-		w.run.noteWatch(verdict{trouble: troubleOf(err)}, 0)
+		ready(err) // ignored unless it is the first call
+		w.run.noteWatch(outcome{failure: failureOf(err)}, 0)
 		pause(ctx, retryPause)
 	}
 }
 
-// once watches over one connection. It ends with an error.
+// once watches over a single connection until an error occurs.
 func (w *watcher) once(ctx context.Context, ready func()) error {
 	by := w.run.cfg.WatchBy
 	if err := w.p.connect(ctx, time.Now().Add(w.run.cfg.Timeout)); err != nil {
@@ -99,10 +101,10 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 	}
 	c := w.p.conn
 	if by == WatchStream {
-		if err := c.ask(w.p.dialect.watch(by, w.key, 0), time.Now().Add(w.run.cfg.Timeout)); err != nil {
+		if err := c.sendRequest(w.p.dialect.watch(by, w.key, 0), time.Now().Add(w.run.cfg.Timeout)); err != nil {
 			return err
 		}
-		if err := c.watchRefused(); err != nil {
+		if err := c.watchError(); err != nil {
 			return err
 		}
 		if err := c.SetDeadline(time.Time{}); err != nil {
@@ -114,7 +116,7 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 			if err != nil {
 				return err
 			}
-			ready() // there is something before the first change: it says that the watch stands
+			ready() // the server sends a line before any change, which confirms the watch
 			w.seen(by, line)
 		}
 	}
@@ -123,7 +125,7 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 		if _, err := c.Do(w.p.dialect.watch(by, w.key, index), time.Now().Add(watchTimeout)); err != nil {
 			return err
 		}
-		if err := c.watchRefused(); err != nil {
+		if err := c.watchError(); err != nil {
 			return err
 		}
 		if !first {
@@ -134,8 +136,8 @@ func (w *watcher) once(ctx context.Context, ready func()) error {
 	}
 }
 
-// watchRefused says why an answer does not tell of changes.
-func (c *Conn) watchRefused() error {
+// watchError returns an error if the last response rejected the watch.
+func (c *Conn) watchError() error {
 	if c.head.status == 200 {
 		return nil
 	}
@@ -144,7 +146,7 @@ func (c *Conn) watchRefused() error {
 			return err
 		}
 	}
-	return &refusal{trouble(c.head.status, c.body)}
+	return &responseError{describeFailure(c.head.status, c.body)}
 }
 
 func (w *watcher) seen(by WatchBy, piece []byte) {
@@ -155,7 +157,7 @@ func (w *watcher) seen(by WatchBy, piece []byte) {
 			continue
 		}
 		if d, known := w.run.acks.delay(m, now); known {
-			w.run.noteWatch(verdict{}, d)
+			w.run.noteWatch(outcome{}, d)
 		}
 	}
 }

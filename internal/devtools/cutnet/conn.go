@@ -11,38 +11,40 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Conn is a connection that a Switch may cut. At most one goroutine reads and one writes.
+// Conn is a connection that a Switch can cut. It allows at most one reader and one writer at a
+// time.
 type Conn struct {
 	net.Conn
-	s       *Switch
-	dialled string                        // the address; empty: the peer has dialled
-	peer    atomic.Pointer[command.Hello] // nil until it has introduced itself
-	first   []byte                        // what came from the peer until then
+	s      *Switch
+	dialed string                        // the address that was dialed; empty for an accepted connection
+	peer   atomic.Pointer[command.Hello] // nil until the peer's handshake has arrived
+	first  []byte                        // the bytes of the handshake received so far
 
 	done  chan struct{} // closed by Close
 	close sync.Once
 
 	readBy, writeBy deadline
-	held            []byte       // read from the network during a cut, owed to the reader
-	heldErr         error        // what the network said after held
+	held            []byte       // data that arrived during a cut and was not yet returned by Read
+	heldErr         error        // the read error that followed held
 	stalled         atomic.Int32 // operations waiting for the cut to end
 }
 
-func (s *Switch) wrap(nc net.Conn, dialled string) *Conn {
-	c := &Conn{Conn: nc, s: s, dialled: dialled, done: make(chan struct{})}
+func (s *Switch) wrap(nc net.Conn, dialed string) *Conn {
+	c := &Conn{Conn: nc, s: s, dialed: dialed, done: make(chan struct{})}
 	c.readBy.moved, c.writeBy.moved = make(chan struct{}, 1), make(chan struct{}, 1)
 	return c
 }
 
-// NetConn is the connection beneath.
+// NetConn returns the underlying connection.
 func (c *Conn) NetConn() net.Conn { return c.Conn }
 
-// Stalled reports whether something waits for a cut to end.
+// Stalled reports whether a read or write is waiting for a cut to end.
 func (c *Conn) Stalled() bool { return c.stalled.Load() > 0 }
 
-// deadline is what net.Conn knows and does not tell, for stalled operations.
+// deadline is a copy of a connection deadline. Stalled operations need it, and net.Conn has no way
+// to read a deadline back.
 type deadline struct {
-	at    atomic.Int64 // unix nanoseconds, 0 none
+	at    atomic.Int64 // Unix nanoseconds, or 0 for none
 	moved chan struct{}
 }
 
@@ -77,14 +79,15 @@ func (c *Conn) SetWriteDeadline(at time.Time) error {
 	return c.Conn.SetWriteDeadline(at)
 }
 
-// Close ends the connection and all that waits on it.
+// Close closes the connection and unblocks stalled operations.
 func (c *Conn) Close() error {
 	c.close.Do(func() { close(c.done) })
 	return c.Conn.Close()
 }
 
-// learn looks for the peer's introduction in what came from it.
-func (c *Conn) learn(b []byte) {
+// readHandshake collects the first bytes from the peer until they identify it, and then records the
+// peer's identity under its addresses.
+func (c *Conn) readHandshake(b []byte) {
 	c.first = append(c.first, b...)
 	peer, missing := c.s.cfg.Introduction(c.first)
 	if missing > 0 {
@@ -92,28 +95,28 @@ func (c *Conn) learn(b []byte) {
 	}
 	c.first = nil
 	c.peer.Store(&peer)
-	for _, address := range []string{c.dialled, peer.RaftAddr} {
+	for _, address := range []string{c.dialed, peer.RaftAddr} {
 		if address != "" && peer.Name != "" {
 			c.s.peers.Store(address, &peer)
 		}
 	}
 }
 
-// Read implements net.Conn. It holds back what arrived while the peer is cut off: data as well as
-// the end of the connection, since a severed wire carries neither.
+// Read implements net.Conn. While the peer is cut off, Read holds back both data and the end of the
+// connection, because a severed cable would deliver neither.
 func (c *Conn) Read(b []byte) (int, error) {
 	if len(c.held) == 0 && c.heldErr == nil {
 		n, err := c.Conn.Read(b)
 		if n > 0 && c.peer.Load() == nil {
-			c.learn(b[:n])
+			c.readHandshake(b[:n])
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) || c.s.severing(inward, c.peer.Load()) == nil {
 			return n, err
 		}
 		c.held, c.heldErr = append([]byte(nil), b[:n]...), err
 	}
-	// A reader that set no deadline still has to learn in the end that its connection is gone:
-	// as late as it would of a silent one.
+	// A reader without a deadline must eventually notice that the connection is gone. It gets a
+	// timeout after the same delay as with a silent peer.
 	var limit time.Duration
 	if c.heldErr != nil {
 		limit = c.s.cfg.Patience
@@ -130,17 +133,18 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// piece is the most that is handed to the network between two looks at the switch.
-const piece = 64 << 10
+// chunkSize is the maximum number of bytes written between two checks of the switch.
+const chunkSize = 64 << 10
 
-// Write implements net.Conn. It writes in pieces, none of them while the peer is cut off.
+// Write implements net.Conn. It writes in chunks, and stalls before a chunk while the peer is cut
+// off.
 func (c *Conn) Write(b []byte) (int, error) {
 	var done int
 	for {
 		if err := c.stall(outward, &c.writeBy, 0); err != nil {
 			return done, err
 		}
-		n, err := c.Conn.Write(b[done:min(len(b), done+piece)])
+		n, err := c.Conn.Write(b[done:min(len(b), done+chunkSize)])
 		done += n
 		if err != nil || done == len(b) {
 			return done, err
@@ -148,8 +152,9 @@ func (c *Conn) Write(b []byte) (int, error) {
 	}
 }
 
-// stall waits while that direction is cut off: until it is healed (nil), the deadline passes, the
-// limit passes where there is no deadline, or the connection is closed.
+// stall blocks while the given direction is cut. It returns nil when the cut is healed, and an
+// error when the deadline passes or the connection is closed. If no deadline is set, a positive
+// limit acts as the timeout.
 func (c *Conn) stall(way direction, by *deadline, limit time.Duration) error {
 	cut := c.s.severing(way, c.peer.Load())
 	if cut == nil {

@@ -1,6 +1,6 @@
-// Package cutnet severs a node from others without root and without their noticing: nothing is
-// reset, everything just stops. It stands between the node and the network, so the node
-// itself knows nothing of it. Tests and development clusters have one, real nodes have none.
+// Package cutnet simulates network partitions without root privileges. A cut is silent: no
+// connection is reset, and traffic simply stops. The package wraps a node's listener and dialer, so
+// the node is unaware of it. Only tests and development clusters use it.
 package cutnet
 
 import (
@@ -15,54 +15,59 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Config is what a Switch knows of the node that it cuts off.
+// Config describes the node that a Switch belongs to.
 type Config struct {
-	// Name and Site are those of the node.
+	// Name and Site identify the node.
 	Name, Site string
-	// Introduction finds out who a peer is by the first bytes that came from it, and how many more it
-	// needs to know; 0 when it knows, or never will.
+	// Introduction parses the peer's identity from the first bytes that the peer sent. missing is
+	// the number of further bytes needed. It is 0 once the peer is identified or can never be.
 	Introduction func(b []byte) (peer command.Hello, missing int)
-	// Patience is how long the end of a connection stays hidden from a reader without a deadline;
-	// 0 is DefaultPatience.
+	// Patience is how long a reader without a deadline waits before it times out on a connection
+	// that was closed during a cut. Zero means DefaultTimeout.
 	Patience time.Duration
 }
 
-// DefaultPatience is how long a node waits for a peer that is silent.
-const DefaultPatience = 3 * time.Second
+// DefaultTimeout matches the time that a node waits for a silent peer.
+const DefaultTimeout = 3 * time.Second
 
 // A Switch cuts a node off from others.
 type Switch struct {
 	cfg Config
-	cut atomic.Pointer[cut] // nil: nothing is cut
-	// peers are those seen so far, by the address at which they are reached.
+	cut atomic.Pointer[cut] // nil while nothing is cut
+	// peers maps the address of each peer seen so far to its *command.Hello.
 	peers sync.Map
 }
 
 // New returns a Switch that cuts nothing.
 func New(cfg Config) *Switch {
 	if cfg.Patience == 0 {
-		cfg.Patience = DefaultPatience
+		cfg.Patience = DefaultTimeout
 	}
 	return &Switch{cfg: cfg}
 }
 
-// cut is one setting of the switch; immutable.
+// cut is one setting of the switch. It is immutable.
 type cut struct {
 	sites, nodes []string
-	from, to     []string      // nodes cut off in one direction, as seen from here
-	over         chan struct{} // closed when another setting takes its place
+	from, to     []string      // the nodes of "from:" and "to:" tokens
+	over         chan struct{} // closed when this setting is replaced
 }
 
-// Cut sets the switch: from now on the node and the peers that the tokens sever it from exchange
-// nothing. A token is the name of a site, which is cut off from all other sites, or "node:" and the
-// name of a node, which is cut off from all others. "from:" and a name cut off what comes from that
-// node to this one, "to:" what goes from this one to it; what travels the other way arrives on
-// connections that exist, and new ones cannot be made. No tokens heal everything.
+// Cut replaces the current cuts with those that the tokens describe. An empty list heals all cuts.
+// A token has one of these forms:
 //
-// A cut is silent. Reads and writes stall, and what arrives is held back, until the cut is healed or
-// their deadline passes; dials hang until their timeout; of a new connection from a cut peer nothing
-// is read. If healed in time, no byte is lost or out of order. Set it on both sides: a single side
-// cannot hold back what it never sees.
+//   - "SITE" cuts the site off from all other sites.
+//   - "node:NAME" cuts the node off from all other nodes.
+//   - "from:NAME" cuts the traffic from that node to this one.
+//   - "to:NAME" cuts the traffic from this node to that one.
+//
+// During a one-way cut, existing connections still carry the other direction, but no new connection
+// can be made.
+//
+// A cut is silent. Reads and writes stall, and incoming data is held back, until the cut is healed
+// or their deadline passes. Dials hang until they time out, and nothing can be read from a new
+// connection of a peer that is cut off. If the cut is healed in time, no byte is lost or reordered.
+// Set the cut on both nodes, because one switch cannot hold back traffic that it never sees.
 func (s *Switch) Cut(tokens []string) {
 	var next *cut
 	if len(tokens) > 0 {
@@ -85,8 +90,9 @@ func (s *Switch) Cut(tokens []string) {
 	}
 }
 
-// blocks says whether traffic between two nodes is severed: when exactly one of them is inside a
-// cut site, or either is a cut node. A node is never severed from itself.
+// blocks reports whether traffic between two nodes is cut in both directions. That is the case if
+// exactly one of them is in a cut site, or if either is a cut node. A node is never cut off from
+// itself.
 func (c *cut) blocks(a, b command.Hello) bool {
 	if c == nil || a.Name == b.Name {
 		return false
@@ -103,7 +109,7 @@ func among(nodes []string, who command.Hello) bool {
 	return slices.Contains(nodes, who.Name) || slices.Contains(nodes, who.ID)
 }
 
-// direction is a way between this node and a peer that a cut may sever.
+// direction reports whether a cut blocks one direction of traffic between this node and a peer.
 type direction func(c *cut, self, peer command.Hello) bool
 
 func inward(c *cut, self, peer command.Hello) bool {
@@ -114,12 +120,12 @@ func outward(c *cut, self, peer command.Hello) bool {
 	return c.blocks(self, peer) || c != nil && self.Name != peer.Name && among(c.to, peer)
 }
 
-// either is for connections yet to be made, which need both.
+// either is the direction for new connections, which need traffic to flow both ways.
 func either(c *cut, self, peer command.Hello) bool {
 	return inward(c, self, peer) || outward(c, self, peer)
 }
 
-// severing is the cut that severs the node from a peer now, nil while none does.
+// severing returns the current cut if it blocks the given direction to the peer, and nil otherwise.
 func (s *Switch) severing(way direction, peer *command.Hello) *cut {
 	c := s.cut.Load()
 	if c == nil || peer == nil || peer.Name == "" || !way(c, command.Hello{Name: s.cfg.Name, Site: s.cfg.Site}, *peer) {
@@ -128,8 +134,9 @@ func (s *Switch) severing(way direction, peer *command.Hello) *cut {
 	return c
 }
 
-// Over puts the switch over a network: the node listens and dials through what comes back. To dial hangs while
-// a peer that was seen at the address is cut off, and connections stall while whoever made them is.
+// Over wraps a network's listen and dial functions so that the switch controls their connections. A
+// dial hangs while the peer last seen at the address is cut off. A connection stalls while its peer
+// is cut off.
 func (s *Switch) Over(
 	listen func(address string) (net.Listener, error),
 	dial func(ctx context.Context, address string) (net.Conn, error),
@@ -155,7 +162,7 @@ func (s *Switch) Over(
 		}
 }
 
-// healed waits until whoever was seen at an address is not cut off.
+// healed waits until the peer last seen at the address is not cut off.
 func (s *Switch) healed(ctx context.Context, address string) error {
 	peer, ok := s.peers.Load(address)
 	if !ok {

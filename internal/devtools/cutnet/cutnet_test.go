@@ -17,7 +17,7 @@ import (
 
 func at(name, site string) command.Hello { return command.Hello{ID: name, Name: name, Site: site} }
 
-func TestTokensSayWhoIsSevered(t *testing.T) {
+func TestCut_BlocksBySiteAndNode(t *testing.T) {
 	home, east, west := at("n1", "home"), at("e1", "east"), at("w1", "west")
 	for _, tc := range []struct {
 		cut  *cut
@@ -44,8 +44,9 @@ func TestTokensSayWhoIsSevered(t *testing.T) {
 	}
 }
 
-// introduction is a name and a line feed; e1 is at the site east.
-func introduction(b []byte) (peer command.Hello, missing int) {
+// handshake parses a test handshake, which is a name followed by a newline. All peers are in site
+// east.
+func handshake(b []byte) (peer command.Hello, missing int) {
 	name, _, whole := bytes.Cut(b, []byte("\n"))
 	if !whole {
 		return peer, 1
@@ -53,14 +54,14 @@ func introduction(b []byte) (peer command.Hello, missing int) {
 	return at(string(name), "east"), 0
 }
 
-// twoEnds runs a test in virtual time with a connection that n1, behind a switch, has made to e1.
+// twoEnds runs a test in virtual time on a connection that n1 has dialed to e1 through a switch.
 func twoEnds(t *testing.T, test func(t *testing.T, s *Switch, near *Conn, far net.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Line { return simnet.Line{Latency: time.Millisecond} })
 		here, there := network.AddHost("n1", "home"), network.AddHost("e1", "east")
 		here.Boot()
 		there.Boot()
-		s := New(Config{Name: "n1", Site: "home", Introduction: introduction, Patience: 2 * time.Second})
+		s := New(Config{Name: "n1", Site: "home", Introduction: handshake, Patience: 2 * time.Second})
 		_, dial := s.Over(nil, here.Begin().Dial)
 		l, err := there.Begin().Listen("e1:1")
 		if err != nil {
@@ -100,33 +101,34 @@ func read(c net.Conn) <-chan result {
 	return ch
 }
 
-// stalls fails the test unless something waits on c for the cut to end, once all is at rest.
+// stalls waits until all goroutines are blocked, and fails the test unless an operation on c is
+// stalled.
 func stalls(t *testing.T, c *Conn) {
 	t.Helper()
-	time.Sleep(10 * time.Millisecond) // virtual: what was sent has come
+	time.Sleep(10 * time.Millisecond) // virtual time, so that all sent data has arrived
 	synctest.Wait()
 	if !c.Stalled() {
 		t.Fatal("nothing stalls")
 	}
 }
 
-// A read that was in the system when the cut came keeps what arrives until the cut is healed, or its
-// deadline passes; then the next read finds it.
-func TestABlockedReadIsHeldBack(t *testing.T) {
+// A read that was already blocked when the cut began holds back the data that arrives. If its
+// deadline passes first, a read after the cut is healed returns the data.
+func TestRead_HoldsDataDuringCut(t *testing.T) {
 	twoEnds(t, func(t *testing.T, s *Switch, near *Conn, far net.Conn) {
 		got := read(near)
 		synctest.Wait()
 		s.Cut([]string{"east"})
 		far.Write([]byte("abcdef"))
 		stalls(t, near)
-		near.SetReadDeadline(time.Now()) // also while it waits
+		near.SetReadDeadline(time.Now()) // also applies to a stalled read
 		if r := <-got; r.text != "" || !errors.Is(r.err, os.ErrDeadlineExceeded) {
 			t.Fatalf("got %+v", r)
 		}
 		near.SetReadDeadline(time.Time{})
 		got = read(near)
 		stalls(t, near)
-		s.Cut([]string{"node:e1"}) // another cut is no healing
+		s.Cut([]string{"node:e1"}) // a different cut that still blocks e1
 		stalls(t, near)
 		s.Cut(nil)
 		if r := <-got; r.text != "abc" || r.err != nil {
@@ -138,8 +140,9 @@ func TestABlockedReadIsHeldBack(t *testing.T) {
 	})
 }
 
-// A cut in one direction lets the other through on a connection that exists; a new one needs both.
-func TestACutInOneDirectionLetsTheOtherThrough(t *testing.T) {
+// A one-way cut leaves the other direction of an existing connection working, but blocks new
+// connections.
+func TestCut_OneWayKeepsOtherDirection(t *testing.T) {
 	twoEnds(t, func(t *testing.T, s *Switch, near *Conn, far net.Conn) {
 		dialHangs := func(what string) {
 			t.Helper()
@@ -177,8 +180,8 @@ func TestACutInOneDirectionLetsTheOtherThrough(t *testing.T) {
 	})
 }
 
-// A stalled write ends with its deadline, with the heal, or with Close.
-func TestAStalledWriteEnds(t *testing.T) {
+// A stalled write returns when its deadline passes, the cut is healed, or the connection is closed.
+func TestWrite_StallsUntilDeadlineHealOrClose(t *testing.T) {
 	twoEnds(t, func(t *testing.T, s *Switch, near *Conn, far net.Conn) {
 		write := func() <-chan error {
 			ch := make(chan error, 1)
@@ -210,8 +213,9 @@ func TestAStalledWriteEnds(t *testing.T) {
 	})
 }
 
-// The end of a peer is as silent as its data, and no longer hidden than silence itself would be.
-func TestTheEndOfAPeerIsSilentToo(t *testing.T) {
+// A cut hides that the peer has closed the connection, but only until the reader would have timed
+// out on a silent peer.
+func TestRead_HidesPeerCloseDuringCut(t *testing.T) {
 	t.Run("until it is healed", func(t *testing.T) {
 		twoEnds(t, func(t *testing.T, s *Switch, near *Conn, far net.Conn) {
 			got := read(near)
@@ -247,14 +251,14 @@ func TestTheEndOfAPeerIsSilentToo(t *testing.T) {
 	}
 }
 
-// Who comes from a cut-off site is not heard, whoever it says it is.
-func TestACutPeerThatConnectsIsNotHeard(t *testing.T) {
+// Nothing can be read from a new connection of a peer in a cut site, not even its handshake.
+func TestAccept_StallsConnectionFromCutPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := simnet.New(1, func(_, _ *simnet.Host) simnet.Line { return simnet.Line{Latency: time.Millisecond} })
 		here, there := network.AddHost("n1", "home"), network.AddHost("e1", "east")
 		here.Boot()
 		there.Boot()
-		s := New(Config{Name: "n1", Site: "home", Introduction: introduction})
+		s := New(Config{Name: "n1", Site: "home", Introduction: handshake})
 		listen, _ := s.Over(here.Begin().Listen, nil)
 		l, err := listen("n1:1")
 		if err != nil {

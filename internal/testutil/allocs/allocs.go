@@ -14,18 +14,17 @@ import (
 	"testing"
 )
 
-// Ceilings are the most allocations that one operation of each benchmark may cost.
-// The names are those that `go test -bench` prints, without the number of processors.
+// Ceilings maps benchmark names to the maximum number of allocations per operation. The names are
+// those that `go test -bench` prints, without the GOMAXPROCS suffix.
 type Ceilings map[string]int
 
-// runs is how often a count is taken that is not as recorded.
+// runs is the number of times that a benchmark is measured before its count is reported as wrong.
 const runs = 5
 
-// Check runs benchmarks of the package under test, as many operations of each, and
-// fails t for each that allocates more than its ceiling, and for each whose ceiling
-// is so far above what it allocates that it would not be noticed to grow. Operations
-// are enough when what is allocated once, and in the background, is less than one
-// allocation for each.
+// Check runs the given benchmarks of the package under test for the given number of operations
+// each. It fails t if a benchmark allocates more than its ceiling, or so much less that a
+// regression would go unnoticed. Choose operations large enough that one-time and background
+// allocations amount to less than one per operation.
 func Check(t *testing.T, operations int, ceilings Ceilings) {
 	t.Helper()
 	switch {
@@ -59,8 +58,8 @@ func Check(t *testing.T, operations int, ceilings Ceilings) {
 	}
 }
 
-// judge says what is wrong with a ceiling when so many allocations were seen in one
-// run after the other; empty: nothing.
+// checkCeiling compares a ceiling with the counts of successive runs. It describes the problem, or
+// returns "" if there is none.
 func judge(ceiling int, seen []int) string {
 	least, most := slices.Min(seen), slices.Max(seen)
 	switch {
@@ -72,7 +71,7 @@ func judge(ceiling int, seen []int) string {
 	return ""
 }
 
-// measure runs benchmarks of this test binary and returns the allocations of one
+// measure runs benchmarks of this test binary in a subprocess, and returns the allocations per
 // operation of each.
 func measure(ctx context.Context, operations int, names []string) (map[string]int, error) {
 	patterns := make([]string, len(names))
@@ -99,7 +98,7 @@ func measure(ctx context.Context, operations int, names []string) (map[string]in
 	return counts, nil
 }
 
-// pattern is what -bench selects one benchmark with.
+// pattern returns the -bench pattern that selects exactly the named benchmark.
 func pattern(name string) string {
 	parts := strings.Split(name, "/")
 	for i, part := range parts {
@@ -108,7 +107,7 @@ func pattern(name string) string {
 	return strings.Join(parts, "/")
 }
 
-// parse finds the allocations per operation in what benchmarks print.
+// parse extracts the allocations per operation from benchmark output.
 func parse(out string) map[string]int {
 	counts := map[string]int{}
 	for line := range strings.Lines(out) {
@@ -124,8 +123,8 @@ func parse(out string) map[string]int {
 	return counts
 }
 
-// profile is a command that shows which lines a benchmark allocates in. It runs for
-// longer than Check does, so that operations outweigh their preparation.
+// profile returns a shell command that shows where a benchmark allocates. The command runs longer
+// than Check does, so that the operations outweigh the setup.
 func profile(name string) string {
 	pkg := "."
 	if info, ok := debug.ReadBuildInfo(); ok {

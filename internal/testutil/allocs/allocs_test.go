@@ -32,7 +32,7 @@ func BenchmarkSome(b *testing.B) {
 	}
 }
 
-// broken is set in the environment of benchmarks that are to fail.
+// broken is the environment variable that makes BenchmarkBroken fail.
 const broken = "ALLOCS_TEST_BROKEN"
 
 func BenchmarkBroken(b *testing.B) {
@@ -44,7 +44,7 @@ func BenchmarkBroken(b *testing.B) {
 	})
 }
 
-func TestAllocationsAreCounted(t *testing.T) {
+func TestMeasure_CountsAllocations(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector allocates")
 	}
@@ -65,11 +65,11 @@ func TestAllocationsAreCounted(t *testing.T) {
 	}
 }
 
-func TestACeilingIsHeldAndHonest(t *testing.T) {
+func TestCheckCeiling_RejectsTooLowAndTooHigh(t *testing.T) {
 	for _, c := range []struct {
 		ceiling int
 		seen    []int
-		want    string // part of the complaint; empty: none
+		want    string // substring of the message, or empty for no message
 	}{
 		{5, []int{5}, ""},
 		{5, []int{6}, "6 allocations per operation, and the ceiling is 5"},
@@ -85,7 +85,7 @@ func TestACeilingIsHeldAndHonest(t *testing.T) {
 		{13, []int{10}, ""},
 		{400, []int{300}, ""},
 		{401, []int{300}, "far below"},
-		{9, []int{20, 1}, ""}, // timing alone: neither is proved
+		{9, []int{20, 1}, ""}, // noisy counts prove neither problem
 	} {
 		got := judge(c.ceiling, c.seen)
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {

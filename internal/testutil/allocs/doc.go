@@ -1,12 +1,11 @@
-// Package allocs holds benchmarks of the hot paths to a record of how many
-// allocations one operation may cost, so that the number does not grow unnoticed.
-// Each package has its record in a TestAllocations beside its benchmarks;
-// docs/PERFORMANCE.md says how to read and to change one.
+// Package allocs checks the benchmarks of hot paths against recorded limits on allocations per
+// operation, so that regressions are noticed. Each package keeps its limits in a TestAllocations
+// next to its benchmarks. docs/PERFORMANCE.md explains how to read and change them.
 //
-// Allocations are counted and time is not, because the count hardly depends on the
-// machine and on what else it does. What is left of that is kept out: benchmarks run
-// a fixed number of operations in a process of their own, on one P, with the garbage
-// collector off, which would empty pools; a count that is not as recorded is taken
-// again, and only one that never is counts. Integer division drops the few
-// allocations of goroutines in the background.
+// The package checks allocations and not time, because allocation counts hardly depend on the
+// machine or its load. To remove the remaining noise, benchmarks run a fixed number of operations
+// in a separate process, with GOMAXPROCS=1, and with the garbage collector off because it would
+// empty sync.Pools. A count that is out of bounds is measured again, and fails the test only if
+// every run is out of bounds. The few allocations of background goroutines vanish in the integer
+// division.
 package allocs

@@ -2,7 +2,7 @@ package allocs
 
 import "runtime"
 
-// HeapBytes is how much memory is in use after a collection.
+// HeapBytes runs a garbage collection and returns the size of the live heap.
 func HeapBytes() int {
 	runtime.GC()
 	var m runtime.MemStats

@@ -1,18 +1,17 @@
-// Package fakeclock gives programs under test a clock of their own, which can be
-// made to jump, to swing, to run fast or slow, and to sleep while the programs run.
-// The clocks of the machine are not touched. It is imported by tests only.
+// Package fakeclock gives a program under test its own clock. While the program runs, the clock can
+// jump, swing back and forth, run fast or slow, or stop as during a host suspension. The machine's
+// real clocks are not changed. Only tests import this package.
 //
-// It is for Go programs on Linux/amd64. They read the time, for time.Now and for
-// everything the runtime times, by a function of the vDSO, a library that the kernel
-// maps into each process (vdso(7)). A program is started under ptrace(2), which stops
-// it between execve and its first instruction. There its copy of that function is
-// replaced by one that makes the system call and adds how far the clock in question
-// is ahead, taken from a table beside it. Then the program is let go. The table is
-// written through /proc/PID/mem at any moment, so a change is seen by the next reading,
-// and nobody waits for anybody: a program runs at its usual speed.
+// It works for Go programs on Linux/amd64. They read the time, both for time.Now and for runtime
+// timers, through a function in the vDSO, a library that the kernel maps into each process (see
+// vdso(7)). The package starts the program under ptrace(2), which stops it between execve and its
+// first instruction. It then replaces the process's copy of that function with one that makes the
+// system call and adds an offset from a small table, and detaches. The table can be updated through
+// /proc/PID/mem at any time. The next clock reading sees the change, and the program is never
+// blocked or slowed down.
 //
-// What is shifted are CLOCK_REALTIME, the wall clock, and CLOCK_MONOTONIC, as they are
-// read. CLOCK_BOOTTIME, which Go programs read by a system call, is the true one: it
-// never jumps, and goes on while a host sleeps. Time-outs are counted by the kernel, by
-// its own clock; all that Go uses are relative. Times of files are true, too.
+// Only readings of CLOCK_REALTIME (the wall clock) and CLOCK_MONOTONIC are shifted. CLOCK_BOOTTIME,
+// which Go programs read with a system call, stays real: it never jumps, and keeps running during a
+// suspension. The kernel measures timeouts with its own clock, which is harmless because Go uses
+// only relative timeouts. File timestamps also stay real.
 package fakeclock

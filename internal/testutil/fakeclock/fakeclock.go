@@ -8,38 +8,38 @@ import (
 	"time"
 )
 
-// Clock is the clock of a host: all programs started by it show it. It is right until
-// it is told otherwise. Its methods may be called from several goroutines.
+// Clock is the clock of a simulated host, shared by all programs started with its Start method. It
+// shows the real time until one of its methods changes it. It is safe for concurrent use.
 type Clock struct {
 	mu         sync.Mutex
-	wall       time.Duration // how far the wall clock is ahead, without what is below
-	asleep     time.Duration // how far CLOCK_MONOTONIC is behind
+	wall       time.Duration // fixed offset of the wall clock, not counting drift
+	asleep     time.Duration // total time suspended; CLOCK_MONOTONIC lags by this much
 	fellAsleep time.Time     // zero while awake
 	course     course
-	since      time.Time     // when the course began
-	stop       chan struct{} // ends the course; nil when there is none
+	since      time.Time     // when the current drift began
+	stop       chan struct{} // stops the goroutine that applies the drift; nil if there is none
 	programs   []program
 }
 
-// course is how the wall clock goes wrong as time passes.
+// drift describes how the offset of the wall clock changes over time.
 type course struct {
-	gain   float64       // per unit of true time
-	swing  time.Duration // how much further ahead it is in every second period
+	gain   float64       // seconds gained per real second
+	swing  time.Duration // extra offset during every second period
 	period time.Duration
 }
 
-// shifts are how far clocks are ahead of the true ones.
+// shifts holds the offsets of the fake clocks from the real ones.
 type shifts struct{ wall, monotonic time.Duration }
 
-// program is a process whose clock is ours.
+// program is a process whose clocks this package controls.
 type program interface {
-	// set changes the shifts, each in one step. It fails once the process has ended.
+	// set updates the offsets, each of them atomically. It fails once the process has exited.
 	set(shifts) error
 	close()
 }
 
-// New makes a clock, which lives until the test ends. Where programs cannot be given
-// one, it skips the test.
+// New returns a clock that lives until the end of the test. It skips the test if this machine does
+// not support fake clocks.
 func New(t testing.TB) *Clock {
 	t.Helper()
 	if err := Possible(); err != nil {
@@ -50,7 +50,7 @@ func New(t testing.TB) *Clock {
 	return c
 }
 
-// close leaves the programs their clock as it is.
+// close stops controlling the programs. They keep their current offsets.
 func (c *Clock) close() {
 	c.follow(course{})
 	c.mu.Lock()
@@ -61,9 +61,10 @@ func (c *Clock) close() {
 	c.programs = nil
 }
 
-// Start starts a command in place of cmd.Start. The program at path gets the clock: the
-// command itself, or what it executes in its own place, as `ip netns exec` does. When
-// there is an error the process has ended. A host that slept is awake.
+// Start starts a command with this clock, and is used instead of cmd.Start. The clock is installed
+// when the process executes the program at path. That is either the command itself or a program
+// that it execs, as `ip netns exec` does. If Start returns an error, the process has exited. If the
+// host was suspended, Start wakes it.
 func (c *Clock) Start(cmd *exec.Cmd, path string) error {
 	c.Wake()
 	return start(cmd, path, func(p program) error {
@@ -74,7 +75,7 @@ func (c *Clock) Start(cmd *exec.Cmd, path string) error {
 	})
 }
 
-// Jump sets the wall clock forward, or back.
+// Jump moves the wall clock forward, or back if by is negative.
 func (c *Clock) Jump(by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,9 +83,9 @@ func (c *Clock) Jump(by time.Duration) {
 	c.show()
 }
 
-// Strobe sets the wall clock forward (or back) by that much and back again, over and
-// over: it is wrong in every second period of some milliseconds. With a swing of 0 it ends.
-// It takes the place of a skew.
+// Strobe makes the wall clock jump back and forth: it is off by swing during every second period.
+// The period should be at least a few milliseconds. A swing of 0 stops the strobe. Strobe replaces
+// any skew.
 func (c *Clock) Strobe(swing, period time.Duration) {
 	to := course{swing: swing, period: period}
 	if swing == 0 {
@@ -93,12 +94,12 @@ func (c *Clock) Strobe(swing, period time.Duration) {
 	c.follow(to)
 }
 
-// Skew makes the wall clock gain that much in each unit of time, or lose it: with 0.5 it
-// is half as fast again. With 0 it runs as it should; what it has gained stays. It takes the
-// place of a strobe.
+// Skew makes the wall clock gain the given number of seconds per second, or lose them if gain is
+// negative. With 0.5 it runs at 1.5 times the normal speed. With 0 it runs at normal speed again,
+// but keeps the offset that it has accumulated. Skew replaces any strobe.
 func (c *Clock) Skew(gain float64) { c.follow(course{gain: gain}) }
 
-// Right sets the wall clock right.
+// Right stops any strobe or skew and sets the wall clock to the real time.
 func (c *Clock) Right() {
 	c.follow(course{})
 	c.mu.Lock()
@@ -107,8 +108,8 @@ func (c *Clock) Right() {
 	c.show()
 }
 
-// Sleep begins a sleep of the host, the program of which, a child of this process, has been
-// sent SIGSTOP. It returns when that has stopped.
+// Sleep starts a suspension of the host. The caller must have sent SIGSTOP to p, which must be a
+// child process. Sleep returns once p has stopped.
 func (c *Clock) Sleep(p *os.Process) error {
 	if err := awaitStop(p.Pid); err != nil {
 		return err
@@ -119,8 +120,9 @@ func (c *Clock) Sleep(p *os.Process) error {
 	return nil
 }
 
-// Wake ends the sleep, before the program is sent SIGCONT: CLOCK_MONOTONIC, and with it what
-// Go measures time by, will have stood still. If the host does not sleep, it does nothing.
+// Wake ends a suspension, and must be called before the program is sent SIGCONT. To the program,
+// CLOCK_MONOTONIC, and with it Go's timers, will appear to have stood still. Wake does nothing if
+// the host is not suspended.
 func (c *Clock) Wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,17 +133,17 @@ func (c *Clock) Wake() {
 	}
 }
 
-// Ahead is how far the wall clock is ahead of the true time.
+// Ahead returns the current offset of the wall clock from the real time.
 func (c *Clock) Ahead() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now().wall
 }
 
-// resolution is how often a clock that follows a course is set.
+// resolution is the interval at which the offsets of a drifting clock are updated.
 const resolution = time.Millisecond
 
-// follow puts the wall clock on a course in place of the one before.
+// setDrift replaces the current drift of the wall clock.
 func (c *Clock) follow(to course) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -173,7 +175,7 @@ func (c *Clock) follow(to course) {
 	c.show()
 }
 
-// now is what the clock shows. c.mu is held.
+// now returns the current offsets. The caller holds c.mu.
 func (c *Clock) now() shifts {
 	passed := time.Since(c.since)
 	s := shifts{wall: c.wall + time.Duration(c.course.gain*float64(passed)), monotonic: -c.asleep}
@@ -183,7 +185,8 @@ func (c *Clock) now() shifts {
 	return s
 }
 
-// show lets the programs see the clock. c.mu is held.
+// publish writes the current offsets to all programs, and forgets those that have exited. The
+// caller holds c.mu.
 func (c *Clock) show() {
 	s, running := c.now(), c.programs[:0]
 	for _, p := range c.programs {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// begin starts a process that sees the clock; it is ended with the test.
+// begin starts a probe with this clock, and stops it at the end of the test.
 func (c *Clock) begin(t *testing.T) *teller {
 	t.Helper()
 	p, err := c.teller()
@@ -22,8 +22,8 @@ func (c *Clock) begin(t *testing.T) *teller {
 	return p
 }
 
-// see is what the process sees, and how far its wall clock is ahead, give or take what
-// it takes to ask.
+// see returns the probe's clock readings and the offset of its wall clock. The offset is accurate
+// to within the duration of the query.
 func (p *teller) see(t *testing.T) (s seen, ahead time.Duration) {
 	t.Helper()
 	s, err := p.ask()
@@ -33,7 +33,7 @@ func (p *teller) see(t *testing.T) (s seen, ahead time.Duration) {
 	return s, time.Until(s.wall)
 }
 
-// near says whether a clock was ahead by d, on a machine as busy as may be.
+// near reports whether an offset is about d, allowing for a very busy machine.
 func near(ahead, d time.Duration) bool { return (ahead - d).Abs() < 10*time.Second }
 
 func (p *teller) expect(t *testing.T, d time.Duration) {
@@ -43,7 +43,7 @@ func (p *teller) expect(t *testing.T, d time.Duration) {
 	}
 }
 
-func TestAClockJumpsForThePrograms(t *testing.T) {
+func TestJump_AffectsOnlyItsPrograms(t *testing.T) {
 	one, other := New(t), New(t)
 	a, b := one.begin(t), other.begin(t)
 	a.expect(t, 0)
@@ -58,12 +58,12 @@ func TestAClockJumpsForThePrograms(t *testing.T) {
 		}
 	}
 	a.expect(t, -time.Hour)
-	one.begin(t).expect(t, -time.Hour) // a program that starts later finds the clock as it is
+	one.begin(t).expect(t, -time.Hour) // a program started later sees the current offset
 	one.Right()
 	a.expect(t, 0)
 }
 
-func TestAStrobeGoesForthAndBack(t *testing.T) {
+func TestStrobe_Alternates(t *testing.T) {
 	c := New(t)
 	p := c.begin(t)
 	c.Strobe(time.Hour, 5*time.Millisecond)
@@ -81,13 +81,13 @@ func TestAStrobeGoesForthAndBack(t *testing.T) {
 	p.expect(t, 0)
 }
 
-func TestASkewedClockKeepsWhatItGained(t *testing.T) {
+func TestSkew_KeepsAccumulatedOffset(t *testing.T) {
 	c := New(t)
 	p := c.begin(t)
 	for _, gain := range []float64{10_000, -10_000} {
 		before, outside := c.Ahead(), time.Now()
 		c.Skew(gain)
-		for inside := time.Now(); time.Since(inside) < 10*time.Millisecond; { // time is what this is about
+		for inside := time.Now(); time.Since(inside) < 10*time.Millisecond; { // the test needs real time to pass
 			p.see(t)
 		}
 		c.Skew(0)
@@ -99,9 +99,9 @@ func TestASkewedClockKeepsWhatItGained(t *testing.T) {
 	}
 }
 
-// A suspended host: what Go measures time by stands still, the other clocks show what
-// has passed.
-func TestASleepingHostsSteadyClockStandsStill(t *testing.T) {
+// During a suspension Go's monotonic clock stands still, while the wall clock and CLOCK_BOOTTIME
+// advance.
+func TestSleep_StopsMonotonicClock(t *testing.T) {
 	c := New(t)
 	p := c.begin(t)
 	before, _ := p.see(t)
@@ -112,7 +112,7 @@ func TestASleepingHostsSteadyClockStandsStill(t *testing.T) {
 		t.Fatal(err)
 	}
 	const sleep = 300 * time.Millisecond
-	<-time.After(sleep) // time is what this is about
+	<-time.After(sleep) // the test needs real time to pass
 	c.Wake()
 	if err := p.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
@@ -124,8 +124,8 @@ func TestASleepingHostsSteadyClockStandsStill(t *testing.T) {
 	}
 }
 
-// Programs are often started by another that becomes them.
-func TestAProgramStartedByAnotherHasTheClock(t *testing.T) {
+// Programs are often started through a wrapper that execs them.
+func TestStart_FollowsExec(t *testing.T) {
 	c := New(t)
 	env, err := exec.LookPath("env")
 	if err != nil {
@@ -142,7 +142,7 @@ func TestAProgramStartedByAnotherHasTheClock(t *testing.T) {
 	}
 }
 
-func TestAProgramThatNeverBeginsIsAnError(t *testing.T) {
+func TestStart_FailsIfProgramNeverRuns(t *testing.T) {
 	c := New(t)
 	for _, command := range []string{"/nonexistent", "/bin/true"} {
 		if err := c.Start(exec.Command(command), "/bin/sh"); err == nil {

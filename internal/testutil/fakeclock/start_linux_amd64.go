@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// start starts a command, stops it when it has become the program at path, gives that to
-// own, and lets it go. It has ended when there is an error.
+// start starts a command under ptrace, stops it when it executes the program at path, passes the
+// process to own, and then detaches. If start returns an error, the process has exited.
 func start(cmd *exec.Cmd, path string, own func(program) error) error {
-	runtime.LockOSThread() // the tracer of a process is a thread
+	runtime.LockOSThread() // ptrace requests must come from the tracing thread
 	defer runtime.UnlockOSThread()
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -100,7 +100,8 @@ func awaitStop(pid int) error {
 	}
 }
 
-// Possible says why programs cannot be given clocks here; nil when they can.
+// Possible returns nil if this machine supports fake clocks, and otherwise the reason why it does
+// not.
 var Possible = sync.OnceValue(func() (err error) {
 	c := &Clock{}
 	defer c.close()
@@ -120,8 +121,8 @@ var Possible = sync.OnceValue(func() (err error) {
 	return nil
 })
 
-// teller is a process that tells what its clocks show: this program, started with
-// tellArg as its only argument.
+// probe is a child process that reports its clock readings. It is the current binary, started with
+// probeArg as its only argument.
 type teller struct {
 	cmd     *exec.Cmd
 	in      io.WriteCloser
@@ -130,13 +131,14 @@ type teller struct {
 
 const tellArg = "holdfast-test-fakeclock"
 
-// seen is what clocks show.
+// seen is one set of clock readings.
 type seen struct {
 	wall         time.Time
-	steady, boot time.Duration // since the process began, by Go's clock and by CLOCK_BOOTTIME
+	steady, boot time.Duration // time since the process started, by Go's clock and by CLOCK_BOOTTIME
 }
 
-// teller starts one, by the words of a command that becomes what stands behind them.
+// probe starts a probe with this clock. by is an optional wrapper command, such as env, that execs
+// its arguments.
 func (c *Clock) teller(by ...string) (*teller, error) {
 	self, err := os.Executable()
 	if err != nil {

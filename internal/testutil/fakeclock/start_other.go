@@ -7,7 +7,7 @@ import (
 	"os/exec"
 )
 
-// Possible says why programs cannot be given clocks here; nil when they can.
+// Possible returns an error, because fake clocks require Linux on amd64.
 func Possible() error { return errors.ErrUnsupported }
 
 func start(*exec.Cmd, string, func(program) error) error { return errors.ErrUnsupported }

@@ -13,29 +13,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clockGettime is the replacement.
+// clockGettime is the assembly function that replaces the vDSO's clock_gettime.
 //
 //lint:ignore U1000 only its code is used
 func clockGettime()
 
-// clockGettimeCode is the code of clockGettime.
+// clockGettimeCode returns the machine code of clockGettime.
 func clockGettimeCode() *[codeLen]byte
 
 const (
-	codeLen   = 128 // of clockGettime, and more
+	codeLen   = 128 // at least the size of clockGettime
 	tableLen  = 16
 	tableMark = 0x7461626c65206174
 )
 
-// memory is that of a process. It stays that of the same process whatever becomes of the
-// process id, and cannot be written any more once the process has ended.
+// memory is the open /proc/PID/mem of a process. It keeps referring to that process even if the
+// process ID is reused, and writes fail once the process has exited.
 type memory struct {
 	*os.File
-	table int64 // address of the shifts: nanoseconds, by clock id
+	table int64 // address of the offsets, in nanoseconds, indexed by clock ID
 }
 
-// replace puts clockGettime in place of the vDSO's function in a process that is stopped
-// right after execve.
+// replace overwrites the vDSO's clock_gettime with clockGettime. The process must be stopped right
+// after execve.
 func replace(pid int) (_ *memory, err error) {
 	file, err := os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
 	if err != nil {
@@ -67,7 +67,7 @@ func replace(pid int) (_ *memory, err error) {
 			continue
 		}
 		at := start + int64(s.Value)
-		m := &memory{file, (at + codeLen + 7) &^ 7} // aligned, so that a word is written in one step
+		m := &memory{file, (at + codeLen + 7) &^ 7} // aligned, so that each word is written atomically
 		if m.table+tableLen > at+int64(s.Size) {
 			return nil, fmt.Errorf("the vDSO's function has %d bytes: too few", s.Size)
 		}
@@ -85,7 +85,7 @@ func replace(pid int) (_ *memory, err error) {
 	return nil, errors.New("the vDSO has no __vdso_clock_gettime")
 }
 
-// vdso is where the vDSO of a process lies.
+// vdso returns the address range of a process's vDSO.
 func vdso(pid int) (start, end int64, err error) {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {

@@ -15,14 +15,14 @@ import (
 	"testing"
 )
 
-// FS is one file system. Its methods end the test when the server fails.
+// FS is one mounted file system. Its methods fail the test if the server returns an error.
 type FS struct {
 	t  testing.TB
 	id uint32
 }
 
-// Mount makes an empty file system, which lives until the test ends or Close.
-// Where file systems cannot be mounted, it skips the test.
+// Mount creates an empty file system, which exists until Close or the end of the test. It skips the
+// test if this machine cannot mount FUSE file systems.
 func Mount(t testing.TB) *FS {
 	t.Helper()
 	f := &FS{t: t}
@@ -37,7 +37,7 @@ func Mount(t testing.TB) *FS {
 	return f
 }
 
-// child is the server, one for all tests of a process.
+// child is the server process, which all tests in this process share.
 var child struct {
 	once  sync.Once
 	err   error
@@ -83,10 +83,10 @@ func (f *FS) call(name string, a Arg, reply any) {
 	}
 }
 
-// Path is the directory of the file system.
+// Path returns the root directory of the file system.
 func (f *FS) Path() string { return filepath.Join(child.dir, strconv.Itoa(int(f.id))) }
 
-// Ops is how many operations there have been.
+// Ops returns the number of operations so far.
 func (f *FS) Ops() int {
 	f.t.Helper()
 	return f.report(0).Ops
@@ -98,21 +98,20 @@ func (f *FS) report(trace int) (r Report) {
 	return r
 }
 
-// Fail plans a fault, in place of the one before.
+// Fail schedules a fault, replacing the previous one.
 func (f *FS) Fail(fault Fault) {
 	f.t.Helper()
 	f.call("Plan", Arg{Fault: fault}, &Report{})
 }
 
-// Heal makes the disk a good one again. What an operation that failed has
-// destroyed stays so.
+// Heal removes the current fault. Data that a failed operation has destroyed is not restored.
 func (f *FS) Heal() {
 	f.t.Helper()
 	f.Fail(Fault{})
 }
 
-// Met says which operation was the first to meet the fault planned last; "" when
-// none has.
+// Met describes the first operation that the current fault affected, or returns "" if there has
+// been none.
 func (f *FS) Met() string {
 	f.t.Helper()
 	r := f.report(1)
@@ -122,33 +121,33 @@ func (f *FS) Met() string {
 	return fmt.Sprintf("%d: %s", r.Met, r.Trace[r.Met-1])
 }
 
-// Hanging says whether an operation hangs.
+// Hanging reports whether an operation is currently blocked by a fault.
 func (f *FS) Hanging() bool {
 	f.t.Helper()
 	return f.report(0).Hanging
 }
 
-// Release lets an operation that hangs go on. None hangs any more.
+// Release unblocks hanging operations. Later operations no longer hang.
 func (f *FS) Release() {
 	f.t.Helper()
 	f.call("Release", Arg{}, &Report{})
 }
 
-// SetFree sets how many bytes statfs says are free. It makes nothing fail.
+// SetFree sets the free space that statfs reports. It does not make any operation fail.
 func (f *FS) SetFree(bytes uint64) {
 	f.t.Helper()
 	f.call("SetFree", Arg{Free: bytes}, &Report{})
 }
 
-// Trace says what each operation did; number 1 comes first.
+// Trace returns a description of each operation so far, starting with number 1.
 func (f *FS) Trace() []string {
 	f.t.Helper()
 	return f.report(1).Trace
 }
 
-// Crash returns, as a file system of its own, what a loss of power after the
-// first ops operations could leave on disk; below 0: after all so far. With seed
-// 0 only what was durable is there, each other seed is one choice of what else.
+// Crash returns a new file system with the contents that a power loss after the first ops
+// operations could leave. A negative ops means all operations so far. With seed 0 only durable data
+// survives. Each other seed also keeps some random part of the unsynced data.
 func (f *FS) Crash(ops int, seed uint64) *FS {
 	f.t.Helper()
 	c := &FS{t: f.t}
@@ -157,8 +156,8 @@ func (f *FS) Crash(ops int, seed uint64) *FS {
 	return c
 }
 
-// Copy returns, as a file system of its own, what the end of all processes that use it
-// would leave: everything, and what is not durable can still be lost.
+// Copy returns a new file system with the contents that killing all processes would leave. It has
+// all the data, and unsynced data remains unsynced.
 func (f *FS) Copy() *FS {
 	f.t.Helper()
 	c := &FS{t: f.t}
@@ -167,7 +166,7 @@ func (f *FS) Copy() *FS {
 	return c
 }
 
-// Close forgets the file system. Nothing in it may be open.
+// Close deletes the file system. No file in it may be open.
 func (f *FS) Close() {
 	if f.id != 0 {
 		f.call("Drop", Arg{}, &Report{})

@@ -32,7 +32,7 @@ func syncDir(t *testing.T, path string) {
 	check(t, d.Close())
 }
 
-// content is what a path holds, "-" when it does not exist.
+// content returns the contents of a file, or "-" if it does not exist.
 func content(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -45,7 +45,7 @@ func content(t *testing.T, path string) string {
 
 func (f *FS) in(name string) string { return filepath.Join(f.Path(), name) }
 
-func TestItIsAFileSystem(t *testing.T) {
+func TestMount_SupportsFileOperations(t *testing.T) {
 	f := Mount(t)
 	check(t, os.MkdirAll(f.in("a/b"), 0o700))
 	file, err := os.OpenFile(f.in("a/b/file"), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
@@ -115,7 +115,7 @@ func TestItIsAFileSystem(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatWasSyncedSurvives(t *testing.T) {
+func TestCrash_KeepsOnlySyncedData(t *testing.T) {
 	f := Mount(t)
 	check(t, os.WriteFile(f.in("unsynced"), []byte("x"), 0o600))
 	file, err := os.Create(f.in("file"))
@@ -149,7 +149,7 @@ func TestOnlyWhatWasSyncedSurvives(t *testing.T) {
 	}
 }
 
-func TestNamesSurviveWhenTheirDirectoryWasSynced(t *testing.T) {
+func TestCrash_KeepsEntriesOfSyncedDirectories(t *testing.T) {
 	f := Mount(t)
 	for _, d := range []string{"from", "to"} {
 		check(t, os.Mkdir(f.in(d), 0o700))
@@ -204,8 +204,8 @@ func TestNamesSurviveWhenTheirDirectoryWasSynced(t *testing.T) {
 	}
 }
 
-// A crash may keep any of the writes, but each sector is as it was at some time.
-func TestUnsyncedWritesSurviveInAnyChoice(t *testing.T) {
+// A crash may keep any subset of the writes, but each sector holds one complete version.
+func TestCrash_KeepsRandomUnsyncedSectors(t *testing.T) {
 	f := Mount(t)
 	file, err := os.Create(f.in("file"))
 	check(t, err)
@@ -256,7 +256,7 @@ func TestUnsyncedWritesSurviveInAnyChoice(t *testing.T) {
 	}
 }
 
-func TestAnOperationFailsAsPlanned(t *testing.T) {
+func TestFail_FailsScheduledOperations(t *testing.T) {
 	f := Mount(t)
 	file, err := os.Create(f.in("file"))
 	check(t, err)
@@ -306,7 +306,7 @@ func TestAnOperationFailsAsPlanned(t *testing.T) {
 		t.Error("sync: ", err)
 	}
 	check(t, file.Sync())
-	// The kernel shows what could not be written for as long as it does not read it again.
+	// The kernel keeps returning the dropped data until it rereads the pages.
 	if got := content(t, f.in("file")); got != now && got != old {
 		t.Errorf("after a failed sync the file shows %.20q", got)
 	}
@@ -338,7 +338,7 @@ func TestAnOperationFailsAsPlanned(t *testing.T) {
 	}
 }
 
-func TestAnOperationHangsUntilReleased(t *testing.T) {
+func TestFail_HangsUntilReleased(t *testing.T) {
 	f := Mount(t)
 	f.Fail(Fault{At: 1, Hang: true})
 	done := make(chan error)

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// serveVar, set to the mount point, makes a process the server of the file
-// systems. Its end of the connection to its parent is file 3.
+// serveVar is the environment variable that turns a process into the file system server. Its value
+// is the mount point. The connection to the parent is file descriptor 3.
 const serveVar = "HOLDFAST_TEST_FAULTFS"
 
 func init() {
@@ -33,24 +33,24 @@ func init() {
 	}
 }
 
-// serve mounts at dir and serves until the parent has gone.
+// serve mounts the file system at dir and serves it until the parent exits.
 func serve(dir string) error {
-	// The parent's end is the end; a signal to the whole group must not leave a
-	// mount behind.
+	// The server exits only when its parent does. A signal to the whole process group must not kill
+	// it, because that would leave the mount behind.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	conn := os.NewFile(3, "parent")
 	s := &server{RawFileSystem: fuse.NewDefaultRawFileSystem(), volumes: map[uint32]*volume{}}
 	mounted, err := fuse.NewServer(s, dir, &fuse.MountOptions{
 		FsName: "faultfs", Name: "faultfs", DirectMount: true,
 		MaxWrite: 1 << 20,
-		// Nobody but the kernel changes what it caches.
+		// All changes go through the kernel, so its cache stays valid.
 		ExplicitDataCacheControl: true,
 		DisableXAttrs:            true,
 		DisableReadDirPlus:       true,
 		DisableSplice:            true,
 	})
 	if err != nil {
-		// Say so in the parent's first call.
+		// Report the error in response to the parent's first call.
 		s.refused = err.Error()
 	} else {
 		go mounted.Serve()
@@ -63,15 +63,15 @@ func serve(dir string) error {
 	if err := calls.RegisterName("Server", &Calls{s}); err != nil {
 		return err
 	}
-	calls.ServeConn(conn) // until the parent closes its end, in whatever way
+	calls.ServeConn(conn) // returns when the parent closes the connection or dies
 	if s.kernel != nil {
 		_ = unix.Unmount(dir, unix.MNT_DETACH)
 	}
 	return os.Remove(dir)
 }
 
-// server answers the kernel. A node's id is that of its volume, shifted, and its
-// inode number; the root holds one directory for each volume, named by its id.
+// server handles FUSE requests. A FUSE node ID has the volume ID in its upper half and the inode
+// number in its lower half. The mount's root has one directory per volume, named by the volume ID.
 type server struct {
 	fuse.RawFileSystem
 	kernel  *fuse.Server
@@ -85,7 +85,7 @@ type server struct {
 const (
 	volumeShift = 32
 	inoMask     = 1<<volumeShift - 1
-	// The kernel may keep names and attributes: it made them.
+	// The kernel may cache names and attributes, because all changes go through it.
 	cacheFor = time.Hour
 )
 
@@ -123,7 +123,7 @@ func (v *volume) entry(n *node, out *fuse.EntryOut) {
 	v.attr(n, &out.Attr)
 }
 
-// with calls fn with a node and its volume, which is locked.
+// with looks up a node and calls fn with the node's volume locked.
 func (s *server) with(nodeID uint64, fn func(*volume, *node) fuse.Status) fuse.Status {
 	v := s.volume(nodeID)
 	if v == nil {
@@ -138,7 +138,7 @@ func (s *server) with(nodeID uint64, fn func(*volume, *node) fuse.Status) fuse.S
 	return fn(v, n)
 }
 
-// do carries out an operation on a node, and fills in the entry of one it made.
+// do executes an operation on a node. If the operation creates a node, do fills in out.
 func (s *server) do(nodeID uint64, o *operation, out *fuse.EntryOut) fuse.Status {
 	v := s.volume(nodeID)
 	if v == nil {
@@ -169,7 +169,7 @@ func (s *server) Lookup(_ <-chan struct{}, in *fuse.InHeader, name string, out *
 		if n := v.live.lookup(d.ino, name); n != nil {
 			v.entry(n, out)
 		} else {
-			out.SetEntryTimeout(cacheFor) // of its absence
+			out.SetEntryTimeout(cacheFor) // cache the negative lookup
 		}
 		return fuse.OK
 	})
@@ -263,10 +263,10 @@ func (s *server) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32
 	return uint32(len(data)), fuse.OK
 }
 
-// forgetWrite makes the kernel read again what a write that is about to fail has
-// left in its cache: other file systems refuse a write before they copy from it,
-// so memory maps never show it. The kernel first takes the pages out of the maps
-// and then waits for the write to end, so it must have been told before that.
+// forgetWrite invalidates the pages that a failing write has left in the kernel's cache. Other file
+// systems reject a write before they copy its data, so memory maps never show that data. On
+// invalidation the kernel unmaps the pages and then waits for the write to finish. The invalidation
+// must therefore start before the write returns, but cannot be waited for.
 func (s *server) forgetWrite(nodeID uint64, off int64, n int) {
 	go s.kernel.InodeNotify(nodeID, off, int64(n))
 	time.Sleep(2 * time.Millisecond)
@@ -294,7 +294,7 @@ func (s *server) OpenDir(<-chan struct{}, *fuse.OpenIn, *fuse.OpenOut) fuse.Stat
 
 func (s *server) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	if in.NodeId == fuse.FUSE_ROOT_ID {
-		return fuse.OK // volumes are known by their ids
+		return fuse.OK // volumes are not listed, only looked up by ID
 	}
 	return s.with(in.NodeId, func(v *volume, d *node) fuse.Status {
 		names := slices.Sorted(maps.Keys(d.names))
@@ -320,10 +320,10 @@ func (s *server) StatFs(_ <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOu
 	return fuse.OK
 }
 
-// Calls are what the parent may ask of the server.
+// Calls is the RPC service through which the parent controls the server.
 type Calls struct{ s *server }
 
-// Arg is the argument of every call: a volume and what is asked of it.
+// Arg is the argument of every RPC. Each method uses Volume and the fields that it needs.
 type Arg struct {
 	Volume uint32
 	Fault  Fault
@@ -333,15 +333,16 @@ type Arg struct {
 	Free   uint64
 }
 
-// Report is what a volume has seen.
+// Report describes the operations on a volume so far.
 type Report struct {
 	Ops     int
-	Met     int // 0: nothing
+	Met     int // number of the first operation that the fault affected, or 0
 	Hanging bool
-	Trace   []string // when asked for with At
+	Trace   []string // set only if Arg.At is not zero
 }
 
-// Make makes a volume: an empty one, or what a crash of another leaves.
+// Make creates a volume. It is empty if a.Volume is 0, and otherwise a copy or crash image of that
+// volume.
 func (c *Calls) Make(a *Arg, id *uint32) error {
 	if c.s.refused != "" {
 		return errors.New(c.s.refused)
@@ -370,7 +371,7 @@ func (c *Calls) find(a *Arg) (*volume, error) {
 	return v, nil
 }
 
-// Report tells what a volume has seen.
+// Report returns the status of a volume.
 func (c *Calls) Report(a *Arg, r *Report) error {
 	v, err := c.find(a)
 	if err != nil {
@@ -394,7 +395,7 @@ func (c *Calls) Plan(a *Arg, _ *Report) error {
 	return err
 }
 
-// Release lets go on what hangs.
+// Release unblocks the hanging operations of a volume.
 func (c *Calls) Release(a *Arg, _ *Report) error {
 	v, err := c.find(a)
 	if err == nil {
@@ -405,7 +406,7 @@ func (c *Calls) Release(a *Arg, _ *Report) error {
 	return err
 }
 
-// SetFree sets the space statfs tells of.
+// SetFree sets the free space that statfs reports for a volume.
 func (c *Calls) SetFree(a *Arg, _ *Report) error {
 	v, err := c.find(a)
 	if err == nil {
@@ -416,12 +417,12 @@ func (c *Calls) SetFree(a *Arg, _ *Report) error {
 	return err
 }
 
-// Drop forgets a volume.
+// Drop deletes a volume.
 func (c *Calls) Drop(a *Arg, _ *Report) error {
 	c.s.mu.Lock()
 	delete(c.s.volumes, a.Volume)
 	c.s.mu.Unlock()
-	// The kernel then drops its pages too.
+	// Invalidating the entry makes the kernel drop the volume's cached pages.
 	_ = c.s.kernel.EntryNotify(fuse.FUSE_ROOT_ID, strconv.Itoa(int(a.Volume)))
 	return nil
 }

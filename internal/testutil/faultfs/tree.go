@@ -10,10 +10,10 @@ import (
 	"syscall"
 )
 
-// Kind is a kind of operation that changes something.
+// Kind is a kind of modifying operation.
 type Kind uint8
 
-// The kinds.
+// The kinds of operation.
 const (
 	Write Kind = iota + 1
 	Truncate
@@ -25,8 +25,8 @@ const (
 	Unlink
 	Rmdir
 	FsyncDir
-	// dropped is a failed Fsync, as the journal has it, and reread what the kernel asks
-	// for of the pages that it should have made durable.
+	// These two appear only in the journal. dropped is a failed Fsync, and reread is a read by the
+	// kernel of pages that such an Fsync dropped.
 	dropped
 	reread
 )
@@ -35,30 +35,30 @@ var kindNames = [...]string{"", "write", "truncate", "fallocate", "fsync", "crea
 
 func (k Kind) String() string { return kindNames[k] }
 
-// allocates says whether an operation may fail for want of space.
+// allocates reports whether an operation of this kind can fail with ENOSPC.
 func (k Kind) allocates() bool {
 	return k == Write || k == Fallocate || k == Create || k == Mkdir
 }
 
-// operation is one step of the journal. The same operations applied to the same
-// tree give the same tree.
+// operation is one entry of the journal. Replaying the same operations on the same tree gives the
+// same result.
 type operation struct {
 	kind     Kind
-	ino      uint64 // of the file, or of the directory that holds name
+	ino      uint64 // the file, or the directory that contains name
 	name     string
-	to       uint64 // of a rename
+	to       uint64 // destination directory of a rename
 	newName  string
-	off, end int64 // of a write or fallocate; end is the length a truncate asks for
+	off, end int64 // range of a write or fallocate; for a truncate, end is the new length
 	data     []byte
 	mode     uint32
-	failed   bool // without effect, but for dropped and a torn write
+	failed   bool // a failed operation has no effect, unless it is an fsync or a torn write
 }
 
-// tree is a file system's content, as it is and as it is on disk.
+// tree holds the contents of a file system, both the visible and the durable state.
 type tree struct {
 	nodes map[uint64]*node // by inode number
 	last  uint64           // highest number in use
-	// pending are the changes of names that are not durable, oldest first.
+	// pending lists the directory changes that are not durable yet, oldest first.
 	pending []*naming
 }
 
@@ -66,25 +66,25 @@ const rootIno = 1
 
 type node struct {
 	ino  uint64
-	mode uint32 // with the type of file
-	name string // it was last known by
+	mode uint32 // includes the file type
+	name string // most recent name, for traces
 
-	// Of a directory: what its names lead to.
+	// For a directory, the visible and the durable entries.
 	names, durableNames map[string]uint64
 
-	// Of a file.
+	// For a file, the visible and the durable contents.
 	now, durable image
 	dirty        map[int64]bool // pages that the next fsync makes durable
-	// lost are pages that a failed fsync should have made durable. Who reads them from the
-	// kernel's memory sees them as they were written; who reads the disk does not.
+	// lost holds the pages that a failed fsync dropped. Reads from the kernel's cache still return
+	// the written data, but reads from the disk do not.
 	lost map[int64]bool
-	// versions are what each page was since it last became durable, oldest
-	// first, and sizes what the length was.
+	// versions holds every version of each page since it last became durable, oldest first. sizes
+	// does the same for the file's length.
 	versions map[int64][]*page
 	sizes    []int64
 }
 
-// image is the content of a file. Pages that are absent are zero.
+// image is the contents of a file. Missing pages read as zeros.
 type image struct {
 	pages map[int64]*page
 	size  int64
@@ -95,18 +95,18 @@ const (
 	sectorSize = 512
 )
 
-// page is never changed once an image holds it.
+// page is one page of a file. It is immutable once it is part of an image.
 type page [pageSize]byte
 
-// slot is a name in a directory.
+// slot identifies a directory entry.
 type slot struct {
 	dir  uint64
 	name string
 }
 
-// naming is one change of names, made as a whole.
+// dirChange is an atomic change to one or two directory entries.
 type naming struct {
-	set map[slot]uint64 // 0: the name goes
+	set map[slot]uint64 // new inode number of each entry; 0 removes it
 	by  uint64          // the directory whose sync makes it durable
 }
 
@@ -131,7 +131,7 @@ func (t *tree) add(mode uint32, name string) *node {
 
 func (n *node) isDir() bool { return n.mode&syscall.S_IFMT == syscall.S_IFDIR }
 
-// lookup returns what a name leads to, nil when nothing.
+// lookup returns the node with the given name in a directory, or nil.
 func (t *tree) lookup(dir uint64, name string) *node {
 	if d := t.nodes[dir]; d != nil && d.isDir() {
 		return t.nodes[d.names[name]]
@@ -139,7 +139,7 @@ func (t *tree) lookup(dir uint64, name string) *node {
 	return nil
 }
 
-// apply carries out an operation. It returns the node made, if one is.
+// apply executes an operation. If the operation creates a node, apply returns it.
 func (t *tree) apply(o *operation) (*node, syscall.Errno) {
 	if o.failed && o.kind != dropped && o.kind != Write {
 		return nil, 0
@@ -177,7 +177,7 @@ func (t *tree) apply(o *operation) (*node, syscall.Errno) {
 	return nil, 0
 }
 
-// rename carries out an operation on names in directory d.
+// changeDir executes an operation that creates, removes or renames an entry of directory d.
 func (t *tree) rename(d *node, o *operation) (made *node, _ syscall.Errno) {
 	old := t.nodes[d.names[o.name]]
 	change := &naming{by: d.ino, set: map[slot]uint64{}}
@@ -223,8 +223,8 @@ func set(names map[string]uint64, name string, ino uint64) {
 	}
 }
 
-// commit makes a change of names durable, after those before it that it builds
-// upon.
+// commit makes a directory change durable, after committing the earlier changes to the same
+// entries.
 func (t *tree) commit(c *naming) {
 	for i := slices.Index(t.pending, c) - 1; i >= 0; i-- {
 		p := t.pending[i]
@@ -300,7 +300,7 @@ func (n *node) sync() {
 	n.durable.size, n.sizes = n.now.size, nil
 }
 
-// losesIn reports whether the disk has something else there than was written last.
+// losesIn reports whether the byte range contains a page that a failed fsync dropped.
 func (n *node) losesIn(off, end int64) bool {
 	for i := range n.lost {
 		if i*pageSize < end && (i+1)*pageSize > off {
@@ -310,7 +310,7 @@ func (n *node) losesIn(off, end int64) bool {
 	return false
 }
 
-// reread makes lost pages what the disk has.
+// reread reverts the dropped pages in the byte range to their durable contents.
 func (n *node) reread(off, end int64) {
 	for i := range n.lost {
 		if i*pageSize >= end || (i+1)*pageSize <= off {
@@ -325,7 +325,7 @@ func (n *node) reread(off, end int64) {
 	}
 }
 
-// read copies from the file and returns how much there was.
+// read copies file data at off into b, and returns the number of bytes copied.
 func (n *node) read(b []byte, off int64) int {
 	if off >= n.now.size {
 		return 0
@@ -347,7 +347,7 @@ func (n *node) read(b []byte, off int64) int {
 
 func (m image) clone() image { return image{maps.Clone(m.pages), m.size} }
 
-// clone returns a tree that shares nothing with t that may change.
+// clone returns a copy of t that shares only immutable data with it.
 func (t *tree) clone() *tree {
 	c := &tree{nodes: make(map[uint64]*node, len(t.nodes)), last: t.last, pending: slices.Clone(t.pending)}
 	for ino, n := range t.nodes {
@@ -363,8 +363,8 @@ func (t *tree) clone() *tree {
 	return c
 }
 
-// crash makes of t what is on disk after a loss of power. With seed 0 that is
-// what was durable, else also a random choice of what was not.
+// crash changes t into the state after a power loss. With seed 0 only the durable state remains.
+// Any other seed also keeps a random part of the unsynced changes.
 func (t *tree) crash(seed uint64) {
 	l := &loss{}
 	if seed != 0 {
@@ -388,7 +388,7 @@ func (t *tree) crash(seed uint64) {
 		}
 	}
 	walk(t.nodes[rootIno])
-	for _, ino := range slices.Sorted(maps.Keys(t.nodes)) { // in order, for the seed's sake
+	for _, ino := range slices.Sorted(maps.Keys(t.nodes)) { // sorted, so that the seed determines the result
 		n := t.nodes[ino]
 		switch {
 		case !reached[ino]:
@@ -405,12 +405,12 @@ func (t *tree) crash(seed uint64) {
 	t.pending = nil
 }
 
-// loss is one choice of what a loss of power leaves.
+// loss decides which unsynced changes survive one power loss.
 type loss struct {
-	r       *rand.Rand // nil: nothing that was not durable
-	keep    float64    // chance of anything to be there in its newest form
+	r       *rand.Rand // nil if none survive
+	keep    float64    // probability that a change survives in its newest version
 	sector  int
-	inOrder bool // names are kept in the order they changed, as a journal does it
+	inOrder bool // directory changes survive in order, as on a journaling file system
 }
 
 func (l *loss) chance() bool { return l.r.Float64() < l.keep }
@@ -428,13 +428,13 @@ func (l *loss) names(t *tree) {
 		}
 	}
 	for _, c := range kept {
-		if slices.Contains(t.pending, c) { // it may have been taken along
+		if slices.Contains(t.pending, c) { // a later change may already have committed it
 			t.commit(c)
 		}
 	}
 }
 
-// pick returns one of n versions, mostly the newest.
+// pick returns the index of one of n versions, with a bias toward the newest.
 func (l *loss) pick(n int) int {
 	if l.chance() {
 		return n - 1
@@ -474,7 +474,7 @@ func (l *loss) content(n *node) image {
 	return m
 }
 
-// describe says what an operation does, for people.
+// describe returns a human-readable description of an operation.
 func (t *tree) describe(o *operation) string {
 	name := func(ino uint64) string {
 		if n := t.nodes[ino]; n != nil && n.name != "" {

@@ -8,43 +8,43 @@ import (
 	"time"
 )
 
-// Fault says which operation is to fail, and how.
+// Fault specifies which operations fail, and how.
 type Fault struct {
-	// At is the number of the operation, from 1; the first one from there on that
-	// can meet the fault does.
+	// At is an operation number, counted from 1. The fault affects the first matching operation at
+	// or after it.
 	At int
-	// Forever: so do all operations that follow.
+	// Forever makes the fault affect all later matching operations too.
 	Forever bool
-	// Only is the kind of operation that can meet the fault; zero: any.
+	// Only restricts the fault to one kind of operation. Zero matches all kinds.
 	Only Kind
-	// Err is the error, EIO when zero. ENOSPC is met only by operations that
-	// need space: write, fallocate, create, mkdir.
+	// Err is the error to return, or EIO if it is zero. ENOSPC matches only operations that need
+	// space: write, fallocate, create and mkdir.
 	Err syscall.Errno
-	// Torn is how many sectors of 512 bytes of a failing write still arrive.
+	// Torn is the number of 512-byte sectors that a failing write still stores.
 	Torn int
-	// Hang: the operation does not fail, it waits until Release.
+	// Hang makes the operation block until FS.Release instead of failing.
 	Hang bool
-	// Delay: the operation does not fail, it takes so much longer. Only a sync does,
-	// as on a disk that is slow.
+	// Delay makes the operation take this much longer instead of failing. As on a slow disk, it
+	// matches only syncs.
 	Delay time.Duration
 }
 
-// volume is one file system.
+// volume is the server's state of one file system.
 type volume struct {
 	mu      sync.Mutex
 	id      uint32
-	base    *tree // as it began
+	base    *tree // initial state
 	live    *tree
 	journal []*operation
-	trace   []string // what each operation did
-	free    uint64   // bytes that statfs tells of
+	trace   []string // description of each operation
+	free    uint64   // free bytes reported by statfs
 	fault   Fault
-	met     int           // number of the first operation that met the fault, 0: none
+	met     int           // number of the first operation that the fault affected, or 0
 	gate    chan struct{} // closed by Release
 	hanging bool
 
-	// replayed is base with the first replayedTo operations. Crashes are mostly
-	// asked for in the order of operations.
+	// replayed caches the result of applying the first replayedTo operations to base. This helps
+	// because tests usually request crashes in ascending order.
 	replayed   *tree
 	replayedTo int
 }
@@ -55,7 +55,7 @@ func newVolume(id uint32, base *tree) *volume {
 	return &volume{id: id, base: base, live: base.clone(), free: plenty}
 }
 
-// do carries out an operation, or lets it fail.
+// do records and executes an operation, applying the current fault if it matches.
 func (v *volume) do(o *operation) (*node, syscall.Errno) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -90,7 +90,7 @@ func (v *volume) do(o *operation) (*node, syscall.Errno) {
 	return v.live.apply(o)
 }
 
-// note carries out what is no operation of the program's, and meets no fault. Needs mu.
+// note records and executes an internal operation, which no fault affects. The caller holds mu.
 func (v *volume) note(o *operation) {
 	v.journal = append(v.journal, o)
 	v.trace = append(v.trace, v.live.describe(o))
@@ -101,11 +101,11 @@ func (f *Fault) meets(n int, k Kind) bool {
 	return f.At > 0 && n >= f.At && (f.Only == 0 || f.Only == k) && (f.Err != syscall.ENOSPC || k.allocates()) && (f.Delay == 0 || k == Fsync)
 }
 
-// hang waits for Release before it carries out an operation. The journal has it
-// where it then happens.
+// hang waits for Release and then executes the operation. The journal records the operation at the
+// point where it finally executes.
 func (v *volume) hang(o *operation) (*node, syscall.Errno) {
 	at := len(v.journal) - 1
-	v.journal[at] = &operation{kind: o.kind, ino: o.ino, failed: true} // no effect
+	v.journal[at] = &operation{kind: o.kind, ino: o.ino, failed: true} // a placeholder without effect
 	v.hanging = true
 	gate := v.gate
 	v.mu.Unlock()
@@ -120,7 +120,7 @@ func (v *volume) hang(o *operation) (*node, syscall.Errno) {
 func (v *volume) plan(f Fault) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.release() // of the fault before
+	v.release() // unblock operations of the previous fault
 	v.fault, v.met, v.gate = f, 0, make(chan struct{})
 }
 
@@ -132,15 +132,15 @@ func (v *volume) release() {
 	v.fault.Hang = false
 }
 
-// copy returns the tree as it is, with what is durable of it.
+// copy returns a copy of the current tree, including which parts are durable.
 func (v *volume) copy() *tree {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.live.clone()
 }
 
-// crash returns the tree that a loss of power after the first n operations
-// leaves; below 0: after all.
+// crash returns the tree that a power loss after the first n operations leaves. A negative n means
+// all operations.
 func (v *volume) crash(n int, seed uint64) *tree {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// conn is one end of a connection. One goroutine may read and one write at a time;
-// anybody may close it or set deadlines.
+// conn is one end of a connection. It allows one reader and one writer at a time. Any goroutine may
+// close it or set deadlines.
 type conn struct {
 	p             *Process
 	in, out       *pipe
@@ -46,7 +46,8 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// end closes this end; the other one then reads to the end and is told why, nil: EOF.
+// end closes this end. After the peer has read the remaining data, it gets the error why, or EOF if
+// why is nil.
 func (c *conn) end(why error) {
 	c.once.Do(func() {
 		delay := c.release()
@@ -55,7 +56,7 @@ func (c *conn) end(why error) {
 	})
 }
 
-// vanish is end on a host without power: nobody hears of it.
+// vanish closes this end without notifying the peer, as when the host loses power.
 func (c *conn) vanish() {
 	c.once.Do(func() {
 		c.release()
@@ -63,8 +64,7 @@ func (c *conn) vanish() {
 	})
 }
 
-// release drops this end from the tables of the network, and returns how long it takes
-// to tell the other one something.
+// release removes this end from the network's tables, and returns the one-way delay to the peer.
 func (c *conn) release() (delay time.Duration) {
 	n := c.p.h.net
 	n.mu.Lock()
@@ -98,53 +98,54 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return c.out.deadline(&c.out.writeBy, c.out.writable, t)
 }
 
-// segment is what one write sent.
+// segment is the data of one write while it is in transit.
 type segment struct {
 	data []byte
-	at   time.Time // when it arrives
+	at   time.Time // arrival time
 }
 
-// pipe is one direction of a connection: from the writer's send buffer over the line
-// into the reader's.
+// pipe is one direction of a connection. It models the sender's buffer, the link and the receiver's
+// buffer.
 type pipe struct {
 	net      *Network
 	from, to *Host
-	back     *pipe // the other direction, which carries what is acknowledged here
+	back     *pipe // the opposite direction, which carries this pipe's ACKs
 
 	// Guarded by net.mu:
-	dialled bool   // the writer is the side that dialled
-	preface string // the start of the dialler's first write
+	dialled bool   // the writer is the side that dialed
+	preface string // the start of the dialer's first write
 	old     bool   // the connection was established when Grey.OldConnsDead began
 
-	// One token each when the reader, or the writer, has to look again.
+	// These channels wake the reader and the writer when the state changes. Each buffers one
+	// signal.
 	readable, writable chan struct{}
-	readTimer          *time.Timer // the reader's, and
-	writeTimer         *time.Timer // the writer's
+	readTimer          *time.Timer // used only by the reader
+	writeTimer         *time.Timer // used only by the writer
 
-	mu              *sync.Mutex // of both directions; guards what follows
+	mu              *sync.Mutex // shared by both directions; guards the fields below
 	queue           []segment
-	held            [][]byte  // written, but kept back by a grey fault; they follow queue
+	held            [][]byte  // data after queue that a grey fault is holding back
 	heldSince       time.Time // when held last became non-empty or made progress
 	maxPacket       int       // see Grey.MaxPacket
 	sent, maxSent   int       // see Grey.MaxConnBytes
 	throttled       bool      // a throttle moves segments from held to queue
-	bytes           int       // in queue and held
-	unacknowledged  int       // read, but the writer does not know
+	bytes           int       // total size of queue and held
+	unacknowledged  int       // bytes that were read but whose ACKs are blocked
 	readBy, writeBy time.Time
-	last            time.Time // when what was sent last arrives
+	last            time.Time // arrival time of the last segment
 	blocked         bool
-	since           time.Time // when that began, or the reader's host lost its power
+	since           time.Time // when the pipe was blocked or the reader's host lost power
 	gone            bool      // the writer's end is closed
-	ended           bool      // and says so: nothing comes behind queue
-	end             error     // what the reader is told then; nil: EOF
+	ended           bool      // the close was sent, and follows the data in queue
+	end             error     // the error that the reader then gets; nil means EOF
 	endAt           time.Time
 	closed          bool      // the reader's end is closed
-	brokenAt        time.Time // from then on the writer knows why that is; zero: it does not know
+	brokenAt        time.Time // when writes start to fail with broken; zero for never
 	broken          error
-	deserted        bool // the reader's host has lost its power
+	deserted        bool // the reader's host has lost power
 }
 
-// newPipes makes both directions of a connection.
+// newPipes returns both directions of a new connection.
 func newPipes(n *Network, a, b *Host) (ab, ba *pipe) {
 	mu := new(sync.Mutex)
 	pipeOf := func(from, to *Host) *pipe {
@@ -166,7 +167,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// wait waits for a signal until a moment, or without end if that is zero.
+// wait waits for a signal on c, but no longer than until. A zero until means no limit.
 func wait(c <-chan struct{}, t *time.Timer, until time.Time) {
 	if until.IsZero() {
 		<-c
@@ -196,7 +197,7 @@ func later(a, b time.Time) time.Time {
 
 func passed(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
 
-// deadline sets one of the pipe's.
+// deadline stores t in the deadline field by, and wakes the goroutine that waits on look.
 func (p *pipe) deadline(by *time.Time, look chan struct{}, t time.Time) error {
 	p.mu.Lock()
 	*by = t
@@ -205,9 +206,10 @@ func (p *pipe) deadline(by *time.Time, look chan struct{}, t time.Time) error {
 	return nil
 }
 
-// read reads, once the process runs. A deadline that has passed ends it before that:
-// who sets one to end a read waits for that, it may be with a lock, and time would stand
-// still for whoever waits for the lock.
+// read blocks until data arrives and the reading process is not paused. An expired deadline
+// interrupts the read even during a pause. A goroutine that sets a deadline to interrupt a read may
+// wait for that read while holding a mutex, and virtual time cannot advance while another goroutine
+// waits for that mutex.
 func (p *pipe) read(b []byte, reader *Process) (int, error) {
 	for {
 		if stopped := reader.stopped.Load(); stopped != nil {
@@ -228,20 +230,20 @@ func (p *pipe) read(b []byte, reader *Process) (int, error) {
 	}
 }
 
-// overdue says whether the deadline for reading has passed.
+// overdue reports whether the read deadline has passed.
 func (p *pipe) overdue() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return passed(p.readBy, time.Now())
 }
 
-// tryRead reads what has arrived. If there is nothing yet, neither bytes nor an error,
-// it says when to look again; zero: at a signal.
+// tryRead reads the data that has arrived, without blocking. If there is neither data nor an error,
+// next is the time to try again, or zero to wait for a signal.
 func (p *pipe) tryRead(b []byte) (n int, next time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	var dead time.Time // when this end finds out that the line, or the other end, is
+	var dead time.Time // when this end detects a dead link or peer
 	if p.back.broken != syscall.EPIPE {
 		dead = p.back.brokenAt
 	}
@@ -306,8 +308,8 @@ func (p *pipe) write(b []byte, writer *Process) (done int, err error) {
 	}
 }
 
-// tryWrite sends as much as there is room for. Where some is left it says when to look
-// again; zero: at a signal.
+// tryWrite sends as much of b as fits in the window, without blocking. If data is left, next is the
+// time to try again, or zero to wait for a signal.
 func (p *pipe) tryWrite(b []byte, delay time.Duration) (n int, next time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -320,7 +322,7 @@ func (p *pipe) tryWrite(b []byte, delay time.Duration) (n int, next time.Time, e
 	case passed(p.brokenAt, now):
 		return 0, next, p.broken
 	case p.closed && !p.deserted:
-		return len(b), next, nil // into the void
+		return len(b), next, nil // the peer has closed, so the data is discarded
 	}
 	if n = min(window-p.bytes-p.unacknowledged, len(b)); n > 0 {
 		p.bytes += n
@@ -347,7 +349,7 @@ func (p *pipe) sendLocked(data []byte, at time.Time) {
 	}
 }
 
-// breakLocked: from a moment on the writer knows that nobody reads.
+// breakLocked makes writes fail with why from the given time on, unless they already fail earlier.
 func (p *pipe) breakLocked(at time.Time, why error) {
 	if p.brokenAt.IsZero() || at.Before(p.brokenAt) {
 		p.brokenAt, p.broken = at, why
@@ -356,7 +358,7 @@ func (p *pipe) breakLocked(at time.Time, why error) {
 	signal(p.back.readable)
 }
 
-// finish closes the writer's end. The reader learns of it behind all that was sent.
+// finish closes the writer's end. The reader sees the close after all data sent before it.
 func (p *pipe) finish(why error, delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -366,7 +368,7 @@ func (p *pipe) finish(why error, delay time.Duration) {
 	signal(p.writable)
 }
 
-// abandon closes the reader's end. The writer learns of it when it writes again.
+// abandon closes the reader's end. The writer's next write after the delay back fails.
 func (p *pipe) abandon(back time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -377,7 +379,8 @@ func (p *pipe) abandon(back time.Duration) {
 	signal(p.readable)
 }
 
-// vanish ends both of a host's ends of a connection without a word.
+// vanish closes the writing end of p and the reading end of the opposite pipe, without notifying
+// the peer.
 func (p *pipe) vanish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -388,8 +391,8 @@ func (p *pipe) vanish() {
 	signal(p.back.readable)
 }
 
-// rebooted: the reader's host has power again. It knows nothing of this connection, and
-// says so when it is asked.
+// rebooted is called when the reader's host has power again. The host no longer knows the
+// connection, so it resets it at the next retransmission.
 func (p *pipe) rebooted(delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -408,7 +411,8 @@ func retransmission(since time.Time) time.Time {
 	}
 }
 
-// setBlocked: packets of this direction are lost from now on, or pass again.
+// setBlocked starts or stops dropping the packets of this direction. After a block, the queued data
+// arrives at the next retransmission.
 func (p *pipe) setBlocked(blocked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -439,8 +443,8 @@ func (p *pipe) setBlocked(blocked bool) {
 	signal(p.back.writable)
 }
 
-// expireLocked has both ends find out in the end that the line is dead, unless it is
-// good again by then: soon by keep-alive while nothing is on its way, else late.
+// expireLocked arranges for both ends to time out unless the link recovers first. An idle
+// connection times out after keepAlive, and one with data in flight after userTimeout.
 func (p *pipe) expireLocked() {
 	since := p.since
 	var look func(after time.Duration)

@@ -1,4 +1,5 @@
-// Package simnet is a network of hosts in virtual time: connections behave as TCP's do on Linux,
-// with latency, loss, cuts, grey faults, hosts that lose power and processes that end. Used in a bubble
-// of testing/synctest, hours of it pass in seconds, the same on every machine.
+// Package simnet simulates a network of hosts in virtual time. Its connections behave like TCP on
+// Linux under latency, packet loss, partitions, partial link failures ("grey" faults), power loss
+// and process exits. Inside a testing/synctest bubble, hours of network activity take seconds, and
+// timing does not depend on the machine.
 package simnet

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	maxPayload   = 1448 // of one packet on Ethernet
-	packetHeader = 52   // IP and TCP with timestamps
+	maxPayload   = 1448 // TCP payload of one Ethernet frame
+	packetHeader = 52   // IP and TCP headers, with timestamps
 	maxPreface   = 16
 )
 
@@ -65,7 +65,7 @@ func (p *pipe) direction() Direction { return Direction{p.from.name, p.to.name} 
 // greyOf returns the grey fault between two hosts. n.mu is held.
 func (n *Network) greyOf(from, to *Host) Grey { return n.grey[Direction{from.name, to.name}] }
 
-// applyFaults brings a pipe in line with the network's current faults. n.mu is held.
+// applyFaults updates a pipe to reflect the network's current faults. n.mu is held.
 func (n *Network) applyFaults(p *pipe) {
 	dialler := p
 	if !p.dialled {
@@ -87,8 +87,8 @@ func (n *Network) notePreface(p *pipe, b []byte) {
 	}
 }
 
-// setLimits sets the pipe's packet size limit and throttling, and sends the held data that they
-// no longer keep back. p.net.mu is held.
+// setLimits sets the pipe's size limits and throttling, and sends any held data that they no longer
+// block. p.net.mu is held.
 func (p *pipe) setLimits(g Grey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -16,32 +16,31 @@ import (
 	"time"
 )
 
-// What TCP does on Linux, as far as it shows.
+// The parameters of Linux TCP that an application can observe.
 const (
-	firstRTO = 200 * time.Millisecond // of data; doubled with each retransmission
+	firstRTO = 200 * time.Millisecond // first retransmission timeout; doubles each time
 	maxRTO   = 120 * time.Second
-	firstSYN = time.Second // until a connection request is sent again; doubled, too
-	// keepAlive is how long a line may be dead until an idle connection over it is:
-	// what transport sets.
+	firstSYN = time.Second // first retransmission timeout of a SYN; also doubles
+	// keepAlive is the time after which an idle connection over a dead link times out. It matches
+	// the setting in package transport.
 	keepAlive = 25 * time.Second
-	// userTimeout is when one ends whose bytes are not acknowledged.
+	// userTimeout is the time after which a connection with unacknowledged data times out.
 	userTimeout = 15 * time.Minute
 	backlog     = 128
-	// window is how many bytes may be under way on a connection: written here and not
-	// read there.
+	// window is the maximum number of bytes written to a connection but not yet read by the peer.
 	window = 256 << 10
 )
 
-// Line is the way from one site to another.
+// Line describes the quality of the link between two hosts or sites.
 type Line struct {
 	Latency time.Duration // one way
-	Jitter  time.Duration // up to so much more
-	Rate    int           // bytes per second, 0: no limit
-	Loss    float64       // of segments; each costs a retransmission
-	Spoil   float64       // of segments, that arrive with a bit flipped
+	Jitter  time.Duration // maximum random extra latency
+	Rate    int           // bytes per second; 0 means no limit
+	Loss    float64       // probability that a segment is lost and retransmitted
+	Spoil   float64       // probability that a segment arrives with a flipped bit
 }
 
-// And is two lines one after the other.
+// And returns the combined quality of two links in series.
 func (l Line) And(o Line) Line {
 	rate := min(l.Rate, o.Rate)
 	if rate == 0 {
@@ -50,24 +49,27 @@ func (l Line) And(o Line) Line {
 	return Line{l.Latency + o.Latency, l.Jitter + o.Jitter, rate, 1 - (1-l.Loss)*(1-o.Loss), 1 - (1-l.Spoil)*(1-o.Spoil)}
 }
 
-// Direction is what can be blocked.
+// Direction is one direction of the link between two named hosts.
 type Direction struct{ From, To string }
 
-// Network carries bytes between hosts as TCP does, in the time of the bubble it was
-// made in. What TCP hides stays hidden: lost packets come late, and in order.
+// Network connects hosts with simulated TCP, in the virtual time of the synctest bubble that
+// created it. It models only what an application can observe: for example, lost packets show up as
+// delay, and data always arrives in order.
 type Network struct {
 	mu      sync.Mutex
 	rand    *rand.Rand            // guarded by mu
 	hosts   map[string]*Host      // guarded by mu
-	lines   func(a, b *Host) Line // of a network without faults
-	bad     map[string]Line       // guarded by mu: what is added on the way to and from a site
+	lines   func(a, b *Host) Line // link quality without faults
+	bad     map[string]Line       // guarded by mu; extra degradation of each site's link
 	blocked map[Direction]bool    // guarded by mu
-	ends    map[*pipe]int         // guarded by mu: of all connections, how many ends are open
+	ends    map[*pipe]int         // guarded by mu; number of open ends of each pipe
 
 	grey      map[Direction]Grey      // guarded by mu
 	throttles map[Direction]*throttle // guarded by mu: one for each direction with a Grey.Rate
 }
 
+// New returns an empty network. lines gives the quality of the link between two hosts when there is
+// no fault, and seed determines all random delays.
 func New(seed uint64, lines func(a, b *Host) Line) *Network {
 	return &Network{
 		rand: rand.New(rand.NewPCG(seed, 0x6e65740a)), hosts: map[string]*Host{}, lines: lines, bad: map[string]Line{},
@@ -75,27 +77,28 @@ func New(seed uint64, lines func(a, b *Host) Line) *Network {
 	}
 }
 
-// Host is a machine on the network, with one process at a time.
+// Host is a machine on the network. It runs one process at a time.
 type Host struct {
 	net        *Network
 	name, Site string
-	up         atomic.Bool // it has power
+	up         atomic.Bool // whether the host has power
 
 	// Guarded by network.mu:
 	listeners map[string]*listener
 	ends      map[*conn]struct{}
 	port      int
-	process   *Process // nil: none
+	process   *Process // nil if no process is running
 }
 
-// Process is what owns ports and connections of a host; they end with it.
+// Process owns a host's listeners and connections. They are closed when it is killed.
 type Process struct {
 	h    *Host
 	dead atomic.Bool
-	// stopped is closed when the process that is paused goes on; nil: it runs.
+	// stopped is nil unless the process is paused. The channel is closed when it resumes.
 	stopped atomic.Pointer[chan struct{}]
 }
 
+// AddHost adds a host that has power and no process.
 func (n *Network) AddHost(name, site string) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -119,7 +122,7 @@ type address string
 func (address) Network() string  { return "tcp" }
 func (a address) String() string { return string(a) }
 
-// listener is a port that a process has taken.
+// listener is a listening port of a process.
 type listener struct {
 	p      *Process
 	addr   string
@@ -128,6 +131,7 @@ type listener struct {
 	once   sync.Once
 }
 
+// Listen listens on addr, whose host part must be the name of the process's host.
 func (p *Process) Listen(addr string) (net.Listener, error) {
 	h, n := p.h, p.h.net
 	n.mu.Lock()
@@ -166,7 +170,7 @@ func (l *listener) Close() error {
 	}
 	n.mu.Unlock()
 	l.once.Do(func() { close(l.closed) })
-	for { // whom nobody will accept any more
+	for { // reset the connections that were never accepted
 		select {
 		case c := <-l.coming:
 			c.end(syscall.ECONNRESET)
@@ -183,7 +187,7 @@ func opError(op, addr string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Addr: address(addr), Err: err}
 }
 
-// Runs returns when the process is not paused.
+// Runs blocks while the process is paused.
 func (p *Process) Runs() {
 	for {
 		stopped := p.stopped.Load()
@@ -194,7 +198,8 @@ func (p *Process) Runs() {
 	}
 }
 
-// Dial connects to an address, until ctx ends.
+// Dial connects to an address. Like TCP, it retries unanswered connection requests until ctx is
+// done.
 func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n := p.h.net
 	fail := func(err error) (net.Conn, error) { return nil, opError("dial", addr, err) }
@@ -245,7 +250,7 @@ func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 var errNoRoom = errors.New("the queue of new connections is full")
 
-// connect makes a connection at the moment its request arrives.
+// connect establishes a connection. It is called at the time when the SYN reaches the remote host.
 func (p *Process) connect(to *Host, addr string) (*conn, error) {
 	n := p.h.net
 	n.mu.Lock()
@@ -255,7 +260,7 @@ func (p *Process) connect(to *Host, addr string) (*conn, error) {
 	case p.dead.Load():
 		return nil, syscall.ENETDOWN
 	case !to.up.Load():
-		return nil, errNoRoom // nobody says a word
+		return nil, errNoRoom // the host is down, so the SYN gets no reply
 	case l == nil:
 		return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
@@ -277,7 +282,8 @@ func (p *Process) connect(to *Host, addr string) (*conn, error) {
 	return a, nil
 }
 
-// Rest waits, unless ctx ends.
+// sleep waits until d has passed or ctx is done, and returns ctx's error if it did not wait the
+// full time. It does not yield if d is not positive.
 func Rest(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
@@ -292,7 +298,8 @@ func Rest(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// delay is how long bytes take from one host to another now. mu is held.
+// delay returns a random transit time for a segment of the given size, under the current faults.
+// n.mu is held.
 func (n *Network) delay(from, to *Host, bytes int) time.Duration {
 	if from == to {
 		return 0
@@ -314,8 +321,8 @@ func (n *Network) delay(from, to *Host, bytes int) time.Duration {
 	return d
 }
 
-// spoils draws whether bytes are changed on their way between two members, and which one. mu
-// is held. Clients have a way of their own.
+// corrupts randomly decides whether a write between two sites is corrupted, and at which byte.
+// Hosts without a site, which are the clients, are never affected. n.mu is held.
 func (n *Network) spoils(from, to *Host, bytes int) (at int, yes bool) {
 	if bytes == 0 || from.Site == to.Site || from.Site == "" || to.Site == "" {
 		return 0, false
@@ -331,7 +338,8 @@ func (n *Network) openLocked(from, to *Host) bool {
 	return from == to || !n.blocked[Direction{from.name, to.name}]
 }
 
-// Block replaces what is blocked: packets of each of these directions are lost.
+// Block drops all packets in the given directions, replacing the previous set of blocked
+// directions.
 func (n *Network) Block(directions []Direction) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -344,21 +352,22 @@ func (n *Network) Block(directions []Direction) {
 	}
 }
 
-// SetLine makes the line of a site so much worse; the zero line: not at all.
+// SetLine degrades the link of a site by l, in addition to its normal quality. The zero value heals
+// the link.
 func (n *Network) SetLine(site string, l Line) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.bad[site] = l
 }
 
-// Kill ends the process of a host at once. The host's system lives on: it says to
-// peers that their connections have ended.
+// Kill kills the host's process. The host's kernel keeps running, so peers see their connections
+// closed or reset.
 func (h *Host) Kill() { h.end(false) }
 
-// LosePower ends the whole host at once. Nobody is told.
+// LosePower stops the whole host at once. Peers are not notified.
 func (h *Host) LosePower() { h.end(true) }
 
-// Kill ends the process, as Host.Kill does.
+// Kill kills the process, as Host.Kill does.
 func (p *Process) Kill() { p.h.Kill() }
 
 func (h *Host) end(silent bool) {
@@ -388,8 +397,8 @@ func (h *Host) end(silent bool) {
 	}
 }
 
-// Boot gives a host power, if it has none: who still speaks on an old connection is told that
-// there is none.
+// Boot restores power to a host that has lost it. A peer that then sends on an old connection gets
+// a reset.
 func (h *Host) Boot() {
 	n := h.net
 	n.mu.Lock()
@@ -404,21 +413,22 @@ func (h *Host) Boot() {
 	}
 }
 
-// Pause holds up all that a process sends and receives, and Resume lets it pass: so a paused
-// process looks from outside, though its own timers run on.
+// Pause blocks everything that the process sends and receives, until Resume is called. To its peers
+// the process looks frozen, although its timers keep running.
 func (p *Process) Pause() {
 	stopped := make(chan struct{})
 	p.stopped.CompareAndSwap(nil, &stopped)
 }
 
-// Paused reports whether it is.
+// Paused reports whether the process is paused.
 func (p *Process) Paused() bool { return p.stopped.Load() != nil }
 
+// Resume ends a pause. It does nothing if the process is not paused.
 func (p *Process) Resume() {
 	if stopped := p.stopped.Swap(nil); stopped != nil {
 		close(*stopped)
 	}
 }
 
-// String names the direction.
+// String returns the direction as "from>to".
 func (d Direction) String() string { return fmt.Sprintf("%s>%s", d.From, d.To) }
