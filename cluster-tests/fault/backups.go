@@ -17,7 +17,7 @@ var backups = can[Backups]("backups of disks", nil)
 
 // rollBackDisks returns an action that backs up the disks of the selected members, lets the members
 // run for half of the remaining time, and then rolls their disks back.
-func putBack(who whom) func(context.Context, *Scene) error {
+func rollBackDisks(who selector) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		t := s.Target.(Backups)
 		names, err := who(ctx, s)
@@ -38,12 +38,12 @@ func putBack(who whom) func(context.Context, *Scene) error {
 		for _, name := range names {
 			s.AwaitReady(ctx, name)
 		}
-		s.Rest(ctx, time.Until(s.over)/2)
+		s.Sleep(ctx, time.Until(s.deadline)/2)
 		if err := s.Kill(ctx, names...); err != nil {
 			return err
 		}
 		for _, name := range names {
-			s.Says("put the disk of %s back", name)
+			s.Logf("put the disk of %s back", name)
 			if err := t.PutBack(ctx, name); err != nil {
 				return err
 			}
@@ -55,14 +55,14 @@ func putBack(who whom) func(context.Context, *Scene) error {
 var backupFaults = []Fault{
 	{
 		Name: "put-back-voter", What: "the disk of a voter is put back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: manyVoters(3),
-		Least: 4 * time.Second, Most: 10 * time.Second, Act: putBack(any1(voter)),
+		Least: 4 * time.Second, Most: 10 * time.Second, Act: rollBackDisks(oneOf(voter)),
 	},
 	{
 		Name: "put-back-learner", What: "the disk of a learner is put back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: have(learner),
-		Least: 4 * time.Second, Most: 10 * time.Second, Act: putBack(any1(learner)),
+		Least: 4 * time.Second, Most: 10 * time.Second, Act: rollBackDisks(oneOf(learner)),
 	},
 	{
 		Name: "put-back-home", What: "the disks of all voters are put back to one backup, and no others", Group: "backups", Needs: []*Ability{backups},
-		Least: 4 * time.Second, Most: 10 * time.Second, Rewinds: true, Act: putBack(allVoters),
+		Least: 4 * time.Second, Most: 10 * time.Second, Rewinds: true, Act: rollBackDisks(allVoters),
 	},
 }

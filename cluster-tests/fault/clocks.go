@@ -34,7 +34,7 @@ var clocks = &Ability{
 
 // wrongClock returns a fault that calls act to disturb the wall clock of each selected member. The
 // clocks are corrected when the fault ends.
-func wrongClock(name, what string, who whom, act func(ctx context.Context, s *Scene, t Clocks, name string) error) Fault {
+func wrongClock(name, what string, who selector, act func(ctx context.Context, s *Scene, t Clocks, name string) error) Fault {
 	return Fault{
 		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, Least: 500 * time.Millisecond, Most: 8 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
@@ -56,7 +56,7 @@ func wrongClock(name, what string, who whom, act func(ctx context.Context, s *Sc
 
 // randomJump returns a random clock offset, forward or back. It is up to a second, up to a minute,
 // or several hours, which is longer than any TTL or retention period in the tests.
-func (s *Scene) far() time.Duration {
+func (s *Scene) randomJump() time.Duration {
 	d := []time.Duration{s.between(10*time.Millisecond, time.Second), s.between(time.Second, time.Minute), s.between(time.Hour, 24*time.Hour)}[s.Rand.IntN(3)]
 	if s.Rand.IntN(2) == 0 {
 		return -d
@@ -65,14 +65,14 @@ func (s *Scene) far() time.Duration {
 }
 
 func bump(ctx context.Context, s *Scene, t Clocks, name string) error {
-	by := s.far()
-	s.Says("clock of %s jumps by %v", name, by)
+	by := s.randomJump()
+	s.Logf("clock of %s jumps by %v", name, by)
 	return t.Jump(ctx, by, name)
 }
 
 func strobe(ctx context.Context, s *Scene, t Clocks, name string) error {
-	swing, period := s.far(), s.between(2*time.Millisecond, 50*time.Millisecond)
-	s.Says("clock of %s jumps by %v and back every %v", name, swing, period)
+	swing, period := s.randomJump(), s.between(2*time.Millisecond, 50*time.Millisecond)
+	s.Logf("clock of %s jumps by %v and back every %v", name, swing, period)
 	return t.Strobe(ctx, swing, period, name)
 }
 
@@ -80,7 +80,7 @@ func strobe(ctx context.Context, s *Scene, t Clocks, name string) error {
 // normal speed.
 func skew(ctx context.Context, s *Scene, t Clocks, name string) error {
 	by, gain := s.between(-5*time.Minute, 5*time.Minute), -1+5*s.Rand.Float64()
-	s.Says("clock of %s is off by %v and gains %.2f", name, by, gain)
+	s.Logf("clock of %s is off by %v and gains %.2f", name, by, gain)
 	if err := t.Jump(ctx, by, name); err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func skew(ctx context.Context, s *Scene, t Clocks, name string) error {
 }
 
 // suspended returns a fault that suspends the hosts of the selected members.
-func suspended(name, what string, who whom) Fault {
+func suspended(name, what string, who selector) Fault {
 	return Fault{
 		Name: name, What: what, Group: "clock", Needs: []*Ability{clocks}, Least: briefly, Most: 5 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
@@ -96,7 +96,7 @@ func suspended(name, what string, who whom) Fault {
 			if err != nil {
 				return err
 			}
-			s.Says("suspend %s", strings.Join(names, " "))
+			s.Logf("suspend %s", strings.Join(names, " "))
 			s.Undo(func(ctx context.Context) error { return s.Target.Resume(ctx, names...) })
 			return s.Target.(Clocks).Suspend(ctx, names...)
 		},
@@ -105,11 +105,11 @@ func suspended(name, what string, who whom) Fault {
 
 var clockFaults = []Fault{
 	wrongClock("clock-bump", "the leader's wall clock jumps", theLeader, bump),
-	wrongClock("clock-bump-one", "the wall clock of a member jumps", any1(anyone), bump),
+	wrongClock("clock-bump-one", "the wall clock of a member jumps", oneOf(anyone), bump),
 	wrongClock("clock-strobe", "the leader's wall clock jumps forth and back, over and over", theLeader, strobe),
-	wrongClock("clock-strobe-one", "the wall clock of a member does", any1(anyone), strobe),
+	wrongClock("clock-strobe-one", "the wall clock of a member does", oneOf(anyone), strobe),
 	wrongClock("clock-skew", "all wall clocks are off by minutes and run at speeds of their own", all, skew),
 	suspended("suspension-leader", "the host of the leader sleeps", theLeader),
-	suspended("suspension-one", "the host of a member sleeps", any1(anyone)),
+	suspended("suspension-one", "the host of a member sleeps", oneOf(anyone)),
 	suspended("suspension-all", "all hosts sleep", all),
 }

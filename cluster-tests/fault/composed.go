@@ -11,9 +11,9 @@ import (
 // Together combines faults into one in which they overlap. The parts choose different members. They
 // start in order, so the Act of every part but the last must return promptly.
 func Together(name, what string, faults ...Fault) Fault {
-	f := Fault{Name: name, What: what, Group: "composed", Prompt: true}
+	f := Fault{Name: name, What: what, Group: "composed", ReturnsAtOnce: true}
 	for _, part := range faults {
-		f.Prompt = f.Prompt && part.Prompt
+		f.ReturnsAtOnce = f.ReturnsAtOnce && part.ReturnsAtOnce
 		f.Needs = append(f.Needs, part.Needs...)
 		f.Least, f.Most = max(f.Least, part.Least), max(f.Most, part.Most)
 		f.Rewinds = f.Rewinds || part.Rewinds
@@ -40,20 +40,20 @@ func (f Fault) in(group string) Fault {
 
 // withCompanion combines f with a random fault from another group whose Act returns at once. It
 // returns f alone if f cannot be combined or no such fault exists.
-func beside(f Fault, faults []Fault, rng *rand.Rand) Fault {
-	fit := slices.DeleteFunc(slices.Clone(faults), func(o Fault) bool { return !o.Prompt || o.Group == f.Group || o.Group == "composed" })
+func withCompanion(f Fault, faults []Fault, rng *rand.Rand) Fault {
+	fit := slices.DeleteFunc(slices.Clone(faults), func(o Fault) bool { return !o.ReturnsAtOnce || o.Group == f.Group || o.Group == "composed" })
 	if f.Brings != "" || f.Rewinds || f.Group == "member" || f.Group == "composed" || len(fit) == 0 {
 		return f
 	}
 	o := fit[rng.IntN(len(fit))]
-	return Together(o.Name+besides+f.Name, o.What+", and "+f.What, o, f)
+	return Together(o.Name+nameSeparator+f.Name, o.What+", and "+f.What, o, f)
 }
 
 // nameSeparator separates the names of two faults that a plan has combined.
-const besides = " + "
+const nameSeparator = " + "
 
 // Split returns the names of the faults that make up a Step or Record with the given fault name.
-func Split(name string) []string { return strings.Split(name, besides) }
+func Split(name string) []string { return strings.Split(name, nameSeparator) }
 
 // named returns the fault with the given name, which must be in faults.
 func named(faults []Fault, name string) Fault {
@@ -64,13 +64,13 @@ func named(faults []Fault, name string) Fault {
 // lack recent entries, or a member restarts into a cluster that has changed.
 var composedFaults = []Fault{
 	Together("kill-leader-while-follower-frozen", "the leader is killed while a follower is frozen",
-		process("", "", 0, 5*time.Second, paused(any1(voter))), process("", "", time.Second, 5*time.Second, killed(theLeader))),
+		process("", "", 0, 5*time.Second, paused(oneOf(voter))), process("", "", time.Second, 5*time.Second, killed(theLeader))),
 	Together("freeze-leader-kill-minority", "the leader is frozen while others are killed",
 		named(processFaults, "pause-leader"), named(processFaults, "kill-minority")),
 	Together("cut-leader-kill-follower", "the leader is cut off while a follower is killed",
-		named(partitionFaults, "isolate-leader"), process("", "", 0, 5*time.Second, killed(any1(voter)))),
+		named(partitionFaults, "isolate-leader"), process("", "", 0, 5*time.Second, killed(oneOf(voter)))),
 	Together("deaf-leader-frozen-follower", "nothing reaches the leader, and a follower is frozen",
-		named(partitionFaults, "leader-deaf"), process("", "", 0, 5*time.Second, paused(any1(voter)))),
+		named(partitionFaults, "leader-deaf"), process("", "", 0, 5*time.Second, paused(oneOf(voter)))),
 	Together("bridge-and-kill", "two sides see each other only through one voter, and a member is killed",
 		named(partitionFaults, "bridge"), named(processFaults, "kill-one")),
 	Together("flapping-rolling-kill", "a follower is cut off one way while all are killed in turn",
@@ -82,10 +82,10 @@ var composedFaults = []Fault{
 	Together("leader-dies-witnesses-away", "those who took the leader's last writes are cut off when it dies, and it comes back to those who did not", witnessesAway()),
 	Together("staggered-return", "all are killed, and come back one after the other, the last leader last", process("", "", 3*time.Second, 8*time.Second, staggered)),
 	Together("transfers-behind-cuts", "leadership is handed over while a follower is deaf",
-		named(partitionFaults, "follower-deaf"), named(momentFaults, "transfers")),
-	Together("bad-lines-kill-leader", "lines are bad when the leader dies", named(lineFaults, "bad-line"), named(processFaults, "kill-leader")),
+		named(partitionFaults, "follower-deaf"), named(phaseFaults, "transfers")),
+	Together("bad-lines-kill-leader", "lines are bad when the leader dies", named(linkFaults, "bad-line"), named(processFaults, "kill-leader")),
 	Together("frozen-learner-cut-home", "a learner is frozen while home is cut off",
-		named(partitionFaults, "cut-home"), process("", "", 0, 5*time.Second, paused(any1(learner)))),
+		named(partitionFaults, "cut-home"), process("", "", 0, 5*time.Second, paused(oneOf(learner)))),
 }
 
 // killAllBehind returns a fault that kills all members and restarts them inside a partition.
@@ -121,7 +121,7 @@ func witnessesAway() Fault {
 		others := slices.DeleteFunc(shuffled(voters(members), s.Rand), func(name string) bool { return name == leader })
 		missing, witnesses := others[:len(others)/2], others[len(others)/2:]
 		if disks.Has(s.Target) { // a slow disk leaves more entries unsynced
-			if err := sickened(theLeader, Illness{Delay: 200 * time.Millisecond})(ctx, s); err != nil {
+			if err := failedDisks(theLeader, Illness{Delay: 200 * time.Millisecond})(ctx, s); err != nil {
 				return err
 			}
 		}
@@ -129,7 +129,7 @@ func witnessesAway() Fault {
 		if err != nil {
 			return err
 		}
-		s.Rest(ctx, s.between(500*time.Millisecond, 2*time.Second))
+		s.Sleep(ctx, s.between(500*time.Millisecond, 2*time.Second))
 		if err := s.Kill(ctx, leader); err != nil {
 			return err
 		}
@@ -161,7 +161,7 @@ func staggered(ctx context.Context, s *Scene) error {
 		return err
 	}
 	for _, name := range names {
-		if !s.Rest(ctx, s.between(0, 1500*time.Millisecond)) {
+		if !s.Sleep(ctx, s.between(0, 1500*time.Millisecond)) {
 			return nil
 		}
 		if err := s.Target.Start(ctx, name); err != nil {

@@ -15,7 +15,7 @@ type Crowds interface {
 
 var crowds = can[Crowds]("crowds", nil)
 
-func crowd(name, what string, who whom) Fault {
+func crowd(name, what string, who selector) Fault {
 	return Fault{
 		Name: name, What: what, Group: "crowd", Needs: []*Ability{crowds}, Least: 8 * time.Second, Most: 14 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
@@ -23,8 +23,8 @@ func crowd(name, what string, who whom) Fault {
 			if err != nil {
 				return err
 			}
-			s.Says("crowd at %s", names[0])
-			ctx, cancel := context.WithDeadline(ctx, s.over)
+			s.Logf("crowd at %s", names[0])
+			ctx, cancel := context.WithDeadline(ctx, s.deadline)
 			defer cancel()
 			return s.Target.(Crowds).Crowd(ctx, names[0])
 		},
@@ -33,5 +33,5 @@ func crowd(name, what string, who whom) Fault {
 
 var crowdFaults = []Fault{
 	crowd("crowd-leader", "many clients ask the leader at once for the most they may, and all members have little memory", theLeader),
-	crowd("crowd-one", "the same at any member", any1(anyone)),
+	crowd("crowd-one", "the same at any member", oneOf(anyone)),
 }

@@ -18,7 +18,7 @@ type Descriptors interface {
 
 var descriptors = can("file descriptors to run out of", func(ctx context.Context, t Descriptors) error { return t.Spare(ctx) })
 
-func exhausted(name, what string, who whom) Fault {
+func exhausted(name, what string, who selector) Fault {
 	return Fault{
 		Name: name, What: what, Group: "resources", Needs: []*Ability{descriptors}, Least: time.Second, Most: 5 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
@@ -28,7 +28,7 @@ func exhausted(name, what string, who whom) Fault {
 			}
 			t := s.Target.(Descriptors)
 			s.Undo(func(ctx context.Context) error { return t.Spare(ctx, names...) })
-			s.Says("no descriptors for %s", strings.Join(names, " "))
+			s.Logf("no descriptors for %s", strings.Join(names, " "))
 			for _, name := range names {
 				if err := t.Exhaust(ctx, name); err != nil {
 					return err

@@ -19,7 +19,7 @@ type Disks interface {
 	Power
 	// Sicken makes a member's disk show the failure from its next operation on. It replaces any
 	// earlier failure.
-	Sicken(ctx context.Context, name string, ill Illness) error
+	Sicken(ctx context.Context, name string, failure Illness) error
 	// Cure makes the members' disks work again. With no names, it applies to all members. Data that
 	// a failure has destroyed is not restored.
 	Cure(ctx context.Context, names ...string) error
@@ -85,24 +85,24 @@ func (f Fault) needing(a *Ability) Fault {
 // diskFaults are the disk failures from which a member must recover by itself. Corrupted, wiped and
 // rolled-back disks are left to dedicated tests that know what the member may do in each case.
 var diskFaults = []Fault{
-	diskFault("disk-full", "the leader's disk takes nothing more", time.Second, 4*time.Second, sickened(theLeader, Illness{NoSpace: true})),
-	diskFault("disk-fails", "the leader's disk fails", time.Second, 4*time.Second, sickened(theLeader, Illness{Fails: true})),
-	diskFault("disk-fails-follower", "a voter's disk fails", time.Second, 4*time.Second, sickened(any1(voter), Illness{Fails: true})),
-	diskFault("disk-sync-fails", "one sync of the leader's disk fails", time.Second, 3*time.Second, sickened(theLeader, Illness{FailsOneSync: true})),
-	diskFault("disk-tears", "one write of the leader's disk is cut short", time.Second, 3*time.Second, sickened(theLeader, Illness{Tears: true})),
-	diskFault("disk-hangs", "the leader's disk hangs", time.Second, 5*time.Second, sickened(theLeader, Illness{Hangs: true})).needing(hangingDisks),
-	diskFault("disk-hangs-follower", "a voter's disk hangs", time.Second, 5*time.Second, sickened(any1(voter), Illness{Hangs: true})).needing(hangingDisks),
-	diskFault("disk-full-briefly", "the leader's disk takes nothing more for a moment", briefly, 500*time.Millisecond, sickened(theLeader, Illness{NoSpace: true})),
-	diskFault("disk-fails-briefly", "the leader's disk fails for a moment", briefly, 500*time.Millisecond, sickened(theLeader, Illness{Fails: true})),
-	diskFault("storage-away", "the data directory of a voter is away", time.Second, 4*time.Second, sickened(any1(voter), Illness{Away: true})),
-	diskFault("storage-away-all", "the data directories of all voters are away", time.Second, 4*time.Second, sickened(allVoters, Illness{Away: true})),
-	diskFault("disk-fails-all", "the disks of all voters fail", time.Second, 4*time.Second, sickened(allVoters, Illness{Fails: true})),
-	diskFault("disk-slow", "the leader's disk is slow", time.Second, 5*time.Second, sickened(theLeader, Illness{Delay: 120 * time.Millisecond})),
+	diskFault("disk-full", "the leader's disk takes nothing more", time.Second, 4*time.Second, failedDisks(theLeader, Illness{NoSpace: true})),
+	diskFault("disk-fails", "the leader's disk fails", time.Second, 4*time.Second, failedDisks(theLeader, Illness{Fails: true})),
+	diskFault("disk-fails-follower", "a voter's disk fails", time.Second, 4*time.Second, failedDisks(oneOf(voter), Illness{Fails: true})),
+	diskFault("disk-sync-fails", "one sync of the leader's disk fails", time.Second, 3*time.Second, failedDisks(theLeader, Illness{FailsOneSync: true})),
+	diskFault("disk-tears", "one write of the leader's disk is cut short", time.Second, 3*time.Second, failedDisks(theLeader, Illness{Tears: true})),
+	diskFault("disk-hangs", "the leader's disk hangs", time.Second, 5*time.Second, failedDisks(theLeader, Illness{Hangs: true})).needing(hangingDisks),
+	diskFault("disk-hangs-follower", "a voter's disk hangs", time.Second, 5*time.Second, failedDisks(oneOf(voter), Illness{Hangs: true})).needing(hangingDisks),
+	diskFault("disk-full-briefly", "the leader's disk takes nothing more for a moment", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{NoSpace: true})),
+	diskFault("disk-fails-briefly", "the leader's disk fails for a moment", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{Fails: true})),
+	diskFault("storage-away", "the data directory of a voter is away", time.Second, 4*time.Second, failedDisks(oneOf(voter), Illness{Away: true})),
+	diskFault("storage-away-all", "the data directories of all voters are away", time.Second, 4*time.Second, failedDisks(allVoters, Illness{Away: true})),
+	diskFault("disk-fails-all", "the disks of all voters fail", time.Second, 4*time.Second, failedDisks(allVoters, Illness{Fails: true})),
+	diskFault("disk-slow", "the leader's disk is slow", time.Second, 5*time.Second, failedDisks(theLeader, Illness{Delay: 120 * time.Millisecond})),
 }
 
 // failedDisks returns an action that makes the disks of the selected members fail until the fault
 // ends. The members must notice by themselves that their disks work again.
-func sickened(who whom, ill Illness) func(context.Context, *Scene) error {
+func failedDisks(who selector, failure Illness) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		names, err := who(ctx, s)
 		if err != nil {
@@ -111,11 +111,11 @@ func sickened(who whom, ill Illness) func(context.Context, *Scene) error {
 		d := s.Target.(Disks)
 		for _, name := range names {
 			s.Undo(func(ctx context.Context) error { return d.Cure(ctx, name) })
-			if err := d.Sicken(ctx, name, ill); err != nil {
+			if err := d.Sicken(ctx, name, failure); err != nil {
 				return err
 			}
 		}
-		s.Says("sick disks of %s", strings.Join(names, " "))
+		s.Logf("sick disks of %s", strings.Join(names, " "))
 		return nil
 	}
 }

@@ -94,7 +94,7 @@ type Ability struct {
 }
 
 // abilities lists the optional interfaces that the function Heal goes through.
-var abilities = []*Ability{lines, greyLinks, clocks, moments, memberships, logStores, snapshots, foundings, transfers, backups, disks, power, crowds, descriptors}
+var abilities = []*Ability{siteLinks, greyLinks, clocks, phases, memberships, logStores, snapshots, rebuilds, transfers, backups, disks, power, crowds, descriptors}
 
 // can returns the Ability of targets that implement the interface I.
 func can[I any](name string, heal func(context.Context, I) error) *Ability {
@@ -122,10 +122,10 @@ type Fault struct {
 	Brings Moment
 	// ReturnsAtOnce says that Act does not block, so that another fault can be started alongside
 	// it.
-	Prompt bool
+	ReturnsAtOnce bool
 	// Static says that the fault changes the network once and reports its Impact, so that a Monitor
 	// can check progress while it lasts.
-	Steady bool
+	Static bool
 	// NeedsLog says that the cluster must retain its log for longer than a few round trips.
 	// Otherwise a member under this fault could never catch up.
 	NeedsLog bool
@@ -153,7 +153,7 @@ func (f Fault) Fits(t Target) error {
 
 // All returns all faults.
 func All() []Fault {
-	return slices.Concat(partitionFaults, lineFaults, greyFaults, clockFaults, processFaults, momentFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, composedFaults)
+	return slices.Concat(partitionFaults, linkFaults, greyFaults, clockFaults, processFaults, phaseFaults, memberFaults, crowdFaults, backupFaults, diskFaults, pageFaults, powerFaults, descriptorFaults, composedFaults)
 }
 
 // Groups returns the names of all groups of faults, in the order in which they appear in All.

@@ -51,7 +51,7 @@ func TestStep_ChecksProgressOnlyUnderOneLongFault(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &spy{healthy: test.healthy}
-			Step{Fault: test.fault, For: test.lasts, Monitor: m}.act(t.Context(), newPaper(t, cluster(3)))
+			Step{Fault: test.fault, For: test.lasts, Monitor: m}.act(t.Context(), newFakeTarget(t, cluster(3)))
 			if m.observed != test.observed || m.checked != test.checked || len(m.impact.Impaired) != test.impaired {
 				t.Errorf("%s for %v: %+v", test.fault.Name, test.lasts, m)
 			}

@@ -11,22 +11,22 @@ import (
 )
 
 // Befall makes a disk show the failure from its next operation on. It replaces any earlier failure.
-func (ill Illness) Befall(disk *faultfs.FS) error {
-	if ill.Away {
+func (failure Illness) Befall(disk *faultfs.FS) error {
+	if failure.Away {
 		return rename(disk, "", away)
 	}
 	f := faultfs.Fault{At: disk.Ops() + 1, Forever: true}
 	switch {
-	case ill.NoSpace:
+	case failure.NoSpace:
 		f.Err = syscall.ENOSPC
-	case ill.FailsOneSync:
+	case failure.FailsOneSync:
 		f.Only, f.Forever = faultfs.Fsync, false
-	case ill.Tears:
+	case failure.Tears:
 		f.Only, f.Forever, f.Torn = faultfs.Write, false, 1
-	case ill.Hangs:
+	case failure.Hangs:
 		f.Hang = true
-	case ill.Delay > 0:
-		f.Delay = ill.Delay
+	case failure.Delay > 0:
+		f.Delay = failure.Delay
 	}
 	disk.Fail(f)
 	return nil

@@ -46,7 +46,7 @@ type Lines interface {
 	SetLine(ctx context.Context, site string, l Line) error
 }
 
-var lines = can("lines between sites", func(ctx context.Context, t interface {
+var siteLinks = can("lines between sites", func(ctx context.Context, t interface {
 	Target
 	Lines
 }) error {
@@ -60,9 +60,9 @@ var lines = can("lines between sites", func(ctx context.Context, t interface {
 
 // degradedLink returns a fault that degrades the link of one random remote site, or of all remote
 // sites. draw chooses the parameters for each site.
-func badLine(name, what string, draw func(s *Scene) Line) Fault {
+func degradedLink(name, what string, draw func(s *Scene) Line) Fault {
 	return Fault{
-		Name: name, What: what, Group: "line", Needs: []*Ability{lines}, Wants: manySites, Prompt: true,
+		Name: name, What: what, Group: "line", Needs: []*Ability{siteLinks}, Wants: manySites, ReturnsAtOnce: true,
 		Least: time.Second, Most: 7 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			sites := Remote(s.Target.Members())
@@ -70,7 +70,7 @@ func badLine(name, what string, draw func(s *Scene) Line) Fault {
 				sites = sites[i : i+1]
 			}
 			for _, site := range sites {
-				if err := s.setLine(ctx, site, draw(s)); err != nil {
+				if err := s.setLink(ctx, site, draw(s)); err != nil {
 					return err
 				}
 			}
@@ -79,29 +79,29 @@ func badLine(name, what string, draw func(s *Scene) Line) Fault {
 	}
 }
 
-func (s *Scene) setLine(ctx context.Context, site string, l Line) error {
-	s.Says("line of %s: %s", site, l)
+func (s *Scene) setLink(ctx context.Context, site string, l Line) error {
+	s.Logf("line of %s: %s", site, l)
 	t := s.Target.(Lines)
 	s.Undo(func(ctx context.Context) error { return t.SetLine(ctx, site, Line{}) })
 	return t.SetLine(ctx, site, l)
 }
 
-var lineFaults = []Fault{
-	badLine("delay", "a site gets far away", func(s *Scene) Line {
+var linkFaults = []Fault{
+	degradedLink("delay", "a site gets far away", func(s *Scene) Line {
 		return Line{Delay: s.between(20*time.Millisecond, 400*time.Millisecond)}
 	}),
-	badLine("jitter", "packets take now longer, now shorter", func(s *Scene) Line {
+	degradedLink("jitter", "packets take now longer, now shorter", func(s *Scene) Line {
 		return Line{Delay: s.between(5*time.Millisecond, 50*time.Millisecond), Jitter: s.between(50*time.Millisecond, 500*time.Millisecond)}
 	}),
-	badLine("loss", "packets are lost", func(s *Scene) Line { return Line{Loss: 10 + s.Rand.IntN(300)} }),
-	badLine("duplication", "packets arrive twice", func(s *Scene) Line { return Line{Duplicate: 100 + s.Rand.IntN(900)} }),
-	badLine("reordering", "packets overtake each other", func(s *Scene) Line {
+	degradedLink("loss", "packets are lost", func(s *Scene) Line { return Line{Loss: 10 + s.Rand.IntN(300)} }),
+	degradedLink("duplication", "packets arrive twice", func(s *Scene) Line { return Line{Duplicate: 100 + s.Rand.IntN(900)} }),
+	degradedLink("reordering", "packets overtake each other", func(s *Scene) Line {
 		return Line{Delay: 5 * time.Millisecond, Reorder: 50 + s.Rand.IntN(450)}
 	}),
-	badLine("corruption", "bits of packets are flipped", func(s *Scene) Line { return Line{Corrupt: 10 + s.Rand.IntN(200)} }),
-	badLine("spoiled-bytes", "bits are flipped where TCP's checksum is made anew", func(s *Scene) Line { return Line{Spoil: 10 + s.Rand.IntN(200)} }),
-	badLine("rate", "a line carries some kilobytes a second", func(s *Scene) Line { return Line{Rate: 8<<10 + s.Rand.IntN(64<<10)} }),
-	badLine("bad-line", "all of that, a little", func(s *Scene) Line {
+	degradedLink("corruption", "bits of packets are flipped", func(s *Scene) Line { return Line{Corrupt: 10 + s.Rand.IntN(200)} }),
+	degradedLink("spoiled-bytes", "bits are flipped where TCP's checksum is made anew", func(s *Scene) Line { return Line{Spoil: 10 + s.Rand.IntN(200)} }),
+	degradedLink("rate", "a line carries some kilobytes a second", func(s *Scene) Line { return Line{Rate: 8<<10 + s.Rand.IntN(64<<10)} }),
+	degradedLink("bad-line", "all of that, a little", func(s *Scene) Line {
 		return Line{
 			Delay: s.between(0, 100*time.Millisecond), Jitter: s.between(0, 50*time.Millisecond),
 			Loss: s.Rand.IntN(50), Duplicate: s.Rand.IntN(50), Reorder: s.Rand.IntN(50), Corrupt: s.Rand.IntN(20),

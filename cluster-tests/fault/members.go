@@ -35,18 +35,18 @@ type Snapshots interface {
 	// Save returns a snapshot file of the current state.
 	Save(ctx context.Context) ([]byte, error)
 	// Restore replaces the state of the whole cluster with a snapshot file.
-	Restore(ctx context.Context, archive []byte) error
+	Restore(ctx context.Context, snapshot []byte) error
 }
 
 var snapshots = can[Snapshots]("archives", nil)
 
 // Rebuilds is implemented by targets that can be replaced with a new, empty cluster.
-type Foundings interface {
+type Rebuilds interface {
 	// Found stops all members, empties their disks, and starts them as a new cluster.
 	Found(ctx context.Context) error
 }
 
-var foundings = can[Foundings]("new clusters", nil)
+var rebuilds = can[Rebuilds]("new clusters", nil)
 
 func membership(name, what string, wants func([]Member) bool, act func(context.Context, *Scene, Memberships) error) Fault {
 	return Fault{
@@ -69,7 +69,7 @@ func removeAndAdmit(of func(Member) bool) func(context.Context, *Scene, Membersh
 }
 
 func (s *Scene) removeAndAdmit(ctx context.Context, t Memberships, name string) error {
-	s.Says("remove %s, admit it", name)
+	s.Logf("remove %s, admit it", name)
 	admitted := false
 	admit := func(ctx context.Context) error {
 		if admitted {
@@ -82,7 +82,7 @@ func (s *Scene) removeAndAdmit(ctx context.Context, t Memberships, name string) 
 		return err
 	}
 	s.Undo(admit)
-	if !s.Rest(ctx, time.Until(s.over)/2) {
+	if !s.Sleep(ctx, time.Until(s.deadline)/2) {
 		return nil
 	}
 	return admit(ctx)
@@ -98,8 +98,8 @@ func lostDisk(of func(Member) bool) func(context.Context, *Scene, Memberships) e
 		if err := s.Kill(ctx, names[0]); err != nil {
 			return err
 		}
-		s.Rest(ctx, s.between(0, 2*time.Second))
-		s.Says("%s comes back empty", names[0])
+		s.Sleep(ctx, s.between(0, 2*time.Second))
+		s.Logf("%s comes back empty", names[0])
 		return t.Admit(ctx, names[0])
 	}
 }
@@ -121,12 +121,12 @@ var memberFaults = []Fault{
 		if err != nil {
 			return err
 		}
-		s.Says("move %s", names[0])
+		s.Logf("move %s", names[0])
 		return t.Move(ctx, names[0])
 	}),
 	{
 		Name: "spare-stands-in", What: "a voter is dead for so long that a spare votes in its place", Group: "member", Wants: have(spare),
-		Least: 6 * time.Second, Most: 12 * time.Second, Act: killed(any1(voter)),
+		Least: 6 * time.Second, Most: 12 * time.Second, Act: killed(oneOf(voter)),
 	},
 	{
 		Name: "spare-stands-in-for-the-leader", What: "the same with the leader", Group: "member", Wants: have(spare),
@@ -144,34 +144,34 @@ var memberFaults = []Fault{
 		Needs: []*Ability{snapshots}, Least: 2 * time.Second, Most: 8 * time.Second, Rewinds: true,
 		Act: func(ctx context.Context, s *Scene) error {
 			t := s.Target.(Snapshots)
-			archive, err := t.Save(ctx)
+			snapshot, err := t.Save(ctx)
 			if err != nil {
 				return err
 			}
-			s.Rest(ctx, time.Until(s.over)/2)
-			s.Says("restore %d bytes", len(archive))
-			return t.Restore(ctx, archive)
+			s.Sleep(ctx, time.Until(s.deadline)/2)
+			s.Logf("restore %d bytes", len(snapshot))
+			return t.Restore(ctx, snapshot)
 		},
 	},
 	{
 		Name: "rebuild", What: "all members lose their disks, and an archive is restored into the new cluster they form", Group: "member",
-		Needs: []*Ability{snapshots, foundings}, Least: 6 * time.Second, Most: 12 * time.Second, Rewinds: true,
+		Needs: []*Ability{snapshots, rebuilds}, Least: 6 * time.Second, Most: 12 * time.Second, Rewinds: true,
 		Act: func(ctx context.Context, s *Scene) error {
 			t := s.Target.(Snapshots)
-			archive, err := t.Save(ctx)
+			snapshot, err := t.Save(ctx)
 			if err != nil {
 				return err
 			}
-			s.Rest(ctx, time.Until(s.over)/3)
-			if err := s.Target.(Foundings).Found(ctx); err != nil {
+			s.Sleep(ctx, time.Until(s.deadline)/3)
+			if err := s.Target.(Rebuilds).Found(ctx); err != nil {
 				return err
 			}
 			leads := func() bool { _, ok := s.Target.Leader(ctx); return ok }
 			if !s.Await(ctx, leads) {
 				return fmt.Errorf("%w: the new cluster has no leader in time", ErrMissed)
 			}
-			s.Says("rebuild from %d bytes", len(archive))
-			return t.Restore(ctx, archive)
+			s.Logf("rebuild from %d bytes", len(snapshot))
+			return t.Restore(ctx, snapshot)
 		},
 	},
 }

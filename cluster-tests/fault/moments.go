@@ -27,7 +27,7 @@ type Moments interface {
 	Bring(ctx context.Context, m Moment, name string) error
 }
 
-var moments = can[Moments]("moments to hit", nil)
+var phases = can[Moments]("moments to hit", nil)
 
 // Transfers is implemented by targets that support leadership transfers.
 type Transfers interface {
@@ -39,11 +39,11 @@ type Transfers interface {
 var transfers = can[Transfers]("hand-overs", nil)
 
 // triggerTimeout is how long a fault waits for the operation that it wants to interrupt.
-const patience = 30 * time.Second
+const triggerTimeout = 30 * time.Second
 
 // interruptions returns the faults that interrupt the operation m of a member that matches of. Each
-// hits that member, the leader or another voter.
-func hits(m Moment, of func(Member) bool) []Fault {
+// interruptions that member, the leader or another voter.
+func interruptions(m Moment, of func(Member) bool) []Fault {
 	var faults []Fault
 	for _, hit := range []struct {
 		name, what string
@@ -63,10 +63,10 @@ func hits(m Moment, of func(Member) bool) []Fault {
 			return s.Pause(ctx, name)
 		}},
 		{"kill-other-in-", "kill -9 of another voter in the middle of a ", func(ctx context.Context, s *Scene, _ string) error {
-			return killed(any1(voter))(ctx, s)
+			return killed(oneOf(voter))(ctx, s)
 		}},
 		{"pause-other-in-", "another voter is frozen in the middle of a ", func(ctx context.Context, s *Scene, _ string) error {
-			return paused(any1(voter))(ctx, s)
+			return paused(oneOf(voter))(ctx, s)
 		}},
 	} {
 		if ofLeader := strings.Contains(hit.name, "leader"); m == Transfer && ofLeader || m != Transfer && strings.Contains(hit.name, "other") {
@@ -76,17 +76,17 @@ func hits(m Moment, of func(Member) bool) []Fault {
 		}
 		faults = append(faults, Fault{
 			Name: hit.name + string(m), What: hit.what + string(m), Group: "moment",
-			Needs: []*Ability{moments}, Wants: have(of),
+			Needs: []*Ability{phases}, Wants: have(of),
 			Least: time.Second, Most: 6 * time.Second, Brings: m,
 			Act: func(ctx context.Context, s *Scene) error {
 				name, err := s.member(ctx, m, of)
 				if err != nil {
 					return err
 				}
-				if err := s.bring(ctx, m, name); err != nil {
+				if err := s.trigger(ctx, m, name); err != nil {
 					return err
 				}
-				s.Rest(ctx, s.between(0, 50*time.Millisecond))
+				s.Sleep(ctx, s.between(0, 50*time.Millisecond))
 				return hit.act(ctx, s, name)
 			},
 		})
@@ -96,44 +96,44 @@ func hits(m Moment, of func(Member) bool) []Fault {
 
 // trigger makes a member start the operation m. The fault's duration is counted from the time when
 // the operation is in progress.
-func (s *Scene) bring(ctx context.Context, m Moment, name string) error {
-	s.Says("%s at %s", m, name)
+func (s *Scene) trigger(ctx context.Context, m Moment, name string) error {
+	s.Logf("%s at %s", m, name)
 	// Triggering the operation may stop the member's process.
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, name) })
-	bring, cancel := context.WithTimeout(ctx, patience)
+	bring, cancel := context.WithTimeout(ctx, triggerTimeout)
 	defer cancel()
-	holds := time.Until(s.over)
+	holds := time.Until(s.deadline)
 	if err := s.Target.(Moments).Bring(bring, m, name); err != nil {
 		if bring.Err() != nil && ctx.Err() == nil {
 			err = fmt.Errorf("%w: no %s in time: %v", ErrMissed, m, err)
 		}
 		return err
 	}
-	s.over = time.Now().Add(holds)
+	s.deadline = time.Now().Add(holds)
 	return nil
 }
 
 // homeDiesAfterStateTransfer makes the first entries that a learner receives after a state transfer
 // come from a leader that can no longer commit them. It kills all other voters during the transfer,
 // then kills the leader, and restarts the other voters without it.
-func homeDiesBehindACopy(ctx context.Context, s *Scene) error {
+func homeDiesAfterStateTransfer(ctx context.Context, s *Scene) error {
 	learners, err := s.Choose(1, learner)
 	if err != nil {
 		return err
 	}
-	if err := s.bring(ctx, FullCopy, learners[0]); err != nil {
+	if err := s.trigger(ctx, FullCopy, learners[0]); err != nil {
 		return err
 	}
 	leader, err := s.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	others := s.Free(voter)
-	s.Take(others...)
+	others := s.Available(voter)
+	s.Claim(others...)
 	if err := s.Kill(ctx, others...); err != nil {
 		return err
 	}
-	s.Rest(ctx, s.between(lease/10, lease/2)) // before the leader steps down
+	s.Sleep(ctx, s.between(lease/10, lease/2)) // before the leader steps down
 	if err := s.Kill(ctx, leader); err != nil {
 		return err
 	}
@@ -152,26 +152,26 @@ func (s *Scene) member(ctx context.Context, m Moment, of func(Member) bool) (str
 	return names[0], nil
 }
 
-var momentFaults = slices.Concat(
-	hits(FullCopy, learner),
-	hits(Delta, learner),
-	hits(Compaction, anyone),
-	hits(Transfer, voter),
+var phaseFaults = slices.Concat(
+	interruptions(FullCopy, learner),
+	interruptions(Delta, learner),
+	interruptions(Compaction, anyone),
+	interruptions(Transfer, voter),
 	[]Fault{{
 		Name: "home-dies-behind-a-copy", What: "the first entries behind a learner's copy are of a leader who dies with all voters", Group: "moment",
-		Needs: []*Ability{moments}, Wants: func(members []Member) bool { return have(learner)(members) && manyVoters(3)(members) },
-		Least: 2 * time.Second, Most: 6 * time.Second, Brings: FullCopy, Act: homeDiesBehindACopy,
+		Needs: []*Ability{phases}, Wants: func(members []Member) bool { return have(learner)(members) && manyVoters(3)(members) },
+		Least: 2 * time.Second, Most: 6 * time.Second, Brings: FullCopy, Act: homeDiesAfterStateTransfer,
 	}, {
 		Name: "transfers", What: "leadership is handed over, over and over", Group: "moment", Needs: []*Ability{transfers}, Wants: manyVoters(2),
 		Least: 2 * time.Second, Most: 8 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			done := 0
-			for s.Rest(ctx, s.between(100*time.Millisecond, 1500*time.Millisecond)) {
+			for s.Sleep(ctx, s.between(100*time.Millisecond, 1500*time.Millisecond)) {
 				if s.Target.(Transfers).Transfer(ctx, "") == nil { // fails if no other voter is eligible
 					done++
 				}
 			}
-			s.Says("%d hand-overs", done)
+			s.Logf("%d hand-overs", done)
 			if done == 0 {
 				return fmt.Errorf("%w: nobody took leadership over", ErrMissed)
 			}

@@ -28,10 +28,10 @@ type Monitor interface {
 }
 
 // minCheckedDuration is the shortest fault during which a limit of 5 s can be checked.
-const leastChecked = 7 * time.Second
+const minCheckedDuration = 7 * time.Second
 
 // Checkable reports whether the fault can last long enough for a Monitor to check progress.
-func (f Fault) Checkable() bool { return f.Steady && f.Most >= leastChecked }
+func (f Fault) Checkable() bool { return f.Static && f.Most >= minCheckedDuration }
 
 // Monitored returns the plan with m as the monitor of each step.
 func Monitored(plan []Step, m Monitor) []Step {

@@ -18,11 +18,11 @@ import (
 const pageSize = 4096
 
 // pageFault returns a fault that calls act to corrupt a page in the state file of a random member.
-func harm(name, what string, act func(ctx context.Context, s *Scene, dir string) (string, error)) Fault {
+func pageFault(name, what string, act func(ctx context.Context, s *Scene, dir string) (string, error)) Fault {
 	f := diskFault(name, what, time.Second, 4*time.Second, nil)
 	f.Group = "pages"
 	f.Act = func(ctx context.Context, s *Scene) error {
-		names, err := any1(anyone)(ctx, s)
+		names, err := oneOf(anyone)(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -31,7 +31,7 @@ func harm(name, what string, act func(ctx context.Context, s *Scene, dir string)
 			return fmt.Errorf("%w: %w", ErrMissed, err)
 		}
 		if err == nil {
-			s.Says("disk of %s: %s", names[0], did)
+			s.Logf("disk of %s: %s", names[0], did)
 		}
 		return err
 	}
@@ -59,7 +59,7 @@ func loseWrite(ctx context.Context, s *Scene, dir string) (string, error) {
 		if ok {
 			return fmt.Sprintf("page %d as it was before", at), writePage(path, at, before[at*pageSize:(at+1)*pageSize])
 		}
-		if !s.Rest(ctx, 200*time.Millisecond) {
+		if !s.Sleep(ctx, 200*time.Millisecond) {
 			return "", fmt.Errorf("%w: nothing was written", ErrMissed)
 		}
 	}
@@ -103,7 +103,7 @@ func writePage(path string, at int, page []byte) error {
 }
 
 var pageFaults = []Fault{
-	harm("page-changed", "the disk of a member changes a bit of a page of its state", changePage),
-	harm("page-lost-write", "the disk of a member loses a write of a page of its state", loseWrite),
-	harm("page-misplaced", "the disk of a member writes a page of its state over another one", misplacePage),
+	pageFault("page-changed", "the disk of a member changes a bit of a page of its state", changePage),
+	pageFault("page-lost-write", "the disk of a member loses a write of a page of its state", loseWrite),
+	pageFault("page-misplaced", "the disk of a member writes a page of its state over another one", misplacePage),
 }

@@ -12,7 +12,7 @@ import (
 // partition returns a fault that applies one partition shape for its whole duration.
 func partition(name, what string, shape Shape, wants func([]Member) bool) Fault {
 	return Fault{
-		Name: name, What: what, Group: "partition", Wants: wants, Prompt: true, Steady: true,
+		Name: name, What: what, Group: "partition", Wants: wants, ReturnsAtOnce: true, Static: true,
 		Least: 500 * time.Millisecond, Most: 6 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			_, err := s.cutShape(ctx, shape)
@@ -98,11 +98,11 @@ func flapping(name, what string, shape Shape, wants func([]Member) bool) Fault {
 				if err != nil {
 					return err
 				}
-				s.Rest(ctx, s.between(50*time.Millisecond, 2*time.Second))
+				s.Sleep(ctx, s.between(50*time.Millisecond, 2*time.Second))
 				if err := heal(ctx); err != nil {
 					return err
 				}
-				if !s.Rest(ctx, s.between(50*time.Millisecond, time.Second)) {
+				if !s.Sleep(ctx, s.between(50*time.Millisecond, time.Second)) {
 					return nil
 				}
 			}

@@ -31,14 +31,14 @@ func powerFault(name, what string, least, most time.Duration, act func(context.C
 
 var powerFaults = []Fault{
 	powerFault("power-loss-leader", "the leader loses power", 0, 3*time.Second, powerLost(theLeader)),
-	powerFault("power-loss-one", "a member loses power", 0, 3*time.Second, powerLost(any1(anyone))),
+	powerFault("power-loss-one", "a member loses power", 0, 3*time.Second, powerLost(oneOf(anyone))),
 	powerFault("power-loss-minority", "fewer than half of the voters lose power at once", 0, 3*time.Second, powerLost(aMinority)),
 	powerFault("power-loss-majority", "most voters lose power at once", 0, 3*time.Second, powerLost(aMajority)),
 	powerFault("power-loss-all", "all lose power at once", 0, 2*time.Second, powerLost(all)),
 	Together("power-loss-leader-while-follower-frozen", "the leader loses power while a follower is frozen",
-		process("", "", 0, 5*time.Second, paused(any1(voter))), powerFault("", "", time.Second, 5*time.Second, powerLost(theLeader))).in("power"),
+		process("", "", 0, 5*time.Second, paused(oneOf(voter))), powerFault("", "", time.Second, 5*time.Second, powerLost(theLeader))).in("power"),
 	Together("power-loss-behind-cut", "a voter loses power while the leader is cut off",
-		named(partitionFaults, "isolate-leader"), powerFault("", "", time.Second, 5*time.Second, powerLost(any1(voter)))).in("power"),
+		named(partitionFaults, "isolate-leader"), powerFault("", "", time.Second, 5*time.Second, powerLost(oneOf(voter)))).in("power"),
 	othersLosePower,
 }
 
@@ -64,12 +64,12 @@ var othersLosePower = Fault{
 		if err := s.LosePower(ctx, others...); err != nil {
 			return err
 		}
-		s.Rest(ctx, s.between(0, 2*time.Second))
+		s.Sleep(ctx, s.between(0, 2*time.Second))
 		return s.Target.Start(ctx, others...)
 	},
 }
 
-func powerLost(who whom) func(context.Context, *Scene) error {
+func powerLost(who selector) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		names, err := who(ctx, s)
 		if err != nil {
@@ -86,7 +86,7 @@ func (s *Scene) LosePower(ctx context.Context, names ...string) error {
 	if s.Rand.IntN(2) > 0 {
 		seed = 1 + s.Rand.Uint64N(1<<32)
 	}
-	s.Says("power lost by %s, seed %d", strings.Join(names, " "), seed)
+	s.Logf("power lost by %s, seed %d", strings.Join(names, " "), seed)
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, names...) })
 	return s.Target.(Power).LosePower(ctx, seed, names...)
 }

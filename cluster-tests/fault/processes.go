@@ -21,9 +21,9 @@ func process(name, what string, least, most time.Duration, act func(context.Cont
 }
 
 // selector chooses the members that a fault acts on.
-type whom func(context.Context, *Scene) ([]string, error)
+type selector func(context.Context, *Scene) ([]string, error)
 
-func any1(of func(Member) bool) whom {
+func oneOf(of func(Member) bool) selector {
 	return func(_ context.Context, s *Scene) ([]string, error) { return s.Choose(1, of) }
 }
 
@@ -49,7 +49,7 @@ func allVoters(_ context.Context, s *Scene) ([]string, error) {
 	return s.Choose(len(s.Target.Members()), voter)
 }
 
-func killed(who whom) func(context.Context, *Scene) error {
+func killed(who selector) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		names, err := who(ctx, s)
 		if err != nil {
@@ -59,7 +59,7 @@ func killed(who whom) func(context.Context, *Scene) error {
 	}
 }
 
-func paused(who whom) func(context.Context, *Scene) error {
+func paused(who selector) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		names, err := who(ctx, s)
 		if err != nil {
@@ -70,13 +70,13 @@ func paused(who whom) func(context.Context, *Scene) error {
 }
 
 var processFaults = []Fault{
-	process("kill-one", "kill -9 of one member", 0, 5*time.Second, killed(any1(anyone))),
+	process("kill-one", "kill -9 of one member", 0, 5*time.Second, killed(oneOf(anyone))),
 	process("kill-leader", "kill -9 of the leader", 0, 5*time.Second, killed(theLeader)),
 	process("kill-minority", "kill -9 of a minority of the voters", 0, 5*time.Second, killed(aMinority)),
 	process("kill-majority", "kill -9 of a majority of the voters", 0, 5*time.Second, killed(aMajority)),
 	process("kill-all", "kill -9 of all members at once", 0, 3*time.Second, killed(all)),
 	process("kill-over-and-over", "one voter after the other is killed and started, with no time to recover", 3*time.Second, 10*time.Second, killOverAndOver),
-	process("pause-one", "one member is frozen", briefly, 5*time.Second, paused(any1(anyone))),
+	process("pause-one", "one member is frozen", briefly, 5*time.Second, paused(oneOf(anyone))),
 	process("pause-leader-briefly", "the leader is frozen for less than its lease", briefly, lease*8/10, paused(theLeader)),
 	process("pause-leader", "the leader is frozen for longer than its lease", lease*13/10, 6*time.Second, paused(theLeader)),
 	process("pause-minority-briefly", "a minority of the voters is frozen for less than the lease", briefly, lease*8/10, paused(aMinority)),
@@ -90,7 +90,7 @@ var processFaults = []Fault{
 	process("rolling-kill", "all members are killed and started one after the other, with no care for readiness", 3*time.Second, 8*time.Second, rollingKill),
 }
 
-func stopped(who whom) func(context.Context, *Scene) error {
+func stopped(who selector) func(context.Context, *Scene) error {
 	return func(ctx context.Context, s *Scene) error {
 		names, err := who(ctx, s)
 		if err != nil {
@@ -107,19 +107,19 @@ func stopped(who whom) func(context.Context, *Scene) error {
 
 // Stop shuts a member down gracefully, and restarts it when the fault ends.
 func (s *Scene) Stop(ctx context.Context, name string) error {
-	s.Says("stop %s", name)
+	s.Logf("stop %s", name)
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, name) })
 	return s.Target.Stop(ctx, name)
 }
 
 func killOverAndOver(ctx context.Context, s *Scene) error {
 	names := voters(s.Target.Members())
-	for s.Rest(ctx, s.between(0, 500*time.Millisecond)) {
+	for s.Sleep(ctx, s.between(0, 500*time.Millisecond)) {
 		name := names[s.Rand.IntN(len(names))]
 		if err := s.Kill(ctx, name); err != nil {
 			return err
 		}
-		s.Rest(ctx, s.between(0, 500*time.Millisecond))
+		s.Sleep(ctx, s.between(0, 500*time.Millisecond))
 		if err := s.Target.Start(ctx, name); err != nil {
 			return err
 		}
@@ -129,12 +129,12 @@ func killOverAndOver(ctx context.Context, s *Scene) error {
 
 func pauseOverAndOver(ctx context.Context, s *Scene) error {
 	names := voters(s.Target.Members())
-	for s.Rest(ctx, s.between(0, 300*time.Millisecond)) {
+	for s.Sleep(ctx, s.between(0, 300*time.Millisecond)) {
 		name := names[s.Rand.IntN(len(names))]
 		if err := s.Pause(ctx, name); err != nil {
 			return err
 		}
-		s.Rest(ctx, s.between(50*time.Millisecond, 1500*time.Millisecond))
+		s.Sleep(ctx, s.between(50*time.Millisecond, 1500*time.Millisecond))
 		if err := s.Target.Resume(ctx, name); err != nil {
 			return err
 		}
@@ -145,9 +145,9 @@ func pauseOverAndOver(ctx context.Context, s *Scene) error {
 // rollingRestart restarts the members one at a time in random order, and waits for each to be
 // ready. If changed is not nil, it is called for each member while that member is stopped.
 func (s *Scene) rollingRestart(ctx context.Context, changed func(ctx context.Context, name string) error) error {
-	names := s.Free(anyone)
+	names := s.Available(anyone)
 	s.Rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	s.Take(names...)
+	s.Claim(names...)
 	for i, name := range names {
 		if err := s.Stop(ctx, name); err != nil {
 			return err
@@ -161,7 +161,7 @@ func (s *Scene) rollingRestart(ctx context.Context, changed func(ctx context.Con
 			return err
 		}
 		if !s.AwaitReady(ctx, name) && i < len(names)-1 {
-			s.Says("no time left for %v", names[i+1:])
+			s.Logf("no time left for %v", names[i+1:])
 			return nil
 		}
 	}
@@ -169,15 +169,15 @@ func (s *Scene) rollingRestart(ctx context.Context, changed func(ctx context.Con
 }
 
 func rollingKill(ctx context.Context, s *Scene) error {
-	for _, name := range slices.Concat(voters(s.Target.Members()), s.Free(learner)) {
+	for _, name := range slices.Concat(voters(s.Target.Members()), s.Available(learner)) {
 		if err := s.Kill(ctx, name); err != nil {
 			return err
 		}
-		s.Rest(ctx, s.between(0, 300*time.Millisecond))
+		s.Sleep(ctx, s.between(0, 300*time.Millisecond))
 		if err := s.Target.Start(ctx, name); err != nil {
 			return fmt.Errorf("start %s: %w", name, err)
 		}
-		if !s.Rest(ctx, s.between(0, time.Second)) {
+		if !s.Sleep(ctx, s.between(0, time.Second)) {
 			return nil
 		}
 	}

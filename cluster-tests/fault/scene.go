@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // ErrMissed reports that a fault was not injected although nothing failed: the operation that it
@@ -16,7 +18,7 @@ import (
 var ErrMissed = errors.New("did not come about")
 
 // undoTimeout is the time limit for undoing a fault.
-const undoing = time.Minute
+const undoTimeout = time.Minute
 
 // Scene holds the state of one active fault: its deadline, the members it has claimed, and the
 // steps that undo it. It is not safe for concurrent use.
@@ -24,18 +26,18 @@ type Scene struct {
 	Target Target
 	Rand   *rand.Rand
 
-	over   time.Time                     // when the fault ends
-	undo   []func(context.Context) error // run in reverse order
-	taken  []string                      // members claimed by this fault
-	cuts   [][]Pair                      // one element per call to Cut; nil once healed
-	what   []string                      // descriptions of the actions so far
-	impact *Impact                       // nil unless the fault is static
+	deadline time.Time                     // when the fault ends
+	undo     []func(context.Context) error // run in reverse order
+	claimed  []string                      // members claimed by this fault
+	cuts     [][]Pair                      // one element per call to Cut; nil once healed
+	what     []string                      // descriptions of the actions so far
+	impact   *Impact                       // nil unless the fault is static
 }
 
 // Sleep waits for d or until the fault ends, whichever comes first. It reports whether the fault
 // has time left.
-func (s *Scene) Rest(ctx context.Context, d time.Duration) bool {
-	return sleep(ctx, min(d, time.Until(s.over))) && time.Now().Before(s.over)
+func (s *Scene) Sleep(ctx context.Context, d time.Duration) bool {
+	return sleep(ctx, min(d, time.Until(s.deadline))) && time.Now().Before(s.deadline)
 }
 
 // Await polls until cond returns true. It returns false if the fault ends first.
@@ -44,7 +46,7 @@ func (s *Scene) Await(ctx context.Context, cond func() bool) bool {
 		if cond() {
 			return true
 		}
-		if !s.Rest(ctx, 10*time.Millisecond) {
+		if !s.Sleep(ctx, 10*time.Millisecond) {
 			return false
 		}
 	}
@@ -55,14 +57,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return retry.Sleep(ctx, d)
 }
 
 // Undo registers f to be called when the fault ends. The functions run in reverse order of
@@ -70,31 +65,31 @@ func sleep(ctx context.Context, d time.Duration) bool {
 func (s *Scene) Undo(f func(context.Context) error) { s.undo = append(s.undo, f) }
 
 // Logf adds a description of an action to the fault's entry in the history.
-func (s *Scene) Says(format string, args ...any) {
+func (s *Scene) Logf(format string, args ...any) {
 	s.what = append(s.what, fmt.Sprintf(format, args...))
 }
 
 // Claim reserves members, so that no other part of the fault chooses them.
-func (s *Scene) Take(names ...string) { s.taken = append(s.taken, names...) }
+func (s *Scene) Claim(names ...string) { s.claimed = append(s.claimed, names...) }
 
 // Available returns the running members that match of and have not been claimed.
-func (s *Scene) Free(of func(Member) bool) []string {
+func (s *Scene) Available(of func(Member) bool) []string {
 	return namesOf(slices.DeleteFunc(slices.Clone(s.Target.Members()), func(m Member) bool {
-		return !of(m) || slices.Contains(s.taken, m.Name) || !s.Target.Running(m.Name)
+		return !of(m) || slices.Contains(s.claimed, m.Name) || !s.Target.Running(m.Name)
 	}))
 }
 
 // Choose claims up to n random available members that match of. It returns ErrMissed if there are
 // none.
 func (s *Scene) Choose(n int, of func(Member) bool) ([]string, error) {
-	names := s.Free(of)
+	names := s.Available(of)
 	s.Rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	names = names[:min(n, len(names))]
 	if len(names) == 0 {
 		return nil, fmt.Errorf("%w: nobody is left to act on", ErrMissed)
 	}
 	slices.Sort(names)
-	s.Take(names...)
+	s.Claim(names...)
 	return names, nil
 }
 
@@ -102,26 +97,26 @@ func (s *Scene) Choose(n int, of func(Member) bool) ([]string, error) {
 // remaining time, or the leader is already claimed, Leader claims a random voter instead.
 func (s *Scene) Leader(ctx context.Context) (string, error) {
 	name := s.leader(ctx)
-	if name == "" || slices.Contains(s.taken, name) {
+	if name == "" || slices.Contains(s.claimed, name) {
 		names, err := s.Choose(1, voter)
 		if err != nil {
 			return "", err
 		}
 		return names[0], nil
 	}
-	s.Take(name)
+	s.Claim(name)
 	return name, nil
 }
 
 // leader returns the leader without claiming it, or "" if no leader appears within half of the
 // fault's remaining time.
 func (s *Scene) leader(ctx context.Context) string {
-	until := time.Now().Add(time.Until(s.over) / 2)
+	until := time.Now().Add(time.Until(s.deadline) / 2)
 	for {
 		if name, ok := s.Target.Leader(ctx); ok {
 			return name
 		}
-		if !s.Rest(ctx, min(20*time.Millisecond, time.Until(until))) || !time.Now().Before(until) {
+		if !s.Sleep(ctx, min(20*time.Millisecond, time.Until(until))) || !time.Now().Before(until) {
 			return ""
 		}
 	}
@@ -130,7 +125,7 @@ func (s *Scene) leader(ctx context.Context) string {
 // Cut blocks pairs in addition to the directions that this fault already blocks. The returned
 // function heals only this cut, and is called automatically when the fault ends.
 func (s *Scene) Cut(ctx context.Context, pairs []Pair) (heal func(context.Context) error, err error) {
-	s.Says("cut %s", describe(pairs))
+	s.Logf("cut %s", describe(pairs))
 	i := len(s.cuts)
 	s.cuts = append(s.cuts, pairs)
 	heal = func(ctx context.Context) error {
@@ -153,14 +148,14 @@ func merged(lists [][]Pair) []Pair {
 
 // Kill kills members, and restarts them when the fault ends.
 func (s *Scene) Kill(ctx context.Context, names ...string) error {
-	s.Says("kill %s", strings.Join(names, " "))
+	s.Logf("kill %s", strings.Join(names, " "))
 	s.Undo(func(ctx context.Context) error { return s.Target.Start(ctx, names...) })
 	return s.Target.Kill(ctx, names...)
 }
 
 // Pause freezes members, and resumes them when the fault ends.
 func (s *Scene) Pause(ctx context.Context, names ...string) error {
-	s.Says("pause %s", strings.Join(names, " "))
+	s.Logf("pause %s", strings.Join(names, " "))
 	s.Undo(func(ctx context.Context) error { return s.Target.Resume(ctx, names...) })
 	return s.Target.Pause(ctx, names...)
 }
@@ -172,7 +167,7 @@ func (s *Scene) AwaitReady(ctx context.Context, name string) bool {
 
 // end runs all undo steps, even if ctx is already canceled.
 func (s *Scene) end(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoing)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	var errs []error
 	for _, f := range slices.Backward(s.undo) {

@@ -40,7 +40,7 @@ func Plan(seed uint64, faults []Fault, within time.Duration) []Step {
 		f := deck[0]
 		deck = deck[1:]
 		if rng.IntN(6) == 0 {
-			f = beside(f, faults, rng)
+			f = withCompanion(f, faults, rng)
 		}
 		step := Step{Fault: f, At: at, For: draw(rng, f.Least, f.Most), Seed: rng.Uint64()}
 		if at+step.For > within {
@@ -85,31 +85,31 @@ func Run(ctx context.Context, t Target, plan []Step, report func(Record)) error 
 			errs = append(errs, fmt.Errorf("fault %s: %w", r.Fault, r.Err))
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoing)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	return errors.Join(append(errs, Heal(ctx, t))...)
 }
 
 // act injects the step's fault, waits for its duration, and undoes it.
 func (step Step) act(ctx context.Context, t Target) Record {
-	check := step.Monitor != nil && step.Fault.Steady && step.For >= leastChecked && step.Monitor.AwaitHealthy(ctx, step.Fault.Name)
+	check := step.Monitor != nil && step.Fault.Static && step.For >= minCheckedDuration && step.Monitor.AwaitHealthy(ctx, step.Fault.Name)
 	began := time.Now()
-	s := &Scene{Target: t, Rand: rand.New(rand.NewPCG(step.Seed, 0x5ce7e)), over: began.Add(step.For)}
+	s := &Scene{Target: t, Rand: rand.New(rand.NewPCG(step.Seed, 0x5ce7e)), deadline: began.Add(step.For)}
 	err := step.Fault.Fits(t)
 	if err == nil {
 		err = step.Fault.Act(ctx, s)
 	}
 	// A grey fault needs the monitor's large writes to take effect, even if nothing is checked.
 	if err == nil && step.Monitor != nil && s.impact != nil && (check || s.impact.Grey) {
-		step.Monitor.Observe(ctx, step.Fault.Name, *s.impact, s.over, check)
+		step.Monitor.Observe(ctx, step.Fault.Name, *s.impact, s.deadline, check)
 	}
 	if err == nil {
-		sleep(ctx, time.Until(s.over))
+		sleep(ctx, time.Until(s.deadline))
 	}
 	if undone := s.end(ctx); undone != nil {
 		err = fmt.Errorf("it acted (%v), but is not undone: %w", err, undone)
 	}
-	return Record{Fault: step.Fault.Name, What: strings.Join(s.what, "; "), Nodes: s.taken, From: began, To: time.Now(), Err: err}
+	return Record{Fault: step.Fault.Name, What: strings.Join(s.what, "; "), Nodes: s.claimed, From: began, To: time.Now(), Err: err}
 }
 
 // draw returns a random duration between least and most, inclusive.

@@ -17,7 +17,7 @@ import (
 
 // fakeTarget is an in-memory Target with every ability. It tracks what is broken, and fails the
 // test if a fault violates the contract of Target.
-type paper struct {
+type fakeTarget struct {
 	t       testing.TB
 	members []Member
 	down    map[string]bool
@@ -33,12 +33,12 @@ type paper struct {
 	fail    func(call string) error // if set, decides the error of each call
 }
 
-func newPaper(t testing.TB, members []Member) *paper {
-	return &paper{t: t, members: members, down: map[string]bool{}, frozen: map[string]bool{}, sick: map[string]bool{}, gone: map[string]bool{}, bad: map[string]Line{}, wrong: map[string]bool{}, scarce: map[string]bool{}}
+func newFakeTarget(t testing.TB, members []Member) *fakeTarget {
+	return &fakeTarget{t: t, members: members, down: map[string]bool{}, frozen: map[string]bool{}, sick: map[string]bool{}, gone: map[string]bool{}, bad: map[string]Line{}, wrong: map[string]bool{}, scarce: map[string]bool{}}
 }
 
 // call validates and counts a call. Every method that changes the target goes through it.
-func (p *paper) call(ctx context.Context, what string, names ...string) error {
+func (p *fakeTarget) call(ctx context.Context, what string, names ...string) error {
 	p.calls++
 	for _, n := range names {
 		if !slices.Contains(namesOf(p.members), n) {
@@ -55,9 +55,9 @@ func (p *paper) call(ctx context.Context, what string, names ...string) error {
 	return nil
 }
 
-func (p *paper) Members() []Member { return p.members }
+func (p *fakeTarget) Members() []Member { return p.members }
 
-func (p *paper) Leader(context.Context) (string, bool) {
+func (p *fakeTarget) Leader(context.Context) (string, bool) {
 	for _, m := range p.members {
 		if m.Voter && !p.down[m.Name] && !p.frozen[m.Name] {
 			return m.Name, true
@@ -66,11 +66,13 @@ func (p *paper) Leader(context.Context) (string, bool) {
 	return "", false
 }
 
-func (p *paper) Running(name string) bool { return !p.down[name] }
+func (p *fakeTarget) Running(name string) bool { return !p.down[name] }
 
-func (p *paper) Ready(_ context.Context, name string) bool { return !p.down[name] && !p.frozen[name] }
+func (p *fakeTarget) Ready(_ context.Context, name string) bool {
+	return !p.down[name] && !p.frozen[name]
+}
 
-func (p *paper) Block(ctx context.Context, pairs []Pair) error {
+func (p *fakeTarget) Block(ctx context.Context, pairs []Pair) error {
 	for _, pair := range pairs {
 		if err := p.call(ctx, "block", pair.From, pair.To); err != nil {
 			return err
@@ -80,7 +82,7 @@ func (p *paper) Block(ctx context.Context, pairs []Pair) error {
 	return p.call(ctx, "block")
 }
 
-func (p *paper) set(ctx context.Context, what string, marks map[string]bool, mark bool, names ...string) error {
+func (p *fakeTarget) set(ctx context.Context, what string, marks map[string]bool, mark bool, names ...string) error {
 	if err := p.call(ctx, what, names...); err != nil {
 		return err
 	}
@@ -90,27 +92,27 @@ func (p *paper) set(ctx context.Context, what string, marks map[string]bool, mar
 	return nil
 }
 
-func (p *paper) Kill(ctx context.Context, names ...string) error {
+func (p *fakeTarget) Kill(ctx context.Context, names ...string) error {
 	return p.set(ctx, "kill", p.down, true, names...)
 }
 
-func (p *paper) Stop(ctx context.Context, name string) error {
+func (p *fakeTarget) Stop(ctx context.Context, name string) error {
 	return p.set(ctx, "stop", p.down, true, name)
 }
 
-func (p *paper) Start(ctx context.Context, names ...string) error {
+func (p *fakeTarget) Start(ctx context.Context, names ...string) error {
 	return p.set(ctx, "start", p.down, false, slices.DeleteFunc(slices.Clone(names), func(n string) bool { return p.gone[n] })...)
 }
 
-func (p *paper) Pause(ctx context.Context, names ...string) error {
+func (p *fakeTarget) Pause(ctx context.Context, names ...string) error {
 	return p.set(ctx, "pause", p.frozen, true, names...)
 }
 
-func (p *paper) Resume(ctx context.Context, names ...string) error {
+func (p *fakeTarget) Resume(ctx context.Context, names ...string) error {
 	return p.set(ctx, "resume", p.frozen, false, names...)
 }
 
-func (p *paper) SetLine(ctx context.Context, site string, l Line) error {
+func (p *fakeTarget) SetLine(ctx context.Context, site string, l Line) error {
 	if !slices.Contains(Remote(p.members), site) {
 		p.t.Errorf("line of %q, which is no remote site", site)
 	}
@@ -121,113 +123,113 @@ func (p *paper) SetLine(ctx context.Context, site string, l Line) error {
 	return p.call(ctx, "line")
 }
 
-func (p *paper) HasGreyLinks() bool { return true }
-func (p *paper) Encrypted() bool    { return false }
+func (p *fakeTarget) HasGreyLinks() bool { return true }
+func (p *fakeTarget) Encrypted() bool    { return false }
 
-func (p *paper) SetGrey(ctx context.Context, pairs []Pair, _ Grey) error {
+func (p *fakeTarget) SetGrey(ctx context.Context, pairs []Pair, _ Grey) error {
 	p.grey = pairs
 	return p.call(ctx, "grey")
 }
 
-func (p *paper) OwnClocks() bool { return true }
+func (p *fakeTarget) OwnClocks() bool { return true }
 
-func (p *paper) Jump(ctx context.Context, _ time.Duration, names ...string) error {
+func (p *fakeTarget) Jump(ctx context.Context, _ time.Duration, names ...string) error {
 	return p.set(ctx, "jump", p.wrong, true, names...)
 }
 
-func (p *paper) Strobe(ctx context.Context, _, period time.Duration, names ...string) error {
+func (p *fakeTarget) Strobe(ctx context.Context, _, period time.Duration, names ...string) error {
 	if period < time.Millisecond {
 		p.t.Errorf("strobe with a period of %v", period)
 	}
 	return p.set(ctx, "strobe", p.wrong, true, names...)
 }
 
-func (p *paper) Skew(ctx context.Context, gain float64, names ...string) error {
+func (p *fakeTarget) Skew(ctx context.Context, gain float64, names ...string) error {
 	if gain < -1 {
 		p.t.Errorf("a clock runs backwards: it gains %v", gain)
 	}
 	return p.set(ctx, "skew", p.wrong, true, names...)
 }
 
-func (p *paper) SetRight(ctx context.Context, names ...string) error {
+func (p *fakeTarget) SetRight(ctx context.Context, names ...string) error {
 	return p.set(ctx, "set right", p.wrong, false, names...)
 }
 
-func (p *paper) Suspend(ctx context.Context, names ...string) error {
+func (p *fakeTarget) Suspend(ctx context.Context, names ...string) error {
 	return p.set(ctx, "suspend", p.frozen, true, names...)
 }
 
-func (p *paper) Bring(ctx context.Context, _ Moment, name string) error {
+func (p *fakeTarget) Bring(ctx context.Context, _ Moment, name string) error {
 	return p.call(ctx, "bring", name)
 }
 
-func (p *paper) Transfer(ctx context.Context, _ string) error { return p.call(ctx, "transfer") }
-func (p *paper) Crowd(ctx context.Context, _ string) error    { return p.call(ctx, "crowd") }
+func (p *fakeTarget) Transfer(ctx context.Context, _ string) error { return p.call(ctx, "transfer") }
+func (p *fakeTarget) Crowd(ctx context.Context, _ string) error    { return p.call(ctx, "crowd") }
 
-func (p *paper) Remove(ctx context.Context, name string) error {
+func (p *fakeTarget) Remove(ctx context.Context, name string) error {
 	return errors.Join(p.set(ctx, "remove", p.down, true, name), p.set(ctx, "remove", p.gone, true, name))
 }
 
-func (p *paper) Admit(ctx context.Context, name string) error {
+func (p *fakeTarget) Admit(ctx context.Context, name string) error {
 	return errors.Join(p.set(ctx, "admit", p.gone, false, name), p.set(ctx, "admit", p.down, false, name))
 }
 
-func (p *paper) Backup(ctx context.Context, name string) error {
+func (p *fakeTarget) Backup(ctx context.Context, name string) error {
 	return p.call(ctx, "backup", name)
 }
 
-func (p *paper) PutBack(ctx context.Context, name string) error {
+func (p *fakeTarget) PutBack(ctx context.Context, name string) error {
 	return p.call(ctx, "put back", name)
 }
 
-func (p *paper) Move(ctx context.Context, name string) error {
+func (p *fakeTarget) Move(ctx context.Context, name string) error {
 	return p.set(ctx, "move", p.down, false, name)
 }
 
-func (p *paper) OtherLogStore(ctx context.Context, name string) error {
+func (p *fakeTarget) OtherLogStore(ctx context.Context, name string) error {
 	if !p.down[name] {
 		p.t.Errorf("%s changes its log store while it runs", name)
 	}
 	return p.call(ctx, "log store", name)
 }
 
-func (p *paper) Save(ctx context.Context) ([]byte, error) {
+func (p *fakeTarget) Save(ctx context.Context) ([]byte, error) {
 	return []byte("archive"), p.call(ctx, "save")
 }
 
-func (p *paper) Sicken(ctx context.Context, name string, _ Illness) error {
+func (p *fakeTarget) Sicken(ctx context.Context, name string, _ Illness) error {
 	return p.set(ctx, "sicken", p.sick, true, name)
 }
 
-func (p *paper) Cure(ctx context.Context, names ...string) error {
+func (p *fakeTarget) Cure(ctx context.Context, names ...string) error {
 	if len(names) == 0 {
 		names = namesOf(p.members)
 	}
 	return p.set(ctx, "cure", p.sick, false, names...)
 }
 
-func (p *paper) Exhaust(ctx context.Context, name string) error {
+func (p *fakeTarget) Exhaust(ctx context.Context, name string) error {
 	return p.set(ctx, "exhaust", p.scarce, true, name)
 }
 
-func (p *paper) Spare(ctx context.Context, names ...string) error {
+func (p *fakeTarget) Spare(ctx context.Context, names ...string) error {
 	if len(names) == 0 {
 		names = namesOf(p.members)
 	}
 	return p.set(ctx, "spare", p.scarce, false, names...)
 }
 
-func (p *paper) OwnDisks() bool { return true }
+func (p *fakeTarget) OwnDisks() bool { return true }
 
-func (p *paper) MayHang() bool { return true }
+func (p *fakeTarget) MayHang() bool { return true }
 
-func (p *paper) LosePower(ctx context.Context, _ uint64, names ...string) error {
+func (p *fakeTarget) LosePower(ctx context.Context, _ uint64, names ...string) error {
 	return p.set(ctx, "lose power", p.down, true, names...)
 }
 
 // Folder returns a data directory with a state file. One page of the file changes 100 ms later, as
 // if the member had written it.
-func (p *paper) Folder(string) string {
+func (p *fakeTarget) Folder(string) string {
 	p.calls++
 	dir := p.t.TempDir()
 	path, pages := filepath.Join(dir, "state.db"), slices.Concat(bytes.Repeat([]byte{1}, pageSize), bytes.Repeat([]byte{2}, pageSize))
@@ -242,15 +244,15 @@ func (p *paper) Folder(string) string {
 	return dir
 }
 
-func (p *paper) Found(ctx context.Context) error {
+func (p *fakeTarget) Found(ctx context.Context) error {
 	clear(p.down)
 	return p.call(ctx, "found")
 }
 
-func (p *paper) Restore(ctx context.Context, _ []byte) error { return p.call(ctx, "restore") }
+func (p *fakeTarget) Restore(ctx context.Context, _ []byte) error { return p.call(ctx, "restore") }
 
 // broken describes the faults that are still in effect, or returns "".
-func (p *paper) broken() string {
+func (p *fakeTarget) broken() string {
 	var b []string
 	for _, m := range p.members {
 		if p.down[m.Name] {
@@ -293,7 +295,7 @@ func TestFaults_ActAndLeaveNothingBroken(t *testing.T) {
 		t.Run(f.Name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				for seed := range uint64(20) {
-					p := newPaper(t, cluster(3+2*int(seed%2)))
+					p := newFakeTarget(t, cluster(3+2*int(seed%2)))
 					if err := f.Fits(p); err != nil {
 						t.Fatal(err)
 					}
@@ -328,7 +330,7 @@ func TestFaults_HaveUniqueNames(t *testing.T) {
 		}
 		seen[f.Name] = true
 	}
-	for list, want := range map[string]int{"": len(All()), "all": len(All()), "bridge": 1, "bridge,kill-one": 2, "line": len(lineFaults)} {
+	for list, want := range map[string]int{"": len(All()), "all": len(All()), "bridge": 1, "bridge,kill-one": 2, "line": len(linkFaults)} {
 		if found, err := Named(list); err != nil || len(found) != want {
 			t.Errorf("%q names %d faults, %v; want %d", list, len(found), err, want)
 		}
@@ -379,16 +381,16 @@ func TestPlan_CombinesFaults(t *testing.T) {
 			continue
 		}
 		pairs++
-		if first, second := named(All(), parts[0]), named(All(), parts[1]); !first.Prompt || first.Group == second.Group || second.Brings != "" {
+		if first, second := named(All(), parts[0]), named(All(), parts[1]); !first.ReturnsAtOnce || first.Group == second.Group || second.Brings != "" {
 			t.Errorf("%s stands beside %s", first.Name, second.Name)
 		}
 	}
 	if pairs < 20 {
 		t.Errorf("%d pairs in two hours", pairs)
 	}
-	both := beside(named(processFaults, "kill-all"), []Fault{named(partitionFaults, "halves")}, rand.New(rand.NewPCG(1, 1)))
+	both := withCompanion(named(processFaults, "kill-all"), []Fault{named(partitionFaults, "halves")}, rand.New(rand.NewPCG(1, 1)))
 	synctest.Test(t, func(t *testing.T) {
-		r := Step{Fault: both, For: time.Second}.act(t.Context(), newPaper(t, cluster(3)))
+		r := Step{Fault: both, For: time.Second}.act(t.Context(), newFakeTarget(t, cluster(3)))
 		if r.Err != nil || !strings.Contains(r.What, "cut ") || !strings.Contains(r.What, "kill ") || r.Fault != "halves + kill-all" {
 			t.Errorf("%+v", r)
 		}
@@ -399,7 +401,7 @@ func TestPlan_CombinesFaults(t *testing.T) {
 func TestRun_AlwaysHealsTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(200) {
-			p := newPaper(t, cluster(3))
+			p := newFakeTarget(t, cluster(3))
 			ctx, cancel := context.WithCancel(t.Context())
 			if seed > 0 {
 				time.AfterFunc(time.Duration(seed)*273*time.Millisecond, cancel)
@@ -424,7 +426,7 @@ func TestRun_AlwaysHealsTarget(t *testing.T) {
 
 func TestRun_ReportsFailuresButNotMisses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPaper(t, cluster(3))
+		p := newFakeTarget(t, cluster(3))
 		full := errors.New("no such process")
 		p.fail = func(call string) error {
 			if call == "kill" {
@@ -437,7 +439,7 @@ func TestRun_ReportsFailuresButNotMisses(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		var got Record
-		plan = []Step{{Fault: named(momentFaults, "kill-in-delta"), For: time.Second}}
+		plan = []Step{{Fault: named(phaseFaults, "kill-in-delta"), For: time.Second}}
 		p.fail = func(call string) error {
 			if call == "bring" {
 				return fmt.Errorf("%w: it was too late", ErrMissed)
@@ -455,18 +457,18 @@ type bare struct{ Target }
 
 func TestFault_RejectsUnsuitableTarget(t *testing.T) {
 	for _, f := range All() {
-		lacks := f.Fits(bare{newPaper(t, cluster(3))})
+		lacks := f.Fits(bare{newFakeTarget(t, cluster(3))})
 		if (lacks != nil) != (len(f.Needs) > 0) {
 			t.Errorf("%s: needs %d abilities, says %v", f.Name, len(f.Needs), lacks)
 		}
 	}
-	p := newPaper(t, []Member{{Name: "n1", Site: "home", Voter: true}, {Name: "n2", Site: "home", Voter: true}})
+	p := newFakeTarget(t, []Member{{Name: "n1", Site: "home", Voter: true}, {Name: "n2", Site: "home", Voter: true}})
 	for _, name := range []string{"bridge", "cut-site", "leader-with-learner", "spare-stands-in"} {
 		if named(All(), name).Fits(p) == nil {
 			t.Errorf("%s fits two voters at one site", name)
 		}
 	}
-	if err := Heal(t.Context(), bare{newPaper(t, cluster(3))}); err != nil {
+	if err := Heal(t.Context(), bare{newFakeTarget(t, cluster(3))}); err != nil {
 		t.Errorf("heal: %v", err)
 	}
 }

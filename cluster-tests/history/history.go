@@ -63,7 +63,7 @@ type Op struct {
 
 // Incarnation identifies the node that served the request. The identity changes each time the node
 // loses state, so that checkers do not compare responses from before and after the loss.
-func (o Op) Teller() string {
+func (o Op) Incarnation() string {
 	if o.Forgot == 0 {
 		return o.Node
 	}

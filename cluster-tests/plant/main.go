@@ -31,7 +31,7 @@ const module = "github.com/holdfast-db/holdfast"
 
 // switchSource is the template of a file added to each modified package. It defines planted.Bug,
 // which reports whether a bug is active.
-const question = `package %s
+const switchSource = `package %s
 
 import "os"
 
@@ -84,7 +84,7 @@ func write(root string, plants []plant) (overlay string, err error) {
 	for file, text := range texts {
 		put(file, withImports(text))
 		pkg := path.Dir(file)
-		put(pkg+"/planted.go", fmt.Sprintf(question, path.Base(pkg)))
+		put(pkg+"/planted.go", fmt.Sprintf(switchSource, path.Base(pkg)))
 	}
 	b, jerr := json.Marshal(map[string]any{"Replace": replace})
 	overlay = filepath.Join(dir, "overlay.json")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/cluster-tests/workload"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -76,7 +77,7 @@ func (m *Monitor) AwaitHealthy(ctx context.Context, fault string) bool {
 func (m *Monitor) Recovered(ctx context.Context) error {
 	giveUp, since := time.Now().Add(recoverLimit), time.Now()
 	problem := errors.New("roles keep changing")
-	for m.modes = nil; ctx.Err() == nil && time.Now().Before(giveUp); workload.Rest(ctx, 2*interval) {
+	for m.modes = nil; ctx.Err() == nil && time.Now().Before(giveUp); retry.Sleep(ctx, 2*interval) {
 		modes, err := m.health(ctx)
 		switch {
 		case err != nil:
@@ -133,7 +134,7 @@ func (m *Monitor) Observe(ctx context.Context, name string, impact fault.Impact,
 				running.Go(func() { r.send(during, n, k, value) })
 			}
 		}
-		workload.Rest(during, tick+interval-time.Since(r.began))
+		retry.Sleep(during, tick+interval-time.Since(r.began))
 	}
 	running.Wait()
 	if !check || ctx.Err() != nil {
@@ -219,7 +220,7 @@ func (r *recorder) send(ctx context.Context, n *workload.Node, k kind, value []b
 
 // followMode records each change of a node's mode until ctx ends.
 func (r *recorder) followMode(ctx context.Context, n *workload.Node) {
-	for ; ctx.Err() == nil; workload.Rest(ctx, interval) {
+	for ; ctx.Err() == nil; retry.Sleep(ctx, interval) {
 		s, err := n.Status(ctx)
 		r.mu.Lock()
 		if err == nil && s.Mode != r.modes[n.Name] {

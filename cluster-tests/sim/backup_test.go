@@ -30,7 +30,7 @@ func withBackup(t *testing.T, test func(*testing.T, backedUp)) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := newCluster(plan{
 			dir: t.TempDir(), voters: 3, logStore: raftlog.WAL, sites: map[string]int{"east": 1, "west": 1},
-			lines:    func(_, _ *simnet.Host) simnet.Line { return simnet.Line{Latency: time.Millisecond} },
+			links:    func(_, _ *simnet.Host) simnet.Line { return simnet.Line{Latency: time.Millisecond} },
 			hardware: func(string) hardware { return hardware{} },
 		})
 		b := backedUp{c, t, journal.Dir(t.TempDir())}
@@ -39,7 +39,7 @@ func withBackup(t *testing.T, test func(*testing.T, backedUp)) {
 		for _, m := range c.members {
 			c.start(m)
 		}
-		b.must(c.level(formTime))
+		b.must(c.awaitInSync(formTime))
 		b.must(b.at("n1").SetBackup(t.Context(), &command.BackupSettings{To: string(b.files), CheckAt: "00:01"}))
 		test(t, b)
 	})
@@ -53,7 +53,7 @@ func (b backedUp) must(err error) {
 }
 
 func (b backedUp) at(name string) *client.Client {
-	c, _ := client.New(client.Config{Addresses: []string{at(name, httpPort)}, HTTP: b.orders})
+	c, _ := client.New(client.Config{Addresses: []string{at(name, httpPort)}, HTTP: b.operator})
 	return c
 }
 

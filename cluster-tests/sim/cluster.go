@@ -40,13 +40,13 @@ type member struct {
 	Name, Site   string
 	Voter, Spare bool
 
-	host  *simnet.Host
-	clock *clock
-	hw    hardware
-	ill   atomic.Bool  // while set, the process is allowed to exit by itself
-	late  atomic.Int64 // extra nanoseconds per sync
-	cfg   agent.Config
-	log   *os.File
+	host        *simnet.Host
+	clock       *clock
+	hw          hardware
+	diskFailing atomic.Bool  // while set, the process is allowed to exit by itself
+	syncDelay   atomic.Int64 // extra nanoseconds per sync
+	cfg         agent.Config
+	log         *os.File
 	// images counts the node's data directories. After each kill, the node continues in a new copy.
 	images int
 	moves  int  // number of times that the node port has changed
@@ -55,12 +55,12 @@ type member struct {
 
 // run is one execution of a node's process, from start to exit.
 type run struct {
-	process *simnet.Process
-	dir     string
-	stop    context.CancelCauseFunc
-	ended   chan struct{} // closed after err is set
-	err     error
-	over    atomic.Bool // if set, an exit is not reported as a failure
+	process      *simnet.Process
+	dir          string
+	stop         context.CancelCauseFunc
+	ended        chan struct{} // closed after err is set
+	err          error
+	exitExpected atomic.Bool // if set, an exit is not reported as a failure
 }
 
 // running reports whether the member's process exists.
@@ -87,21 +87,21 @@ type Cluster struct {
 	api     *http.Client // used by the workloads
 	// operator sends operator requests, each on a new connection. A pooled connection may have died
 	// with its member, and these requests are not retried.
-	orders *http.Client
+	operator *http.Client
 	// disks, if set, holds the members' data directories. Otherwise they are under dir.
 	disks *disks
 	// snapshotter, if set, saves and restores snapshot files on behalf of faults, because the
 	// checker of the restores workload must know about every restore.
-	archivist *workload.Archivist
+	snapshotter *workload.Snapshotter
 	// onStateLoss, if set, is called for a member that may restart with older state than it has
 	// shown to clients.
-	forgets func(name string)
+	onStateLoss func(name string)
 	// encrypted says that the members use TLS.
 	encrypted bool
 	// rolledBack is set once a fault has rolled any disk back to a backup.
-	putBack bool
+	rolledBack bool
 	// zombies are runs that were killed but whose goroutines have not exited yet.
-	ghosts []*run
+	zombies []*run
 	// died receives a message for each node that exits unexpectedly.
 	died chan string
 }
@@ -119,7 +119,7 @@ type plan struct {
 	shortLog, shortHistory bool
 
 	sites    map[string]int // number of learners in each remote site
-	lines    func(a, b *simnet.Host) simnet.Line
+	links    func(a, b *simnet.Host) simnet.Line
 	hardware func(name string) hardware
 	edit     func(*agent.Config)
 	disks    *disks
@@ -154,14 +154,14 @@ func (p *plan) members() []*member {
 func newCluster(p plan) (*Cluster, error) {
 	c := &Cluster{dir: p.dir, seed: p.seed, disks: p.disks, net: p.net, encrypted: p.tls, died: make(chan string, 64)}
 	if c.net == nil {
-		c.net = simnet.New(p.seed, p.lines)
+		c.net = simnet.New(p.seed, p.links)
 	}
 	c.clients = c.net.AddHost(p.prefix+"clients", "").Begin()
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.clients.Dial(ctx, addr) }
 	c.api = &http.Client{Transport: &http.Transport{
 		DialContext: dial, MaxIdleConnsPerHost: 64, IdleConnTimeout: 30 * time.Second, DisableCompression: true,
 	}}
-	c.orders = &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}}
+	c.operator = &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}}
 	c.members = p.members()
 	var voters []string
 	for _, m := range c.members[:p.voters] {
@@ -186,7 +186,7 @@ func newCluster(p plan) (*Cluster, error) {
 			DataDir: filepath.Join(p.dir, m.Name+".0"),
 		}
 		if p.disks != nil {
-			m.cfg.DataDir = p.disks.folder(m.Name)
+			m.cfg.DataDir = p.disks.dataDir(m.Name)
 		}
 		if m.Spare {
 			m.cfg.Role = command.RoleSpare
@@ -221,8 +221,8 @@ func (c *Cluster) start(m *member) {
 	fmt.Fprintf(m.log, "---- %v start in %s\n", time.Now().UTC().Format(time.TimeOnly), filepath.Base(cfg.DataDir))
 	go func() {
 		defer close(r.ended)
-		r.err = agent.Run(ctx, cfg, agent.Host{Listen: r.process.Listen, Dial: r.process.Dial, Clock: m.clock, Parts: slow(r.process, m.hw, &m.late, c.seed^uint64(m.images)), Log: m.log})
-		if ctx.Err() == nil && !r.over.Load() && !m.ill.Load() {
+		r.err = agent.Run(ctx, cfg, agent.Host{Listen: r.process.Listen, Dial: r.process.Dial, Clock: m.clock, Parts: slow(r.process, m.hw, &m.syncDelay, c.seed^uint64(m.images)), Log: m.log})
+		if ctx.Err() == nil && !r.exitExpected.Load() && !m.diskFailing.Load() {
 			c.died <- fmt.Sprintf("%s ended by itself: %v", m.Name, r.err)
 		}
 	}()
@@ -247,7 +247,7 @@ func (c *Cluster) stop(m *member) error {
 // kill stops processes simultaneously, as kill -9 does. The next run of each finds the data that
 // the process had handed to the operating system by then.
 func (c *Cluster) kill(members ...*member) error {
-	return c.end(false, members, func(m *member) (string, error) {
+	return c.crash(false, members, func(m *member) (string, error) {
 		if c.disks != nil {
 			return c.disks.copy(m.Name), nil
 		}
@@ -260,14 +260,14 @@ func (c *Cluster) kill(members ...*member) error {
 // crash stops processes simultaneously, and switches each member to the copy of its data directory
 // that image returns. If silent is set, the hosts lose power, so their peers see no connection
 // resets.
-func (c *Cluster) end(silent bool, members []*member, image func(*member) (dir string, err error)) error {
+func (c *Cluster) crash(silent bool, members []*member, image func(*member) (dir string, err error)) error {
 	var killed []*member
 	for _, m := range members {
 		if m.run == nil {
 			continue
 		}
 		killed = append(killed, m)
-		m.run.over.Store(true)
+		m.run.exitExpected.Store(true)
 		if silent {
 			m.host.LosePower()
 		} else {
@@ -284,16 +284,16 @@ func (c *Cluster) end(silent bool, members []*member, image func(*member) (dir s
 		fmt.Fprintf(m.log, "---- %v killed, power lost: %v\n", time.Now().UTC().Format(time.TimeOnly), silent)
 		m.cfg.DataDir = dir
 		m.run.stop(errStop)
-		c.ghosts = append(c.ghosts, m.run)
+		c.zombies = append(c.zombies, m.run)
 		m.run = nil
 	}
-	c.bury()
+	c.reap()
 	return nil
 }
 
 // reap removes the old data directories of killed runs that have exited.
-func (c *Cluster) bury() {
-	c.ghosts = slices.DeleteFunc(c.ghosts, func(r *run) bool {
+func (c *Cluster) reap() {
+	c.zombies = slices.DeleteFunc(c.zombies, func(r *run) bool {
 		select {
 		case <-r.ended:
 			_ = os.RemoveAll(r.dir)
@@ -322,7 +322,7 @@ func (c *Cluster) close() error {
 		}
 		_ = m.log.Close()
 	}
-	for _, r := range c.ghosts {
+	for _, r := range c.zombies {
 		<-r.ended
 	}
 	c.api.CloseIdleConnections()
@@ -334,7 +334,7 @@ func (c *Cluster) close() error {
 // although no fault rolled a disk back. Such a member acknowledged data that was not durable.
 func (c *Cluster) wentBack() (found []string) {
 	for _, m := range c.members {
-		if log, err := os.ReadFile(m.log.Name()); err == nil && !c.putBack && strings.Contains(string(log), command.ErrWentBack.Message) {
+		if log, err := os.ReadFile(m.log.Name()); err == nil && !c.rolledBack && strings.Contains(string(log), command.ErrWentBack.Message) {
 			found = append(found, fmt.Sprintf("the disk of %s is older than what peers have seen", m.Name))
 		}
 	}
@@ -357,7 +357,7 @@ func (c *Cluster) client(m *member) *workload.Node {
 
 // awaitInSync waits until all nodes hold the same data, or the time limit passes. The error also
 // mentions a node that has exited unexpectedly.
-func (c *Cluster) level(within time.Duration) error {
+func (c *Cluster) awaitInSync(within time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	_, err := workload.Level(ctx, c.nodes())

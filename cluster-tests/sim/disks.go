@@ -37,20 +37,20 @@ func mountDisks(t *testing.T, names []string) *disks {
 }
 
 // dataDir returns the path of a member's data directory.
-func (d *disks) folder(name string) string { return filepath.Join(d.byName[name].Path(), "data") }
+func (d *disks) dataDir(name string) string { return filepath.Join(d.byName[name].Path(), "data") }
 
 // losePower replaces a member's disk with the state that a power loss would leave, and returns the
 // new data directory.
 func (d *disks) losePower(name string, seed uint64) (folder string) {
 	d.outside(func() { d.byName[name] = d.byName[name].Crash(-1, seed) })
-	return d.folder(name)
+	return d.dataDir(name)
 }
 
 // copy replaces a member's disk with the state that a process crash would leave, and returns the
 // new data directory.
 func (d *disks) copy(name string) (folder string) {
 	d.outside(func() { d.byName[name] = d.byName[name].Copy() })
-	return d.folder(name)
+	return d.dataDir(name)
 }
 
 // outside runs f on the goroutine outside the bubble and waits for it.

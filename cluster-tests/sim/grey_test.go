@@ -26,7 +26,7 @@ func TestProgress_UnderEachFault(t *testing.T) {
 				t.Errorf("progress was not checked: %s", out)
 			}
 			if len(out.failures) > 0 {
-				t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run 'TestProgress/^%s$' -seed %d -workloads %q", out, out.folder, f.Name, base, *loads)
+				t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run 'TestProgress/^%s$' -seed %d -workloads %q", out, out.dir, f.Name, base, *loads)
 			}
 		})
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
 
@@ -23,19 +23,19 @@ import (
 // more than the few hundred entries that the log always retains, and enough data for the transfer
 // to take a while.
 const (
-	bulk      = 400
-	bulkValue = 1 << 10
+	bulkKeys      = 400
+	bulkValueSize = 1 << 10
 )
 
 // Polling intervals for conditions that pass quickly and for conditions that last.
 const (
-	glances = 20 * time.Millisecond
-	looks   = 500 * time.Millisecond
+	fastPoll = 20 * time.Millisecond
+	slowPoll = 500 * time.Millisecond
 )
 
 // reaches reports whether the members of a cluster with this plan can be made to perform the
 // operation m.
-func (p *plan) comes(m fault.Moment) bool {
+func (p *plan) reaches(m fault.Moment) bool {
 	// The WAL log store deletes only whole segment files, so its log never gets short enough.
 	copies := p.shortLog && p.logStore == raftlog.Bolt
 	switch m {
@@ -59,7 +59,7 @@ func (c *Cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 		if err := c.Admit(ctx, name); err != nil {
 			return err
 		}
-		return c.sending(ctx, name)
+		return c.awaitStateTransfer(ctx, name)
 	case fault.Delta:
 		s, err := c.status(ctx, c.member(name))
 		if err != nil {
@@ -74,17 +74,17 @@ func (c *Cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 		if err := c.Start(ctx, name); err != nil {
 			return err
 		}
-		return c.sending(ctx, name)
+		return c.awaitStateTransfer(ctx, name)
 	case fault.Compaction:
 		const oldest = "holdfast_store_oldest_revision"
 		before := c.metric(ctx, c.member(name), oldest)
-		return see(ctx, glances, "compaction at "+name, func() bool {
+		return poll(ctx, fastPoll, "compaction at "+name, func() bool {
 			now := c.metric(ctx, c.member(name), oldest)
 			return before != "" && now != "" && now != before
 		})
 	case fault.Transfer:
 		leader := c.member(name)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operating)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operatorTimeout)
 		ended := make(chan error, 1)
 		go func() { // exits when ctx times out
 			defer cancel()
@@ -105,11 +105,11 @@ func (c *Cluster) Bring(ctx context.Context, m fault.Moment, name string) error 
 // outpace writes unrelated keys until the leader has dropped the log entry after index. A member
 // that has applied no more than index then needs a state transfer.
 func (c *Cluster) outpace(ctx context.Context, index uint64) error {
-	value := make([]byte, bulkValue)
+	value := make([]byte, bulkValueSize)
 	source := rand.NewChaCha8([32]byte{})
-	for i := range bulk {
+	for i := range bulkKeys {
 		_, _ = source.Read(value) // random data does not compress
-		err := c.leading(ctx, func(ctx context.Context, m *member) error {
+		err := c.withLeader(ctx, func(ctx context.Context, m *member) error {
 			_, err := c.do(ctx, m, http.MethodPut, fmt.Sprint("/v1/kv/bulk/", i), bytes.NewReader(value))
 			return err
 		})
@@ -117,9 +117,9 @@ func (c *Cluster) outpace(ctx context.Context, index uint64) error {
 			return fmt.Errorf("%w: %w", fault.ErrMissed, err)
 		}
 	}
-	return see(ctx, looks, "a log that has lost its beginning", func() bool {
+	return poll(ctx, slowPoll, "a log that has lost its beginning", func() bool {
 		first := uint64(0)
-		_ = c.leading(ctx, func(ctx context.Context, m *member) error {
+		_ = c.withLeader(ctx, func(ctx context.Context, m *member) error {
 			body, err := c.do(ctx, m, http.MethodGet, "/v1/replicas", nil)
 			var rows []command.Replica
 			if err != nil || json.Unmarshal(body, &rows) != nil {
@@ -135,10 +135,10 @@ func (c *Cluster) outpace(ctx context.Context, index uint64) error {
 }
 
 // awaitStateTransfer waits until any other member is sending a state transfer.
-func (c *Cluster) sending(ctx context.Context, to string) error {
+func (c *Cluster) awaitStateTransfer(ctx context.Context, to string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // by then the transfer is over or was not needed
 	defer cancel()
-	return see(ctx, glances, "a copy to "+to, func() bool {
+	return poll(ctx, fastPoll, "a copy to "+to, func() bool {
 		return slices.ContainsFunc(c.members, func(m *member) bool {
 			if m.Name == to || !m.running() {
 				return false
@@ -151,9 +151,9 @@ func (c *Cluster) sending(ctx context.Context, to string) error {
 
 // poll calls cond at the given interval until it returns true. It returns fault.ErrMissed if ctx is
 // done first.
-func see(ctx context.Context, often time.Duration, what string, here func() bool) error {
-	for !here() {
-		if simnet.Rest(ctx, often) != nil {
+func poll(ctx context.Context, interval time.Duration, what string, cond func() bool) error {
+	for !cond() {
+		if !retry.Sleep(ctx, interval) {
 			return fmt.Errorf("%w: %s was not seen", fault.ErrMissed, what)
 		}
 	}

@@ -62,8 +62,8 @@ func mirrorUnderFaults(r *rand.Rand, a, b *side) {
 		writers.Go(b.writer(ctx, r.Uint64(), "b/"))
 	}
 	for ctx.Err() == nil {
-		strike(r, a, b)
-		strike(r, b, a)
+		injectFault(r, a, b)
+		injectFault(r, b, a)
 		time.Sleep(between(r, time.Second, 10*time.Second))
 		a.net.Block(nil)
 		a.startAll()
@@ -77,8 +77,8 @@ func mirrorUnderFaults(r *rand.Rand, a, b *side) {
 		left := a.keys("moved/")
 		return unless(left != nil && len(left) == 0 && maps.Equal(b.keys("moved/"), cargo), "the move has left %d keys, or lost some", len(left))
 	})
-	a.must(a.level(recoverTime))
-	b.must(b.level(recoverTime))
+	a.must(a.awaitInSync(recoverTime))
+	b.must(b.awaitInSync(recoverTime))
 	for _, folder := range []string{"a/", "b/"} {
 		a.await(func() string { return sameHistory(a.history(folder), b.history(folder)) })
 		a.t.Logf("%d changes in %s", len(a.history(folder)), folder)
@@ -86,7 +86,7 @@ func mirrorUnderFaults(r *rand.Rand, a, b *side) {
 }
 
 // injectFault injects one random fault into the cluster s, often at a node that runs a job.
-func strike(r *rand.Rand, s, other *side) {
+func injectFault(r *rand.Rand, s, other *side) {
 	victim := s.members[r.IntN(len(s.members))]
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()

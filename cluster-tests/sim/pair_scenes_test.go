@@ -54,10 +54,10 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 	short := plan{edit: func(c *agent.Config) { c.History = command.Retention{Age: time.Minute, Changes: 1, Bytes: 1 << 20} }}
 	withPair(t, short, plan{}, func(t *testing.T, a, b *side) {
 		a.write("k=1 old=1")
-		sourceArchive, err := a.Save(a.ctx)
+		sourceSnapshot, err := a.Save(a.ctx)
 		a.must(err)
 		b.write("stray=1")
-		targetArchive, err := b.Save(b.ctx)
+		targetSnapshot, err := b.Save(b.ctx)
 		b.must(err)
 		spec := jobTo(command.JobMirror, "m", b.at(""))
 		spec.Replace = true
@@ -69,20 +69,20 @@ func TestPairMirror_RecoversFromCompactionRestoreAndRollback(t *testing.T) {
 		}
 
 		t.Log("history no longer reaches back")
-		a.ordered(a.kv.PauseJob(a.ctx, "m"))
+		a.mustJob(a.kv.PauseJob(a.ctx, "m"))
 		a.write("old k=2")
 		time.Sleep(2 * time.Minute)
 		a.write("k=3 k=4")
 		time.Sleep(10 * time.Second)
 		b.awaitKeys("k=1 old=1")
-		a.ordered(a.kv.ResumeJob(a.ctx, "m"))
+		a.mustJob(a.kv.ResumeJob(a.ctx, "m"))
 		b.awaitKeys("k=4")
 		comparedSince("the oldest kept")
 
 		t.Log("each side restores an archive from before the mirror")
-		a.must(a.Restore(a.ctx, sourceArchive))
+		a.must(a.Restore(a.ctx, sourceSnapshot))
 		b.awaitKeys("k=1 old=1")
-		b.must(b.Restore(b.ctx, targetArchive))
+		b.must(b.Restore(b.ctx, targetSnapshot))
 		b.awaitKeys("k=1 old=1")
 		_, _, err = b.kv.Put(b.ctx, "k", nil)
 		wantError(t, err, command.ErrMirrored, "http://a-n1:8500/")
@@ -118,9 +118,9 @@ func TestPairMirror_OwnershipLifecycle(t *testing.T) {
 		wantError(t, err, command.ErrMirrored, "mirror m@")
 
 		t.Log("a switch brings the last change")
-		a.ordered(a.kv.PauseJob(a.ctx, "m"))
+		a.mustJob(a.kv.PauseJob(a.ctx, "m"))
 		a.write("ours/a%b? ours/k=1")
-		a.ordered(a.kv.SwitchJob(a.ctx, "m"))
+		a.mustJob(a.kv.SwitchJob(a.ctx, "m"))
 		a.awaitJob("m", in(command.JobDone, ""))
 		b.awaitKeys("theirs/k=1")
 		b.write("theirs/k")
@@ -152,7 +152,7 @@ func TestPairMirror_OwnershipLifecycle(t *testing.T) {
 
 // results returns the per-key results of a job. It waits for the job to finish, unless once is set.
 func (s *side) results(id string, once bool) (all []string) {
-	s.ordered(s.kv.FollowJob(s.ctx, id, client.Follow{
+	s.mustJob(s.kv.FollowJob(s.ctx, id, client.Follow{
 		Until: func(command.Job) bool { return once },
 		Result: func(r command.KeyResult) error {
 			all = append(all, fmt.Sprint(r.Outcome, " ", r.Key, " ", r.Detail))
@@ -249,7 +249,7 @@ func TestPairMirror_KeepsKeysWhenResumedWithWrongCredentials(t *testing.T) {
 		a.awaitKeys("m/k=1")
 		_, err = a.kv.ResumeJob(a.ctx, "m", command.Credentials{Key: "no key"})
 		wantError(t, err, command.ErrInvalidJob, "PEM")
-		a.ordered(a.kv.ResumeJob(a.ctx, "m", command.Credentials{Token: rooted.SecretID}))
+		a.mustJob(a.kv.ResumeJob(a.ctx, "m", command.Credentials{Token: rooted.SecretID}))
 		a.awaitJob("m", in(command.JobFailed, "another root"))
 		a.awaitKeys("m/k=1")
 	})
@@ -260,14 +260,14 @@ func TestPairJobs_AuthorizeOnBothSidesAndStopOnRevocation(t *testing.T) {
 	guarded.edit = func(c *agent.Config) { c.ACL = agent.ACL{Enabled: true, Allow: true} }
 	withPair(t, guarded, guarded, func(t *testing.T, a, b *side) {
 		ours, theirs := a.tokens(), b.tokens()
-		here, there := ours(`key_prefix "s/secret/" { policy = "deny" }`), theirs(`key "s/fixed" { policy = "read" }`)
+		cond, there := ours(`key_prefix "s/secret/" { policy = "deny" }`), theirs(`key "s/fixed" { policy = "read" }`)
 		a.write("s/fixed=1 s/k=1 s/secret/k=1")
 		spec := jobTo(command.JobSend, "s", b.at("s/"))
 		spec.To[0].Credentials.Token = there.SecretID
-		_, err := a.as(here.SecretID).StartJob(a.ctx, spec)
+		_, err := a.as(cond.SecretID).StartJob(a.ctx, spec)
 		wantError(t, err, command.ErrForbidden, `key_prefix "s/secret/"`)
 		spec.Except = []string{"secret/"}
-		a.ordered(a.as(here.SecretID).StartJob(a.ctx, spec))
+		a.mustJob(a.as(cond.SecretID).StartJob(a.ctx, spec))
 		a.wantResults("s", false, "refused fixed token "+there.AccessorID+" may not write it")
 		_, err = a.as(ours(`key_prefix "s/" { policy = "deny" }`).SecretID).JobResults(a.ctx, "s", "")
 		wantError(t, err, command.ErrForbidden, "all keys of job s")
@@ -276,7 +276,7 @@ func TestPairJobs_AuthorizeOnBothSidesAndStopOnRevocation(t *testing.T) {
 		wantError(t, err, command.ErrForbidden, `key "s/fixed"`)
 
 		spec.From.Prefix, spec.To[0].Prefix = "m/", "m/"
-		a.ordered(a.as(here.SecretID).StartJob(a.ctx, spec))
+		a.mustJob(a.as(cond.SecretID).StartJob(a.ctx, spec))
 		job := a.awaitJob("m", func(j command.Job) bool { return caughtUp(j) && j.Node == "a-e1" }) // the learner has fetched the key
 		a.must(filepath.WalkDir(a.members[0].cfg.DataDir, func(path string, _ fs.DirEntry, _ error) error {
 			if stored, _ := os.ReadFile(path); bytes.Contains(fmt.Appendf(stored, "%#v", job), []byte(there.SecretID)) {
@@ -289,15 +289,15 @@ func TestPairJobs_AuthorizeOnBothSidesAndStopOnRevocation(t *testing.T) {
 		b.must(err)
 		a.write("m/k=1")
 		a.awaitJob("m", in(command.JobWaiting, "ACL not found"))
-		a.ordered(a.as(here.SecretID).ResumeJob(a.ctx, "m", command.Credentials{Token: theirs("").SecretID}))
+		a.mustJob(a.as(cond.SecretID).ResumeJob(a.ctx, "m", command.Credentials{Token: theirs("").SecretID}))
 		b.awaitKeys("m/k=1 s/k=1")
 
-		_, err = a.kv.DeleteToken(a.ctx, here.AccessorID)
+		_, err = a.kv.DeleteToken(a.ctx, cond.AccessorID)
 		a.must(err)
 		a.write("m/k=2")
 		a.awaitJob("m", in(command.JobWaiting, "the token that made the job has ended"))
 		b.awaitKeys("m/k=1 s/k=1")
-		a.ordered(a.kv.ResumeJob(a.ctx, "m"))
+		a.mustJob(a.kv.ResumeJob(a.ctx, "m"))
 		b.awaitKeys("m/k=2 s/k=1")
 	})
 }

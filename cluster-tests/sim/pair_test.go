@@ -31,7 +31,7 @@ type side struct {
 // withPair runs a test with two clusters, "a" and "b", that are a round trip of 20 ms apart. A plan
 // that specifies no voters gets one.
 func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
-	dir, err := os.MkdirTemp(fastest(), "holdfast-pair-")
+	dir, err := os.MkdirTemp(tempRoot(), "holdfast-pair-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func withPair(t *testing.T, a, b plan, scene func(t *testing.T, a, b *side)) {
 			s.must(err)
 			defer func() { s.must(s.close()) }()
 			s.startAll()
-			s.must(s.level(formTime))
+			s.must(s.awaitInSync(formTime))
 			s.kv, sides = s.as(""), append(sides, s)
 		}
 		scene(t, sides[0], sides[1])
@@ -87,12 +87,12 @@ func (s *side) restart(between func(*member)) {
 		between(m)
 	}
 	s.startAll()
-	s.must(s.level(recoverTime))
+	s.must(s.awaitInSync(recoverTime))
 }
 
 // as returns a client that uses the given token.
 func (s *side) as(token string) *client.Client {
-	c, err := client.New(client.Config{Addresses: s.at("").Addresses, Token: token, HTTP: s.orders})
+	c, err := client.New(client.Config{Addresses: s.at("").Addresses, Token: token, HTTP: s.operator})
 	s.must(err)
 	return c
 }
@@ -204,13 +204,13 @@ func jobTo(kind command.JobKind, id string, to command.Endpoint) command.JobSpec
 // begin starts a job. For a mirror, it also waits until the mirror has caught up.
 func (s *side) begin(spec command.JobSpec) {
 	s.t.Helper()
-	s.ordered(s.kv.StartJob(s.ctx, spec))
+	s.mustJob(s.kv.StartJob(s.ctx, spec))
 	if spec.Kind == command.JobMirror {
 		s.awaitJob(spec.ID, caughtUp)
 	}
 }
 
-func (s *side) ordered(_ command.Job, err error) {
+func (s *side) mustJob(_ command.Job, err error) {
 	s.t.Helper()
 	s.must(err)
 }

@@ -42,7 +42,7 @@ var plantedBugs = []plantedBug{
 }
 
 // maxSeeds is the number of seeds within which a bug must be found.
-const mostSeeds = 40
+const maxSeeds = 40
 
 func TestPlantedBugs_AreFoundBySimulation(t *testing.T) {
 	for _, bug := range plantedBugs {
@@ -58,7 +58,7 @@ func TestPlantedBugs_AreFoundBySimulation(t *testing.T) {
 				return o
 			}
 			var last *outcome
-			for seed := range uint64(mostSeeds) {
+			for seed := range uint64(maxSeeds) {
 				last = run(seed + 1)
 				found := slices.IndexFunc(last.failures, bug.finds)
 				if found < 0 {
@@ -71,7 +71,7 @@ func TestPlantedBugs_AreFoundBySimulation(t *testing.T) {
 				}
 				return
 			}
-			t.Errorf("%d clusters with this bug passed as sound; the last one said: %q", mostSeeds, last.failures)
+			t.Errorf("%d clusters with this bug passed as sound; the last one said: %q", maxSeeds, last.failures)
 		})
 	}
 }

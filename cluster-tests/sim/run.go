@@ -48,19 +48,19 @@ type outcome struct {
 	checked  []string // faults during which progress was checked
 	failures []string
 	history  *history.History // nil if the run failed before the workloads started
-	folder   string           // holds the history and logs of a failed run
+	dir      string           // holds the history and logs of a failed run
 }
 
 // scenario is the cluster, workloads and faults generated from one seed.
 type scenario struct {
-	seed      uint64
-	plan      plan
-	ownDisks  bool          // members use faultfs disks, which can fail and lose power
-	replaced  time.Duration // how long a voter must be dead before the spare replaces it
-	think     time.Duration
-	clients   int
-	workloads []workload.Workload
-	steps     []fault.Step
+	seed           uint64
+	plan           plan
+	ownDisks       bool          // members use faultfs disks, which can fail and lose power
+	deadServerTime time.Duration // how long a voter must be dead before the spare replaces it
+	think          time.Duration
+	clients        int
+	workloads      []workload.Workload
+	steps          []fault.Step
 	// rewinds says that a fault returns the cluster to an earlier state. That voids the guarantees
 	// that most workloads check, so the run only requires the members to end up with equal data.
 	// The restores workload, which expects restores, is still checked.
@@ -102,17 +102,17 @@ func newScenario(seed uint64, o options) *scenario {
 		func(p *plan) { p.shortLog = false },
 		func(p *plan) { p.logStore, p.shortLog, p.shortHistory = raftlog.Bolt, true, false },
 	} {
-		if !slices.ContainsFunc(o.faults, s.plan.fits) {
+		if !slices.ContainsFunc(o.faults, s.plan.supports) {
 			change(&s.plan)
 		}
 	}
-	s.replaced = between(r, time.Second, 5*time.Second)
+	s.deadServerTime = between(r, time.Second, 5*time.Second)
 	lan := simnet.Line{Latency: between(r, 20*time.Microsecond, time.Millisecond), Jitter: between(r, 0, time.Millisecond)}
 	wan := map[string]simnet.Line{}
 	for _, site := range slices.Sorted(maps.Keys(s.plan.sites)) {
 		wan[site] = simnet.Line{Latency: between(r, time.Millisecond, 80*time.Millisecond), Jitter: between(r, 0, 10*time.Millisecond)}
 	}
-	s.plan.lines = func(a, b *simnet.Host) simnet.Line {
+	s.plan.links = func(a, b *simnet.Host) simnet.Line {
 		if a.Site == b.Site || a.Site == "" || b.Site == "" {
 			return lan
 		}
@@ -150,22 +150,22 @@ func newScenario(seed uint64, o options) *scenario {
 		s.workloads = s.workloads[i : i+1]
 	}
 	fitting := slices.DeleteFunc(slices.Clone(o.faults), func(f fault.Fault) bool {
-		return !s.plan.fits(f) || fault.IsGrey(f) && f.Least > o.length // fault.Plan would stop at a fault that is too long
+		return !s.plan.supports(f) || fault.IsGrey(f) && f.Least > o.length // fault.Plan would stop at a fault that is too long
 	})
-	s.steps = fault.Plan(seed, someRewind(oneHarm(fault.ThinGrey(fitting, r), r), r), o.length)
+	s.steps = fault.Plan(seed, limitRewinds(limitDiskFaults(fault.ThinGrey(fitting, r), r), r), o.length)
 	s.rewinds = slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds })
 	return s
 }
 
 // supports reports whether a fault can be injected into a cluster with this plan.
-func (p *plan) fits(f fault.Fault) bool {
-	return f.Fits(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.comes(f.Brings) && !(f.NeedsLog && p.shortLog)
+func (p *plan) supports(f fault.Fault) bool {
+	return f.Fits(&Cluster{members: p.members(), disks: p.disks, encrypted: p.tls}) == nil && p.reaches(f.Brings) && !(f.NeedsLog && p.shortLog)
 }
 
 // limitDiskFaults randomly keeps either the disk failures and power losses, or the page
 // corruptions, but never both. The former can lose a page's checksum, and corruption of that page
 // would then go undetected until the next scrub.
-func oneHarm(faults []fault.Fault, r *rand.Rand) []fault.Fault {
+func limitDiskFaults(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 	changes := r.IntN(2) == 0
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool {
 		return changes && (f.Group == "power" || f.Group == "disks") || !changes && f.Group == "pages"
@@ -174,16 +174,16 @@ func oneHarm(faults []fault.Fault, r *rand.Rand) []fault.Fault {
 
 // limitRewinds keeps the faults that rewind the cluster for only one seed in ten. For that seed it
 // drops all but two of the other faults, so that a rewind is likely to be scheduled.
-func someRewind(faults []fault.Fault, r *rand.Rand) []fault.Fault {
-	steady := slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool { return f.Rewinds })
+func limitRewinds(faults []fault.Fault, r *rand.Rand) []fault.Fault {
+	others := slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool { return f.Rewinds })
 	switch {
-	case len(steady) == 0 || len(steady) == len(faults):
+	case len(others) == 0 || len(others) == len(faults):
 		return faults
 	case r.IntN(10) > 0:
-		return steady
+		return others
 	}
-	r.Shuffle(len(steady), func(i, j int) { steady[i], steady[j] = steady[j], steady[i] })
-	return append(slices.DeleteFunc(faults, func(f fault.Fault) bool { return !f.Rewinds }), steady[:min(2, len(steady))]...)
+	r.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	return append(slices.DeleteFunc(faults, func(f fault.Fault) bool { return !f.Rewinds }), others[:min(2, len(others))]...)
 }
 
 func between(r *rand.Rand, least, most time.Duration) time.Duration {
@@ -192,7 +192,7 @@ func between(r *rand.Rand, least, most time.Duration) time.Duration {
 
 // simulate runs one scenario in its own synctest bubble.
 func simulate(t *testing.T, s *scenario) *outcome {
-	dir, err := os.MkdirTemp(fastest(), fmt.Sprintf("holdfast-sim-%d-", s.seed))
+	dir, err := os.MkdirTemp(tempRoot(), fmt.Sprintf("holdfast-sim-%d-", s.seed))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,13 +204,13 @@ func simulate(t *testing.T, s *scenario) *outcome {
 		}
 		s.plan.disks = mountDisks(t, names)
 	}
-	o := &outcome{seed: s.seed, folder: dir}
-	h := &watched{seed: s.seed}
+	o := &outcome{seed: s.seed, dir: dir}
+	h := &watchdog{seed: s.seed}
 	defer h.watch()()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		defer func() { o.virtual = time.Since(began) }()
-		if err := o.live(s, h); err != nil {
+		if err := o.execute(s, h); err != nil {
 			o.failures = append(o.failures, err.Error())
 		}
 	})
@@ -225,11 +225,11 @@ func simulate(t *testing.T, s *scenario) *outcome {
 }
 
 // discard removes the run's files.
-func (o *outcome) discard() { _ = os.RemoveAll(o.folder) }
+func (o *outcome) discard() { _ = os.RemoveAll(o.dir) }
 
 // tempRoot returns a memory-backed directory for test data if there is one, and otherwise "" for
 // the default temporary directory.
-func fastest() string {
+func tempRoot() string {
 	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
 		return "/dev/shm"
 	}
@@ -238,7 +238,7 @@ func fastest() string {
 
 // execute starts the scenario's cluster, runs its workloads and faults, checks the results, and
 // stops the cluster.
-func (o *outcome) live(s *scenario, w *watched) error {
+func (o *outcome) execute(s *scenario, w *watchdog) error {
 	ctx := context.Background()
 	c, err := newCluster(s.plan)
 	if err != nil {
@@ -256,11 +256,11 @@ func (o *outcome) live(s *scenario, w *watched) error {
 	for _, m := range c.members {
 		c.start(m)
 	}
-	if err := c.level(formTime); err != nil {
+	if err := c.awaitInSync(formTime); err != nil {
 		return fmt.Errorf("the cluster does not form: %w", err)
 	}
 	if s.plan.spare {
-		if err := c.replaced(ctx, s.replaced); err != nil {
+		if err := c.setDeadServerTime(ctx, s.deadServerTime); err != nil {
 			return err
 		}
 	}
@@ -268,14 +268,14 @@ func (o *outcome) live(s *scenario, w *watched) error {
 	h := history.New()
 	o.history = h
 	env := &workload.Env{Nodes: c.nodes(), History: h, Seed: s.seed, Think: s.think, Clients: s.clients}
-	c.forgets = h.Forgets
-	judged := !s.rewinds
+	c.onStateLoss = h.Forgets
+	checked := !s.rewinds
 	for _, load := range s.workloads {
 		if restores, ok := load.(*workload.Restores); ok {
 			// This workload's checker understands restores, but not rolled-back disks or rebuilt
 			// clusters.
-			c.archivist = restores.Archivist(env)
-			judged = !slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds && step.Fault.Name != "restore" })
+			c.snapshotter = restores.Snapshotter(env)
+			checked = !slices.ContainsFunc(s.steps, func(step fault.Step) bool { return step.Fault.Rewinds && step.Fault.Name != "restore" })
 		}
 	}
 	run, err := workload.Start(ctx, env, s.workloads...)
@@ -302,10 +302,10 @@ func (o *outcome) live(s *scenario, w *watched) error {
 		return err
 	}
 	w.alive("clients stopped")
-	if err := c.level(recoverTime); err != nil {
-		return errors.Join(err, os.WriteFile(filepath.Join(o.folder, "stacks"), stacks(), 0o600))
+	if err := c.awaitInSync(recoverTime); err != nil {
+		return errors.Join(err, os.WriteFile(filepath.Join(o.dir, "stacks"), stacks(), 0o600))
 	}
-	if !judged {
+	if !checked {
 		run.Rewound()
 	}
 	found, err := run.Judge(ctx)
@@ -343,7 +343,7 @@ func (o *outcome) write(h *history.History) {
 		"history.json":  func(f *os.File) error { return h.Write(f) },
 		"timeline.html": func(f *os.File) error { return h.WriteTimeline(f, fmt.Sprintf("seed %d", o.seed), nil) },
 	} {
-		f, err := os.Create(filepath.Join(o.folder, name))
+		f, err := os.Create(filepath.Join(o.dir, name))
 		if err == nil {
 			err = errors.Join(write(f), f.Close())
 		}
@@ -377,14 +377,14 @@ func describe(r fault.Record) string {
 
 // watchdog monitors a run from outside its synctest bubble, where real time passes even if virtual
 // time is stuck.
-type watched struct {
+type watchdog struct {
 	seed  uint64
 	beats chan string
 }
 
 // watch starts the watchdog. If the run reports no progress for stuckAfter, the watchdog panics
 // with the stacks of all goroutines. The returned function stops it.
-func (w *watched) watch() (stop func()) {
+func (w *watchdog) watch() (stop func()) {
 	w.beats = make(chan string)
 	done := make(chan struct{})
 	go func() {
@@ -411,4 +411,4 @@ func stacks() []byte {
 }
 
 // alive reports progress to the watchdog. It is called from inside the bubble.
-func (w *watched) alive(where string) { w.beats <- where }
+func (w *watchdog) alive(where string) { w.beats <- where }

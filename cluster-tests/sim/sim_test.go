@@ -84,7 +84,7 @@ func runSeeds(t *testing.T, seeds int, o options) {
 					}
 				}
 				if len(out.failures) > 0 {
-					t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run ^%s$ -seeds 1 -seed %d -length %v -faults %s -workloads %q", out, out.folder, name, seed, *length, *faults, *loads)
+					t.Errorf("%s\nhistory and logs: %s\nagain: go test ./cluster-tests/sim -run ^%s$ -seeds 1 -seed %d -length %v -faults %s -workloads %q", out, out.dir, name, seed, *length, *faults, *loads)
 				}
 			})
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-db/holdfast/cluster-tests/fault"
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/testutil/simnet"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store/disk"
 	"github.com/holdfast-db/holdfast/store/raftlog"
 )
@@ -36,7 +37,7 @@ var (
 	_ fault.LogStores   = (*Cluster)(nil)
 	_ fault.Snapshots   = (*Cluster)(nil)
 	_ fault.Disks       = (*Cluster)(nil)
-	_ fault.Foundings   = (*Cluster)(nil)
+	_ fault.Rebuilds    = (*Cluster)(nil)
 	_ fault.Backups     = (*Cluster)(nil)
 )
 
@@ -184,7 +185,7 @@ func (c *Cluster) Transfer(ctx context.Context, to string) error {
 	if !ok {
 		return errors.New("nobody leads")
 	}
-	ctx, cancel := context.WithTimeout(ctx, operating)
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 	return c.transfer(ctx, c.member(name), to)
 }
@@ -204,8 +205,8 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	if !m.running() {
 		return fmt.Errorf("%s does not run", name)
 	}
-	m.run.over.Store(true)
-	ctx, cancel := context.WithTimeout(ctx, operating)
+	m.run.exitExpected.Store(true)
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 	i := slices.IndexFunc(c.members, func(o *member) bool { return o != m && o.running() })
 	if i < 0 {
@@ -213,7 +214,7 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	}
 	_, err := c.do(ctx, c.members[i], http.MethodDelete, "/v1/operator/raft/peer?address="+url.QueryEscape(m.cfg.AdvertiseRaft), nil)
 	if err != nil {
-		m.run.over.Store(false)
+		m.run.exitExpected.Store(false)
 		return err
 	}
 	select {
@@ -252,9 +253,9 @@ func (c *Cluster) Backup(_ context.Context, name string) error {
 // PutBack implements fault.Backups.
 func (c *Cluster) PutBack(_ context.Context, name string) error {
 	m := c.member(name)
-	c.putBack = true
-	if c.forgets != nil {
-		c.forgets(name) // it serves the old state until its peers reject it
+	c.rolledBack = true
+	if c.onStateLoss != nil {
+		c.onStateLoss(name) // it serves the old state until its peers reject it
 	}
 	if err := os.RemoveAll(m.cfg.DataDir); err != nil {
 		return err
@@ -296,9 +297,9 @@ func (c *Cluster) OwnDisks() bool { return c.disks != nil }
 
 // LosePower implements fault.Power.
 func (c *Cluster) LosePower(_ context.Context, seed uint64, names ...string) error {
-	return c.end(true, c.named(names), func(m *member) (string, error) {
-		if c.forgets != nil {
-			c.forgets(m.Name)
+	return c.crash(true, c.named(names), func(m *member) (string, error) {
+		if c.onStateLoss != nil {
+			c.onStateLoss(m.Name)
 		}
 		return c.disks.losePower(m.Name, seed), nil
 	})
@@ -306,11 +307,11 @@ func (c *Cluster) LosePower(_ context.Context, seed uint64, names ...string) err
 
 // Sicken implements fault.Disks. A slow disk is simulated in virtual time (see hardware), not by
 // the file system.
-func (c *Cluster) Sicken(_ context.Context, name string, ill fault.Illness) (err error) {
+func (c *Cluster) Sicken(_ context.Context, name string, failure fault.Illness) (err error) {
 	m := c.member(name)
-	m.ill.Store(true)
-	if m.late.Store(int64(ill.Delay)); ill.Delay == 0 {
-		c.disks.outside(func() { err = ill.Befall(c.disks.byName[name]) })
+	m.diskFailing.Store(true)
+	if m.syncDelay.Store(int64(failure.Delay)); failure.Delay == 0 {
+		c.disks.outside(func() { err = failure.Befall(c.disks.byName[name]) })
 	}
 	return err
 }
@@ -319,8 +320,8 @@ func (c *Cluster) Sicken(_ context.Context, name string, ill fault.Illness) (err
 func (c *Cluster) Cure(_ context.Context, names ...string) (err error) {
 	for _, m := range c.members {
 		if len(names) == 0 || slices.Contains(names, m.Name) {
-			m.ill.Store(false)
-			m.late.Store(0)
+			m.diskFailing.Store(false)
+			m.syncDelay.Store(0)
 			c.disks.outside(func() { err = errors.Join(err, fault.Cure(c.disks.byName[m.Name])) })
 		}
 	}
@@ -335,25 +336,25 @@ func (c *Cluster) MayHang() bool { return false }
 func (c *Cluster) Folder(name string) string { return c.member(name).cfg.DataDir }
 
 // Save implements fault.Snapshots.
-func (c *Cluster) Save(ctx context.Context) (archive []byte, err error) {
-	err = c.leading(ctx, func(ctx context.Context, m *member) error {
-		if c.archivist != nil {
-			archive, err = c.archivist.Save(ctx, c.client(m))
+func (c *Cluster) Save(ctx context.Context) (snapshot []byte, err error) {
+	err = c.withLeader(ctx, func(ctx context.Context, m *member) error {
+		if c.snapshotter != nil {
+			snapshot, err = c.snapshotter.Save(ctx, c.client(m))
 		} else {
-			archive, err = c.do(ctx, m, http.MethodGet, "/v1/snapshot", nil)
+			snapshot, err = c.do(ctx, m, http.MethodGet, "/v1/snapshot", nil)
 		}
 		return err
 	})
-	return archive, err
+	return snapshot, err
 }
 
 // Restore implements fault.Snapshots.
-func (c *Cluster) Restore(ctx context.Context, archive []byte) error {
-	return c.leading(ctx, func(ctx context.Context, m *member) (err error) {
-		if c.archivist != nil {
-			err = c.archivist.Restore(ctx, c.client(m), archive)
+func (c *Cluster) Restore(ctx context.Context, snapshot []byte) error {
+	return c.withLeader(ctx, func(ctx context.Context, m *member) (err error) {
+		if c.snapshotter != nil {
+			err = c.snapshotter.Restore(ctx, c.client(m), snapshot)
 		} else {
-			_, err = c.do(ctx, m, http.MethodPut, "/v1/snapshot", bytes.NewReader(archive))
+			_, err = c.do(ctx, m, http.MethodPut, "/v1/snapshot", bytes.NewReader(snapshot))
 		}
 		return err
 	})
@@ -385,26 +386,26 @@ func (c *Cluster) Found(context.Context) error {
 }
 
 // setDeadServerTime sets how long a voter must be dead before a spare replaces it.
-func (c *Cluster) replaced(ctx context.Context, after time.Duration) error {
+func (c *Cluster) setDeadServerTime(ctx context.Context, after time.Duration) error {
 	setting := fmt.Sprintf(`{"DeadServerTime":%q}`, after)
-	return c.leading(ctx, func(ctx context.Context, m *member) error {
+	return c.withLeader(ctx, func(ctx context.Context, m *member) error {
 		_, err := c.do(ctx, m, http.MethodPut, "/v1/operator/autopilot/configuration", strings.NewReader(setting))
 		return err
 	})
 }
 
 // operatorTimeout is the time limit for an operator request.
-const operating = 15 * time.Second
+const operatorTimeout = 15 * time.Second
 
 // withLeader waits for a leader and calls request with it.
-func (c *Cluster) leading(ctx context.Context, order func(context.Context, *member) error) error {
-	ctx, cancel := context.WithTimeout(ctx, operating)
+func (c *Cluster) withLeader(ctx context.Context, request func(context.Context, *member) error) error {
+	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
 	for {
 		if name, ok := c.Leader(ctx); ok {
-			return order(ctx, c.member(name))
+			return request(ctx, c.member(name))
 		}
-		if simnet.Rest(ctx, 50*time.Millisecond) != nil {
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("%w: nobody leads", fault.ErrMissed)
 		}
 	}
@@ -428,14 +429,14 @@ func (c *Cluster) do(ctx context.Context, m *member, method, path string, body i
 	if err != nil {
 		return nil, err
 	}
-	resp, err := c.orders.Do(req)
+	resp, err := c.operator.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
+	response, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s %s at %s: %d %s", method, path, m.Name, resp.StatusCode, strings.TrimSpace(string(answer)))
+		err = fmt.Errorf("%s %s at %s: %d %s", method, path, m.Name, resp.StatusCode, strings.TrimSpace(string(response)))
 	}
-	return answer, err
+	return response, err
 }

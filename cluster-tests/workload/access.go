@@ -21,12 +21,12 @@ const (
 	Stale   ReadMode = "stale"
 	// LearnerDefault is a read without a mode parameter, sent to a learner, which treats it as
 	// stale.
-	Copied ReadMode = "default at a learner"
+	LearnerDefault ReadMode = "default at a learner"
 )
 
 // local reports whether a node serves reads in this mode from its local state, without contacting
 // the leader.
-func (m ReadMode) local() bool { return m == Stale || m == Copied }
+func (m ReadMode) local() bool { return m == Stale || m == LearnerDefault }
 
 // Read is the Op.In of a "read" of one key.
 type Read struct {
@@ -87,7 +87,7 @@ func (e *Env) write(ctx context.Context, workload string, client int, n *Node, n
 		return history.Unknown, Written{}
 	}
 	var got Written
-	outcome := ended(p, a, err, func(a Answer) (_ any, err error) {
+	outcome := recordOutcome(p, a, err, func(a Answer) (_ any, err error) {
 		got.OK = a.True()
 		if got.Revision, err = a.Index(); err == nil && got.Revision == 0 {
 			err = fmt.Errorf("revision 0")

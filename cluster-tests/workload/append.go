@@ -199,7 +199,7 @@ func (w *Append) send(ctx context.Context, e *Env, n *Node, client int, mode str
 	}
 	pending := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: name, In: t})
 	a, err := n.txn(ctx, mode, p.ops)
-	o = ended(pending, a, err, func(a Answer) (_ any, err error) {
+	o = recordOutcome(pending, a, err, func(a Answer) (_ any, err error) {
 		out := Transaction{Mode: mode}
 		if t.writes() {
 			out.Revision, err = a.Index()
@@ -213,7 +213,7 @@ func (w *Append) send(ctx context.Context, e *Env, n *Node, client int, mode str
 		if err != nil {
 			return nil, err
 		}
-		if out.Steps, err = p.answered(entries, out.Revision); err != nil {
+		if out.Steps, err = p.withResults(entries, out.Revision); err != nil {
 			return nil, err
 		}
 		steps = out.Steps
@@ -224,7 +224,7 @@ func (w *Append) send(ctx context.Context, e *Env, n *Node, client int, mode str
 
 // withResults returns the plan's steps, filled in with the results of their operations. revision is
 // the revision of the transaction.
-func (p *appendPlan) answered(entries []Entry, revision uint64) ([]Step, error) {
+func (p *appendPlan) withResults(entries []Entry, revision uint64) ([]Step, error) {
 	steps := slices.Clone(p.steps)
 	for i, op := range p.ops {
 		if op.Verb == "check-not-exists" {
@@ -436,13 +436,13 @@ func (w *Append) Finish(ctx context.Context, e *Env) error {
 
 // Check implements Workload.
 func (*Append) Check(ops []history.Op) []Anomaly {
-	j := appendJudge{ops: ops, writers: map[int]place{}, orders: map[string]*listOrder{}, revisions: make([]uint64, len(ops)), happened: make([]bool, len(ops))}
+	j := appendChecker{ops: ops, writers: map[int]place{}, orders: map[string]*listOrder{}, revisions: make([]uint64, len(ops)), happened: make([]bool, len(ops))}
 	j.found = broken(ops)
 	j.collect()
 	j.inferOrders()
-	j.judgeElements()
-	j.judgeLosses()
-	j.judgeRevisions()
-	j.judgeOrder()
+	j.checkElements()
+	j.checkLosses()
+	j.checkRevisions()
+	j.checkOrder()
 	return j.found
 }

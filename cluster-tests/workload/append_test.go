@@ -28,16 +28,16 @@ func asked(steps []Step) Transaction {
 	return Transaction{Steps: steps}
 }
 
-func (m *made) txn(call, ret time.Duration, steps ...Step) {
+func (m *testHistory) txn(call, ret time.Duration, steps ...Step) {
 	m.op(call, ret, "transaction", asked(steps), Transaction{Steps: steps})
 }
 
-func (m *made) txnAt(call, ret time.Duration, revision uint64, steps ...Step) {
+func (m *testHistory) txnAt(call, ret time.Duration, revision uint64, steps ...Step) {
 	m.op(call, ret, "transaction", asked(steps), Transaction{Steps: steps, Revision: revision})
 }
 
 // look adds a read-only transaction in the given mode.
-func (m *made) look(call, ret time.Duration, mode string, steps ...Step) {
+func (m *testHistory) look(call, ret time.Duration, mode string, steps ...Step) {
 	in := asked(steps)
 	in.Mode = mode
 	m.op(call, ret, "read", in, Transaction{Mode: mode, Steps: steps})
@@ -46,145 +46,145 @@ func (m *made) look(call, ret time.Duration, mode string, steps ...Step) {
 func TestAppendCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		make  func(m *made)
+		make  func(m *testHistory)
 		kinds []string
 	}{
-		{"nothing", func(*made) {}, nil},
-		{"one after the other", func(m *made) {
+		{"nothing", func(*testHistory) {}, nil},
+		{"one after the other", func(m *testHistory) {
 			m.txn(0, 1, adds(x, 1), adds(y, 2))
 			m.txn(2, 3, sees(x, 1), adds(y, 3))
 			m.look(4, 5, consistent, sees(x, 1), sees(y, 2, 3))
 		}, nil},
-		{"beside each other, either may come first", func(m *made) {
+		{"beside each other, either may come first", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1))
 			m.txn(0, 9, adds(x, 2))
 			m.look(0, 9, consistent, sees(x, 2))
 			m.look(10, 11, consistent, sees(x, 2, 1))
 		}, nil},
-		{"an old state, of one moment", func(m *made) {
+		{"an old state, of one moment", func(m *testHistory) {
 			m.txn(0, 1, adds(x, 1), adds(y, 2))
 			m.txn(2, 3, adds(x, 3), adds(y, 4))
 			m.look(4, 5, stale, sees(x, 1), sees(y, 2))
 			m.look(4, 5, byDefault, sees(x), sees(y))
 			m.look(6, 7, consistent, sees(x, 1, 3), sees(y, 2, 4))
 		}, nil},
-		{"what is unknown has happened or has not", func(m *made) {
+		{"what is unknown has happened or has not", func(m *testHistory) {
 			m.unknown(0, "transaction", asked([]Step{adds(x, 1), adds(y, 2)}))
 			m.unknown(0, "transaction", asked([]Step{adds(x, 3), adds(y, 4)}))
 			m.look(2, 3, consistent, sees(x, 1), sees(y, 2))
 		}, nil},
-		{"what is unknown happens late", func(m *made) {
+		{"what is unknown happens late", func(m *testHistory) {
 			m.unknown(0, "transaction", asked([]Step{adds(x, 1)}))
 			m.look(2, 3, consistent, sees(x))
 			m.look(4, 5, consistent, sees(x, 1))
 		}, nil},
-		{"it sees its own", func(m *made) { m.txn(0, 1, sees(x), adds(x, 1), sees(x, 1), adds(x, 2), sees(x, 1, 2)) }, nil},
+		{"it sees its own", func(m *testHistory) { m.txn(0, 1, sees(x), adds(x, 1), sees(x, 1), adds(x, 2), sees(x, 1, 2)) }, nil},
 
-		{"it does not see its own", func(m *made) { m.txn(0, 1, adds(x, 1), sees(x)) }, []string{"internal"}},
-		{"it sees one list twice, and not the same", func(m *made) {
+		{"it does not see its own", func(m *testHistory) { m.txn(0, 1, adds(x, 1), sees(x)) }, []string{"internal"}},
+		{"it sees one list twice, and not the same", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1))
 			m.look(0, 9, consistent, sees(x), sees(x, 1))
 		}, []string{"internal"}},
-		{"nobody appended it", func(m *made) { m.look(0, 1, stale, sees(x, 1)) }, []string{"out of nothing"}},
-		{"appended to another list", func(m *made) { m.txn(0, 1, adds(y, 1)); m.look(2, 3, stale, sees(x, 1)) }, []string{"out of nothing"}},
-		{"there twice", func(m *made) { m.txn(0, 1, adds(x, 1)); m.look(2, 3, consistent, sees(x, 1, 1)) }, []string{"duplicate"}},
-		{"acknowledged and not there", func(m *made) { m.txn(0, 1, adds(x, 1)); m.look(2, 3, consistent, sees(x)) }, []string{"lost"}},
-		{"half of what was unknown is there", func(m *made) {
+		{"nobody appended it", func(m *testHistory) { m.look(0, 1, stale, sees(x, 1)) }, []string{"out of nothing"}},
+		{"appended to another list", func(m *testHistory) { m.txn(0, 1, adds(y, 1)); m.look(2, 3, stale, sees(x, 1)) }, []string{"out of nothing"}},
+		{"there twice", func(m *testHistory) { m.txn(0, 1, adds(x, 1)); m.look(2, 3, consistent, sees(x, 1, 1)) }, []string{"duplicate"}},
+		{"acknowledged and not there", func(m *testHistory) { m.txn(0, 1, adds(x, 1)); m.look(2, 3, consistent, sees(x)) }, []string{"lost"}},
+		{"half of what was unknown is there", func(m *testHistory) {
 			m.unknown(0, "transaction", asked([]Step{adds(x, 1), adds(y, 2)}))
 			m.look(2, 3, stale, sees(x, 1))
 			m.look(4, 5, consistent, sees(y))
 		}, []string{"half a transaction"}},
-		{"one order here, another there", func(m *made) {
+		{"one order here, another there", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1))
 			m.txn(0, 9, adds(x, 2))
 			m.look(10, 11, stale, sees(x, 1, 2))
 			m.look(10, 11, stale, sees(x, 2, 1))
 		}, []string{"incompatible order"}},
-		{"a refused one is seen", func(m *made) {
+		{"a refused one is seen", func(m *testHistory) {
 			m.refused(0, 1, "transaction", asked([]Step{adds(x, 1)}))
 			m.look(2, 3, stale, sees(x, 1))
 		}, []string{"G1a"}},
-		{"seen when it was half done", func(m *made) {
+		{"seen when it was half done", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1), adds(x, 2))
 			m.look(0, 9, stale, sees(x, 1))
 			m.look(10, 11, stale, sees(x, 1, 2))
 		}, []string{"G1b", "G-single"}},
-		{"G0", func(m *made) {
+		{"G0", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1), adds(y, 2))
 			m.txn(0, 9, adds(x, 3), adds(y, 4))
 			m.look(10, 11, consistent, sees(x, 1, 3), sees(y, 4, 2))
 		}, []string{"G0"}},
-		{"G1c", func(m *made) {
+		{"G1c", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1), sees(y, 2))
 			m.txn(0, 9, adds(y, 2), sees(x, 1))
 		}, []string{"G1c"}},
-		{"G-single", func(m *made) {
+		{"G-single", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1), adds(y, 2))
 			m.look(0, 9, stale, sees(x), sees(y, 2))
 			m.look(10, 11, consistent, sees(x, 1), sees(y, 2))
 		}, []string{"G-single"}},
-		{"G2: both wrote what the other had not seen", func(m *made) {
+		{"G2: both wrote what the other had not seen", func(m *testHistory) {
 			m.txn(0, 9, sees(x), adds(y, 1))
 			m.txn(0, 9, sees(y), adds(x, 2))
 			m.look(10, 11, consistent, sees(x, 2), sees(y, 1))
 		}, []string{"G2"}},
-		{"G2: a long fork", func(m *made) {
+		{"G2: a long fork", func(m *testHistory) {
 			m.txn(0, 9, adds(x, 1))
 			m.txn(0, 9, adds(y, 2))
 			m.look(0, 9, stale, sees(x, 1), sees(y))
 			m.look(0, 9, stale, sees(x), sees(y, 2))
 			m.look(10, 11, consistent, sees(x, 1), sees(y, 2))
 		}, []string{"G2"}},
-		{"later, and sorted before", func(m *made) {
+		{"later, and sorted before", func(m *testHistory) {
 			m.txn(0, 1, adds(x, 1))
 			m.txn(2, 3, adds(x, 2))
 			m.look(4, 5, stale, sees(x, 2, 1))
 		}, []string{"G0-realtime"}},
-		{"read before it was sent", func(m *made) {
+		{"read before it was sent", func(m *testHistory) {
 			m.look(0, 1, stale, sees(x, 1))
 			m.txn(2, 3, adds(x, 1))
 		}, []string{"G1c-realtime"}},
-		{"a consistent read of an old state", func(m *made) {
+		{"a consistent read of an old state", func(m *testHistory) {
 			m.txn(0, 1, adds(x, 1))
 			m.look(2, 3, consistent, sees(x))
 			m.look(4, 5, consistent, sees(x, 1))
 		}, []string{"G-single-realtime"}},
-		{"what a stale read saw is gone for a while", func(m *made) {
+		{"what a stale read saw is gone for a while", func(m *testHistory) {
 			m.unknown(0, "transaction", asked([]Step{adds(x, 1)}))
 			m.look(1, 2, stale, sees(x, 1))
 			m.look(3, 4, consistent, sees(x))
 			m.look(5, 6, consistent, sees(x, 1))
 		}, []string{"G-single-realtime"}},
-		{"two orders that real time alone denies", func(m *made) {
+		{"two orders that real time alone denies", func(m *testHistory) {
 			m.txn(0, 1, adds(y, 1))
 			m.txn(0, 9, sees(y), adds(x, 2))  // must precede the first transaction
 			m.look(2, 3, consistent, sees(x)) // must precede the second, but starts after the first
 			m.look(10, 11, consistent, sees(x, 2), sees(y, 1))
 		}, []string{"G2-realtime"}},
 
-		{"two revisions of one transaction", func(m *made) {
+		{"two revisions of one transaction", func(m *testHistory) {
 			m.txnAt(0, 1, 7, adds(x, 1), adds(y, 2))
 			m.look(2, 3, stale, Step{List: x, Seen: []int{1}, Known: true, At: 6}, Step{List: y, Seen: []int{2}, Known: true, At: 7})
 		}, []string{"two revisions of one transaction"}},
-		{"one revision of two transactions", func(m *made) {
+		{"one revision of two transactions", func(m *testHistory) {
 			m.txnAt(0, 9, 7, adds(x, 1))
 			m.txnAt(0, 9, 7, adds(y, 2))
 		}, []string{"one revision of two transactions"}},
-		{"more than was there at its revision", func(m *made) {
+		{"more than was there at its revision", func(m *testHistory) {
 			m.txnAt(0, 9, 7, adds(x, 1))
 			m.op(0, 9, "read", asked([]Step{{List: x}}), Transaction{Steps: []Step{sees(x, 1)}, Revision: 6})
 		}, []string{"state of another revision"}},
-		{"less than was there at its revision", func(m *made) {
+		{"less than was there at its revision", func(m *testHistory) {
 			m.txnAt(0, 9, 7, adds(x, 1))
 			m.op(0, 9, "read", asked([]Step{{List: x}}), Transaction{Steps: []Step{sees(x)}, Revision: 7})
 			m.look(10, 11, consistent, sees(x, 1))
 		}, []string{"state of another revision"}},
-		{"an answer that breaks the API", func(m *made) { m.op(0, 1, "read", asked([]Step{{List: x}}), Broken{"nonsense"}) }, []string{"broken answer"}},
+		{"an answer that breaks the API", func(m *testHistory) { m.op(0, 1, "read", asked([]Step{{List: x}}), Broken{"nonsense"}) }, []string{"broken answer"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var m made
+			var m testHistory
 			c.make(&m)
-			condemns(t, NewAppend(), m, c.kinds...)
+			wantAnomalies(t, NewAppend(), m, c.kinds...)
 		})
 	}
 }
@@ -199,7 +199,7 @@ func TestAppendCheck_HandlesLongHistories(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			m := longHistory(20000, c.kinds != nil)
 			began := time.Now()
-			condemns(t, NewAppend(), m, c.kinds...)
+			wantAnomalies(t, NewAppend(), m, c.kinds...)
 			if d := time.Since(began); d > 20*time.Second {
 				t.Errorf("it took %v", d)
 			}
@@ -210,7 +210,7 @@ func TestAppendCheck_HandlesLongHistories(t *testing.T) {
 
 // longHistory returns n transactions that take effect in the order of their calls, with five
 // overlapping at any time. If wrong is set, one read in the middle returns an old state.
-func longHistory(n int, wrong bool) (m made) {
+func longHistory(n int, wrong bool) (m testHistory) {
 	r := rand.New(rand.NewPCG(1, 2))
 	lists := map[string][]int{}
 	var all []string

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/backup/journal"
 	"github.com/holdfast-db/holdfast/internal/backup/journal/journaltest"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/store"
 )
 
@@ -52,7 +53,7 @@ type (
 	}
 	// restoredRevision is the state at one revision, as restored from the journal. The revisions
 	// after Follows and before First were lost with a former home site.
-	restoredMoment struct {
+	restoredRevision struct {
 		Revision, Follows, First uint64
 		Writes                   map[string]uint64
 		Keys                     map[string]string
@@ -95,7 +96,7 @@ func (b *Backups) Setup(ctx context.Context, e *Env) error {
 		if a.Header.Get("X-Holdfast-Journaled") != "" {
 			return nil
 		}
-		if Rest(ctx, 50*time.Millisecond); ctx.Err() != nil {
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("the journal does not come level: %d %q, %v", a.Status, a.Body, err)
 		}
 	}
@@ -106,7 +107,7 @@ func (b *Backups) Clients(ctx context.Context, e *Env) {
 	var calls atomic.Uint64
 	b.files.Before(func(following context.Context, _, _ string) error {
 		n := calls.Add(1)
-		if Rest(following, time.Duration(n%7)*5*time.Millisecond); n%41 == 0 {
+		if retry.Sleep(following, time.Duration(n%7)*5*time.Millisecond); n%41 == 0 {
 			return syscall.ENOSPC
 		}
 		return ctx.Err()
@@ -135,7 +136,7 @@ func (b *Backups) write(ctx context.Context, e *Env, n *Node, id int, w backupWr
 	p := e.History.Call(history.Op{Workload: b.Name(), Client: id, Node: n.Name, Name: "write", In: w})
 	a, err := n.Do(ctx, http.MethodPut, path, fmt.Appendf(nil,
 		`[{"KV":{"Verb":"delete","Key":%q}},{"KV":{"Verb":"set","Key":%q,"Value":%s}},{"KV":{"Verb":"set","Key":%q}}]`, w.Deletes, w.Sets, value, backupTraces+w.Name))
-	return ended(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Answer) (any, error) {
 		index, err := a.Index()
 		out := backupWritten{index, a.Header.Get("X-Holdfast-Journaled") != ""}
 		if out.Journaled {
@@ -176,7 +177,7 @@ func (b *Backups) Finish(ctx context.Context, e *Env) error {
 			revisions = append(revisions, first+chance.Uint64N(last-first+1))
 		}
 		for _, revision := range revisions {
-			m, err := restoreMoment(ctx, r, s, revision)
+			m, err := restoreRevision(ctx, r, s, revision)
 			if err != nil {
 				return err
 			}
@@ -189,15 +190,15 @@ func (b *Backups) Finish(ctx context.Context, e *Env) error {
 	return nil
 }
 
-func restoreMoment(ctx context.Context, r *journal.Reader, s *journal.Span, revision uint64) (restoredMoment, error) {
-	m := restoredMoment{revision, s.Bases[0].From, s.First().Revision, map[string]uint64{}, map[string]string{}}
+func restoreRevision(ctx context.Context, r *journal.Reader, s *journal.Span, revision uint64) (restoredRevision, error) {
+	m := restoredRevision{revision, s.Bases[0].From, s.First().Revision, map[string]uint64{}, map[string]string{}}
 	p := journal.Point{Span: s}
 	p.Revision = revision
-	var archive bytes.Buffer
-	if _, err := r.Archive(ctx, &archive, p, new("backups/"), nil, store.Scratch{}); err != nil {
+	var snapshot bytes.Buffer
+	if _, err := r.Archive(ctx, &snapshot, p, new("backups/"), nil, store.Scratch{}); err != nil {
 		return m, err
 	}
-	_, err := store.ReadArchive(&archive, func(rec command.Record) error {
+	_, err := store.ReadArchive(&snapshot, func(rec command.Record) error {
 		if name, ok := strings.CutPrefix(rec.Key, backupTraces); ok {
 			m.Writes[name] = rec.ModifyRevision
 		} else if rec.Key != "backups/level" {
@@ -216,7 +217,7 @@ func (*Backups) Check(ops []history.Op) []Anomaly {
 			writes[w.Name] = o
 		}
 		switch out := o.Out.(type) {
-		case restoredMoment:
+		case restoredRevision:
 			found = append(found, out.check(writes)...)
 		case journaledWrites:
 			for name, w := range writes {
@@ -229,7 +230,7 @@ func (*Backups) Check(ops []history.Op) []Anomaly {
 	return found
 }
 
-func (m *restoredMoment) check(writes map[string]history.Op) (found []Anomaly) {
+func (m *restoredRevision) check(writes map[string]history.Op) (found []Anomaly) {
 	at := fmt.Sprintf("revision %d as restored", m.Revision)
 	for name, w := range writes {
 		if out, ok := w.Out.(backupWritten); ok {

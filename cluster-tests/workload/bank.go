@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Bank is a workload in which clients transfer money between accounts, with transactions that
@@ -102,7 +103,7 @@ func (b *Bank) Clients(ctx context.Context, e *Env) {
 				b.transfer(ctx, e, n, id, r, seen.Accounts)
 				release()
 			} else {
-				Rest(ctx, 5*time.Millisecond)
+				retry.Sleep(ctx, 5*time.Millisecond)
 			}
 			e.Pause(ctx, r)
 		}
@@ -142,7 +143,7 @@ func (b *Bank) read(ctx context.Context, e *Env, n *Node, client int, how balanc
 	case byPast:
 		a, err = n.Do(ctx, http.MethodGet, Key(bankKeys)+fmt.Sprintf("?recurse&rev=%d&%s", how.Past, how.Mode), nil)
 	}
-	o = ended(p, a, err, func(a Answer) (any, error) {
+	o = recordOutcome(p, a, err, func(a Answer) (any, error) {
 		found, err := entries(a)
 		if err != nil {
 			return nil, err
@@ -221,7 +222,7 @@ func (b *Bank) transfer(ctx context.Context, e *Env, n *Node, client int, r *ran
 	}
 	p := e.History.Call(history.Op{Workload: b.Name(), Client: client, Node: n.Name, Name: "transfer", In: in})
 	a, err := n.txn(ctx, byDefault, ops)
-	ended(p, a, err, func(a Answer) (any, error) {
+	recordOutcome(p, a, err, func(a Answer) (any, error) {
 		var out Balances
 		entries, err := a.results()
 		if err == nil {
@@ -259,9 +260,9 @@ func (b *Bank) Finish(ctx context.Context, e *Env) error {
 
 // Check implements Workload.
 func (*Bank) Check(ops []history.Op) []Anomaly {
-	j := bankJudge{moved: make([][]movement, accounts), known: map[balanceAt]movement{}, states: map[uint64]history.Op{}}
+	j := bankChecker{moved: make([][]movement, accounts), known: map[balanceAt]movement{}, states: map[uint64]history.Op{}}
 	j.found = broken(ops)
-	var all []dated
+	var all []revisionOp
 	for _, o := range ops {
 		out, ok := o.Out.(Balances)
 		if !ok {
@@ -270,10 +271,10 @@ func (*Bank) Check(ops []history.Op) []Anomaly {
 		switch in := o.In.(type) {
 		case Transfer:
 			j.transfer(o, in, out)
-			all = append(all, dated{o, out.Revision, true})
+			all = append(all, revisionOp{o, out.Revision, true})
 		case balanceRead:
 			if in.Way != byPast {
-				all = append(all, dated{o, out.Revision, in.Mode == consistent})
+				all = append(all, revisionOp{o, out.Revision, in.Mode == consistent})
 			}
 		}
 	}
@@ -287,7 +288,7 @@ func (*Bank) Check(ops []history.Op) []Anomaly {
 }
 
 // bankChecker checks transfers and reads against each other.
-type bankJudge struct {
+type bankChecker struct {
 	found []Anomaly
 	// moved holds the acknowledged changes of each account, sorted by revision.
 	moved [][]movement
@@ -313,7 +314,7 @@ type movement struct {
 }
 
 // transfer records an acknowledged transfer.
-func (j *bankJudge) transfer(o history.Op, in Transfer, out Balances) {
+func (j *bankChecker) transfer(o history.Op, in Transfer, out Balances) {
 	for i := range accounts {
 		if was, ok := in.From[i]; ok && in.To[i] != was.Balance {
 			j.moved[i] = append(j.moved[i], movement{out.Revision, in.To[i], was.At, o})
@@ -323,7 +324,7 @@ func (j *bankJudge) transfer(o history.Op, in Transfer, out Balances) {
 
 // lostUpdates reports transfers that succeeded although they had not seen the previous change of an
 // account.
-func (j *bankJudge) lostUpdates() {
+func (j *bankChecker) lostUpdates() {
 	for i, moved := range j.moved {
 		slices.SortFunc(moved, func(a, b movement) int { return cmp.Compare(a.revision, b.revision) })
 		for k := 1; k < len(moved); k++ {
@@ -335,7 +336,7 @@ func (j *bankJudge) lostUpdates() {
 }
 
 // balances checks one read of all accounts.
-func (j *bankJudge) balances(o history.Op, seen Balances) {
+func (j *bankChecker) balances(o history.Op, seen Balances) {
 	wrong := func(kind, text string, ops ...history.Op) {
 		j.found = append(j.found, anomaly(kind, text, append(ops, o)...))
 	}

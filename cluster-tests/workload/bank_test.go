@@ -40,42 +40,42 @@ func (s *bankState) carryOut(t Transfer) Balances {
 	return Balances{Revision: s.revision}
 }
 
-func (m *made) transfer(call, ret time.Duration, s *bankState, from, to, amount int) {
+func (m *testHistory) transfer(call, ret time.Duration, s *bankState, from, to, amount int) {
 	t := s.plan(from, to, amount)
 	m.op(call, ret, "transfer", t, s.carryOut(t))
 }
 
-func (m *made) balances(call, ret time.Duration, mode string, seen Balances) {
+func (m *testHistory) balances(call, ret time.Duration, mode string, seen Balances) {
 	m.op(call, ret, "read", balanceRead{Way: byGets, Mode: mode}, seen)
 }
 
 func TestBankCheck_FindsEachAnomaly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		make  func(m *made, s *bankState)
+		make  func(m *testHistory, s *bankState)
 		kinds []string
 	}{
-		{"nothing", func(*made, *bankState) {}, nil},
-		{"one after the other", func(m *made, s *bankState) {
+		{"nothing", func(*testHistory, *bankState) {}, nil},
+		{"one after the other", func(m *testHistory, s *bankState) {
 			m.balances(0, 1, consistent, s.seen())
 			m.transfer(2, 3, s, 0, 1, 30)
 			m.transfer(4, 5, s, 1, 2, 130)
 			m.balances(6, 7, consistent, s.seen())
 		}, nil},
-		{"an old state", func(m *made, s *bankState) {
+		{"an old state", func(m *testHistory, s *bankState) {
 			old := s.seen()
 			m.transfer(2, 3, s, 0, 1, 30)
 			m.balances(4, 5, stale, old)
 			m.balances(4, 5, byDefault, old)
 			m.op(4, 5, "read", balanceRead{Way: byPast, Mode: consistent, Past: old.Revision}, old)
 		}, nil},
-		{"one of unknown outcome has happened", func(m *made, s *bankState) {
+		{"one of unknown outcome has happened", func(m *testHistory, s *bankState) {
 			p := s.plan(0, 1, 30)
 			m.unknown(0, "transfer", p)
 			s.carryOut(p)
 			m.balances(4, 5, consistent, s.seen())
 		}, nil},
-		{"half a transfer", func(m *made, s *bankState) {
+		{"half a transfer", func(m *testHistory, s *bankState) {
 			m.transfer(0, 9, s, 0, 1, 30)
 			seen := s.seen()
 			seen.Accounts[1] = Account{Balance: opening}
@@ -83,28 +83,28 @@ func TestBankCheck_FindsEachAnomaly(t *testing.T) {
 			seen.Accounts[0].At--
 			m.balances(0, 9, stale, seen)
 		}, []string{"wrong total"}},
-		{"accounts of two states", func(m *made, s *bankState) {
+		{"accounts of two states", func(m *testHistory, s *bankState) {
 			m.transfer(0, 9, s, 0, 1, 30)
 			seen := s.seen()
 			seen.Accounts[1] = Account{Balance: opening}
 			m.balances(0, 9, stale, seen)
 		}, []string{"wrong total", "missed transfer"}},
-		{"overdrawn", func(m *made, s *bankState) {
+		{"overdrawn", func(m *testHistory, s *bankState) {
 			m.transfer(0, 1, s, 0, 1, opening+1)
 			m.balances(2, 3, stale, s.seen())
 		}, []string{"overdrawn"}},
-		{"two move on from one revision", func(m *made, s *bankState) {
+		{"two move on from one revision", func(m *testHistory, s *bankState) {
 			p := s.plan(0, 2, 10)
 			m.transfer(0, 9, s, 0, 1, 30)
 			m.op(0, 9, "transfer", p, s.carryOut(p))
 		}, []string{"lost update"}},
-		{"the future", func(m *made, s *bankState) {
+		{"the future", func(m *testHistory, s *bankState) {
 			m.transfer(0, 9, s, 0, 1, 30)
 			seen := s.seen()
 			seen.Revision--
 			m.balances(0, 9, stale, seen)
 		}, []string{"state of another revision"}},
-		{"two balances of one revision", func(m *made, s *bankState) {
+		{"two balances of one revision", func(m *testHistory, s *bankState) {
 			p := s.plan(0, 1, 30)
 			m.unknown(0, "transfer", p)
 			s.carryOut(p)
@@ -113,7 +113,7 @@ func TestBankCheck_FindsEachAnomaly(t *testing.T) {
 			s.revision++
 			m.balances(3, 4, stale, s.seen())
 		}, []string{"two balances of one revision"}},
-		{"two states of one revision", func(m *made, s *bankState) {
+		{"two states of one revision", func(m *testHistory, s *bankState) {
 			m.balances(0, 9, stale, s.seen())
 			p := s.plan(0, 1, 30)
 			m.unknown(0, "transfer", p)
@@ -121,31 +121,31 @@ func TestBankCheck_FindsEachAnomaly(t *testing.T) {
 			s.all[0].At, s.all[1].At, s.revision = 10, 10, 10
 			m.balances(0, 9, stale, s.seen())
 		}, []string{"two states of one revision"}},
-		{"a consistent read of an old state", func(m *made, s *bankState) {
+		{"a consistent read of an old state", func(m *testHistory, s *bankState) {
 			old := s.seen()
 			m.transfer(0, 1, s, 0, 1, 30)
 			m.balances(2, 3, consistent, old)
 		}, []string{"read of the past"}},
-		{"a transfer at a revision that was seen before", func(m *made, s *bankState) {
+		{"a transfer at a revision that was seen before", func(m *testHistory, s *bankState) {
 			old := *s
 			m.transfer(0, 1, s, 0, 1, 30)
 			m.balances(2, 3, stale, s.seen())
 			old.all, old.revision = newBank().all, 8
 			m.transfer(4, 5, &old, 2, 3, 30)
 		}, []string{"read of the past", "missed transfer"}},
-		{"an answer that breaks the API", func(m *made, _ *bankState) { m.op(0, 1, "read", balanceRead{Way: byTree}, Broken{"nonsense"}) }, []string{"broken answer"}},
+		{"an answer that breaks the API", func(m *testHistory, _ *bankState) { m.op(0, 1, "read", balanceRead{Way: byTree}, Broken{"nonsense"}) }, []string{"broken answer"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var m made
+			var m testHistory
 			c.make(&m, newBank())
-			condemns(t, NewBank(), m, c.kinds...)
+			wantAnomalies(t, NewBank(), m, c.kinds...)
 		})
 	}
 }
 
 func TestBankCheck_HandlesLongHistories(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	var m made
+	var m testHistory
 	s := newBank()
 	for i := range time.Duration(20000) {
 		from := r.IntN(accounts)
@@ -156,7 +156,7 @@ func TestBankCheck_HandlesLongHistories(t *testing.T) {
 		}
 	}
 	began := time.Now()
-	condemns(t, NewBank(), m)
+	wantAnomalies(t, NewBank(), m)
 	if d := time.Since(began); d > 20*time.Second {
 		t.Errorf("it took %v", d)
 	}

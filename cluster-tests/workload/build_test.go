@@ -10,26 +10,26 @@ import (
 
 // testHistory is a history built by a test. Each request has its own client, so any two may
 // overlap. Its methods take times in milliseconds.
-type made []history.Op
+type testHistory []history.Op
 
-func (m *made) op(call, ret time.Duration, name string, in, out any) {
+func (m *testHistory) op(call, ret time.Duration, name string, in, out any) {
 	*m = append(*m, history.Op{ID: len(*m), Client: len(*m), Node: "n1", Name: name, In: in, Out: out,
 		Call: call * time.Millisecond, Return: ret * time.Millisecond, Outcome: history.Decided})
 }
 
-func (m *made) unknown(call time.Duration, name string, in any) {
+func (m *testHistory) unknown(call time.Duration, name string, in any) {
 	*m = append(*m, history.Op{ID: len(*m), Client: len(*m), Node: "n1", Name: name, In: in,
 		Call: call * time.Millisecond, Return: history.Never, Why: "cut off"})
 }
 
-func (m *made) refused(call, ret time.Duration, name string, in any) {
+func (m *testHistory) refused(call, ret time.Duration, name string, in any) {
 	*m = append(*m, history.Op{ID: len(*m), Client: len(*m), Node: "n1", Name: name, In: in,
 		Call: call * time.Millisecond, Return: ret * time.Millisecond, Outcome: history.Refused, Why: "409"})
 }
 
 // wantAnomalies fails the test unless the workload's checker finds exactly the given kinds of
 // anomaly.
-func condemns(t *testing.T, w Workload, ops made, kinds ...string) {
+func wantAnomalies(t *testing.T, w Workload, ops testHistory, kinds ...string) {
 	t.Helper()
 	var found []string
 	for _, a := range w.Check(ops) {

@@ -66,7 +66,7 @@ func anyMode(r *rand.Rand, n *Node) ReadMode {
 		if n.Voter {
 			return Default
 		}
-		return Copied
+		return LearnerDefault
 	}
 	return Stale
 }

@@ -23,7 +23,7 @@ func TestCausalCheck_FindsEachAnomaly(t *testing.T) {
 	}{
 		{"nothing", nil, nil},
 		{"reads its own writes at every node", []history.Op{
-			a, carrying(saw("e1", Stale, "k", "a", 5, 5, 11, 12), 5), b, carrying(saw("w1", Copied, "k", "b", 6, 6, 40, 50), 6),
+			a, carrying(saw("e1", Stale, "k", "a", 5, 5, 11, 12), 5), b, carrying(saw("w1", LearnerDefault, "k", "b", 6, 6, 40, 50), 6),
 		}, nil},
 		{"without a token another node may be behind", []history.Op{
 			a, b, saw("n2", Stale, "k", "b", 6, 6, 40, 50), saw("e1", Stale, "k", "a", 5, 5, 60, 70),
@@ -51,19 +51,19 @@ func TestCausalCheck_FindsEachAnomaly(t *testing.T) {
 			for i := range c.ops {
 				c.ops[i].ID = i
 			}
-			condemns(t, NewCausal(), c.ops, c.kinds...)
+			wantAnomalies(t, NewCausal(), c.ops, c.kinds...)
 		})
 	}
 }
 
 func TestCausalCheck_HandlesLongHistories(t *testing.T) {
-	var ops made
+	var ops testHistory
 	for i := range 10_000 {
 		at := time.Duration(4 * i)
 		w, value := uint64(i+1), fmt.Sprint(i)
 		ops = append(ops, wrote("k", value, at, at+1, w), saw("e1", Stale, "k", value, w, w, at+2, at+3))
 	}
 	began := time.Now()
-	condemns(t, NewCausal(), ops)
+	wantAnomalies(t, NewCausal(), ops)
 	t.Logf("%d operations judged in %v", len(ops), time.Since(began))
 }

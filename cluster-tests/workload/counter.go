@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Counter is a workload that tests exactly-once writes. Clients update some keys with
@@ -77,7 +78,7 @@ const (
 	// remembered is the number of recent decided writes that a client keeps for repeating.
 	remembered = 40
 	// listEvery is the average number of requests between two listings of changes by one client.
-	following = 20
+	listEvery = 20
 )
 
 // Clients implements Workload.
@@ -86,7 +87,7 @@ func (c *Counter) Clients(ctx context.Context, e *Env) {
 		r := e.Rand(c.Name(), id)
 		var done []CounterWrite
 		e.loop(ctx, r, e.Nodes, func(n *Node, seq int) bool {
-			if r.IntN(following) == 0 {
+			if r.IntN(listEvery) == 0 {
 				c.follow(ctx, e, id, n)
 			}
 			w, ok := c.undecided(id)
@@ -211,7 +212,7 @@ func (c *Counter) Finish(ctx context.Context, e *Env) error {
 			if i == 50 || ctx.Err() != nil {
 				return fmt.Errorf("%+v is not decided", w)
 			}
-			Rest(ctx, 100*time.Millisecond)
+			retry.Sleep(ctx, 100*time.Millisecond)
 		}
 	}
 	// The workload has stopped writing, so all nodes can list up to the same revision.

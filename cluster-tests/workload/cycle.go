@@ -58,7 +58,7 @@ func (g *graph) add(from, to int, kind dependency, why reason) {
 }
 
 // addTimeNode adds a node for a point in time, linked after the node after unless that is negative.
-func (g *graph) moment(after int) int {
+func (g *graph) addTimeNode(after int) int {
 	g.out = append(g.out, nil)
 	m := len(g.out) - 1
 	if after >= 0 {
@@ -101,7 +101,7 @@ var phenomena = []phenomenon{
 
 // maxClosings limits the number of closing edges tried when searching one component for the
 // shortest cycle of one phenomenon.
-const mostClosings = 300
+const maxClosings = 300
 
 // cycles returns one short cycle of the most severe phenomenon for each strongly connected
 // component. It takes linear time if the graph has no cycles.
@@ -110,9 +110,9 @@ func (g *graph) cycles() (found []cycle) {
 	for i := range all {
 		all[i] = i
 	}
-	for _, tangle := range g.tangles(all, math.MaxUint8) {
+	for _, component := range g.components(all, math.MaxUint8) {
 		for _, p := range phenomena {
-			if c := g.shortest(tangle, p); c != nil {
+			if c := g.shortest(component, p); c != nil {
 				found = append(found, cycle{p.name, c})
 				break
 			}
@@ -123,7 +123,7 @@ func (g *graph) cycles() (found []cycle) {
 
 // components returns the strongly connected components with at least two nodes, in the subgraph
 // that has the given nodes and the edge kinds in mask. It uses Tarjan's algorithm.
-func (g *graph) tangles(nodes []int, mask dependency) (found [][]int) {
+func (g *graph) components(nodes []int, mask dependency) (found [][]int) {
 	const unseen, done = 0, -1
 	order := make(map[int]int, len(nodes)) // visit number of each node, or done once it is in a component
 	within := make(map[int]bool, len(nodes))
@@ -185,8 +185,8 @@ func (g *graph) tangles(nodes []int, mask dependency) (found [][]int) {
 }
 
 // shortest returns the shortest cycle of a phenomenon that it finds in a component, or nil.
-func (g *graph) shortest(tangle []int, p phenomenon) (best []link) {
-	for _, nodes := range g.tangles(tangle, p.closing|p.path) {
+func (g *graph) shortest(component []int, p phenomenon) (best []link) {
+	for _, nodes := range g.components(component, p.closing|p.path) {
 		within := make(map[int]bool, len(nodes))
 		for _, v := range nodes {
 			within[v] = true
@@ -199,7 +199,7 @@ func (g *graph) shortest(tangle []int, p phenomenon) (best []link) {
 				}
 			}
 		}
-		step := 1 + len(closings)/mostClosings
+		step := 1 + len(closings)/maxClosings
 		for i := 0; i < len(closings); i += step {
 			closing := closings[i]
 			if path := g.path(closing.to, closing.from, p.path, within); path != nil && (best == nil || len(path)+1 < len(best)) {
@@ -307,7 +307,7 @@ func (g *graph) inRealTime(spans []span) {
 	for _, e := range events {
 		if !e.begin {
 			if open < 0 {
-				open = g.moment(last)
+				open = g.addTimeNode(last)
 			}
 			g.add(e.span.transaction, open, realTime, reason{})
 			continue

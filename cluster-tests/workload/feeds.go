@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Feeds is a workload that follows the changes under some prefixes. Some followers request one page
@@ -58,7 +59,7 @@ type Event struct {
 }
 
 // StreamEvents is the Op.Out of a stream: the events received until it was closed.
-type Stretch struct{ Events []Event }
+type StreamEvents struct{ Events []Event }
 
 // follower follows one prefix, with either a stream or pages.
 type follower struct {
@@ -98,7 +99,7 @@ func (w *Feeds) Clients(ctx context.Context, e *Env) {
 		f := w.followers[id-writers]
 		for ctx.Err() == nil {
 			if !f.follow(ctx, e, e.Nodes[f.r.IntN(len(e.Nodes))]) {
-				Rest(ctx, time.Duration(20+f.r.IntN(100))*time.Millisecond)
+				retry.Sleep(ctx, time.Duration(20+f.r.IntN(100))*time.Millisecond)
 			}
 		}
 	})
@@ -159,7 +160,7 @@ func (f *follower) list(ctx context.Context, e *Env, n *Node) (ok bool) {
 	p := e.History.Call(history.Op{Workload: "feeds", Client: f.id, Node: n.Name, Name: "list", In: f.in})
 	more := fmt.Sprintf("limit=%d&wait=%dms", 1+f.r.IntN(60), f.r.IntN(1500))
 	a, err := n.Do(ctx, http.MethodGet, changesPath(f.in.Prefix, f.in.From, more), nil)
-	return ended(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Answer) (any, error) {
 		page, err := a.page()
 		if err != nil {
 			return nil, err
@@ -209,7 +210,7 @@ func (f *follower) read(ctx context.Context, e *Env, n *Node) (ok bool) {
 		}
 		return false
 	}
-	var got Stretch
+	var got StreamEvents
 	var event Event
 	var data string
 	named := false // whether the current event has an id field
@@ -260,37 +261,37 @@ func (w *Feeds) Finish(ctx context.Context, e *Env) error {
 			return err
 		}
 	}
-	limited, cancel := context.WithTimeout(ctx, 4*overtime)
+	limited, cancel := context.WithTimeout(ctx, 4*expirySlack)
 	defer cancel()
 	e.each(len(w.followers), func(i int) {
 		f := w.followers[i]
 		for j := i; limited.Err() == nil && !f.over; j++ {
 			if !f.follow(limited, e, e.Nodes[j%len(e.Nodes)]) {
-				Rest(limited, 100*time.Millisecond)
+				retry.Sleep(limited, 100*time.Millisecond)
 			}
 		}
 		p := e.History.Call(history.Op{Workload: w.Name(), Client: f.id, Node: e.Nodes[0].Name, Name: "last", In: f.in.Prefix})
 		p.Decided(f.over)
 	})
-	return e.tellAll(ctx, w.Name())
+	return e.readAllLogs(ctx, w.Name())
 }
 
 // Check implements Workload.
 func (w *Feeds) Check(ops []history.Op) []Anomaly {
-	past, found := judgeWriters(ops)
+	past, found := checkWriters(ops)
 	if past == nil {
 		return found
 	}
 	if past.whole() {
 		found = append(found, past.predecessors()...)
 	}
-	j := &feedJudge{past: past, ids: map[string]string{}, under: map[string][]Change{}, followers: map[int]*followed{}}
+	j := &feedChecker{past: past, ids: map[string]string{}, under: map[string][]Change{}, followers: map[int]*followed{}}
 	for _, o := range ops {
 		if o.Name == "last" && o.Out == false {
 			found = append(found, anomaly("never came", "the last change was acknowledged, and a follower did not get it", o))
 		}
 		if in, ok := o.In.(Follow); ok && o.Outcome == history.Decided {
-			if kind, text := j.judge(o, in); kind != "" {
+			if kind, text := j.check(o, in); kind != "" {
 				j.followers[o.Client].lost = true // avoid follow-up anomalies
 				found = append(found, anomaly(kind, text, short(o)))
 			}
@@ -302,7 +303,7 @@ func (w *Feeds) Check(ops []history.Op) []Anomaly {
 // short returns the request with its result replaced by a summary.
 func short(o history.Op) history.Op {
 	switch out := o.Out.(type) {
-	case Stretch:
+	case StreamEvents:
 		o.Out = fmt.Sprintf("%d events", len(out.Events))
 	case Page:
 		o.Out = fmt.Sprintf("%d changes, next %d", len(out.Changes), out.Next)
@@ -311,8 +312,8 @@ func short(o history.Op) history.Op {
 }
 
 // feedChecker checks the changes that followers received against the log.
-type feedJudge struct {
-	past      *past
+type feedChecker struct {
+	past      *keyHistory
 	ids       map[string]string // event ID by index and key
 	under     map[string][]Change
 	followers map[int]*followed
@@ -329,7 +330,7 @@ type followed struct {
 }
 
 // changes returns the logged changes under a prefix, starting at an index.
-func (j *feedJudge) changes(prefix string, from uint64) []Change {
+func (j *feedChecker) changes(prefix string, from uint64) []Change {
 	all, ok := j.under[prefix]
 	if !ok {
 		for _, c := range j.past.Changes {
@@ -343,13 +344,13 @@ func (j *feedJudge) changes(prefix string, from uint64) []Change {
 }
 
 // place positions a follower just before the index from.
-func (j *feedJudge) place(f *followed, prefix string, from uint64) {
+func (j *feedChecker) place(f *followed, prefix string, from uint64) {
 	f.placed, f.rest, f.index, f.k = true, j.changes(prefix, from), from-1, -1
 }
 
 // check advances a follower by one request. It returns the kind and description of an anomaly, or
 // two empty strings.
-func (j *feedJudge) judge(o history.Op, in Follow) (kind, text string) {
+func (j *feedChecker) check(o history.Op, in Follow) (kind, text string) {
 	f := j.followers[o.Client]
 	if f == nil {
 		f = &followed{}
@@ -361,7 +362,7 @@ func (j *feedJudge) judge(o history.Op, in Follow) (kind, text string) {
 	switch out := o.Out.(type) {
 	case Page:
 		return j.page(f, in, out)
-	case Stretch:
+	case StreamEvents:
 		if in.After == "" {
 			*f = followed{}
 		} else if in.After == "0" {
@@ -376,7 +377,7 @@ func (j *feedJudge) judge(o history.Op, in Follow) (kind, text string) {
 	return "", ""
 }
 
-func (j *feedJudge) page(f *followed, in Follow, p Page) (kind, text string) {
+func (j *feedChecker) page(f *followed, in Follow, p Page) (kind, text string) {
 	if !f.placed {
 		j.place(f, in.Prefix, in.From)
 	}
@@ -400,7 +401,7 @@ func (j *feedJudge) page(f *followed, in Follow, p Page) (kind, text string) {
 
 // gotAll checks a response which claims that the follower has all changes up to position k of an
 // index. A k of -1 means the whole index.
-func (j *feedJudge) gotAll(f *followed, index uint64, k int) (kind, text string) {
+func (j *feedChecker) gotAll(f *followed, index uint64, k int) (kind, text string) {
 	switch {
 	case len(f.rest) > 0 && (f.rest[0].Index < index || f.rest[0].Index == index && k < 0):
 		return "gap", fmt.Sprintf("%+v was left out before %d.%d", f.rest[0], index, k)
@@ -412,7 +413,7 @@ func (j *feedJudge) gotAll(f *followed, index uint64, k int) (kind, text string)
 }
 
 // event checks one event of a stream.
-func (j *feedJudge) event(f *followed, in Follow, e Event) (kind, text string) {
+func (j *feedChecker) event(f *followed, in Follow, e Event) (kind, text string) {
 	id, key, listing := strings.Cut(e.ID, "@")
 	id, k, inside := strings.Cut(id, ".")
 	index, err := strconv.ParseUint(id, 10, 64)
@@ -472,7 +473,7 @@ func (j *feedJudge) event(f *followed, in Follow, e Event) (kind, text string) {
 }
 
 // next checks that c is the next change that the follower should receive.
-func (j *feedJudge) next(f *followed, prefix string, c Change) (kind, text string) {
+func (j *feedChecker) next(f *followed, prefix string, c Change) (kind, text string) {
 	switch {
 	case c.Index < j.past.From:
 		return "", "" // older than the log, so it cannot be checked
@@ -495,7 +496,7 @@ func (j *feedJudge) next(f *followed, prefix string, c Change) (kind, text strin
 
 // same reports whether a received change equals a logged one. At the oldest retained index the log
 // does not know the previous version, so Prev and the kind of put are not compared there.
-func (j *feedJudge) same(c, logged Change) bool {
+func (j *feedChecker) same(c, logged Change) bool {
 	if logged.Index == j.past.From && j.past.From > 1 && (c.Op == "delete") == (logged.Op == "delete") {
 		c.Op, c.Prev = logged.Op, logged.Prev
 	}
@@ -503,7 +504,7 @@ func (j *feedJudge) same(c, logged Change) bool {
 }
 
 // predecessors checks that each change names the key's previous change correctly.
-func (p *past) predecessors() (found []Anomaly) {
+func (p *keyHistory) predecessors() (found []Anomaly) {
 	for _, key := range p.names {
 		var before uint64
 		for _, c := range p.keys[key] {

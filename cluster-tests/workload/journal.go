@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Journal is a workload in which each writer appends numbered keys to its own sequence, and writes
@@ -82,7 +83,7 @@ func (j *Journal) write(ctx context.Context, e *Env, id int, nodes []*Node) {
 		p := e.History.Call(history.Op{Workload: j.Name(), Client: id, Node: n.Name, Name: "append", In: JournalEntry{id, number}})
 		a, err := n.Do(ctx, http.MethodPut, Key(journalKey(id, number)), fmt.Append(nil, number))
 		release()
-		if ended(p, a, err, func(a Answer) (any, error) {
+		if recordOutcome(p, a, err, func(a Answer) (any, error) {
 			if !a.True() {
 				return nil, fmt.Errorf("a plain put answered %.100q", a.Body)
 			}
@@ -91,7 +92,7 @@ func (j *Journal) write(ctx context.Context, e *Env, id int, nodes []*Node) {
 			j.length[id].Store(int64(number))
 			number++
 		}
-		Rest(ctx, 2*time.Millisecond)
+		retry.Sleep(ctx, 2*time.Millisecond)
 		e.Pause(ctx, r)
 	}
 }
@@ -106,9 +107,9 @@ func (j *Journal) follow(ctx context.Context, e *Env, id int, n *Node) {
 		in := JournalRead{Journal: r.IntN(len(j.length)), Consistent: r.IntN(8) == 0}
 		in.After = max(0, int(j.length[in.Journal].Load())-tail)
 		if !j.read(ctx, e, id, n, in) {
-			Rest(ctx, 20*time.Millisecond)
+			retry.Sleep(ctx, 20*time.Millisecond)
 		}
-		Rest(ctx, 20*time.Millisecond)
+		retry.Sleep(ctx, 20*time.Millisecond)
 		e.Pause(ctx, r)
 	}
 }
@@ -196,7 +197,9 @@ func (*Journal) Check(ops []history.Op) []Anomaly {
 			acknowledged[entry.Journal] = append(acknowledged[entry.Journal], o)
 		}
 	}
-	place := func(o history.Op) [2]string { return [2]string{fmt.Sprint(o.In.(JournalRead).Journal), o.Teller()} }
+	place := func(o history.Op) [2]string {
+		return [2]string{fmt.Sprint(o.In.(JournalRead).Journal), o.Incarnation()}
+	}
 	for _, o := range reads {
 		longest[place(o)] = append(longest[place(o)], o)
 	}
@@ -226,12 +229,12 @@ func (*Journal) Check(ops []history.Op) []Anomaly {
 		if before, ok := lastBefore(longest[place(o)], o.Call); ok && before.Out.(JournalSeen).Last > last {
 			report("went back", fmt.Sprintf("from %d entries to %d", before.Out.(JournalSeen).Last, last), before, o)
 		}
-		age, judged := seen.Staleness, seen.StalenessKnown
+		age, checked := seen.Staleness, seen.StalenessKnown
 		kind := "older than it says"
 		if in.Consistent {
-			age, judged, kind = 0, true, "lost"
+			age, checked, kind = 0, true, "lost"
 		}
-		if ack, ok := lastBefore(acknowledged[in.Journal], o.Call-age); judged && ok && ack.In.(JournalEntry).Number > last {
+		if ack, ok := lastBefore(acknowledged[in.Journal], o.Call-age); checked && ok && ack.In.(JournalEntry).Number > last {
 			report(kind, fmt.Sprintf("entry %d was acknowledged, %d is the last one there", ack.In.(JournalEntry).Number, last), ack, o)
 		}
 	}

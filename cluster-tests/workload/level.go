@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Status is a node's replica status, from /v1/replica/status.
@@ -88,7 +90,7 @@ func Level(ctx context.Context, nodes []*Node) (Status, error) {
 		if ctx.Err() != nil {
 			return Status{}, fmt.Errorf("not level: %w", last)
 		}
-		Rest(ctx, 20*time.Millisecond)
+		retry.Sleep(ctx, 20*time.Millisecond)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // fakeNode returns a node that serves the given lineage, entries and sessions at revision 7.
-func pretend(t *testing.T, name, lineage, entries, sessions string) *Node {
+func fakeNode(t *testing.T, name, lineage, entries, sessions string) *Node {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Holdfast-Applied", "7")
@@ -48,7 +48,7 @@ func TestCheckInSync_FindsDivergence(t *testing.T) {
 		{"another session", "aa", one, `[{"ID":"s"}]`, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			nodes := []*Node{pretend(t, "n1", "aa", one, "[]"), pretend(t, "n2", c.lineage, c.entries, c.sessions)}
+			nodes := []*Node{fakeNode(t, "n1", "aa", one, "[]"), fakeNode(t, "n2", c.lineage, c.entries, c.sessions)}
 			err := CheckLevel(t.Context(), nodes)
 			var d *Divergence
 			if errors.As(err, &d) != c.diverged || !c.diverged && err != nil {

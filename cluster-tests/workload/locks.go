@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Locks is a workload with a few locks, each of which protects a resource key. A holder writes to
@@ -20,7 +21,7 @@ import (
 // that its LockIndex increases by one exactly when it goes from free to held. A resource must be
 // written only by the current holder, and never by an older holder after a newer one. It also
 // checks the session guarantees listed in sessions.go.
-type Locks struct{ leasing }
+type Locks struct{ sessionWorkload }
 
 // NewLocks returns a new Locks workload.
 func NewLocks() *Locks { return &Locks{} }
@@ -42,7 +43,7 @@ type Fenced struct {
 
 // LockRead is the Op.In of a consistent read of a lock, by a client that acquired it at index
 // After.
-type Look struct {
+type LockRead struct {
 	Key   string
 	After uint64
 }
@@ -68,7 +69,7 @@ func (h *holder) live(ctx context.Context) {
 			continue
 		}
 		if h.r.IntN(4) == 0 { // take a second lock, so that some sessions end holding two
-			h.grab(ctx, "acquire", Grab{h.lock(), h.session, h.value("held")})
+			h.grab(ctx, "acquire", LockRequest{h.lock(), h.session, h.value("held")})
 		}
 		if h.r.IntN(6) == 0 {
 			h.outlive(ctx, lock)
@@ -86,7 +87,7 @@ func (h *holder) live(ctx context.Context) {
 			h.destroy(ctx, h.session)
 			return
 		default:
-			h.grab(ctx, "release", Grab{lock.Key, h.session, h.value("free")})
+			h.grab(ctx, "release", LockRequest{lock.Key, h.session, h.value("free")})
 		}
 	}
 	if h.r.IntN(3) > 0 {
@@ -100,7 +101,7 @@ func (h *holder) outlive(ctx context.Context, lock *Entry) {
 		if h.write(ctx, lock) == history.Refused {
 			return
 		}
-		Rest(ctx, h.TTL/8)
+		retry.Sleep(ctx, h.TTL/8)
 	}
 }
 
@@ -114,28 +115,28 @@ func (h *holder) lock() string {
 func (h *holder) take(ctx context.Context, patient bool) *Entry {
 	key := h.lock()
 	for began := h.e.History.Now(); h.keep(ctx) && ctx.Err() == nil; h.e.Pause(ctx, h.r) {
-		g := Grab{key, h.session, h.value("held")}
+		g := LockRequest{key, h.session, h.value("held")}
 		if h.r.IntN(2) == 0 {
 			if lock := h.transact(ctx, g); lock != nil {
 				return lock
 			}
 		} else if got := h.grab(ctx, "acquire", g); got.OK {
-			return h.look(ctx, Look{key, got.Index}, g)
+			return h.look(ctx, LockRead{key, got.Index}, g)
 		}
 		if !patient || h.e.History.Now()-began > 2*h.TTL {
 			break
 		}
-		Rest(ctx, h.TTL/50)
+		retry.Sleep(ctx, h.TTL/50)
 	}
 	return nil
 }
 
 // transact acquires a lock with a transaction, whose result contains the lock's entry.
-func (h *holder) transact(ctx context.Context, g Grab) (lock *Entry) {
+func (h *holder) transact(ctx context.Context, g LockRequest) (lock *Entry) {
 	body := txnBody(txnOp{Verb: "lock", Key: g.Key, Session: g.Session, Value: []byte(g.Value)})
 	h.ask(ctx, "acquire", g, http.MethodPut, "/v1/txn", body, func(p *history.Pending, a Answer, err error) {
-		ended(p, a, err, func(a Answer) (any, error) {
-			var got Got
+		recordOutcome(p, a, err, func(a Answer) (any, error) {
+			var got LockResult
 			var err error
 			if got.Index, err = a.Index(); err != nil || a.Status == http.StatusConflict {
 				got.Gone = strings.Contains(string(a.Body), "invalid session")
@@ -154,9 +155,9 @@ func (h *holder) transact(ctx context.Context, g Grab) (lock *Entry) {
 }
 
 // look reads a lock that was just acquired, to learn its LockIndex.
-func (h *holder) look(ctx context.Context, in Look, g Grab) (lock *Entry) {
+func (h *holder) look(ctx context.Context, in LockRead, g LockRequest) (lock *Entry) {
 	h.ask(ctx, "look", in, http.MethodGet, Key(in.Key)+"?consistent", nil, func(p *history.Pending, a Answer, err error) {
-		ended(p, a, err, func(a Answer) (any, error) {
+		recordOutcome(p, a, err, func(a Answer) (any, error) {
 			entries, err := a.Entries()
 			if err == nil && len(entries) == 1 && entries[0].Session == g.Session && string(entries[0].Value) == g.Value {
 				lock = &entries[0]
@@ -176,7 +177,7 @@ func (h *holder) write(ctx context.Context, lock *Entry) (outcome history.Outcom
 		txnOp{Verb: "set", Key: resource(f.Lock), Value: []byte(f.Value)},
 	)
 	h.ask(ctx, "write", f, http.MethodPut, "/v1/txn", body, func(p *history.Pending, a Answer, err error) {
-		outcome = ended(p, a, err, func(a Answer) (any, error) { return a.Index() })
+		outcome = recordOutcome(p, a, err, func(a Answer) (any, error) { return a.Index() })
 	})
 	return outcome
 }
@@ -187,7 +188,7 @@ func (w *Locks) Finish(ctx context.Context, e *Env) error {
 	if err := e.awaitExpiry(ctx, w.Name(), w.ttl); err != nil {
 		return err
 	}
-	c := e.lessee(w.Name(), teller)
+	c := e.sessionClient(w.Name(), finalClient)
 	for _, behavior := range []string{"release", "delete"} {
 		session, ok := c.open(ctx, Session{TTL: w.ttl, Behavior: behavior})
 		if !ok {
@@ -195,20 +196,20 @@ func (w *Locks) Finish(ctx context.Context, e *Env) error {
 		}
 		for i := range locksPerBehavior {
 			key := fmt.Sprintf("locks/%s/%d", behavior, i)
-			p := e.History.Call(history.Op{Workload: w.Name(), Client: teller + 1, Node: e.Nodes[0].Name, Name: "free", In: key})
+			p := e.History.Call(history.Op{Workload: w.Name(), Client: finalClient + 1, Node: e.Nodes[0].Name, Name: "free", In: key})
 			free := false
-			for !free && ctx.Err() == nil && e.History.Now()-p.Called() < w.ttl+overtime {
-				free = c.grab(ctx, "acquire", Grab{key, session, c.value("held")}).OK
+			for !free && ctx.Err() == nil && e.History.Now()-p.Called() < w.ttl+expirySlack {
+				free = c.grab(ctx, "acquire", LockRequest{key, session, c.value("held")}).OK
 				c.renew(ctx, session)
 				if !free {
-					Rest(ctx, w.ttl/20)
+					retry.Sleep(ctx, w.ttl/20)
 				}
 			}
 			p.Decided(free)
 		}
 		c.destroy(ctx, session)
 	}
-	return e.tellAll(ctx, w.Name())
+	return e.readAllLogs(ctx, w.Name())
 }
 
 // Check implements Workload.
@@ -221,7 +222,7 @@ func (w *Locks) Check(ops []history.Op) []Anomaly {
 	}
 	there := map[string]uint64{} // index of each write in the log, by value
 	newest := map[string]uint64{}
-	l, ok, found := judgeHolders(ops, func(t *tenure, c Change) {
+	l, ok, found := checkHolders(ops, func(t *lockChecker, c Change) {
 		if strings.HasPrefix(c.KV.Key, "locks/resource/") {
 			t.fence(c, writes, newest)
 			there[string(c.KV.Value)] = c.Index
@@ -236,7 +237,7 @@ func (w *Locks) Check(ops []history.Op) []Anomaly {
 		if fenced && index >= l.From && there[f.Value] != index {
 			found = append(found, anomaly("lost", fmt.Sprintf("the log has it at index %d", there[f.Value]), o))
 		}
-		look, looked := o.In.(Look)
+		look, looked := o.In.(LockRead)
 		entries, ok := o.Out.([]Entry)
 		if looked && ok && len(entries) == 1 && entries[0].ModifyIndex < look.After {
 			found = append(found, anomaly("read of the past", "the lock was newer before the read began", o))
@@ -249,7 +250,7 @@ func (w *Locks) Check(ops []history.Op) []Anomaly {
 }
 
 // fence checks a write to a resource against the state of its lock.
-func (t *tenure) fence(c Change, writes map[string]history.Op, newest map[string]uint64) {
+func (t *lockChecker) fence(c Change, writes map[string]history.Op, newest map[string]uint64) {
 	o, ok := writes[string(c.KV.Value)]
 	if !ok {
 		t.broken("out of nothing", fmt.Sprintf("nobody wrote %q", c.KV.Value), c)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // The cluster's list of changes under a prefix, called the log here, gives the order in which all
@@ -103,11 +104,11 @@ func (l Log) String() string {
 
 // readAllLogs fetches the log of a workload's keys from every node, and records each as a request
 // named "log".
-func (e *Env) tellAll(ctx context.Context, workload string) error {
+func (e *Env) readAllLogs(ctx context.Context, workload string) error {
 	var first Log
 	for i, n := range e.Nodes {
-		p := e.History.Call(history.Op{Workload: workload, Client: teller, Node: n.Name, Name: "log"})
-		l, err := e.tell(ctx, n, workload+"/", first.To)
+		p := e.History.Call(history.Op{Workload: workload, Client: finalClient, Node: n.Name, Name: "log"})
+		l, err := e.readLog(ctx, n, workload+"/", first.To)
 		if err != nil {
 			p.Unknown(err.Error())
 			return err
@@ -123,11 +124,11 @@ func (e *Env) tellAll(ctx context.Context, workload string) error {
 }
 
 // finalClient is the client ID for the requests that Finish methods make.
-const teller = 1_000_000
+const finalClient = 1_000_000
 
 // readLog fetches a node's whole log under a prefix, up to the index to. If to is 0, it reads up to
 // the newest index.
-func (e *Env) tell(ctx context.Context, n *Node, prefix string, to uint64) (Log, error) {
+func (e *Env) readLog(ctx context.Context, n *Node, prefix string, to uint64) (Log, error) {
 	l := Log{From: 1, To: to}
 	more := consistent
 	if to > 0 {
@@ -139,7 +140,7 @@ func (e *Env) tell(ctx context.Context, n *Node, prefix string, to uint64) (Log,
 			if attempt++; attempt > 50 || ctx.Err() != nil {
 				return l, err
 			}
-			Rest(ctx, 100*time.Millisecond)
+			retry.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		if page.Oldest > 0 {
@@ -163,7 +164,7 @@ func (e *Env) tell(ctx context.Context, n *Node, prefix string, to uint64) (Log,
 
 // agreedLog returns the first log recorded in ops, and an anomaly for each node whose log differs
 // from it. ok is false if no log has been recorded yet.
-func theLog(ops []history.Op) (l Log, ok bool, found []Anomaly) {
+func agreedLog(ops []history.Op) (l Log, ok bool, found []Anomaly) {
 	var first history.Op
 	for _, o := range ops {
 		told, ok := o.Out.(Log)
@@ -172,7 +173,7 @@ func theLog(ops []history.Op) (l Log, ok bool, found []Anomaly) {
 		case l.Sum == "":
 			l, first = told, o
 		case told.From == l.From && told.Sum != l.Sum:
-			found = append(found, anomaly("nodes differ", "two nodes tell different changes: "+unlike(l.Changes, told.Changes), first, o))
+			found = append(found, anomaly("nodes differ", "two nodes tell different changes: "+firstDifference(l.Changes, told.Changes), first, o))
 		}
 	}
 	return l, l.Sum != "", found
@@ -195,7 +196,7 @@ func (l Log) indexes(yield func([]Change) bool) {
 	}
 }
 
-func unlike(a, b []Change) string {
+func firstDifference(a, b []Change) string {
 	for i := range min(len(a), len(b)) {
 		if x, y := fmt.Sprintf("%+v", a[i]), fmt.Sprintf("%+v", b[i]); x != y {
 			return fmt.Sprintf("%s, and %s", x, y)
@@ -237,7 +238,7 @@ func (e *Env) edit(ctx context.Context, n *Node, workload string, client int, ed
 		path, body = Key(edit.Target), []byte(edit.Value)
 	}
 	a, err := n.Do(ctx, method, path, body)
-	return ended(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Answer) (any, error) {
 		if len(edits) == 1 && !a.True() {
 			return nil, fmt.Errorf("an unconditional write answered %.100q", a.Body)
 		}
@@ -248,23 +249,23 @@ func (e *Env) edit(ctx context.Context, n *Node, workload string, client int, ed
 // editUntilDone retries an edit at one node after another until it is acknowledged.
 func (e *Env) editUntilDone(ctx context.Context, workload string, edit Edit) error {
 	for i := range 50 {
-		if e.edit(ctx, e.Nodes[i%len(e.Nodes)], workload, teller, edit) == history.Decided {
+		if e.edit(ctx, e.Nodes[i%len(e.Nodes)], workload, finalClient, edit) == history.Decided {
 			return nil
 		}
-		Rest(ctx, 100*time.Millisecond)
+		retry.Sleep(ctx, 100*time.Millisecond)
 	}
 	return fmt.Errorf("%+v is not acknowledged by anybody", edit)
 }
 
 // keyHistory indexes a log by key, to look up the state at any index that the log covers.
-type past struct {
+type keyHistory struct {
 	Log
 	names []string // all keys, sorted
 	keys  map[string][]Change
 }
 
-func newPast(l Log) *past {
-	p := &past{Log: l, keys: map[string][]Change{}}
+func newKeyHistory(l Log) *keyHistory {
+	p := &keyHistory{Log: l, keys: map[string][]Change{}}
 	for _, c := range l.Changes {
 		p.keys[c.KV.Key] = append(p.keys[c.KV.Key], c)
 	}
@@ -276,7 +277,7 @@ func newPast(l Log) *past {
 }
 
 // under calls fn for each key that target selects. A target that ends with a slash is a prefix.
-func (p *past) under(target string, fn func(key string, changes []Change)) {
+func (p *keyHistory) under(target string, fn func(key string, changes []Change)) {
 	if !strings.HasSuffix(target, "/") {
 		fn(target, p.keys[target])
 		return
@@ -294,7 +295,7 @@ func upTo(changes []Change, index uint64) []Change {
 
 // next returns the first index after the given one at which the target changed, or 0 if there is
 // none.
-func (p *past) next(target string, index uint64) (first uint64) {
+func (p *keyHistory) next(target string, index uint64) (first uint64) {
 	p.under(target, func(_ string, changes []Change) {
 		if rest := changes[len(upTo(changes, index)):]; len(rest) > 0 && (first == 0 || rest[0].Index < first) {
 			first = rest[0].Index
@@ -306,7 +307,7 @@ func (p *past) next(target string, index uint64) (first uint64) {
 // differs compares entries with the logged state of a target at index at. It describes a
 // difference, or returns "" if there is none. last is the index of the target's last change at or
 // before at.
-func (p *past) differs(target string, at uint64, entries []Entry) (last uint64, what string) {
+func (p *keyHistory) differs(target string, at uint64, entries []Entry) (last uint64, what string) {
 	got := map[string]Entry{}
 	for _, e := range entries {
 		got[e.Key] = e
@@ -337,19 +338,19 @@ func (p *past) differs(target string, at uint64, entries []Entry) (last uint64, 
 
 // checkWriters checks the responses to all edits against the log. p is nil if no log has been
 // recorded yet.
-func judgeWriters(ops []history.Op) (p *past, found []Anomaly) {
-	l, ok, found := theLog(ops)
+func checkWriters(ops []history.Op) (p *keyHistory, found []Anomaly) {
+	l, ok, found := agreedLog(ops)
 	found = append(found, broken(ops)...)
 	if !ok {
 		return nil, found
 	}
-	p = newPast(l)
+	p = newKeyHistory(l)
 	return p, append(found, p.edits(ops)...)
 }
 
 // edits checks that the log contains every acknowledged edit exactly once, and no rejected or
 // invented ones.
-func (p *past) edits(ops []history.Op) (found []Anomaly) {
+func (p *keyHistory) edits(ops []history.Op) (found []Anomaly) {
 	made := map[string]history.Op{}
 	var deletes []history.Op
 	for _, o := range ops {

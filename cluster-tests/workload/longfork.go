@@ -66,7 +66,7 @@ var forkWays = []string{byGets, byTree, byListing, byKey}
 
 // ForkView is the Op.Out of a read. It has the revision that was read, and the keys that existed
 // with their creation revisions.
-type Sight struct {
+type ForkView struct {
 	Revision uint64         `json:"revision"`
 	Keys     map[int]uint64 `json:"keys,omitempty"`
 }
@@ -106,7 +106,7 @@ func (w *LongFork) write(ctx context.Context, e *Env, n *Node, client int) histo
 	k := w.next()
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "write", In: k})
 	a, err := n.Do(ctx, http.MethodPut, Key(k.String()), []byte("1"))
-	return ended(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Answer) (any, error) {
 		if !a.True() {
 			return nil, fmt.Errorf("a plain put answered %.100q", a.Body)
 		}
@@ -139,12 +139,12 @@ func (w *LongFork) read(ctx context.Context, e *Env, n *Node, client int, how fo
 	case byKey:
 		a, err = n.Do(ctx, http.MethodGet, Key(ForkKey{how.Group, how.Key}.String())+"?"+how.Mode, nil)
 	}
-	return ended(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Answer) (any, error) {
 		found, err := entries(a)
 		if err != nil {
 			return nil, err
 		}
-		out := Sight{Keys: map[int]uint64{}}
+		out := ForkView{Keys: map[int]uint64{}}
 		for _, entry := range found {
 			var key int
 			if _, err := fmt.Sscanf(strings.TrimPrefix(entry.Key, prefix), "%d", &key); err != nil {
@@ -177,14 +177,14 @@ func (w *LongFork) Finish(ctx context.Context, e *Env) error {
 // Check implements Workload.
 func (*LongFork) Check(ops []history.Op) []Anomaly {
 	found := broken(ops)
-	groups := map[int]*forkJudge{}
-	of := func(group int) *forkJudge {
+	groups := map[int]*forkChecker{}
+	of := func(group int) *forkChecker {
 		if groups[group] == nil {
-			groups[group] = &forkJudge{writes: map[int]history.Op{}, revisions: map[int]uint64{}, saw: map[int]history.Op{}}
+			groups[group] = &forkChecker{writes: map[int]history.Op{}, revisions: map[int]uint64{}, saw: map[int]history.Op{}}
 		}
 		return groups[group]
 	}
-	var all []dated
+	var all []revisionOp
 	for _, o := range ops {
 		switch in := o.In.(type) {
 		case ForkKey:
@@ -192,25 +192,25 @@ func (*LongFork) Check(ops []history.Op) []Anomaly {
 			if revision, ok := o.Out.(uint64); ok {
 				of(in.Group).revisions[in.Key] = revision
 				of(in.Group).saw[in.Key] = o
-				all = append(all, dated{o, revision, true})
+				all = append(all, revisionOp{o, revision, true})
 			}
 		case forkRead:
-			if out, ok := o.Out.(Sight); ok {
+			if out, ok := o.Out.(ForkView); ok {
 				of(in.Group).reads = append(of(in.Group).reads, o)
-				all = append(all, dated{o, out.Revision, in.Mode == consistent})
+				all = append(all, revisionOp{o, out.Revision, in.Mode == consistent})
 			}
 		}
 	}
 	for _, group := range slices.Sorted(maps.Keys(groups)) {
 		j := groups[group]
-		j.judge()
+		j.check()
 		found = append(found, j.found...)
 	}
 	return append(found, readsOfThePast(all)...)
 }
 
 // forkChecker checks the writes and reads of one group.
-type forkJudge struct {
+type forkChecker struct {
 	found  []Anomaly
 	writes map[int]history.Op
 	reads  []history.Op
@@ -220,13 +220,13 @@ type forkJudge struct {
 	saw       map[int]history.Op
 }
 
-func (j *forkJudge) anomaly(kind, text string, ops ...history.Op) {
+func (j *forkChecker) anomaly(kind, text string, ops ...history.Op) {
 	j.found = append(j.found, anomaly(kind, text, ops...))
 }
 
-func (j *forkJudge) judge() {
+func (j *forkChecker) check() {
 	for _, o := range j.reads {
-		out := o.Out.(Sight)
+		out := o.Out.(ForkView)
 		for _, key := range slices.Sorted(maps.Keys(out.Keys)) {
 			at := out.Keys[key]
 			write, ok := j.writes[key]
@@ -248,7 +248,7 @@ func (j *forkJudge) judge() {
 	// Check by revision: each read must see exactly the keys that existed at its revision.
 	var whole []history.Op
 	for _, o := range j.reads {
-		in, out := o.In.(forkRead), o.Out.(Sight)
+		in, out := o.In.(forkRead), o.Out.(ForkView)
 		keys := []int{in.Key}
 		if in.Way != byKey {
 			whole, keys = append(whole, o), slices.Sorted(maps.Keys(j.revisions))
@@ -263,10 +263,10 @@ func (j *forkJudge) judge() {
 	// Check without revisions: when the reads are sorted by the number of keys they saw, each must
 	// include all keys of the previous one.
 	slices.SortStableFunc(whole, func(a, b history.Op) int {
-		return cmp.Compare(len(a.Out.(Sight).Keys), len(b.Out.(Sight).Keys))
+		return cmp.Compare(len(a.Out.(ForkView).Keys), len(b.Out.(ForkView).Keys))
 	})
 	for i := 1; i < len(whole); i++ {
-		less, more := whole[i-1].Out.(Sight).Keys, whole[i].Out.(Sight).Keys
+		less, more := whole[i-1].Out.(ForkView).Keys, whole[i].Out.(ForkView).Keys
 		for _, key := range slices.Sorted(maps.Keys(less)) {
 			if _, ok := more[key]; !ok {
 				j.anomaly("long fork", fmt.Sprintf("one saw key %d and not all that the other saw, which did not see it", key), whole[i-1], whole[i])
@@ -288,12 +288,12 @@ func (j *forkJudge) judge() {
 		}
 	}
 	for _, o := range j.reads {
-		for key := range o.Out.(Sight).Keys {
+		for key := range o.Out.(ForkView).Keys {
 			know(key, o)
 		}
 	}
 	for _, o := range j.reads {
-		in, out := o.In.(forkRead), o.Out.(Sight)
+		in, out := o.In.(forkRead), o.Out.(ForkView)
 		if in.Mode != consistent {
 			continue
 		}

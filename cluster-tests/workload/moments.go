@@ -12,7 +12,7 @@ import (
 
 // watermark records the highest value, such as a revision, that had been reached at each point in
 // time.
-type front struct {
+type watermark struct {
 	steps []step
 }
 
@@ -21,10 +21,10 @@ type step struct {
 	reach uint64
 }
 
-func (f *front) add(at time.Duration, reach uint64) { f.steps = append(f.steps, step{at, reach}) }
+func (f *watermark) add(at time.Duration, reach uint64) { f.steps = append(f.steps, step{at, reach}) }
 
 // prepare must be called after the last add and before any query.
-func (f *front) settle() {
+func (f *watermark) prepare() {
 	slices.SortFunc(f.steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
 	for i := 1; i < len(f.steps); i++ {
 		f.steps[i].reach = max(f.steps[i].reach, f.steps[i-1].reach)
@@ -33,7 +33,7 @@ func (f *front) settle() {
 
 // before returns the highest value reached before the time at, and the time of the last sample
 // before at.
-func (f *front) before(at time.Duration) (reach uint64, since time.Duration) {
+func (f *watermark) before(at time.Duration) (reach uint64, since time.Duration) {
 	i := sort.Search(len(f.steps), func(i int) bool { return f.steps[i].at >= at })
 	if i == 0 {
 		return 0, 0
@@ -42,7 +42,7 @@ func (f *front) before(at time.Duration) (reach uint64, since time.Duration) {
 }
 
 // first returns the time at which a value was first reached, or math.MaxInt64 if it never was.
-func (f *front) first(reach uint64) time.Duration {
+func (f *watermark) first(reach uint64) time.Duration {
 	i := sort.Search(len(f.steps), func(i int) bool { return f.steps[i].reach >= reach })
 	if i == len(f.steps) {
 		return math.MaxInt64
@@ -51,20 +51,20 @@ func (f *front) first(reach uint64) time.Duration {
 }
 
 // nodeResponses records the timing and revisions of one node's responses.
-type serving struct {
-	answered front
-	calls    []period // sorted by call; after prepare, ret is the earliest return of this or any later call
+type nodeResponses struct {
+	applied watermark
+	calls   []period // sorted by call; after prepare, ret is the earliest return of this or any later call
 }
 
 type period struct{ call, ret time.Duration }
 
-func (s *serving) add(o history.Op, applied uint64) {
-	s.answered.add(o.Return, applied)
+func (s *nodeResponses) add(o history.Op, applied uint64) {
+	s.applied.add(o.Return, applied)
 	s.calls = append(s.calls, period{o.Call, o.Return})
 }
 
-func (s *serving) settle() {
-	s.answered.settle()
+func (s *nodeResponses) prepare() {
+	s.applied.prepare()
 	slices.SortFunc(s.calls, func(a, b period) int { return cmp.Compare(a.call, b.call) })
 	for i := len(s.calls) - 2; i >= 0; i-- {
 		s.calls[i].ret = min(s.calls[i].ret, s.calls[i+1].ret)
@@ -73,7 +73,7 @@ func (s *serving) settle() {
 
 // firstResponseAfter returns the time of the earliest response to a request sent at or after the
 // time at, or math.MaxInt64 if there is none.
-func (s *serving) firstAnswerTo(at time.Duration) time.Duration {
+func (s *nodeResponses) firstResponseAfter(at time.Duration) time.Duration {
 	i := sort.Search(len(s.calls), func(i int) bool { return s.calls[i].call >= at })
 	if i == len(s.calls) {
 		return math.MaxInt64
@@ -83,7 +83,7 @@ func (s *serving) firstAnswerTo(at time.Duration) time.Duration {
 
 // indexTimes bounds the time at which each index was created, using the requests whose responses
 // contained an index.
-type clockwork struct {
+type indexTimes struct {
 	indexes []uint64
 	// For each element of indexes, begun is the latest call of a request that returned this or a
 	// lower index, and seen is the earliest response with this or a higher index.
@@ -92,7 +92,7 @@ type clockwork struct {
 
 // newIndexTimes builds the bounds from the decided requests for which the function index returns
 // true.
-func newClockwork(ops []history.Op, index func(history.Op) (uint64, bool)) *clockwork {
+func newIndexTimes(ops []history.Op, index func(history.Op) (uint64, bool)) *indexTimes {
 	type at struct {
 		index     uint64
 		call, ret time.Duration
@@ -104,7 +104,7 @@ func newClockwork(ops []history.Op, index func(history.Op) (uint64, bool)) *cloc
 		}
 	}
 	slices.SortFunc(all, func(a, b at) int { return cmp.Compare(a.index, b.index) })
-	c := &clockwork{}
+	c := &indexTimes{}
 	for i, a := range all {
 		begun := a.call
 		if i > 0 {
@@ -120,7 +120,7 @@ func newClockwork(ops []history.Op, index func(history.Op) (uint64, bool)) *cloc
 
 // notBefore returns a lower bound for the time at which an index was created: the latest call of a
 // request that returned a lower index.
-func (c *clockwork) notBefore(index uint64) time.Duration {
+func (c *indexTimes) notBefore(index uint64) time.Duration {
 	i, _ := slices.BinarySearch(c.indexes, index) // the first element that is not lower
 	if i == 0 {
 		return 0
@@ -130,7 +130,7 @@ func (c *clockwork) notBefore(index uint64) time.Duration {
 
 // notAfter returns an upper bound for the time at which an index was created: the earliest response
 // with that or a higher index. ok is false if there was no such response.
-func (c *clockwork) notAfter(index uint64) (at time.Duration, ok bool) {
+func (c *indexTimes) notAfter(index uint64) (at time.Duration, ok bool) {
 	i, _ := slices.BinarySearch(c.indexes, index)
 	if i == len(c.indexes) {
 		return 0, false

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Node is a cluster member as clients see it.
@@ -67,8 +68,8 @@ func (n *Node) Ask(ctx context.Context, method, path string, body []byte, header
 		return Answer{}, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
-	return Answer{resp.StatusCode, answer, resp.Header}, err
+	data, err := io.ReadAll(resp.Body)
+	return Answer{resp.StatusCode, data, resp.Header}, err
 }
 
 // Key returns the URL path of a key in the KV API, with each segment escaped.
@@ -100,7 +101,7 @@ func Outcome(a Answer, err error) (o history.Outcome, why string) {
 // recordOutcome records and returns the outcome of a request. The request is decided if its status
 // is 200 or is listed in settle. The function decided then converts the response into Op.Out; an
 // error from it is recorded as a violation of the API.
-func ended(p *history.Pending, a Answer, err error, decided func(Answer) (any, error), settle ...int) history.Outcome {
+func recordOutcome(p *history.Pending, a Answer, err error, decided func(Answer) (any, error), settle ...int) history.Outcome {
 	o, why := Outcome(a, err)
 	if err == nil && slices.Contains(settle, a.Status) {
 		o = history.Decided
@@ -126,7 +127,7 @@ func lastRead(ctx context.Context, n *Node, read func() history.Outcome) error {
 		if read() == history.Decided {
 			return nil
 		}
-		if Rest(ctx, 100*time.Millisecond); ctx.Err() != nil {
+		if !retry.Sleep(ctx, 100*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -208,7 +209,7 @@ func (a Answer) Entries() ([]Entry, error) {
 
 // doWithRetry retries a request at one node after another until it gets status 200 or 404. It is
 // meant for Setup and Finish, when no fault is active.
-func (e *Env) persistent(ctx context.Context, method, path string, body []byte) (Answer, error) {
+func (e *Env) doWithRetry(ctx context.Context, method, path string, body []byte) (Answer, error) {
 	for i := 0; ; i++ {
 		a, err := e.Nodes[i%len(e.Nodes)].Do(ctx, method, path, body)
 		if err == nil && (a.Status == http.StatusOK || a.Status == http.StatusNotFound) {
@@ -217,6 +218,6 @@ func (e *Env) persistent(ctx context.Context, method, path string, body []byte) 
 		if i >= 50 || ctx.Err() != nil {
 			return a, fmt.Errorf("%s %s: status %d %.200q, %v", method, path, a.Status, a.Body, err)
 		}
-		Rest(ctx, 100*time.Millisecond)
+		retry.Sleep(ctx, 100*time.Millisecond)
 	}
 }

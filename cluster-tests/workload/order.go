@@ -10,7 +10,7 @@ import (
 
 // appendChecker infers the order of the Append workload's transactions from the elements that they
 // appended and read. It identifies a transaction by its index in ops.
-type appendJudge struct {
+type appendChecker struct {
 	ops   []history.Op
 	found []Anomaly
 	// steps holds the steps of each transaction. For an undecided transaction, they are the steps
@@ -53,7 +53,7 @@ type listOrder struct {
 	read     bool
 }
 
-func (j *appendJudge) anomaly(kind, text string, by ...int) {
+func (j *appendChecker) anomaly(kind, text string, by ...int) {
 	var ops []history.Op
 	for _, i := range by {
 		ops = append(ops, j.ops[i])
@@ -62,7 +62,7 @@ func (j *appendJudge) anomaly(kind, text string, by ...int) {
 }
 
 // collect gathers the steps of all transactions and the writer of each element.
-func (j *appendJudge) collect() {
+func (j *appendChecker) collect() {
 	j.steps, j.reads = make([][]Step, len(j.ops)), make([][]listRead, len(j.ops))
 	for i, o := range j.ops {
 		in := o.In.(Transaction)
@@ -83,14 +83,14 @@ func (j *appendJudge) collect() {
 		}
 	}
 	for i := range j.ops {
-		j.look(i)
+		j.collectReads(i)
 	}
 }
 
 // collectReads extracts what transaction i read from other transactions. It also checks internal
 // consistency: the transaction must see its own appends, and the rest of each list must not change
 // between its reads.
-func (j *appendJudge) look(i int) {
+func (j *appendChecker) collectReads(i int) {
 	own, before := map[string][]int{}, map[string][]int{}
 	for _, s := range j.steps[i] {
 		mine := own[s.List]
@@ -123,14 +123,14 @@ func (j *appendJudge) look(i int) {
 }
 
 // consistent reports whether a transaction is guaranteed to read the newest state.
-func (j *appendJudge) consistent(i int) bool {
+func (j *appendChecker) consistent(i int) bool {
 	in := j.ops[i].In.(Transaction)
 	return in.writes() || in.Mode == consistent
 }
 
 // inferOrders takes the longest read of each list as the order of its elements, and checks that
 // every other read is a prefix of it.
-func (j *appendJudge) inferOrders() {
+func (j *appendChecker) inferOrders() {
 	for i := range j.ops {
 		if !j.happened[i] {
 			continue
@@ -164,7 +164,7 @@ func (j *appendJudge) inferOrders() {
 			if o := j.orders[s.List]; !slices.Equal(s.Seen, o.elements[:len(s.Seen)]) {
 				told[s.List] = true
 				j.anomaly("incompatible order", fmt.Sprintf("%s was seen as %v and as %v", s.List, s.Seen, o.elements), i, o.by)
-				j.judgeList(s.List, s.Seen, i)
+				j.checkList(s.List, s.Seen, i)
 			}
 		}
 	}
@@ -172,10 +172,10 @@ func (j *appendJudge) inferOrders() {
 
 // checkElements checks the elements of each list against the transactions that appended them. It
 // also determines which transactions with unknown outcomes took effect.
-func (j *appendJudge) judgeElements() {
+func (j *appendChecker) checkElements() {
 	for _, list := range slices.Sorted(maps.Keys(j.orders)) {
 		o := j.orders[list]
-		j.judgeList(list, o.elements, o.by)
+		j.checkList(list, o.elements, o.by)
 	}
 	for i := range j.ops {
 		if !j.happened[i] {
@@ -194,7 +194,7 @@ func (j *appendJudge) judgeElements() {
 }
 
 // checkList checks the elements that the transaction by read from a list.
-func (j *appendJudge) judgeList(list string, elements []int, by int) {
+func (j *appendChecker) checkList(list string, elements []int, by int) {
 	there := map[int]bool{}
 	for _, element := range elements {
 		w, ok := j.writers[element]
@@ -215,7 +215,7 @@ func (j *appendJudge) judgeList(list string, elements []int, by int) {
 // checkLosses reports elements that are missing from the last consistent read of their list. An
 // element must be present if its transaction was acknowledged before that read began, or if another
 // element of the same transaction had been seen by then.
-func (j *appendJudge) judgeLosses() {
+func (j *appendChecker) checkLosses() {
 	there := map[int]bool{}
 	for _, o := range j.orders {
 		for _, element := range o.elements {
@@ -247,7 +247,7 @@ func (j *appendJudge) judgeLosses() {
 // checkRevisions checks the reads against the revisions in the responses. Each writing transaction
 // must have its own revision, shared by all its writes, and each read must see exactly the state of
 // one revision.
-func (j *appendJudge) judgeRevisions() {
+func (j *appendChecker) checkRevisions() {
 	for i := range j.ops {
 		if !j.happened[i] {
 			continue
@@ -298,7 +298,7 @@ func (j *appendJudge) judgeRevisions() {
 
 // around returns the transactions that wrote the last element that transaction i read from a list,
 // and the element after it. Each result is -1 if there is no such transaction other than i.
-func (j *appendJudge) around(i int, read listRead) (last, next int) {
+func (j *appendChecker) around(i int, read listRead) (last, next int) {
 	writer := func(element int) int {
 		if w, ok := j.writers[element]; ok && w.by != i && w.list == read.list {
 			return w.by
@@ -317,7 +317,7 @@ func (j *appendJudge) around(i int, read listRead) (last, next int) {
 }
 
 // checkOrder builds the dependency graph and reports its cycles.
-func (j *appendJudge) judgeOrder() {
+func (j *appendChecker) checkOrder() {
 	g := newGraph(len(j.ops))
 	for _, list := range slices.Sorted(maps.Keys(j.orders)) {
 		o := j.orders[list]

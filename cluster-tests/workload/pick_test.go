@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Clients that never pause must not starve a client that does.
@@ -21,7 +22,7 @@ func TestPick_DoesNotStarveClients(t *testing.T) {
 		defer cancel()
 		e := &Env{Nodes: []*Node{{Name: "n1"}, {Name: "n2"}}}
 		var asked, most, turns atomic.Int32
-		e.each(5*atOnce, func(id int) {
+		e.each(5*maxPerNode, func(id int) {
 			r := rand.New(rand.NewPCG(1, uint64(id)))
 			for {
 				_, release, ok := e.Pick(ctx, r, e.Nodes)
@@ -35,11 +36,11 @@ func TestPick_DoesNotStarveClients(t *testing.T) {
 				release()
 				if id == 0 {
 					turns.Add(1)
-					Rest(ctx, 2*time.Millisecond)
+					retry.Sleep(ctx, 2*time.Millisecond)
 				}
 			}
 		})
-		if most.Load() != 2*atOnce {
+		if most.Load() != 2*maxPerNode {
 			t.Errorf("%d asked at once", most.Load())
 		}
 		if turns.Load() < 1000 {

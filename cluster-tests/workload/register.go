@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-db/holdfast/internal/util/retry"
+
 	"github.com/anishathalye/porcupine"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
@@ -153,17 +155,17 @@ func (g *Register) readLocally(ctx context.Context, e *Env, r *rand.Rand, id int
 	for seq := 0; ctx.Err() == nil; seq++ {
 		read := Read{Key: g.hotKey(r, max(seq%4-2, 0)), Mode: Stale, MaxStale: bounds[seq%len(bounds)]}
 		if read.MaxStale == 0 && !n.Voter && r.IntN(2) == 0 {
-			read.Mode = Copied
+			read.Mode = LearnerDefault
 		}
 		e.read(ctx, g.Name(), id, n, read)
-		Rest(ctx, 4*time.Millisecond)
+		retry.Sleep(ctx, 4*time.Millisecond)
 		e.Pause(ctx, r)
 	}
 }
 
 // Crowd sends a burst of concurrent reads to one node, in addition to the regular clients. The
 // returned function waits until all of them have finished.
-func (g *Register) Crowd(ctx context.Context, e *Env, n *Node, reads ...Read) (answered func()) {
+func (g *Register) Crowd(ctx context.Context, e *Env, n *Node, reads ...Read) (wait func()) {
 	var wg sync.WaitGroup
 	for i, read := range reads {
 		id := int(1000 + g.crowded.Add(1))
@@ -358,7 +360,7 @@ func revisionDisorder(all []access) (found []Anomaly) {
 
 // eachAfter calls check for each access a in later. The first argument is the highest-ranked access
 // in earlier that returned strictly before moment(a). If there is none, a is skipped.
-func eachAfter(earlier, later []access, judge func(highest, a access), moment func(access) time.Duration, rank func(access) uint64) {
+func eachAfter(earlier, later []access, check func(highest, a access), moment func(access) time.Duration, rank func(access) uint64) {
 	earlier, later = slices.Clone(earlier), slices.Clone(later)
 	slices.SortStableFunc(earlier, func(a, b access) int { return cmp.Compare(a.Return, b.Return) })
 	slices.SortStableFunc(later, func(a, b access) int { return cmp.Compare(moment(a), moment(b)) })
@@ -372,7 +374,7 @@ func eachAfter(earlier, later []access, judge func(highest, a access), moment fu
 			next++
 		}
 		if highest != nil {
-			judge(*highest, a)
+			check(*highest, a)
 		}
 	}
 }
@@ -463,7 +465,7 @@ func goingBack(all []access) (found []Anomaly) {
 	byNode := map[string][]access{}
 	for _, a := range all {
 		if a.kind == readOp {
-			byNode[a.Teller()] = append(byNode[a.Teller()], a)
+			byNode[a.Incarnation()] = append(byNode[a.Incarnation()], a)
 		}
 	}
 	for _, reads := range byNode {
@@ -483,7 +485,7 @@ func olderThan(all []access, kind string, age func(access) (time.Duration, bool)
 	for _, a := range all {
 		if a.changed() {
 			changes = append(changes, a)
-		} else if _, judged := age(a); a.kind == readOp && judged {
+		} else if _, checked := age(a); a.kind == readOp && checked {
 			reads = append(reads, a)
 		}
 	}

@@ -74,7 +74,7 @@ func unsure(o history.Op) history.Op {
 }
 
 // numbered turns ops into a history in which each has its own client.
-func numbered(ops []history.Op) made {
+func numbered(ops []history.Op) testHistory {
 	for i := range ops {
 		ops[i].ID, ops[i].Client = i, i
 	}
@@ -236,7 +236,7 @@ func TestRegisterCheck_FindsEachAnomaly(t *testing.T) {
 			wrote("k", "a", 0, 10, 6), wrote("j", "b", 20, 30, 5),
 		}, []string{"revision goes back"}},
 	} {
-		t.Run(c.name, func(t *testing.T) { condemns(t, NewRegister(), numbered(c.ops), c.kinds...) })
+		t.Run(c.name, func(t *testing.T) { wantAnomalies(t, NewRegister(), numbered(c.ops), c.kinds...) })
 	}
 }
 
@@ -269,6 +269,6 @@ func TestRegisterCheck_HandlesLongHistories(t *testing.T) {
 		}
 	}
 	began := time.Now()
-	condemns(t, NewRegister(), numbered(ops))
+	wantAnomalies(t, NewRegister(), numbered(ops))
 	t.Logf("%d operations judged in %v", len(ops), time.Since(began))
 }

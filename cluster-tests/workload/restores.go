@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Restores is a workload that saves and restores snapshot files while clients write and read. Each
@@ -37,8 +38,8 @@ import (
 //
 // A restore overwrites the keys of other workloads, so this workload must run alone.
 type Restores struct {
-	mu       sync.Mutex
-	archives [][]byte // guarded by mu
+	mu        sync.Mutex
+	snapshots [][]byte // guarded by mu
 	// one is a semaphore that allows one restore at a time, because the checker could not order
 	// concurrent restores. Setup creates it so that it belongs to the clients' synctest bubble.
 	// Waiting on a channel from outside the bubble would stop virtual time.
@@ -58,7 +59,7 @@ func (*Restores) Alone() bool { return true }
 const quietKey = "restores/quiet"
 
 // KeyPair is the value and revision of a pair of keys. It is also the Op.In of a write.
-type Both struct {
+type KeyPair struct {
 	Pair   string
 	Value  string
 	Modify uint64
@@ -66,22 +67,22 @@ type Both struct {
 
 // PairsView is the state of all pairs at one revision. Torn, if not empty, describes a pair whose
 // two keys disagree.
-type Picture struct {
+type PairsView struct {
 	Applied uint64
-	Pairs   map[string]Both
+	Pairs   map[string]KeyPair
 	Torn    string
 }
 
 // SavedSnapshot is the Op.Out of "save": the number of a snapshot file and its contents.
-type Archived struct {
+type SavedSnapshot struct {
 	Number int
-	Picture
+	PairsView
 }
 
 // Setup implements Workload.
 func (w *Restores) Setup(ctx context.Context, e *Env) error {
 	w.one = make(chan struct{}, 1)
-	_, err := e.persistent(ctx, http.MethodPut, Key(quietKey), []byte("quiet"))
+	_, err := e.doWithRetry(ctx, http.MethodPut, Key(quietKey), []byte("quiet"))
 	return err
 }
 
@@ -106,7 +107,7 @@ func (w *Restores) Clients(ctx context.Context, e *Env) {
 func (w *Restores) restorer(ctx context.Context, e *Env, r *rand.Rand, id int) {
 	for ctx.Err() == nil {
 		w.save(ctx, e, e.Nodes[r.IntN(len(e.Nodes))], id, r.IntN(3) == 0)
-		Rest(ctx, time.Duration(r.Int64N(int64(30*max(e.Think, 10*time.Millisecond)))))
+		retry.Sleep(ctx, time.Duration(r.Int64N(int64(30*max(e.Think, 10*time.Millisecond)))))
 		if n := w.saved(); n > 0 && r.IntN(2) == 0 && ctx.Err() == nil {
 			w.restore(ctx, e, e.Nodes[r.IntN(len(e.Nodes))], id, max(0, n-1-r.IntN(3)))
 		}
@@ -117,33 +118,33 @@ func (w *Restores) restorer(ctx context.Context, e *Env, r *rand.Rand, id int) {
 func (w *Restores) saved() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.archives)
+	return len(w.snapshots)
 }
 
 // Snapshotter saves and restores snapshot files as an additional client of the workload. Faults
 // must use it while the workload runs, because the checker has to know about every restore.
-type Archivist struct {
+type Snapshotter struct {
 	w *Restores
 	e *Env
 }
 
 // Snapshotter returns a Snapshotter that records its requests in e's history.
-func (w *Restores) Archivist(e *Env) *Archivist { return &Archivist{w, e} }
+func (w *Restores) Snapshotter(e *Env) *Snapshotter { return &Snapshotter{w, e} }
 
 // Save returns a snapshot file of the current state, taken through the node n.
-func (a *Archivist) Save(ctx context.Context, n *Node) ([]byte, error) {
+func (a *Snapshotter) Save(ctx context.Context, n *Node) ([]byte, error) {
 	if a.w.save(ctx, a.e, n, a.id(), false) != history.Decided {
 		return nil, fmt.Errorf("%s made no archive", n.Name)
 	}
 	a.w.mu.Lock()
 	defer a.w.mu.Unlock()
-	return a.w.archives[len(a.w.archives)-1], nil
+	return a.w.snapshots[len(a.w.snapshots)-1], nil
 }
 
 // Restore restores a snapshot file returned by Save, through the node n.
-func (a *Archivist) Restore(ctx context.Context, n *Node, archive []byte) error {
+func (a *Snapshotter) Restore(ctx context.Context, n *Node, snapshot []byte) error {
 	a.w.mu.Lock()
-	number := slices.IndexFunc(a.w.archives, func(o []byte) bool { return bytes.Equal(o, archive) })
+	number := slices.IndexFunc(a.w.snapshots, func(o []byte) bool { return bytes.Equal(o, snapshot) })
 	a.w.mu.Unlock()
 	if _, ok := a.w.restore(ctx, a.e, n, a.id(), number); !ok {
 		return fmt.Errorf("%s did not say that it restored", n.Name)
@@ -152,7 +153,7 @@ func (a *Archivist) Restore(ctx context.Context, n *Node, archive []byte) error 
 }
 
 // id returns a client ID that none of the workload's own clients use.
-func (a *Archivist) id() int { return a.e.Clients + 1 }
+func (a *Snapshotter) id() int { return a.e.Clients + 1 }
 
 // halves returns the two keys of a pair.
 func halves(pair string) [2]string {
@@ -160,14 +161,14 @@ func halves(pair string) [2]string {
 }
 
 func (w *Restores) write(ctx context.Context, e *Env, n *Node, client int, value string) history.Outcome {
-	in := Both{Pair: fmt.Sprint(client), Value: value}
+	in := KeyPair{Pair: fmt.Sprint(client), Value: value}
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "write", In: in})
 	var ops []txnOp
 	for _, key := range halves(in.Pair) {
 		ops = append(ops, txnOp{Verb: "set", Key: key, Value: []byte(value)})
 	}
 	a, err := n.txn(ctx, byDefault, ops)
-	return ended(p, a, err, func(a Answer) (any, error) { return a.Index() })
+	return recordOutcome(p, a, err, func(a Answer) (any, error) { return a.Index() })
 }
 
 func (w *Restores) read(ctx context.Context, e *Env, n *Node, client int, mode string, from uint64) history.Outcome {
@@ -182,26 +183,26 @@ func (w *Restores) read(ctx context.Context, e *Env, n *Node, client int, mode s
 	}
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "read", In: mode})
 	a, err := n.Do(ctx, http.MethodGet, path, nil)
-	return ended(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Answer) (any, error) {
 		applied, err := a.Applied()
 		if err != nil {
 			return nil, err
 		}
 		entries, err := a.Entries()
-		return picture(applied, entries), err
+		return pairsView(applied, entries), err
 	}, http.StatusNotFound)
 }
 
 // pairsView groups entries into pairs, and notes any pair whose keys disagree.
-func picture(applied uint64, entries []Entry) Picture {
-	p := Picture{Applied: applied, Pairs: map[string]Both{}}
+func pairsView(applied uint64, entries []Entry) PairsView {
+	p := PairsView{Applied: applied, Pairs: map[string]KeyPair{}}
 	found := map[string]int{}
 	for _, e := range entries {
 		pair, half, ok := strings.Cut(strings.TrimPrefix(e.Key, "restores/"), "/")
 		if !ok || half != "a" && half != "b" {
 			continue
 		}
-		here := Both{pair, string(e.Value), e.ModifyIndex}
+		here := KeyPair{pair, string(e.Value), e.ModifyIndex}
 		if other, ok := p.Pairs[pair]; ok && other != here {
 			p.Torn = fmt.Sprintf("one half of pair %s is %+v, the other %+v", pair, other, here)
 		}
@@ -224,7 +225,7 @@ func (w *Restores) save(ctx context.Context, e *Env, n *Node, client int, local 
 	}
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "save", In: path})
 	a, err := n.Do(ctx, http.MethodGet, path, nil)
-	return ended(p, a, err, func(a Answer) (any, error) {
+	return recordOutcome(p, a, err, func(a Answer) (any, error) {
 		index, err := a.Index()
 		if err != nil {
 			return nil, err
@@ -235,8 +236,8 @@ func (w *Restores) save(ctx context.Context, e *Env, n *Node, client int, local 
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.archives = append(w.archives, a.Body)
-		return Archived{len(w.archives) - 1, picture(index, entries)}, nil
+		w.snapshots = append(w.snapshots, a.Body)
+		return SavedSnapshot{len(w.snapshots) - 1, pairsView(index, entries)}, nil
 	})
 }
 
@@ -250,13 +251,13 @@ func (w *Restores) restore(ctx context.Context, e *Env, n *Node, client, number 
 		return 0, false
 	}
 	w.mu.Lock()
-	archive := w.archives[number]
+	snapshot := w.snapshots[number]
 	w.mu.Unlock()
 	p := e.History.Call(history.Op{Workload: w.Name(), Client: client, Node: n.Name, Name: "restore", In: number})
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*Patience)
 	defer cancel()
-	a, err := n.Ask(ctx, http.MethodPut, "/v1/snapshot", archive)
-	ok = ended(p, a, err, func(a Answer) (_ any, err error) {
+	a, err := n.Ask(ctx, http.MethodPut, "/v1/snapshot", snapshot)
+	ok = recordOutcome(p, a, err, func(a Answer) (_ any, err error) {
 		index, err = a.Index()
 		return index, err
 	}) == history.Decided
@@ -266,7 +267,7 @@ func (w *Restores) restore(ctx context.Context, e *Env, n *Node, client, number 
 // Finish implements Workload. It restores a snapshot while a blocking query waits at each node. It
 // then reads at each node, writes each pair, and reads again.
 func (w *Restores) Finish(ctx context.Context, e *Env) error {
-	w.save(ctx, e, e.Nodes[0], teller, false)
+	w.save(ctx, e, e.Nodes[0], finalClient, false)
 	if w.saved() == 0 {
 		return errors.New("no archive could be made")
 	}
@@ -278,18 +279,18 @@ func (w *Restores) Finish(ctx context.Context, e *Env) error {
 		for range cap(began) {
 			<-began
 		}
-		Rest(ctx, 500*time.Millisecond) // give the queries time to be sent
+		retry.Sleep(ctx, 500*time.Millisecond) // give the queries time to be sent
 		for i, ok := 0, false; i < 20 && !ok; i++ {
-			restored, ok = w.restore(ctx, e, e.Nodes[i%len(e.Nodes)], teller, w.saved()-1)
+			restored, ok = w.restore(ctx, e, e.Nodes[i%len(e.Nodes)], finalClient, w.saved()-1)
 		}
 	}()
 	e.each(len(e.Nodes), func(i int) {
 		n := e.Nodes[i]
 		a, err := n.Do(ctx, http.MethodGet, Key(quietKey)+"?"+stale, nil)
 		index, _ := a.Index()
-		p := e.History.Call(history.Op{Workload: w.Name(), Client: teller + 1 + i, Node: n.Name, Name: "wait", In: index})
+		p := e.History.Call(history.Op{Workload: w.Name(), Client: finalClient + 1 + i, Node: n.Name, Name: "wait", In: index})
 		began <- struct{}{}
-		limited, cancel := context.WithTimeout(ctx, 4*overtime)
+		limited, cancel := context.WithTimeout(ctx, 4*expirySlack)
 		defer cancel()
 		if err == nil {
 			_, err = n.Ask(limited, http.MethodGet, fmt.Sprintf("%s?%s&index=%d&wait=10m", Key(quietKey), stale, index), nil)
@@ -301,21 +302,21 @@ func (w *Restores) Finish(ctx context.Context, e *Env) error {
 		return errors.New("the last restore was not acknowledged")
 	}
 	for _, n := range e.Nodes {
-		w.read(ctx, e, n, teller, stale, restored)
+		w.read(ctx, e, n, finalClient, stale, restored)
 	}
 	for id := range e.Clients {
 		w.write(ctx, e, e.Nodes[id%len(e.Nodes)], id, fmt.Sprintf("%d.%s", id, last))
 	}
 	for _, n := range e.Nodes {
-		w.read(ctx, e, n, teller, consistent, 0)
+		w.read(ctx, e, n, finalClient, consistent, 0)
 	}
 	return nil
 }
 
 // unpack returns the keys and the revision of a snapshot file. It parses the file independently of
 // package store, following the format that is documented there.
-func unpack(archive []byte) (entries []Entry, revision uint64, err error) {
-	zip, err := gzip.NewReader(bytes.NewReader(archive))
+func unpack(snapshot []byte) (entries []Entry, revision uint64, err error) {
+	zip, err := gzip.NewReader(bytes.NewReader(snapshot))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -394,16 +395,16 @@ func unpackEntry(body []byte) (e Entry, err error) {
 // Check implements Workload.
 func (*Restores) Check(ops []history.Op) []Anomaly {
 	found := broken(ops)
-	j := &restoreJudge{archives: map[int]Picture{}, writes: map[string]history.Op{}, acknowledged: map[string][]Both{}}
-	var acknowledged front
-	nodes := map[string]*front{}
+	j := &restoreChecker{snapshots: map[int]PairsView{}, writes: map[string]history.Op{}, acknowledged: map[string][]KeyPair{}}
+	var acknowledged watermark
+	nodes := map[string]*watermark{}
 	for _, o := range ops {
 		index, decided := o.Out.(uint64)
 		if decided {
 			acknowledged.add(o.Return, index)
 		}
 		switch in := o.In.(type) {
-		case Both:
+		case KeyPair:
 			j.writes[in.Value] = o
 			if !slices.Contains(j.pairs, in.Pair) {
 				j.pairs = append(j.pairs, in.Pair)
@@ -417,22 +418,22 @@ func (*Restores) Check(ops []history.Op) []Anomaly {
 				j.restores = append(j.restores, o)
 			}
 		}
-		if a, ok := o.Out.(Archived); ok {
-			j.archives[a.Number] = a.Picture
+		if a, ok := o.Out.(SavedSnapshot); ok {
+			j.snapshots[a.Number] = a.PairsView
 		}
-		if p, ok := o.Out.(Picture); ok {
-			if nodes[o.Teller()] == nil {
-				nodes[o.Teller()] = &front{}
+		if p, ok := o.Out.(PairsView); ok {
+			if nodes[o.Incarnation()] == nil {
+				nodes[o.Incarnation()] = &watermark{}
 			}
-			nodes[o.Teller()].add(o.Return, p.Applied)
+			nodes[o.Incarnation()].add(o.Return, p.Applied)
 		}
 	}
-	acknowledged.settle()
+	acknowledged.prepare()
 	for _, all := range j.acknowledged {
-		slices.SortFunc(all, func(a, b Both) int { return cmp.Compare(a.Modify, b.Modify) })
+		slices.SortFunc(all, func(a, b KeyPair) int { return cmp.Compare(a.Modify, b.Modify) })
 	}
 	for _, f := range nodes {
-		f.settle()
+		f.prepare()
 	}
 	for _, o := range ops {
 		if index, ok := o.Out.(uint64); ok {
@@ -443,9 +444,9 @@ func (*Restores) Check(ops []history.Op) []Anomaly {
 		if o.Name == "wait" && o.Out == false {
 			found = append(found, anomaly("not woken", "it waited, and a restore did not wake it", o))
 		}
-		p, ok := o.Out.(Picture)
-		if a, archived := o.Out.(Archived); archived {
-			p, ok = a.Picture, true
+		p, ok := o.Out.(PairsView)
+		if a, isSnapshot := o.Out.(SavedSnapshot); isSnapshot {
+			p, ok = a.PairsView, true
 		}
 		if !ok {
 			continue
@@ -457,7 +458,7 @@ func (*Restores) Check(ops []history.Op) []Anomaly {
 		case byDefault:
 			must, _ = acknowledged.before(o.Call - leaderLease)
 		}
-		if f := nodes[o.Teller()]; f != nil {
+		if f := nodes[o.Incarnation()]; f != nil {
 			if before, _ := f.before(o.Call); p.Applied < before {
 				found = append(found, anomaly("node goes back", fmt.Sprintf("the node had answered with revision %d", before), o))
 			}
@@ -468,33 +469,33 @@ func (*Restores) Check(ops []history.Op) []Anomaly {
 		case p.Applied < must:
 			found = append(found, anomaly("read of the past", fmt.Sprintf("index %d was acknowledged before", must), o))
 		default:
-			found = append(found, j.picture(o, p)...)
+			found = append(found, j.checkView(o, p)...)
 		}
 	}
 	return found
 }
 
 // restoreChecker holds the writes, snapshots and restores of a history.
-type restoreJudge struct {
-	archives     map[int]Picture
+type restoreChecker struct {
+	snapshots    map[int]PairsView
 	writes       map[string]history.Op // by value
-	acknowledged map[string][]Both     // by pair, sorted by revision
+	acknowledged map[string][]KeyPair  // by pair, sorted by revision
 	pairs        []string
 	restores     []history.Op // in order, without the rejected ones
 }
 
 // checkView checks that every pair in a view has the value that it had at the view's revision.
-func (j *restoreJudge) picture(o history.Op, p Picture) (found []Anomaly) {
+func (j *restoreChecker) checkView(o history.Op, p PairsView) (found []Anomaly) {
 	// base is the snapshot of the last restore before the view, and began is the revision of that
 	// restore. others lists the later restores whose outcome is unknown.
 	var began uint64
-	var base Picture
+	var base PairsView
 	var others []history.Op
 	for _, r := range j.restores {
 		index, known := r.Out.(uint64)
 		switch {
 		case known && index <= p.Applied:
-			began, base, others = index, j.archives[r.In.(int)], nil
+			began, base, others = index, j.snapshots[r.In.(int)], nil
 		case known: // after the view
 		case r.Call < o.Return:
 			others = append(others, r)
@@ -502,7 +503,7 @@ func (j *restoreJudge) picture(o history.Op, p Picture) (found []Anomaly) {
 	}
 	for _, pair := range j.pairs {
 		got, there := p.Pairs[pair]
-		var newest Both // the last acknowledged write since the restore
+		var newest KeyPair // the last acknowledged write since the restore
 		all := j.acknowledged[pair]
 		if n := sort.Search(len(all), func(i int) bool { return all[i].Modify > p.Applied }); n > 0 && all[n-1].Modify > began {
 			newest = all[n-1]
@@ -523,7 +524,7 @@ func (j *restoreJudge) picture(o history.Op, p Picture) (found []Anomaly) {
 		}
 		excused := false
 		for _, r := range others {
-			excused = excused || got == j.archives[r.In.(int)].Pairs[pair]
+			excused = excused || got == j.snapshots[r.In.(int)].Pairs[pair]
 		}
 		if !excused {
 			found = append(found, anomaly("not the state it says", fmt.Sprintf("pair %s is %+v and was %+v at revision %d, restored at %d", pair, got, want, p.Applied, began), o))

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Semaphores is a workload that follows Consul's semaphore recipe. Each contender locks its own key
@@ -20,7 +21,7 @@ import (
 // the limit. A client holds a seat from the compare-and-set that added it until it removes itself
 // or its contender key is unlocked. It also checks that no successful compare-and-set was based on
 // an outdated list, and the session guarantees listed in sessions.go.
-type Semaphores struct{ leasing }
+type Semaphores struct{ sessionWorkload }
 
 // NewSemaphores returns a new Semaphores workload.
 func NewSemaphores() *Semaphores { return &Semaphores{} }
@@ -61,7 +62,7 @@ func (w *Semaphores) Clients(ctx context.Context, e *Env) {
 // contend takes and gives up a seat a few times, and then destroys the session or lets it expire.
 func (h *holder) contend(ctx context.Context) {
 	dir := fmt.Sprintf("semaphores/%d/", h.r.IntN(semaphores))
-	if !h.grab(ctx, "acquire", Grab{dir + h.session, h.session, h.value("contender")}).OK {
+	if !h.grab(ctx, "acquire", LockRequest{dir + h.session, h.session, h.value("contender")}).OK {
 		return
 	}
 	for range 1 + h.r.IntN(3) {
@@ -94,14 +95,14 @@ func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 	for ; ctx.Err() == nil && h.keep(ctx); h.e.Pause(ctx, h.r) {
 		list, ok := h.list(ctx, dir)
 		if !ok {
-			Rest(ctx, h.TTL/50)
+			retry.Sleep(ctx, h.TTL/50)
 			continue
 		}
 		list.Limit, list.Writer, list.Session, list.In = seats, h.value(""), h.session, in
 		delete(list.Holders, h.session)
 		if in {
 			if len(list.Holders) >= seats {
-				Rest(ctx, h.TTL/50)
+				retry.Sleep(ctx, h.TTL/50)
 				continue
 			}
 			list.Holders[h.session] = true
@@ -112,10 +113,10 @@ func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 			panic(err) // strings and numbers always marshal
 		}
 		h.ask(ctx, "swap", s, http.MethodPut, Key(s.Key)+fmt.Sprintf("?cas=%d", s.Based), body, func(p *history.Pending, a Answer, err error) {
-			ended(p, a, err, func(a Answer) (any, error) {
+			recordOutcome(p, a, err, func(a Answer) (any, error) {
 				done = a.True()
 				index, err := a.Index()
-				return Got{OK: done, Index: index}, err
+				return LockResult{OK: done, Index: index}, err
 			})
 		})
 		if done {
@@ -128,7 +129,7 @@ func (h *holder) swap(ctx context.Context, dir string, in bool) (done bool) {
 // list reads the list of holders, and drops those whose contender key is not locked.
 func (h *holder) list(ctx context.Context, dir string) (s Seats, ok bool) {
 	h.ask(ctx, "list", dir, http.MethodGet, Key(dir)+"?recurse&consistent", nil, func(p *history.Pending, a Answer, err error) {
-		ended(p, a, err, func(a Answer) (any, error) {
+		recordOutcome(p, a, err, func(a Answer) (any, error) {
 			entries, err := a.Entries()
 			if err != nil {
 				return nil, err
@@ -163,20 +164,20 @@ func (w *Semaphores) Finish(ctx context.Context, e *Env) error {
 	if err := e.awaitExpiry(ctx, w.Name(), w.ttl); err != nil {
 		return err
 	}
-	h, ok := e.lessee(w.Name(), teller).hold(ctx, Session{TTL: w.ttl, Behavior: "delete"})
+	h, ok := e.sessionClient(w.Name(), finalClient).hold(ctx, Session{TTL: w.ttl, Behavior: "delete"})
 	if !ok {
 		return fmt.Errorf("no session")
 	}
 	for i := range semaphores {
 		dir := fmt.Sprintf("semaphores/%d/", i)
-		limited, cancel := context.WithTimeout(ctx, w.ttl+overtime)
-		in := h.grab(ctx, "acquire", Grab{dir + h.session, h.session, h.value("contender")}).OK && h.swap(limited, dir, true)
+		limited, cancel := context.WithTimeout(ctx, w.ttl+expirySlack)
+		in := h.grab(ctx, "acquire", LockRequest{dir + h.session, h.session, h.value("contender")}).OK && h.swap(limited, dir, true)
 		cancel()
-		p := e.History.Call(history.Op{Workload: w.Name(), Client: teller + 1, Node: e.Nodes[0].Name, Name: "free", In: dir})
+		p := e.History.Call(history.Op{Workload: w.Name(), Client: finalClient + 1, Node: e.Nodes[0].Name, Name: "free", In: dir})
 		p.Decided(in)
 	}
 	h.destroy(ctx, h.session)
-	return e.tellAll(ctx, w.Name())
+	return e.readAllLogs(ctx, w.Name())
 }
 
 // Check implements Workload.
@@ -190,7 +191,7 @@ func (w *Semaphores) Check(ops []history.Op) []Anomaly {
 	there := map[string]uint64{}         // index of each swap in the log
 	in := map[string]map[string]uint64{} // by semaphore and session, the index at which the seat was taken
 	modified := map[string]uint64{}      // last index of each semaphore's list
-	l, ok, found := judgeHolders(ops, func(t *tenure, c Change) {
+	l, ok, found := checkHolders(ops, func(t *lockChecker, c Change) {
 		dir, name, _ := strings.Cut(strings.TrimPrefix(c.KV.Key, "semaphores/"), "/")
 		if in[dir] == nil {
 			in[dir] = map[string]uint64{}
@@ -206,7 +207,7 @@ func (w *Semaphores) Check(ops []history.Op) []Anomaly {
 	}
 	for _, o := range ops {
 		if s, ok := o.In.(Swap); ok {
-			if got, ok := o.Out.(Got); ok && got.Index >= l.From &&
+			if got, ok := o.Out.(LockResult); ok && got.Index >= l.From &&
 				(got.OK && there[s.Writer] != got.Index || !got.OK && there[s.Writer] > 0) {
 				found = append(found, anomaly("acknowledged but not so", fmt.Sprintf("the log has it at index %d", there[s.Writer]), o))
 			}
@@ -220,7 +221,7 @@ func (w *Semaphores) Check(ops []history.Op) []Anomaly {
 
 // swapped checks a change to a list of holders. in maps the sessions that hold a seat to the index
 // at which they took it, and is updated.
-func (t *tenure) swapped(c Change, dir string, swaps map[string]history.Op, in, modified, there map[string]uint64) {
+func (t *lockChecker) swapped(c Change, dir string, swaps map[string]history.Op, in, modified, there map[string]uint64) {
 	var s Seats
 	o, ok := history.Op{}, json.Unmarshal(c.KV.Value, &s) == nil
 	if ok {

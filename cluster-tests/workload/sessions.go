@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // The Locks and Semaphores workloads both use sessions. They record these requests:
@@ -36,33 +37,33 @@ type Session struct {
 
 // sessionWorkload is embedded in the workloads that use sessions. ttl is the shortest TTL that the
 // cluster allows.
-type leasing struct{ ttl time.Duration }
+type sessionWorkload struct{ ttl time.Duration }
 
 // Setup implements Workload.
-func (w *leasing) Setup(ctx context.Context, e *Env) (err error) {
+func (w *sessionWorkload) Setup(ctx context.Context, e *Env) (err error) {
 	w.ttl, err = e.shortestTTL(ctx)
 	return err
 }
 
 // CreatedSession is the ID of a new session and the index at which it was created.
-type Opened struct {
+type CreatedSession struct {
 	ID    string
 	Index uint64
 }
 
 // LockRequest acquires or releases a lock. Either way it writes a unique value.
-type Grab struct{ Key, Session, Value string }
+type LockRequest struct{ Key, Session, Value string }
 
 // LockResult is the result of a LockRequest. If OK is false the request was rejected, and Gone says
 // whether that was because the session does not exist. Lock is the LockIndex, or 0 if the response
 // does not contain it.
-type Got struct {
+type LockResult struct {
 	OK, Gone    bool
 	Index, Lock uint64
 }
 
 // sessionClient is a client that uses sessions.
-type lessee struct {
+type sessionClient struct {
 	e    *Env
 	r    *rand.Rand
 	name string // name of the workload
@@ -71,13 +72,13 @@ type lessee struct {
 }
 
 // sessionClient returns the client with the given ID for a workload.
-func (e *Env) lessee(workload string, id int) *lessee {
-	return &lessee{e: e, r: e.Rand(workload, id), name: workload, id: id}
+func (e *Env) sessionClient(workload string, id int) *sessionClient {
+	return &sessionClient{e: e, r: e.Rand(workload, id), name: workload, id: id}
 }
 
 // ask sends a request to a node chosen by Env.Pick, and passes the result to record. It returns
 // false if ctx is done before a node is available.
-func (c *lessee) ask(ctx context.Context, name string, in any, method, path string, body []byte, record func(*history.Pending, Answer, error)) (ok bool) {
+func (c *sessionClient) ask(ctx context.Context, name string, in any, method, path string, body []byte, record func(*history.Pending, Answer, error)) (ok bool) {
 	n, release, ok := c.e.Pick(ctx, c.r, c.e.Nodes)
 	if !ok {
 		return false
@@ -90,17 +91,17 @@ func (c *lessee) ask(ctx context.Context, name string, in any, method, path stri
 }
 
 // value returns a unique value.
-func (c *lessee) value(what string) string {
+func (c *sessionClient) value(what string) string {
 	c.made++
 	return fmt.Sprintf("%s %d.%d", what, c.id, c.made)
 }
 
 // open creates a session. ok is false if the client did not get a session ID.
-func (c *lessee) open(ctx context.Context, s Session) (id string, ok bool) {
+func (c *sessionClient) open(ctx context.Context, s Session) (id string, ok bool) {
 	body := fmt.Appendf(nil, `{"Name":%q,"TTL":%q,"LockDelay":%q,"Behavior":%q}`, c.name, s.TTL, s.LockDelay, s.Behavior)
 	c.ask(ctx, "session", s, http.MethodPut, "/v1/session/create", body, func(p *history.Pending, a Answer, err error) {
-		ended(p, a, err, func(a Answer) (any, error) {
-			var made Opened
+		recordOutcome(p, a, err, func(a Answer) (any, error) {
+			var made CreatedSession
 			if err := json.Unmarshal(a.Body, &made); err != nil || made.ID == "" {
 				return nil, fmt.Errorf("session %.100q, %v", a.Body, err)
 			}
@@ -113,15 +114,15 @@ func (c *lessee) open(ctx context.Context, s Session) (id string, ok bool) {
 }
 
 // hold creates a session and returns a holder for it.
-func (c *lessee) hold(ctx context.Context, s Session) (h *holder, ok bool) {
+func (c *sessionClient) hold(ctx context.Context, s Session) (h *holder, ok bool) {
 	id, ok := c.open(ctx, s)
-	return &holder{lessee: c, Session: s, session: id, renewed: c.e.History.Now()}, ok
+	return &holder{sessionClient: c, Session: s, session: id, renewed: c.e.History.Now()}, ok
 }
 
 // renew renews a session. gone is true if the session no longer exists.
-func (c *lessee) renew(ctx context.Context, id string) (gone bool) {
+func (c *sessionClient) renew(ctx context.Context, id string) (gone bool) {
 	c.ask(ctx, "renew", id, http.MethodPut, "/v1/session/renew/"+id, nil, func(p *history.Pending, a Answer, err error) {
-		ended(p, a, err, func(a Answer) (any, error) {
+		recordOutcome(p, a, err, func(a Answer) (any, error) {
 			gone = a.Status == http.StatusNotFound
 			return !gone, nil
 		}, http.StatusNotFound)
@@ -129,21 +130,21 @@ func (c *lessee) renew(ctx context.Context, id string) (gone bool) {
 	return gone
 }
 
-func (c *lessee) destroy(ctx context.Context, id string) {
+func (c *sessionClient) destroy(ctx context.Context, id string) {
 	c.ask(ctx, "destroy", id, http.MethodPut, "/v1/session/destroy/"+id, nil, func(p *history.Pending, a Answer, err error) {
-		ended(p, a, err, func(a Answer) (any, error) { return a.Index() })
+		recordOutcome(p, a, err, func(a Answer) (any, error) { return a.Index() })
 	})
 }
 
 // grab acquires or releases a lock. name is "acquire" or "release".
-func (c *lessee) grab(ctx context.Context, name string, g Grab) (got Got) {
+func (c *sessionClient) grab(ctx context.Context, name string, g LockRequest) (got LockResult) {
 	c.ask(ctx, name, g, http.MethodPut, Key(g.Key)+"?"+name+"="+g.Session, []byte(g.Value), func(p *history.Pending, a Answer, err error) {
 		if err == nil && a.Status == http.StatusInternalServerError && strings.HasPrefix(string(a.Body), "invalid session") {
 			got.Gone = true
 			p.Decided(got)
 			return
 		}
-		ended(p, a, err, func(a Answer) (any, error) {
+		recordOutcome(p, a, err, func(a Answer) (any, error) {
 			got.OK = a.True()
 			var err error
 			got.Index, err = a.Index()
@@ -155,7 +156,7 @@ func (c *lessee) grab(ctx context.Context, name string, g Grab) (got Got) {
 
 // holder is a client with a session.
 type holder struct {
-	*lessee
+	*sessionClient
 	Session
 	session string
 	renewed time.Duration
@@ -175,7 +176,7 @@ func (h *holder) keep(ctx context.Context) bool {
 // draw, and calls live with it.
 func (e *Env) holders(ctx context.Context, workload string, n int, draw func(*rand.Rand) Session, live func(*holder, context.Context)) {
 	e.each(n, func(id int) {
-		c := e.lessee(workload, id)
+		c := e.sessionClient(workload, id)
 		for ctx.Err() == nil {
 			if h, ok := c.hold(ctx, draw(c.r)); ok {
 				live(h, ctx)
@@ -187,7 +188,7 @@ func (e *Env) holders(ctx context.Context, workload string, n int, draw func(*ra
 
 // shortestTTL returns the shortest session TTL that the cluster allows.
 func (e *Env) shortestTTL(ctx context.Context) (time.Duration, error) {
-	a, err := e.persistent(ctx, http.MethodGet, "/v1/agent/self", nil)
+	a, err := e.doWithRetry(ctx, http.MethodGet, "/v1/agent/self", nil)
 	if err != nil {
 		return 0, err
 	}
@@ -205,14 +206,14 @@ func (e *Env) shortestTTL(ctx context.Context) (time.Duration, error) {
 
 // expirySlack is how long a session may outlive twice its TTL in a healthy cluster. It allows for
 // one more leader change.
-const overtime = 15 * time.Second
+const expirySlack = 15 * time.Second
 
 // awaitExpiry waits until all sessions of a workload have expired, or until they should have. It
 // records the sessions that remain.
 func (e *Env) awaitExpiry(ctx context.Context, workload string, ttl time.Duration) error {
-	p := e.History.Call(history.Op{Workload: workload, Client: teller, Node: e.Nodes[0].Name, Name: "left"})
+	p := e.History.Call(history.Op{Workload: workload, Client: finalClient, Node: e.Nodes[0].Name, Name: "left"})
 	for {
-		a, err := e.persistent(ctx, http.MethodGet, "/v1/session/list?consistent", nil)
+		a, err := e.doWithRetry(ctx, http.MethodGet, "/v1/session/list?consistent", nil)
 		var all []struct{ ID, Name string }
 		if err == nil {
 			err = json.Unmarshal(a.Body, &all)
@@ -227,11 +228,11 @@ func (e *Env) awaitExpiry(ctx context.Context, workload string, ttl time.Duratio
 				left = append(left, s.ID)
 			}
 		}
-		if len(left) == 0 || e.History.Now()-p.Called() > 4*ttl+overtime {
+		if len(left) == 0 || e.History.Now()-p.Called() > 4*ttl+expirySlack {
 			p.Decided(left)
 			return nil
 		}
-		Rest(ctx, ttl/20)
+		retry.Sleep(ctx, ttl/20)
 	}
 }
 
@@ -254,7 +255,7 @@ type lease struct {
 func leases(ops []history.Op) map[string]*lease {
 	all := map[string]*lease{}
 	for _, o := range ops {
-		if made, ok := o.Out.(Opened); ok {
+		if made, ok := o.Out.(CreatedSession); ok {
 			all[made.ID] = &lease{id: made.ID, Session: o.In.(Session), opened: o, renewed: []history.Op{o}, destroyed: history.Never}
 		}
 	}
@@ -285,7 +286,7 @@ func (l *lease) mayEnd(before time.Duration) (at time.Duration, by history.Op) {
 
 // checkLeases checks the observed ends of sessions against their TTLs. clock gives the times of the
 // ends that appear in the log.
-func judgeLeases(ops []history.Op, all map[string]*lease, clock *clockwork) (found []Anomaly) {
+func checkLeases(ops []history.Op, all map[string]*lease, clock *indexTimes) (found []Anomaly) {
 	// gone checks a session that the request o shows to have ended by the time at.
 	gone := func(id string, at time.Duration, o history.Op) {
 		l := all[id]
@@ -310,9 +311,9 @@ func judgeLeases(ops []history.Op, all map[string]*lease, clock *clockwork) (fou
 			if o.Name == "renew" && !out {
 				gone(o.In.(string), o.Return, o)
 			}
-		case Got:
+		case LockResult:
 			if out.Gone {
-				gone(o.In.(Grab).Session, o.Return, o)
+				gone(o.In.(LockRequest).Session, o.Return, o)
 			}
 		case []string:
 			for _, id := range out {
@@ -326,7 +327,7 @@ func judgeLeases(ops []history.Op, all map[string]*lease, clock *clockwork) (fou
 		}
 	}
 	for _, o := range ops {
-		if made, ok := o.Out.(Opened); ok && all[made.ID].over > 0 {
+		if made, ok := o.Out.(CreatedSession); ok && all[made.ID].over > 0 {
 			if at, ok := clock.notAfter(all[made.ID].over); ok {
 				gone(made.ID, at, o)
 			}
@@ -337,17 +338,17 @@ func judgeLeases(ops []history.Op, all map[string]*lease, clock *clockwork) (fou
 
 // lockChecker replays a log and tracks the holder of each lock. It assumes that clients write these
 // keys only with acquire and release.
-type tenure struct {
+type lockChecker struct {
 	leases map[string]*lease
-	clock  *clockwork
+	clock  *indexTimes
 	grabs  map[string]history.Op // acquire and release requests, by the value they write
-	keys   map[string]*tenant
+	keys   map[string]*lockState
 	whole  bool // the log goes back to the creation of the cluster
 	found  []Anomaly
 }
 
 // lockState is the state of one lock key during the replay.
-type tenant struct {
+type lockState struct {
 	now Entry // Key is empty if the key does not exist
 	// was is true if now is known. It is false until the key's first change in a log whose
 	// beginning has been compacted.
@@ -360,13 +361,13 @@ type tenant struct {
 }
 
 // newLockChecker returns a checker that is ready to replay the log l.
-func newTenure(ops []history.Op, all map[string]*lease, clock *clockwork, l Log) *tenure {
-	t := &tenure{leases: all, clock: clock, grabs: map[string]history.Op{}, keys: map[string]*tenant{}, whole: l.whole()}
+func newLockChecker(ops []history.Op, all map[string]*lease, clock *indexTimes, l Log) *lockChecker {
+	t := &lockChecker{leases: all, clock: clock, grabs: map[string]history.Op{}, keys: map[string]*lockState{}, whole: l.whole()}
 	for _, o := range ops {
-		if g, ok := o.In.(Grab); ok {
+		if g, ok := o.In.(LockRequest); ok {
 			t.grabs[g.Value] = o
 			if t.keys[g.Key] == nil {
-				t.keys[g.Key] = &tenant{was: t.whole}
+				t.keys[g.Key] = &lockState{was: t.whole}
 				if t.whole {
 					t.keys[g.Key].delayed = math.MaxUint64
 				}
@@ -376,12 +377,12 @@ func newTenure(ops []history.Op, all map[string]*lease, clock *clockwork, l Log)
 	return t
 }
 
-func (t *tenure) broken(kind, text string, c Change, ops ...history.Op) {
+func (t *lockChecker) broken(kind, text string, c Change, ops ...history.Op) {
 	t.found = append(t.found, anomaly(kind, fmt.Sprintf("%s at index %d: %s", c.KV.Key, c.Index, text), ops...))
 }
 
 // index replays the changes of one index.
-func (t *tenure) index(changes []Change) {
+func (t *lockChecker) index(changes []Change) {
 	var over []*lease
 	for _, c := range changes {
 		if key := t.keys[c.KV.Key]; key != nil {
@@ -401,7 +402,7 @@ func (t *tenure) index(changes []Change) {
 
 // change replays one change of a lock. If the change shows that a session ended, it returns that
 // session.
-func (t *tenure) change(key *tenant, c Change) (ended *lease) {
+func (t *lockChecker) change(key *lockState, c Change) (ended *lease) {
 	before, was := key.now, key.was
 	key.was, key.past = true, append(key.past, c)
 	holder := t.leases[before.Session]
@@ -436,11 +437,11 @@ func (t *tenure) change(key *tenant, c Change) (ended *lease) {
 	case before.Session != "" && session == "":
 		if !wrote && holder != nil {
 			ended = t.over(key, holder, c, "release")
-		} else if wrote && (grab.Name != "release" || grab.In.(Grab).Session != before.Session) {
+		} else if wrote && (grab.Name != "release" || grab.In.(LockRequest).Session != before.Session) {
 			t.broken("given back by another", fmt.Sprintf("session %s held it", before.Session), c, grab)
 		}
 	case before.Session != session:
-		t.broken("two holders", fmt.Sprintf("session %s got it while %s held it", session, before.Session), c, t.makers(session, before.Session)...)
+		t.broken("two holders", fmt.Sprintf("session %s got it while %s held it", session, before.Session), c, t.creations(session, before.Session)...)
 	}
 	if c.KV.LockIndex != before.LockIndex+step {
 		t.broken("lock index", fmt.Sprintf("LockIndex is %d after %d, held by %q after %q", c.KV.LockIndex, before.LockIndex, c.KV.Session, before.Session), c)
@@ -449,7 +450,7 @@ func (t *tenure) change(key *tenant, c Change) (ended *lease) {
 }
 
 // creations returns the requests that created the given sessions.
-func (t *tenure) makers(ids ...string) (ops []history.Op) {
+func (t *lockChecker) creations(ids ...string) (ops []history.Op) {
 	for _, id := range ids {
 		if l := t.leases[id]; l != nil {
 			ops = append(ops, l.opened)
@@ -459,7 +460,7 @@ func (t *tenure) makers(ids ...string) (ops []history.Op) {
 }
 
 // over records and checks that the change c was caused by the end of the session l.
-func (t *tenure) over(key *tenant, l *lease, c Change, behavior string) *lease {
+func (t *lockChecker) over(key *lockState, l *lease, c Change, behavior string) *lease {
 	if l.Behavior != behavior {
 		t.broken("behaviour", fmt.Sprintf("a session of behaviour %s ended by %s", l.Behavior, behavior), c, l.opened)
 	}
@@ -474,7 +475,7 @@ func (t *tenure) over(key *tenant, l *lease, c Change, behavior string) *lease {
 }
 
 // taken checks a change in which a session acquired a free lock.
-func (t *tenure) taken(key *tenant, c Change) {
+func (t *lockChecker) taken(key *lockState, c Change) {
 	l := t.leases[c.KV.Session]
 	switch {
 	case l == nil:
@@ -498,7 +499,7 @@ func (t *tenure) taken(key *tenant, c Change) {
 }
 
 // at returns the lock's entry at an index. ok is false if the log does not go back that far.
-func (t *tenant) at(index uint64, whole bool) (e Entry, ok bool) {
+func (t *lockState) at(index uint64, whole bool) (e Entry, ok bool) {
 	i := sort.Search(len(t.past), func(i int) bool { return t.past[i].Index > index })
 	switch {
 	case i == 0:
@@ -510,10 +511,10 @@ func (t *tenant) at(index uint64, whole bool) (e Entry, ok bool) {
 }
 
 // checkResponses checks the responses to acquire and release requests against the log.
-func (t *tenure) answers(ops []history.Op, l Log) (found []Anomaly) {
+func (t *lockChecker) checkResponses(ops []history.Op, l Log) (found []Anomaly) {
 	for _, o := range ops {
-		got, ok := o.Out.(Got)
-		g, grab := o.In.(Grab)
+		got, ok := o.Out.(LockResult)
+		g, grab := o.In.(LockRequest)
 		if !ok || !grab || got.Gone || got.Index < l.From || got.Index > l.To {
 			continue
 		}
@@ -538,15 +539,15 @@ func (t *tenure) answers(ops []history.Op, l Log) (found []Anomaly) {
 // checkHolders checks the responses to session and lock requests against the log and against each
 // other. It replays the log, and calls also for each change after it has replayed that change's
 // whole index. ok is false if no log has been recorded yet.
-func judgeHolders(ops []history.Op, also func(*tenure, Change)) (l Log, ok bool, found []Anomaly) {
-	l, ok, found = theLog(ops)
+func checkHolders(ops []history.Op, also func(*lockChecker, Change)) (l Log, ok bool, found []Anomaly) {
+	l, ok, found = agreedLog(ops)
 	found = append(found, broken(ops)...)
 	all := leases(ops)
-	clock := newClockwork(ops, sessionIndex)
+	clock := newIndexTimes(ops, sessionIndex)
 	if !ok {
-		return l, false, append(found, judgeLeases(ops, all, clock)...)
+		return l, false, append(found, checkLeases(ops, all, clock)...)
 	}
-	t := newTenure(ops, all, clock, l)
+	t := newLockChecker(ops, all, clock, l)
 	for changes := range l.indexes {
 		t.index(changes)
 		for _, c := range changes {
@@ -554,16 +555,16 @@ func judgeHolders(ops []history.Op, also func(*tenure, Change)) (l Log, ok bool,
 		}
 	}
 	found = append(found, t.found...)
-	found = append(found, judgeLeases(ops, all, clock)...) // after the replay, which finds out when sessions ended
-	return l, true, append(found, t.answers(ops, l)...)
+	found = append(found, checkLeases(ops, all, clock)...) // after the replay, which finds out when sessions ended
+	return l, true, append(found, t.checkResponses(ops, l)...)
 }
 
 // sessionIndex returns the index in the response to a session or lock request, if there is one.
 func sessionIndex(o history.Op) (uint64, bool) {
 	switch out := o.Out.(type) {
-	case Opened:
+	case CreatedSession:
 		return out.Index, true
-	case Got:
+	case LockResult:
 		return out.Index, !out.Gone
 	case uint64:
 		return out, true

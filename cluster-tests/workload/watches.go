@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Watches is a workload that watches keys and prefixes with blocking queries, at every node and in
@@ -41,7 +42,7 @@ const (
 	watchersPerNode = 2
 	// wakeLimit is how long a node may take to wake a blocking query while it is serving other
 	// requests. It allows for a heavily loaded machine.
-	awakening = 3 * time.Second
+	wakeLimit = 3 * time.Second
 )
 
 // Wait is the Op.In of a blocking query that waits for an index above Index. Mode is the effective
@@ -54,7 +55,7 @@ type Wait struct {
 }
 
 // WaitResult is the Op.Out of a blocking query.
-type Woken struct {
+type WaitResult struct {
 	Index, Applied uint64
 	Entries        []Entry
 }
@@ -94,7 +95,7 @@ func (w *Watches) write(ctx context.Context, e *Env, id int) {
 		release()
 		// Write rarely, so that the queries really block and a missed wake-up is not hidden by the
 		// next change.
-		Rest(ctx, time.Duration(r.Int64N(int64(40*max(e.Think, 10*time.Millisecond)))))
+		retry.Sleep(ctx, time.Duration(r.Int64N(int64(40*max(e.Think, 10*time.Millisecond)))))
 	}
 }
 
@@ -122,14 +123,14 @@ func (w *Watches) watch(ctx context.Context, e *Env, id int, n *Node) {
 				known = in.Index
 			}
 			if !ok {
-				Rest(ctx, time.Duration(20+r.IntN(100))*time.Millisecond)
+				retry.Sleep(ctx, time.Duration(20+r.IntN(100))*time.Millisecond)
 			}
 		}
 	}
 }
 
 // wait sends and records one blocking query.
-func (w *Watches) wait(ctx context.Context, e *Env, n *Node, client int, in Wait) (seen Woken, ok bool) {
+func (w *Watches) wait(ctx context.Context, e *Env, n *Node, client int, in Wait) (seen WaitResult, ok bool) {
 	path := Key(in.Target) + fmt.Sprintf("?index=%d&wait=%v", in.Index, in.For)
 	if strings.HasSuffix(in.Target, "/") {
 		path += "&recurse"
@@ -143,7 +144,7 @@ func (w *Watches) wait(ctx context.Context, e *Env, n *Node, client int, in Wait
 	ctx, cancel := context.WithTimeout(ctx, in.For+in.For/16+Patience)
 	defer cancel()
 	a, err := n.Ask(ctx, http.MethodGet, path, nil)
-	ok = ended(p, a, err, func(a Answer) (_ any, err error) {
+	ok = recordOutcome(p, a, err, func(a Answer) (_ any, err error) {
 		if seen.Index, err = a.Index(); err != nil {
 			return nil, err
 		}
@@ -166,7 +167,7 @@ func (w *Watches) Finish(ctx context.Context, e *Env) error {
 			targets = append(targets, watchKey(d, k))
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 4*overtime)
+	ctx, cancel := context.WithTimeout(ctx, 4*expirySlack)
 	defer cancel()
 	began := make(chan struct{}, len(e.Nodes)*len(targets))
 	var err error
@@ -185,8 +186,8 @@ func (w *Watches) Finish(ctx context.Context, e *Env) error {
 	e.each(len(e.Nodes)*len(targets), func(i int) {
 		n, target := e.Nodes[i%len(e.Nodes)], targets[i/len(e.Nodes)]
 		mode := readModes[i%len(readModes)]
-		p := e.History.Call(history.Op{Workload: w.Name(), Client: teller + 1 + i, Node: n.Name, Name: "last", In: target})
-		seen, _ := w.wait(ctx, e, n, teller+1+i, Wait{Target: target, Mode: mode})
+		p := e.History.Call(history.Op{Workload: w.Name(), Client: finalClient + 1 + i, Node: n.Name, Name: "last", In: target})
+		seen, _ := w.wait(ctx, e, n, finalClient+1+i, Wait{Target: target, Mode: mode})
 		began <- struct{}{}
 		sawAll := func() bool {
 			want := 1
@@ -196,11 +197,11 @@ func (w *Watches) Finish(ctx context.Context, e *Env) error {
 			return len(seen.Entries) == want && !slices.ContainsFunc(seen.Entries, func(e Entry) bool { return string(e.Value) != last })
 		}
 		for !sawAll() && ctx.Err() == nil {
-			next, ok := w.wait(ctx, e, n, teller+1+i, Wait{Target: target, Mode: mode, Index: seen.Index, For: 5 * time.Minute})
+			next, ok := w.wait(ctx, e, n, finalClient+1+i, Wait{Target: target, Mode: mode, Index: seen.Index, For: 5 * time.Minute})
 			if ok {
 				seen = next
 			} else {
-				Rest(ctx, 100*time.Millisecond)
+				retry.Sleep(ctx, 100*time.Millisecond)
 			}
 		}
 		p.Decided(sawAll())
@@ -208,35 +209,35 @@ func (w *Watches) Finish(ctx context.Context, e *Env) error {
 	if <-written; err != nil {
 		return err
 	}
-	return e.tellAll(context.WithoutCancel(ctx), w.Name())
+	return e.readAllLogs(context.WithoutCancel(ctx), w.Name())
 }
 
 // Check implements Workload.
 func (w *Watches) Check(ops []history.Op) []Anomaly {
-	past, found := judgeWriters(ops)
+	past, found := checkWriters(ops)
 	if past == nil {
 		return found
 	}
-	answering := map[string]*serving{}
-	var acknowledged front
+	responses := map[string]*nodeResponses{}
+	var acknowledged watermark
 	for _, o := range ops {
 		if index, ok := o.Out.(uint64); ok {
 			acknowledged.add(o.Return, index)
 		}
-		if seen, ok := o.Out.(Woken); ok {
-			if answering[o.Teller()] == nil {
-				answering[o.Teller()] = &serving{}
+		if seen, ok := o.Out.(WaitResult); ok {
+			if responses[o.Incarnation()] == nil {
+				responses[o.Incarnation()] = &nodeResponses{}
 			}
-			answering[o.Teller()].add(o, seen.Applied)
+			responses[o.Incarnation()].add(o, seen.Applied)
 		}
 	}
-	acknowledged.settle()
-	for _, s := range answering {
-		s.settle()
+	acknowledged.prepare()
+	for _, s := range responses {
+		s.prepare()
 	}
 	// Only a put is sure to create the index in its response. A delete of a missing key returns the
 	// current index.
-	clock := newClockwork(ops, func(o history.Op) (uint64, bool) {
+	clock := newIndexTimes(ops, func(o history.Op) (uint64, bool) {
 		i, ok := o.Out.(uint64)
 		edits, _ := o.In.([]Edit)
 		return i, ok && slices.ContainsFunc(edits, func(e Edit) bool { return !e.Delete })
@@ -245,12 +246,12 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 		if o.Name == "last" && o.Out == false {
 			found = append(found, anomaly("never woken", "all was written a last time, and who waited for it did not see that", o))
 		}
-		seen, ok := o.Out.(Woken)
+		seen, ok := o.Out.(WaitResult)
 		if !ok {
 			continue
 		}
 		in := o.In.(Wait)
-		if before, than := answering[o.Teller()].answered.before(o.Call); before > seen.Applied {
+		if before, than := responses[o.Incarnation()].applied.before(o.Call); before > seen.Applied {
 			found = append(found, anomaly("node goes back", fmt.Sprintf("the node had answered with revision %d by %v", before, than), o))
 		}
 		var must uint64
@@ -272,8 +273,8 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 		// Look for a late wake-up. Only stale queries are checked, because the others may be
 		// waiting for a leader.
 		if wake := past.next(in.Target, in.Index); in.Mode == stale && in.Index > 0 && wake > 0 && wake <= seen.Applied {
-			at := max(answering[o.Teller()].answered.first(wake), o.Call)
-			proof := answering[o.Teller()].firstAnswerTo(at + awakening)
+			at := max(responses[o.Incarnation()].applied.first(wake), o.Call)
+			proof := responses[o.Incarnation()].firstResponseAfter(at + wakeLimit)
 			if looked := clock.notBefore(seen.Applied + 1); proof < math.MaxInt64 && looked > proof+time.Second {
 				found = append(found, anomaly("missed wake-up", fmt.Sprintf("the node had index %d at %v, and looked after %v", wake, at, looked), o))
 			}
@@ -284,7 +285,7 @@ func (w *Watches) Check(ops []history.Op) []Anomaly {
 
 // wrong compares the response to a blocking query with the log. It describes a mismatch, or returns
 // "".
-func (p *past) wrong(target string, seen Woken) string {
+func (p *keyHistory) wrong(target string, seen WaitResult) string {
 	index, what := p.differs(target, seen.Applied, seen.Entries)
 	// For a target that never existed, or a deleted key, the index may be that of the whole key
 	// space.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/cluster-tests/history"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Workload is a set of clients together with the checker for their history. A value is used for
@@ -74,10 +75,10 @@ type Env struct {
 	// Clients is the approximate number of clients per workload.
 	Clients int
 
-	mu    sync.Mutex
-	asked map[*Node]int  // number of requests in flight to each node
-	left  map[*Node]bool // nodes that Pick must not choose
-	queue []*turn        // clients waiting in Pick, in order of arrival
+	mu       sync.Mutex
+	inFlight map[*Node]int  // number of requests in flight to each node
+	excluded map[*Node]bool // nodes that Pick must not choose
+	queue    []*turn        // clients waiting in Pick, in order of arrival
 }
 
 // turn is a client that is waiting for one of the given nodes to become available.
@@ -101,6 +102,7 @@ func (e *Env) Rand(workload string, client int) *rand.Rand {
 func (e *Env) Voters() []*Node {
 	return slices.DeleteFunc(slices.Clone(e.Nodes), func(n *Node) bool { return !n.Voter })
 }
+
 // Learners returns the nodes that are not voters at the start of the run.
 func (e *Env) Learners() []*Node {
 	return slices.DeleteFunc(slices.Clone(e.Nodes), func(n *Node) bool { return n.Voter })
@@ -108,7 +110,7 @@ func (e *Env) Learners() []*Node {
 
 // maxPerNode limits the number of clients with a request in flight to one node. A node that hangs
 // then blocks only a few clients, and the others continue.
-const atOnce = 3
+const maxPerNode = 3
 
 // Pick chooses a random node from nodes, and reserves a request slot at it until release is called.
 // If all the nodes are busy, clients wait in order of arrival, so that fast clients cannot starve
@@ -141,22 +143,22 @@ func (e *Env) Pick(ctx context.Context, r *rand.Rand, nodes []*Node) (n *Node, r
 func (e *Env) release(n *Node) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.asked[n]--
+	e.inFlight[n]--
 	e.serve()
 }
 
 // serve assigns available nodes to the waiting clients, in order. The caller holds mu.
 func (e *Env) serve() {
-	if e.asked == nil {
-		e.asked = map[*Node]int{}
+	if e.inFlight == nil {
+		e.inFlight = map[*Node]int{}
 	}
 	e.queue = slices.DeleteFunc(e.queue, func(t *turn) bool {
-		free := slices.DeleteFunc(slices.Clone(t.nodes), func(n *Node) bool { return e.left[n] || e.asked[n] >= atOnce })
+		free := slices.DeleteFunc(slices.Clone(t.nodes), func(n *Node) bool { return e.excluded[n] || e.inFlight[n] >= maxPerNode })
 		if len(free) == 0 {
 			return false
 		}
 		n := free[t.rand.IntN(len(free))]
-		e.asked[n]++
+		e.inFlight[n]++
 		t.got <- n
 		return true
 	})
@@ -166,42 +168,32 @@ func (e *Env) serve() {
 // released, or when ctx is done.
 func (e *Env) Leave(ctx context.Context, n *Node) {
 	for e.leave(n) > 0 && ctx.Err() == nil {
-		Rest(ctx, 5*time.Millisecond)
+		retry.Sleep(ctx, 5*time.Millisecond)
 	}
 }
 
 func (e *Env) leave(n *Node) (asked int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.left == nil {
-		e.left = map[*Node]bool{}
+	if e.excluded == nil {
+		e.excluded = map[*Node]bool{}
 	}
-	e.left[n] = true
-	return e.asked[n]
+	e.excluded[n] = true
+	return e.inFlight[n]
 }
 
 // ComeBack lets Pick choose an excluded node again.
 func (e *Env) ComeBack(n *Node) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	delete(e.left, n)
+	delete(e.excluded, n)
 	e.serve()
 }
 
 // Pause waits for a client's think time, a random duration between zero and twice Think.
 func (e *Env) Pause(ctx context.Context, r *rand.Rand) {
 	if e.Think > 0 {
-		Rest(ctx, time.Duration(r.Int64N(int64(2*e.Think))))
-	}
-}
-
-// Rest waits, unless ctx ends.
-func Rest(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
+		retry.Sleep(ctx, time.Duration(r.Int64N(int64(2*e.Think))))
 	}
 }
 
@@ -217,7 +209,7 @@ func (e *Env) loop(ctx context.Context, r *rand.Rand, nodes []*Node, request fun
 		decided := request(n, seq)
 		release()
 		if !decided {
-			Rest(ctx, 5*time.Millisecond)
+			retry.Sleep(ctx, 5*time.Millisecond)
 		}
 		e.Pause(ctx, r)
 	}
@@ -304,7 +296,7 @@ func (r *Run) Check() (found []Anomaly) {
 	for _, w := range r.workloads {
 		shown := map[string]int{}
 		for _, a := range w.Check(r.env.History.Ops(w.Name())) {
-			if shown[a.Kind]++; shown[a.Kind] > mostAnomalies {
+			if shown[a.Kind]++; shown[a.Kind] > maxAnomalies {
 				continue
 			}
 			a.Workload = w.Name()
@@ -316,4 +308,4 @@ func (r *Run) Check() (found []Anomaly) {
 
 // maxAnomalies limits the reported anomalies of one kind per workload, because a single lost write
 // may be missed by a thousand reads.
-const mostAnomalies = 5
+const maxAnomalies = 5

@@ -240,17 +240,10 @@ func (c *Conn) readBody() error {
 
 // readAll appends the rest of r to c.body.
 func (c *Conn) readAll(r io.Reader) error {
-	for {
-		c.body = slices.Grow(c.body, 512)
-		n, err := r.Read(c.body[len(c.body):cap(c.body)])
-		c.body = c.body[:len(c.body)+n]
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
+	buf := bytes.NewBuffer(c.body)
+	_, err := buf.ReadFrom(r)
+	c.body = buf.Bytes()
+	return err
 }
 
 // responseError is an error response to a request that no dialect classifies, such as a watch or
@@ -272,7 +265,7 @@ func failureOf(err error) string {
 	case errors.Is(err, errBadResponse):
 		return errBadResponse.Error()
 	}
-	if op := new(net.OpError); errors.As(err, &op) && op.Op == "dial" {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		if op.Timeout() {
 			return "no connection in time"
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/internal/util/problem"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // retryPause is the delay before a failed connection is dialed again.
@@ -103,7 +104,7 @@ func (r *run) connection(ctx context.Context, i int) {
 		counted := r.measures(due)
 		r.seen.note(q.op.String(), now-due, v, counted, r.inTime(now, counted))
 		if v.failure != "" && p.lost() {
-			pause(ctx, retryPause)
+			retry.Sleep(ctx, retryPause)
 		}
 	}
 }
@@ -230,14 +231,4 @@ func (r *run) startWatchers(ctx context.Context, all *sync.WaitGroup) error {
 func (r *run) noteWatch(v outcome, delay time.Duration) {
 	counted := r.measures(r.now())
 	r.seen.note(watchRow, delay, v, counted, counted)
-}
-
-// pause rests until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -180,7 +179,7 @@ func (r *record) operations(seconds float64) []Operation {
 	defer r.mu.Unlock()
 	var rows []Operation
 	all, requests := newStats(), 0
-	for _, name := range slices.SortedFunc(maps.Keys(r.kinds), strings.Compare) {
+	for _, name := range slices.Sorted(maps.Keys(r.kinds)) {
 		if name != watchRow {
 			rows = append(rows, r.kinds[name].operation(name, seconds))
 			all.add(r.kinds[name])

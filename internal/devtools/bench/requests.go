@@ -2,6 +2,7 @@ package bench
 
 import (
 	"encoding/base64"
+	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -235,12 +236,9 @@ type mark struct {
 // put encodes the mark into the first 8 bytes of value. The encoding depends on the seed, so runs
 // with different seeds write different values.
 func (m mark) put(value []byte, seed uint64) {
-	var b [6]byte
-	bits := (uint64(m.conn)<<32 | uint64(m.count)) ^ scramble(seed)
-	for i := range b {
-		b[i] = byte(bits >> (40 - 8*i))
-	}
-	base64.RawURLEncoding.Encode(value[:8], b[:])
+	var b [8]byte
+	binary.BigEndian.PutUint64(b[:], (uint64(m.conn)<<32|uint64(m.count))^scramble(seed))
+	base64.RawURLEncoding.Encode(value[:8], b[2:]) // a mark has 48 bits
 }
 
 var errNoMark = errors.New("value without a mark")
@@ -248,18 +246,14 @@ var errNoMark = errors.New("value without a mark")
 // markOf decodes the mark of a value. For a value that this run did not write, it returns an
 // arbitrary mark or an error.
 func markOf(value []byte, seed uint64) (mark, error) {
-	var b [6]byte
+	var b [8]byte
 	if len(value) < 8 {
 		return mark{}, errNoMark
 	}
-	if _, err := base64.RawURLEncoding.Decode(b[:], value[:8]); err != nil {
+	if _, err := base64.RawURLEncoding.Decode(b[2:], value[:8]); err != nil {
 		return mark{}, errNoMark
 	}
-	var bits uint64
-	for _, c := range b {
-		bits = bits<<8 | uint64(c)
-	}
-	bits ^= scramble(seed)
+	bits := binary.BigEndian.Uint64(b[:]) ^ scramble(seed)
 	return mark{conn: uint16(bits >> 32), count: uint32(bits)}, nil
 }
 

@@ -232,10 +232,10 @@ const minFillConnections = 64
 // prepare sends the target's setup request, if it has one, and writes every key once if Config.Fill
 // is set.
 func (r *run) prepare(ctx context.Context) error {
-	if r.product.setup {
-		p := r.peer(0)
+	p := r.peer(0)
+	if setup := p.dialect.setup(); setup != nil {
 		defer p.close()
-		if v := p.send(ctx, p.dialect.setup(), &request{op: Put}, r.cfg.Timeout); v.failure != "" {
+		if v := p.send(ctx, setup, &request{op: Put}, r.cfg.Timeout); v.failure != "" {
 			return problem.Refuse("see why the server refuses it", "%s cannot be prepared: %s", r.cfg.Target, v.failure)
 		}
 	}
@@ -295,7 +295,7 @@ func (r *run) measure(ctx context.Context, measured []address) (*Result, error) 
 	every := time.NewTicker(time.Second)
 	defer every.Stop()
 	if r.cfg.WarmUp > 0 {
-		r.await(r.cfg.WarmUp, every, ended, ctx.Done())
+		r.await(ctx, r.cfg.WarmUp, every, ended)
 		if ctx.Err() != nil {
 			<-ended
 			return nil, ctx.Err()
@@ -307,7 +307,7 @@ func (r *run) measure(ctx context.Context, measured []address) (*Result, error) 
 	if r.cfg.Count > 0 {
 		length = math.MaxInt64
 	}
-	r.await(length, every, ended, ctx.Done())
+	r.await(ctx, length, every, ended)
 	began, finished := time.Duration(r.begin.Load()), r.now()
 	if r.cfg.Count == 0 && ctx.Err() == nil {
 		finished = began + r.cfg.Duration
@@ -347,9 +347,9 @@ func (r *run) measureFrom(now time.Duration) {
 	r.begin.Store(int64(now))
 }
 
-// await waits until d has passed or one of the two channels in ends is closed. Meanwhile it reports
-// progress on each tick.
-func (r *run) await(d time.Duration, every *time.Ticker, ends ...<-chan struct{}) {
+// await waits until d has passed, ended is closed or ctx is done. Meanwhile it reports progress on
+// each tick.
+func (r *run) await(ctx context.Context, d time.Duration, every *time.Ticker, ended <-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	last := r.now()
@@ -357,9 +357,9 @@ func (r *run) await(d time.Duration, every *time.Ticker, ends ...<-chan struct{}
 		select {
 		case <-timer.C:
 			return
-		case <-ends[0]:
+		case <-ended:
 			return
-		case <-ends[1]:
+		case <-ctx.Done():
 			return
 		case <-every.C:
 			if r.cfg.Progress == nil {

@@ -191,17 +191,17 @@ func hangUp(w http.ResponseWriter) {
 }
 
 func TestAcknowledges_ChecksStatusAndBody(t *testing.T) {
-	for target, answers := range map[Target]struct{ done, refused string }{
+	for target, responses := range map[Target]struct{ done, refused string }{
 		Holdfast: {"true", "false"},
 		Consul:   {"true", "false"},
 		Rqlite:   {`{"results":[{"last_insert_id":1,"rows_affected":1}]}`, `{"results":[],"error":"leader is gone"}`},
 		Etcd:     {`{"header":{"revision":"2"}}`, ""},
 	} {
-		if !target.Acknowledges(200, []byte(answers.done)) || target.Acknowledges(503, []byte(answers.done)) {
-			t.Errorf("%s: %s is an acknowledgement with status 200, and not with 503", target, answers.done)
+		if !target.Acknowledges(200, []byte(responses.done)) || target.Acknowledges(503, []byte(responses.done)) {
+			t.Errorf("%s: %s is an acknowledgement with status 200, and not with 503", target, responses.done)
 		}
-		if answers.refused != "" && target.Acknowledges(200, []byte(answers.refused)) {
-			t.Errorf("%s: %s is taken for an acknowledgement", target, answers.refused)
+		if responses.refused != "" && target.Acknowledges(200, []byte(responses.refused)) {
+			t.Errorf("%s: %s is taken for an acknowledgement", target, responses.refused)
 		}
 	}
 }

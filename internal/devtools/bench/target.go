@@ -55,7 +55,6 @@ type product struct {
 	watches         []WatchBy // the first one is the default
 	tokenField      string    // name of the header that carries the token
 	dialect         func(fields string) dialect
-	setup           bool // whether the dialect's setup request must be sent first
 }
 
 var products = map[Target]product{
@@ -85,7 +84,6 @@ var products = map[Target]product{
 		dialect: func(fields string) dialect {
 			return &rqliteDialect{fields: fields + "Content-Type: application/json\r\n"}
 		},
-		setup: true,
 	},
 }
 

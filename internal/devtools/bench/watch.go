@@ -6,6 +6,8 @@ import (
 	"net/http/httputil"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // acks records when each write was acknowledged, indexed by the write's mark. Each connection
@@ -89,7 +91,7 @@ func (w *watcher) watch(ctx context.Context, ready func(error)) {
 		}
 		ready(err) // ignored unless it is the first call
 		w.run.noteWatch(outcome{failure: failureOf(err)}, 0)
-		pause(ctx, retryPause)
+		retry.Sleep(ctx, retryPause)
 	}
 }
 

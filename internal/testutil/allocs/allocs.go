@@ -45,7 +45,7 @@ func Check(t *testing.T, operations int, ceilings Ceilings) {
 		}
 		left = slices.DeleteFunc(left, func(name string) bool {
 			seen[name] = append(seen[name], counts[name])
-			held := judge(ceilings[name], seen[name]) == ""
+			held := checkCeiling(ceilings[name], seen[name]) == ""
 			if held && testing.Verbose() {
 				t.Logf("%s: %d, ceiling %d", name, counts[name], ceilings[name])
 			}
@@ -53,14 +53,14 @@ func Check(t *testing.T, operations int, ceilings Ceilings) {
 		})
 	}
 	for _, name := range left {
-		t.Errorf("%s: %s", name, judge(ceilings[name], seen[name]))
+		t.Errorf("%s: %s", name, checkCeiling(ceilings[name], seen[name]))
 		t.Logf("to see where it allocates: %s", profile(name))
 	}
 }
 
 // checkCeiling compares a ceiling with the counts of successive runs. It describes the problem, or
 // returns "" if there is none.
-func judge(ceiling int, seen []int) string {
+func checkCeiling(ceiling int, seen []int) string {
 	least, most := slices.Min(seen), slices.Max(seen)
 	switch {
 	case least > ceiling:

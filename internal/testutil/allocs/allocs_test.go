@@ -87,7 +87,7 @@ func TestCheckCeiling_RejectsTooLowAndTooHigh(t *testing.T) {
 		{401, []int{300}, "far below"},
 		{9, []int{20, 1}, ""}, // noisy counts prove neither problem
 	} {
-		got := judge(c.ceiling, c.seen)
+		got := checkCeiling(c.ceiling, c.seen)
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("ceiling %d, seen %d: %q; want %q", c.ceiling, c.seen, got, c.want)
 		}

@@ -1,11 +1,14 @@
 package fakeclock
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Clock is the clock of a simulated host, shared by all programs started with its Start method. It
@@ -15,14 +18,14 @@ type Clock struct {
 	wall       time.Duration // fixed offset of the wall clock, not counting drift
 	asleep     time.Duration // total time suspended; CLOCK_MONOTONIC lags by this much
 	fellAsleep time.Time     // zero while awake
-	course     course
-	since      time.Time     // when the current drift began
-	stop       chan struct{} // stops the goroutine that applies the drift; nil if there is none
+	drift      drift
+	since      time.Time          // when the current drift began
+	stop       context.CancelFunc // stops the goroutine that applies the drift; nil if there is none
 	programs   []program
 }
 
 // drift describes how the offset of the wall clock changes over time.
-type course struct {
+type drift struct {
 	gain   float64       // seconds gained per real second
 	swing  time.Duration // extra offset during every second period
 	period time.Duration
@@ -52,7 +55,7 @@ func New(t testing.TB) *Clock {
 
 // close stops controlling the programs. They keep their current offsets.
 func (c *Clock) close() {
-	c.follow(course{})
+	c.setDrift(drift{})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.programs {
@@ -80,32 +83,32 @@ func (c *Clock) Jump(by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wall += by
-	c.show()
+	c.publish()
 }
 
 // Strobe makes the wall clock jump back and forth: it is off by swing during every second period.
 // The period should be at least a few milliseconds. A swing of 0 stops the strobe. Strobe replaces
 // any skew.
 func (c *Clock) Strobe(swing, period time.Duration) {
-	to := course{swing: swing, period: period}
+	to := drift{swing: swing, period: period}
 	if swing == 0 {
-		to = course{}
+		to = drift{}
 	}
-	c.follow(to)
+	c.setDrift(to)
 }
 
 // Skew makes the wall clock gain the given number of seconds per second, or lose them if gain is
 // negative. With 0.5 it runs at 1.5 times the normal speed. With 0 it runs at normal speed again,
 // but keeps the offset that it has accumulated. Skew replaces any strobe.
-func (c *Clock) Skew(gain float64) { c.follow(course{gain: gain}) }
+func (c *Clock) Skew(gain float64) { c.setDrift(drift{gain: gain}) }
 
 // Right stops any strobe or skew and sets the wall clock to the real time.
 func (c *Clock) Right() {
-	c.follow(course{})
+	c.setDrift(drift{})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wall = 0
-	c.show()
+	c.publish()
 }
 
 // Sleep starts a suspension of the host. The caller must have sent SIGSTOP to p, which must be a
@@ -129,7 +132,7 @@ func (c *Clock) Wake() {
 	if !c.fellAsleep.IsZero() {
 		c.asleep += time.Since(c.fellAsleep)
 		c.fellAsleep = time.Time{}
-		c.show()
+		c.publish()
 	}
 }
 
@@ -144,50 +147,41 @@ func (c *Clock) Ahead() time.Duration {
 const resolution = time.Millisecond
 
 // setDrift replaces the current drift of the wall clock.
-func (c *Clock) follow(to course) {
+func (c *Clock) setDrift(to drift) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stop != nil {
-		close(c.stop)
+		c.stop()
 		c.stop = nil
-		c.course.swing = 0
+		c.drift.swing = 0
 		c.wall = c.now().wall
 	}
-	c.course, c.since = to, time.Now()
-	if to != (course{}) {
-		stop := make(chan struct{})
+	c.drift, c.since = to, time.Now()
+	if to != (drift{}) {
+		ctx, stop := context.WithCancel(context.Background())
 		c.stop = stop
-		go func() {
-			tick := time.NewTicker(resolution)
-			defer tick.Stop()
-			for {
-				select {
-				case <-stop:
-					return
-				case <-tick.C:
-					c.mu.Lock()
-					c.show()
-					c.mu.Unlock()
-				}
-			}
-		}()
+		go retry.Every(ctx, resolution, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.publish()
+		})
 	}
-	c.show()
+	c.publish()
 }
 
 // now returns the current offsets. The caller holds c.mu.
 func (c *Clock) now() shifts {
 	passed := time.Since(c.since)
-	s := shifts{wall: c.wall + time.Duration(c.course.gain*float64(passed)), monotonic: -c.asleep}
-	if c.course.period > 0 && passed/c.course.period%2 == 1 {
-		s.wall += c.course.swing
+	s := shifts{wall: c.wall + time.Duration(c.drift.gain*float64(passed)), monotonic: -c.asleep}
+	if c.drift.period > 0 && passed/c.drift.period%2 == 1 {
+		s.wall += c.drift.swing
 	}
 	return s
 }
 
 // publish writes the current offsets to all programs, and forgets those that have exited. The
 // caller holds c.mu.
-func (c *Clock) show() {
+func (c *Clock) publish() {
 	s, running := c.now(), c.programs[:0]
 	for _, p := range c.programs {
 		if p.set(s) != nil {

@@ -8,9 +8,9 @@ import (
 )
 
 // begin starts a probe with this clock, and stops it at the end of the test.
-func (c *Clock) begin(t *testing.T) *teller {
+func (c *Clock) begin(t *testing.T) *probe {
 	t.Helper()
-	p, err := c.teller()
+	p, err := c.probe()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func (c *Clock) begin(t *testing.T) *teller {
 
 // see returns the probe's clock readings and the offset of its wall clock. The offset is accurate
 // to within the duration of the query.
-func (p *teller) see(t *testing.T) (s seen, ahead time.Duration) {
+func (p *probe) see(t *testing.T) (s seen, ahead time.Duration) {
 	t.Helper()
 	s, err := p.ask()
 	if err != nil {
@@ -36,7 +36,7 @@ func (p *teller) see(t *testing.T) (s seen, ahead time.Duration) {
 // near reports whether an offset is about d, allowing for a very busy machine.
 func near(ahead, d time.Duration) bool { return (ahead - d).Abs() < 10*time.Second }
 
-func (p *teller) expect(t *testing.T, d time.Duration) {
+func (p *probe) expect(t *testing.T, d time.Duration) {
 	t.Helper()
 	if _, ahead := p.see(t); !near(ahead, d) {
 		t.Errorf("the wall clock is ahead by %v, not %v", ahead, d)
@@ -53,8 +53,8 @@ func TestJump_AffectsOnlyItsPrograms(t *testing.T) {
 		a.expect(t, one.Ahead())
 		b.expect(t, 0)
 		after, _ := a.see(t)
-		if steady, boot := after.steady-before.steady, after.boot-before.boot; (steady - boot).Abs() > 50*time.Millisecond {
-			t.Errorf("Go's steady clock went on by %v while %v passed", steady, boot)
+		if monotonic, boot := after.monotonic-before.monotonic, after.boot-before.boot; (monotonic - boot).Abs() > 50*time.Millisecond {
+			t.Errorf("Go's steady clock went on by %v while %v passed", monotonic, boot)
 		}
 	}
 	a.expect(t, -time.Hour)
@@ -118,9 +118,9 @@ func TestSleep_StopsMonotonicClock(t *testing.T) {
 		t.Fatal(err)
 	}
 	after, _ := p.see(t)
-	boot, steady, wall := after.boot-before.boot, after.steady-before.steady, after.wall.Sub(before.wall)
-	if steady < 0 || boot < sleep || boot-steady < sleep || steady > 100*time.Millisecond || (boot-wall).Abs() > 100*time.Millisecond {
-		t.Errorf("in %v by CLOCK_BOOTTIME Go's steady clock went on by %v and the wall clock by %v", boot, steady, wall)
+	boot, monotonic, wall := after.boot-before.boot, after.monotonic-before.monotonic, after.wall.Sub(before.wall)
+	if monotonic < 0 || boot < sleep || boot-monotonic < sleep || monotonic > 100*time.Millisecond || (boot-wall).Abs() > 100*time.Millisecond {
+		t.Errorf("in %v by CLOCK_BOOTTIME Go's steady clock went on by %v and the wall clock by %v", boot, monotonic, wall)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestStart_FollowsExec(t *testing.T) {
 		t.Skip("SKIPPED: there is no program env")
 	}
 	c.Jump(time.Hour)
-	p, err := c.teller(env)
+	p, err := c.probe(env)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -105,7 +105,7 @@ func awaitStop(pid int) error {
 var Possible = sync.OnceValue(func() (err error) {
 	c := &Clock{}
 	defer c.close()
-	p, err := c.teller()
+	p, err := c.probe()
 	if err != nil {
 		return err
 	}
@@ -123,29 +123,29 @@ var Possible = sync.OnceValue(func() (err error) {
 
 // probe is a child process that reports its clock readings. It is the current binary, started with
 // probeArg as its only argument.
-type teller struct {
-	cmd     *exec.Cmd
-	in      io.WriteCloser
-	answers *bufio.Reader
+type probe struct {
+	cmd *exec.Cmd
+	in  io.WriteCloser
+	out *bufio.Reader
 }
 
-const tellArg = "holdfast-test-fakeclock"
+const probeArg = "holdfast-test-fakeclock"
 
 // seen is one set of clock readings.
 type seen struct {
-	wall         time.Time
-	steady, boot time.Duration // time since the process started, by Go's clock and by CLOCK_BOOTTIME
+	wall            time.Time
+	monotonic, boot time.Duration // time since the process started, by Go's clock and by CLOCK_BOOTTIME
 }
 
 // probe starts a probe with this clock. by is an optional wrapper command, such as env, that execs
 // its arguments.
-func (c *Clock) teller(by ...string) (*teller, error) {
+func (c *Clock) probe(by ...string) (*probe, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	words := append(by, self, tellArg)
-	p := &teller{cmd: exec.Command(words[0], words[1:]...)}
+	words := append(by, self, probeArg)
+	p := &probe{cmd: exec.Command(words[0], words[1:]...)}
 	p.cmd.Stderr = os.Stderr
 	out, err := p.cmd.StdoutPipe()
 	if err != nil {
@@ -154,37 +154,37 @@ func (c *Clock) teller(by ...string) (*teller, error) {
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	p.answers = bufio.NewReader(out)
+	p.out = bufio.NewReader(out)
 	return p, c.Start(p.cmd, self)
 }
 
-func (p *teller) ask() (s seen, err error) {
+func (p *probe) ask() (s seen, err error) {
 	if _, err := fmt.Fprintln(p.in); err != nil {
 		return s, err
 	}
-	line, err := p.answers.ReadString('\n')
+	line, err := p.out.ReadString('\n')
 	if err != nil {
 		return s, err
 	}
 	var wall int64
-	_, err = fmt.Sscan(line, &wall, (*int64)(&s.steady), (*int64)(&s.boot))
+	_, err = fmt.Sscan(line, &wall, (*int64)(&s.monotonic), (*int64)(&s.boot))
 	s.wall = time.Unix(0, wall)
 	return s, err
 }
 
-func (p *teller) end() error {
+func (p *probe) end() error {
 	p.in.Close()
 	return p.cmd.Wait()
 }
 
 func init() {
-	if len(os.Args) != 2 || os.Args[1] != tellArg {
+	if len(os.Args) != 2 || os.Args[1] != probeArg {
 		return
 	}
-	steady, boot := time.Now(), bootTime()
+	monotonic, boot := time.Now(), bootTime()
 	for asked := bufio.NewScanner(os.Stdin); asked.Scan(); {
 		now := time.Now()
-		fmt.Println(now.UnixNano(), int64(now.Sub(steady)), int64(bootTime()-boot))
+		fmt.Println(now.UnixNano(), int64(now.Sub(monotonic)), int64(bootTime()-boot))
 	}
 	os.Exit(0)
 }

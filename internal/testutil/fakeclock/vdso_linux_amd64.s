@@ -2,9 +2,9 @@
 
 // func clockGettime()
 //
-// What takes the place of __vdso_clock_gettime(clock DI, *timespec SI), by the calling
-// convention of C. It is not called here: its code is copied, with the address of the table
-// of shifts in place of tableMark.
+// This function replaces __vdso_clock_gettime(clock DI, *timespec SI) and uses the C calling
+// convention. Go never calls it. Its code is copied into the target process, with tableMark
+// replaced by the address of the table of offsets.
 TEXT ·clockGettime(SB),NOSPLIT|NOFRAME,$0-0
 	MOVL	$228, AX // SYS_clock_gettime
 	SYSCALL

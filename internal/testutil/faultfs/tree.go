@@ -59,7 +59,7 @@ type tree struct {
 	nodes map[uint64]*node // by inode number
 	last  uint64           // highest number in use
 	// pending lists the directory changes that are not durable yet, oldest first.
-	pending []*naming
+	pending []*dirChange
 }
 
 const rootIno = 1
@@ -105,7 +105,7 @@ type slot struct {
 }
 
 // dirChange is an atomic change to one or two directory entries.
-type naming struct {
+type dirChange struct {
 	set map[slot]uint64 // new inode number of each entry; 0 removes it
 	by  uint64          // the directory whose sync makes it durable
 }
@@ -172,15 +172,15 @@ func (t *tree) apply(o *operation) (*node, syscall.Errno) {
 			}
 		}
 	default:
-		return t.rename(n, o)
+		return t.changeDir(n, o)
 	}
 	return nil, 0
 }
 
 // changeDir executes an operation that creates, removes or renames an entry of directory d.
-func (t *tree) rename(d *node, o *operation) (made *node, _ syscall.Errno) {
+func (t *tree) changeDir(d *node, o *operation) (made *node, _ syscall.Errno) {
 	old := t.nodes[d.names[o.name]]
-	change := &naming{by: d.ino, set: map[slot]uint64{}}
+	change := &dirChange{by: d.ino, set: map[slot]uint64{}}
 	switch o.kind {
 	case Create, Mkdir:
 		if old != nil {
@@ -225,7 +225,7 @@ func set(names map[string]uint64, name string, ino uint64) {
 
 // commit makes a directory change durable, after committing the earlier changes to the same
 // entries.
-func (t *tree) commit(c *naming) {
+func (t *tree) commit(c *dirChange) {
 	for i := slices.Index(t.pending, c) - 1; i >= 0; i-- {
 		p := t.pending[i]
 		for s := range c.set {
@@ -419,7 +419,7 @@ func (l *loss) names(t *tree) {
 	if l.r == nil {
 		return
 	}
-	var kept []*naming
+	var kept []*dirChange
 	for _, c := range t.pending {
 		if l.chance() {
 			kept = append(kept, c)

@@ -112,7 +112,7 @@ type pipe struct {
 	back     *pipe // the opposite direction, which carries this pipe's ACKs
 
 	// Guarded by net.mu:
-	dialled bool   // the writer is the side that dialed
+	dialed  bool   // the writer is the side that dialed
 	preface string // the start of the dialer's first write
 	old     bool   // the connection was established when Grey.OldConnsDead began
 
@@ -291,9 +291,9 @@ func (p *pipe) write(b []byte, writer *Process) (done int, err error) {
 		p.net.mu.Lock()
 		p.net.notePreface(p, b)
 		delay := p.net.delay(p.from, p.to, len(b)-done)
-		at, spoiled := p.net.spoils(p.from, p.to, len(b)-done)
+		at, corrupted := p.net.corrupts(p.from, p.to, len(b)-done)
 		arrives := b[done:]
-		if spoiled {
+		if corrupted {
 			arrives = bytes.Clone(arrives)
 			arrives[at] ^= 1 << (at % 8)
 		}

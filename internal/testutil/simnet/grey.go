@@ -67,12 +67,12 @@ func (n *Network) greyOf(from, to *Host) Grey { return n.grey[Direction{from.nam
 
 // applyFaults updates a pipe to reflect the network's current faults. n.mu is held.
 func (n *Network) applyFaults(p *pipe) {
-	dialler := p
-	if !p.dialled {
-		dialler = p.back
+	dialer := p
+	if !p.dialed {
+		dialer = p.back
 	}
-	g := n.greyOf(dialler.from, dialler.to)
-	filtered := g.PortBlocked || g.Preface != "" && strings.HasPrefix(dialler.preface, g.Preface)
+	g := n.greyOf(dialer.from, dialer.to)
+	filtered := g.PortBlocked || g.Preface != "" && strings.HasPrefix(dialer.preface, g.Preface)
 	p.setBlocked(filtered || p.old || !n.openLocked(p.from, p.to))
 	p.setLimits(n.greyOf(p.from, p.to))
 	n.schedule(p)
@@ -80,7 +80,7 @@ func (n *Network) applyFaults(p *pipe) {
 
 // notePreface records how a connection starts, if b is the dialler's first write. n.mu is held.
 func (n *Network) notePreface(p *pipe, b []byte) {
-	if p.dialled && p.preface == "" {
+	if p.dialed && p.preface == "" {
 		p.preface = string(b[:min(len(b), maxPreface)])
 		n.applyFaults(p)
 		n.applyFaults(p.back)

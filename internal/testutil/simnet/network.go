@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // The parameters of Linux TCP that an application can observe.
@@ -223,11 +225,11 @@ func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		open := n.openLocked(p.h, to) && n.openLocked(to, p.h) && to.up.Load() && n.greyOf(p.h, to).admitsNew()
 		n.mu.Unlock()
 		if open {
-			if err := Rest(ctx, there); err != nil {
+			if err := sleep(ctx, there); err != nil {
 				return fail(err)
 			}
 			c, err := p.connect(to, addr)
-			if rerr := Rest(ctx, back); rerr != nil || err != nil {
+			if rerr := sleep(ctx, back); rerr != nil || err != nil {
 				if c != nil {
 					c.end(syscall.ECONNRESET)
 				}
@@ -242,7 +244,7 @@ func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 				return fail(err)
 			}
 		}
-		if err := Rest(ctx, wait); err != nil {
+		if err := sleep(ctx, wait); err != nil {
 			return fail(err)
 		}
 	}
@@ -276,26 +278,19 @@ func (p *Process) connect(to *Host, addr string) (*conn, error) {
 	}
 	p.h.ends[a], to.ends[b] = struct{}{}, struct{}{}
 	n.ends[ab], n.ends[ba] = 2, 2
-	ab.dialled = true
+	ab.dialed = true
 	n.applyFaults(ab)
 	n.applyFaults(ba)
 	return a, nil
 }
 
-// sleep waits until d has passed or ctx is done, and returns ctx's error if it did not wait the
-// full time. It does not yield if d is not positive.
-func Rest(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
+// sleep waits until d has passed or ctx is done, and returns ctx's error. It does not yield if d is
+// not positive.
+func sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 {
+		retry.Sleep(ctx, d)
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return ctx.Err()
 }
 
 // delay returns a random transit time for a segment of the given size, under the current faults.
@@ -323,7 +318,7 @@ func (n *Network) delay(from, to *Host, bytes int) time.Duration {
 
 // corrupts randomly decides whether a write between two sites is corrupted, and at which byte.
 // Hosts without a site, which are the clients, are never affected. n.mu is held.
-func (n *Network) spoils(from, to *Host, bytes int) (at int, yes bool) {
+func (n *Network) corrupts(from, to *Host, bytes int) (at int, yes bool) {
 	if bytes == 0 || from.Site == to.Site || from.Site == "" || to.Site == "" {
 		return 0, false
 	}
