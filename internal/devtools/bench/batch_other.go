@@ -3,4 +3,4 @@
 package bench
 
 // useBatchScheduling does nothing, because only Linux has a batch scheduling policy.
-func yield() (end func()) { return func() {} }
+func useBatchScheduling() (end func()) { return func() {} }
