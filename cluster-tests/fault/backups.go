@@ -54,15 +54,15 @@ func rollBackDisks(who selector) func(context.Context, *Scene) error {
 
 var backupFaults = []Fault{
 	{
-		Name: "put-back-voter", What: "the disk of a voter is put back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: manyVoters(3),
+		Name: "put-back-voter", What: "a voter's disk is rolled back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: manyVoters(3),
 		Least: 4 * time.Second, Most: 10 * time.Second, Act: rollBackDisks(oneOf(voter)),
 	},
 	{
-		Name: "put-back-learner", What: "the disk of a learner is put back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: have(learner),
+		Name: "put-back-learner", What: "a learner's disk is rolled back to a backup", Group: "backups", Needs: []*Ability{backups}, Wants: have(learner),
 		Least: 4 * time.Second, Most: 10 * time.Second, Act: rollBackDisks(oneOf(learner)),
 	},
 	{
-		Name: "put-back-home", What: "the disks of all voters are put back to one backup, and no others", Group: "backups", Needs: []*Ability{backups},
+		Name: "put-back-home", What: "the disks of all voters, but no learners, are rolled back to one backup", Group: "backups", Needs: []*Ability{backups},
 		Least: 4 * time.Second, Most: 10 * time.Second, Rewinds: true, Act: rollBackDisks(allVoters),
 	},
 }

@@ -106,10 +106,10 @@ func suspended(name, what string, who selector) Fault {
 var clockFaults = []Fault{
 	wrongClock("clock-bump", "the leader's wall clock jumps", theLeader, bump),
 	wrongClock("clock-bump-one", "the wall clock of a member jumps", oneOf(anyone), bump),
-	wrongClock("clock-strobe", "the leader's wall clock jumps forth and back, over and over", theLeader, strobe),
-	wrongClock("clock-strobe-one", "the wall clock of a member does", oneOf(anyone), strobe),
-	wrongClock("clock-skew", "all wall clocks are off by minutes and run at speeds of their own", all, skew),
-	suspended("suspension-leader", "the host of the leader sleeps", theLeader),
-	suspended("suspension-one", "the host of a member sleeps", oneOf(anyone)),
-	suspended("suspension-all", "all hosts sleep", all),
+	wrongClock("clock-strobe", "the leader's wall clock repeatedly jumps back and forth", theLeader, strobe),
+	wrongClock("clock-strobe-one", "one member's wall clock repeatedly jumps back and forth", oneOf(anyone), strobe),
+	wrongClock("clock-skew", "all wall clocks are off by minutes and run at different speeds", all, skew),
+	suspended("suspension-leader", "the leader's host is suspended", theLeader),
+	suspended("suspension-one", "one member's host is suspended", oneOf(anyone)),
+	suspended("suspension-all", "all hosts are suspended", all),
 }

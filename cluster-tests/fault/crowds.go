@@ -32,6 +32,6 @@ func crowd(name, what string, who selector) Fault {
 }
 
 var crowdFaults = []Fault{
-	crowd("crowd-leader", "many clients ask the leader at once for the most they may, and all members have little memory", theLeader),
-	crowd("crowd-one", "the same at any member", oneOf(anyone)),
+	crowd("crowd-leader", "many clients send the leader the largest allowed requests, while all members have little memory", theLeader),
+	crowd("crowd-one", "many clients send one member the largest allowed requests, while all members have little memory", oneOf(anyone)),
 }

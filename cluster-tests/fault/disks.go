@@ -85,17 +85,17 @@ func (f Fault) needing(a *Ability) Fault {
 // diskFaults are the disk failures from which a member must recover by itself. Corrupted, wiped and
 // rolled-back disks are left to dedicated tests that know what the member may do in each case.
 var diskFaults = []Fault{
-	diskFault("disk-full", "the leader's disk takes nothing more", time.Second, 4*time.Second, failedDisks(theLeader, Illness{NoSpace: true})),
+	diskFault("disk-full", "the leader's disk is full", time.Second, 4*time.Second, failedDisks(theLeader, Illness{NoSpace: true})),
 	diskFault("disk-fails", "the leader's disk fails", time.Second, 4*time.Second, failedDisks(theLeader, Illness{Fails: true})),
 	diskFault("disk-fails-follower", "a voter's disk fails", time.Second, 4*time.Second, failedDisks(oneOf(voter), Illness{Fails: true})),
 	diskFault("disk-sync-fails", "one sync of the leader's disk fails", time.Second, 3*time.Second, failedDisks(theLeader, Illness{FailsOneSync: true})),
-	diskFault("disk-tears", "one write of the leader's disk is cut short", time.Second, 3*time.Second, failedDisks(theLeader, Illness{Tears: true})),
+	diskFault("disk-tears", "one write to the leader's disk is torn", time.Second, 3*time.Second, failedDisks(theLeader, Illness{Tears: true})),
 	diskFault("disk-hangs", "the leader's disk hangs", time.Second, 5*time.Second, failedDisks(theLeader, Illness{Hangs: true})).needing(hangingDisks),
 	diskFault("disk-hangs-follower", "a voter's disk hangs", time.Second, 5*time.Second, failedDisks(oneOf(voter), Illness{Hangs: true})).needing(hangingDisks),
-	diskFault("disk-full-briefly", "the leader's disk takes nothing more for a moment", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{NoSpace: true})),
-	diskFault("disk-fails-briefly", "the leader's disk fails for a moment", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{Fails: true})),
-	diskFault("storage-away", "the data directory of a voter is away", time.Second, 4*time.Second, failedDisks(oneOf(voter), Illness{Away: true})),
-	diskFault("storage-away-all", "the data directories of all voters are away", time.Second, 4*time.Second, failedDisks(allVoters, Illness{Away: true})),
+	diskFault("disk-full-briefly", "the leader's disk is full for a short time", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{NoSpace: true})),
+	diskFault("disk-fails-briefly", "the leader's disk fails for a short time", briefly, 500*time.Millisecond, failedDisks(theLeader, Illness{Fails: true})),
+	diskFault("storage-away", "a voter's data directory disappears", time.Second, 4*time.Second, failedDisks(oneOf(voter), Illness{Away: true})),
+	diskFault("storage-away-all", "the data directories of all voters disappear", time.Second, 4*time.Second, failedDisks(allVoters, Illness{Away: true})),
 	diskFault("disk-fails-all", "the disks of all voters fail", time.Second, 4*time.Second, failedDisks(allVoters, Illness{Fails: true})),
 	diskFault("disk-slow", "the leader's disk is slow", time.Second, 5*time.Second, failedDisks(theLeader, Illness{Delay: 120 * time.Millisecond})),
 }

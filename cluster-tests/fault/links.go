@@ -87,21 +87,21 @@ func (s *Scene) setLink(ctx context.Context, site string, l Line) error {
 }
 
 var linkFaults = []Fault{
-	degradedLink("delay", "a site gets far away", func(s *Scene) Line {
+	degradedLink("delay", "a site's link has high latency", func(s *Scene) Line {
 		return Line{Delay: s.between(20*time.Millisecond, 400*time.Millisecond)}
 	}),
-	degradedLink("jitter", "packets take now longer, now shorter", func(s *Scene) Line {
+	degradedLink("jitter", "a site's link has varying latency", func(s *Scene) Line {
 		return Line{Delay: s.between(5*time.Millisecond, 50*time.Millisecond), Jitter: s.between(50*time.Millisecond, 500*time.Millisecond)}
 	}),
 	degradedLink("loss", "packets are lost", func(s *Scene) Line { return Line{Loss: 10 + s.Rand.IntN(300)} }),
 	degradedLink("duplication", "packets arrive twice", func(s *Scene) Line { return Line{Duplicate: 100 + s.Rand.IntN(900)} }),
-	degradedLink("reordering", "packets overtake each other", func(s *Scene) Line {
+	degradedLink("reordering", "packets are reordered", func(s *Scene) Line {
 		return Line{Delay: 5 * time.Millisecond, Reorder: 50 + s.Rand.IntN(450)}
 	}),
-	degradedLink("corruption", "bits of packets are flipped", func(s *Scene) Line { return Line{Corrupt: 10 + s.Rand.IntN(200)} }),
-	degradedLink("spoiled-bytes", "bits are flipped where TCP's checksum is made anew", func(s *Scene) Line { return Line{Spoil: 10 + s.Rand.IntN(200)} }),
-	degradedLink("rate", "a line carries some kilobytes a second", func(s *Scene) Line { return Line{Rate: 8<<10 + s.Rand.IntN(64<<10)} }),
-	degradedLink("bad-line", "all of that, a little", func(s *Scene) Line {
+	degradedLink("corruption", "packets are corrupted, and TCP's checksum detects it", func(s *Scene) Line { return Line{Corrupt: 10 + s.Rand.IntN(200)} }),
+	degradedLink("spoiled-bytes", "packets are corrupted but have a valid TCP checksum", func(s *Scene) Line { return Line{Spoil: 10 + s.Rand.IntN(200)} }),
+	degradedLink("rate", "a site's link is limited to tens of kilobytes per second", func(s *Scene) Line { return Line{Rate: 8<<10 + s.Rand.IntN(64<<10)} }),
+	degradedLink("bad-line", "a mild mix of delay, loss, duplication, reordering, corruption and a rate limit", func(s *Scene) Line {
 		return Line{
 			Delay: s.between(0, 100*time.Millisecond), Jitter: s.between(0, 50*time.Millisecond),
 			Loss: s.Rand.IntN(50), Duplicate: s.Rand.IntN(50), Reorder: s.Rand.IntN(50), Corrupt: s.Rand.IntN(20),

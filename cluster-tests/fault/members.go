@@ -105,9 +105,9 @@ func lostDisk(of func(Member) bool) func(context.Context, *Scene, Memberships) e
 }
 
 var memberFaults = []Fault{
-	membership("remove-learner", "a learner is removed, and joins anew", have(learner), removeAndAdmit(learner)),
-	membership("remove-voter", "a voter is removed, and joins anew", manyVoters(3), removeAndAdmit(voter)),
-	membership("remove-leader", "the leader is removed, and joins anew", manyVoters(3), func(ctx context.Context, s *Scene, t Memberships) error {
+	membership("remove-learner", "a learner is removed and joins again", have(learner), removeAndAdmit(learner)),
+	membership("remove-voter", "a voter is removed and joins again", manyVoters(3), removeAndAdmit(voter)),
+	membership("remove-leader", "the leader is removed and joins again", manyVoters(3), func(ctx context.Context, s *Scene, t Memberships) error {
 		name, err := s.Leader(ctx)
 		if err != nil {
 			return err
@@ -115,8 +115,8 @@ var memberFaults = []Fault{
 		return s.removeAndAdmit(ctx, t, name)
 	}),
 	membership("lost-learner", "a learner loses its disk", have(learner), lostDisk(learner)),
-	membership("lost-voter", "a voter loses its disk, and enters as another member", manyVoters(3), lostDisk(voter)),
-	membership("move", "a member comes back at another address", nil, func(ctx context.Context, s *Scene, t Memberships) error {
+	membership("lost-voter", "a voter loses its disk and joins as a new member", manyVoters(3), lostDisk(voter)),
+	membership("move", "a member restarts at another address", nil, func(ctx context.Context, s *Scene, t Memberships) error {
 		names, err := s.Choose(1, anyone)
 		if err != nil {
 			return err
@@ -125,11 +125,11 @@ var memberFaults = []Fault{
 		return t.Move(ctx, names[0])
 	}),
 	{
-		Name: "spare-stands-in", What: "a voter is dead for so long that a spare votes in its place", Group: "member", Wants: have(spare),
+		Name: "spare-stands-in", What: "a voter stays down until a spare replaces it", Group: "member", Wants: have(spare),
 		Least: 6 * time.Second, Most: 12 * time.Second, Act: killed(oneOf(voter)),
 	},
 	{
-		Name: "spare-stands-in-for-the-leader", What: "the same with the leader", Group: "member", Wants: have(spare),
+		Name: "spare-stands-in-for-the-leader", What: "the leader stays down until a spare replaces it", Group: "member", Wants: have(spare),
 		Least: 6 * time.Second, Most: 12 * time.Second, Act: killed(theLeader),
 	},
 	{
@@ -140,7 +140,7 @@ var memberFaults = []Fault{
 		},
 	},
 	{
-		Name: "restore", What: "an archive is taken, and restored under load", Group: "member",
+		Name: "restore", What: "a snapshot file is saved and then restored under load", Group: "member",
 		Needs: []*Ability{snapshots}, Least: 2 * time.Second, Most: 8 * time.Second, Rewinds: true,
 		Act: func(ctx context.Context, s *Scene) error {
 			t := s.Target.(Snapshots)
@@ -154,7 +154,7 @@ var memberFaults = []Fault{
 		},
 	},
 	{
-		Name: "rebuild", What: "all members lose their disks, and an archive is restored into the new cluster they form", Group: "member",
+		Name: "rebuild", What: "all members lose their disks, form a new cluster, and restore a snapshot file", Group: "member",
 		Needs: []*Ability{snapshots, rebuilds}, Least: 6 * time.Second, Most: 12 * time.Second, Rewinds: true,
 		Act: func(ctx context.Context, s *Scene) error {
 			t := s.Target.(Snapshots)

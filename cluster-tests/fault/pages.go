@@ -103,7 +103,7 @@ func writePage(path string, at int, page []byte) error {
 }
 
 var pageFaults = []Fault{
-	pageFault("page-changed", "the disk of a member changes a bit of a page of its state", changePage),
-	pageFault("page-lost-write", "the disk of a member loses a write of a page of its state", loseWrite),
-	pageFault("page-misplaced", "the disk of a member writes a page of its state over another one", misplacePage),
+	pageFault("page-changed", "one bit flips in a member's state file", changePage),
+	pageFault("page-lost-write", "a write of one page of a member's state file is lost", loseWrite),
+	pageFault("page-misplaced", "one page of a member's state file overwrites another", misplacePage),
 }

@@ -158,11 +158,11 @@ var phaseFaults = slices.Concat(
 	interruptions(Compaction, anyone),
 	interruptions(Transfer, voter),
 	[]Fault{{
-		Name: "home-dies-behind-a-copy", What: "the first entries behind a learner's copy are of a leader who dies with all voters", Group: "moment",
+		Name: "home-dies-behind-a-copy", What: "all voters die during a learner's state transfer, the leader last", Group: "moment",
 		Needs: []*Ability{phases}, Wants: func(members []Member) bool { return have(learner)(members) && manyVoters(3)(members) },
 		Least: 2 * time.Second, Most: 6 * time.Second, Brings: FullCopy, Act: homeDiesAfterStateTransfer,
 	}, {
-		Name: "transfers", What: "leadership is handed over, over and over", Group: "moment", Needs: []*Ability{transfers}, Wants: manyVoters(2),
+		Name: "transfers", What: "leadership is transferred repeatedly", Group: "moment", Needs: []*Ability{transfers}, Wants: manyVoters(2),
 		Least: 2 * time.Second, Most: 8 * time.Second,
 		Act: func(ctx context.Context, s *Scene) error {
 			done := 0

@@ -34,7 +34,7 @@ var powerFaults = []Fault{
 	powerFault("power-loss-one", "a member loses power", 0, 3*time.Second, powerLost(oneOf(anyone))),
 	powerFault("power-loss-minority", "fewer than half of the voters lose power at once", 0, 3*time.Second, powerLost(aMinority)),
 	powerFault("power-loss-majority", "most voters lose power at once", 0, 3*time.Second, powerLost(aMajority)),
-	powerFault("power-loss-all", "all lose power at once", 0, 2*time.Second, powerLost(all)),
+	powerFault("power-loss-all", "all members lose power at once", 0, 2*time.Second, powerLost(all)),
 	Together("power-loss-leader-while-follower-frozen", "the leader loses power while a follower is frozen",
 		process("", "", 0, 5*time.Second, paused(oneOf(voter))), powerFault("", "", time.Second, 5*time.Second, powerLost(theLeader))).in("power"),
 	Together("power-loss-behind-cut", "a voter loses power while the leader is cut off",
@@ -47,7 +47,7 @@ var powerFaults = []Fault{
 // They must still honor their votes and keep every write that the leader acknowledged with their
 // help.
 var othersLosePower = Fault{
-	Name: "power-loss-others-behind-cut", What: "the leader is cut off when all other voters lose power, and they come back without it",
+	Name: "power-loss-others-behind-cut", What: "the leader is cut off, and all other voters lose power and restart without it",
 	Group: "power", Needs: []*Ability{power}, Wants: manyVoters(2), Least: time.Second, Most: 8 * time.Second,
 	Act: func(ctx context.Context, s *Scene) error {
 		leader, err := s.Leader(ctx)

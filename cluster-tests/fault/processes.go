@@ -75,7 +75,7 @@ var processFaults = []Fault{
 	process("kill-minority", "kill -9 of a minority of the voters", 0, 5*time.Second, killed(aMinority)),
 	process("kill-majority", "kill -9 of a majority of the voters", 0, 5*time.Second, killed(aMajority)),
 	process("kill-all", "kill -9 of all members at once", 0, 3*time.Second, killed(all)),
-	process("kill-over-and-over", "one voter after the other is killed and started, with no time to recover", 3*time.Second, 10*time.Second, killOverAndOver),
+	process("kill-over-and-over", "random voters are repeatedly killed and restarted, with no time to recover", 3*time.Second, 10*time.Second, killOverAndOver),
 	process("pause-one", "one member is frozen", briefly, 5*time.Second, paused(oneOf(anyone))),
 	process("pause-leader-briefly", "the leader is frozen for less than its lease", briefly, lease*8/10, paused(theLeader)),
 	process("pause-leader", "the leader is frozen for longer than its lease", lease*13/10, 6*time.Second, paused(theLeader)),
@@ -83,11 +83,11 @@ var processFaults = []Fault{
 	process("pause-minority", "a minority of the voters is frozen", lease*13/10, 6*time.Second, paused(aMinority)),
 	process("pause-majority", "a majority of the voters is frozen", briefly, 5*time.Second, paused(aMajority)),
 	process("pause-all", "all members are frozen, as when a host is suspended", briefly, 4*time.Second, paused(all)),
-	process("pause-over-and-over", "ever other voters stop for moments", 3*time.Second, 8*time.Second, pauseOverAndOver),
-	process("stop-leader", "the leader is stopped as an operator does, and started", 0, 3*time.Second, stopped(theLeader)),
-	process("rolling-restart", "all members are restarted one after the other, each when the one before is ready", 10*time.Second, 20*time.Second,
+	process("pause-over-and-over", "random voters are repeatedly frozen for a short time", 3*time.Second, 8*time.Second, pauseOverAndOver),
+	process("stop-leader", "the leader is shut down gracefully and restarted", 0, 3*time.Second, stopped(theLeader)),
+	process("rolling-restart", "all members are restarted one at a time, each after the previous one is ready", 10*time.Second, 20*time.Second,
 		func(ctx context.Context, s *Scene) error { return s.rollingRestart(ctx, nil) }),
-	process("rolling-kill", "all members are killed and started one after the other, with no care for readiness", 3*time.Second, 8*time.Second, rollingKill),
+	process("rolling-kill", "all members are killed and restarted one at a time, without waiting for readiness", 3*time.Second, 8*time.Second, rollingKill),
 }
 
 func stopped(who selector) func(context.Context, *Scene) error {
