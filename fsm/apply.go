@@ -5,13 +5,12 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// applyAndStep carries out one command on the batch and says what it came to. The
-// error is of the store, never of the command: what is wrong with a command is
-// in its result.
+// applyAndStep applies one command to the batch, closes its revision, and returns its result. It
+// returns an error only if the store fails. A rejection of the command is in the result.
 //
-// A command that changes something makes exactly one revision (but see transferMirrored). One that leaves
-// everything equal makes none, and its result names the revision at which that
-// was decided. a gathers what a transaction gives.
+// A command that changes something creates exactly one revision (transferMirrored is the only
+// exception). A command that changes nothing creates none, and its result holds the revision at
+// which it was evaluated. a collects the records that a transaction returns.
 func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Result, error) {
 	res, err := applyCommand(b, c, a)
 	if err != nil {
@@ -24,8 +23,9 @@ func applyAndStep(b *store.Batch, c command.Command, a *collector) (command.Resu
 	return res, nil
 }
 
-// applyCommand is decide without closing the revision. A result that has a Revision
-// keeps it: a repeated command has that of the first.
+// applyCommand applies one command without closing its revision. It sets the Revision of the result
+// only for a command with an idempotency key, where a repeat must report the revision of the first
+// attempt. Unknown commands are rejected.
 func applyCommand(b *store.Batch, c command.Command, a *collector) (res command.Result, err error) {
 	switch m, err := blockingMirror(b, c); {
 	case err != nil:
@@ -107,7 +107,7 @@ func setMember(b *store.Batch, m command.Member) {
 	b.SetMember(m)
 }
 
-// markRemoved keeps a member from coming back.
+// markRemoved records that the member with the given ID may never join again.
 func markRemoved(b *store.Batch, id string) error {
 	done, err := wasRemoved(b, id)
 	if err == nil && !done {

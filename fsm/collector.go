@@ -6,12 +6,12 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// collector gathers what a transaction gives. It is not state, but for what is kept with an
-// idempotency key. So each node gathers only what somebody there waits for, and no more
-// than there is room for.
+// collector collects the records that a transaction returns. They are not part of the replicated
+// state, except when they are stored under an idempotency key. So a node collects them only if a
+// caller on that node waits for the result, and only within a memory budget.
 type collector struct {
-	// awaited says whether somebody on this node waits for the write of an ID; nil means
-	// that somebody always does.
+	// awaited reports whether a caller on this node waits for the write with the given ID. If it is
+	// nil, every write is awaited.
 	awaited func(command.ID) bool
 	budget  int64 // bytes that the results of the current batch may still use
 
@@ -21,8 +21,8 @@ type collector struct {
 	wanted  bool
 	full    bool // the budget ran out, so records is incomplete
 	records []command.Record
-	// stores: the records are kept in the state, each with the number of the operation
-	// that gave it in the place of its value.
+	// stores is true if the records are stored in the state. In stored, the value of each record is
+	// replaced by the index of the operation that returned it.
 	stores bool
 	stored []command.Record
 }
@@ -33,7 +33,7 @@ func (a *collector) next(id command.ID) { *a = collector{awaited: a.awaited, bud
 // begin must be called before the first record of a command is added.
 func (a *collector) begin() { a.wanted = a.awaited == nil || a.awaited(a.id) }
 
-// add takes a record that an operation gives, and reports whether it wants more.
+// add collects a record that operation op returned, and reports whether more records are needed.
 func (a *collector) add(op int, rec command.Record) (more bool) {
 	if a.wanted && !a.full {
 		a.budget -= rec.Cost()

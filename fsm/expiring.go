@@ -29,7 +29,7 @@ func now(b *store.Batch) uint64 {
 	return uint64(stamp)
 }
 
-// putExpiring puts a value in a space for some time, in place of one of the same name.
+// putExpiring stores a value for the duration d. It replaces any item with the same name.
 func putExpiring(b *store.Batch, space, name string, d time.Duration, value []byte) error {
 	if err := deleteExpiring(b, space, name); err != nil {
 		return err
@@ -42,7 +42,8 @@ func putExpiring(b *store.Batch, space, name string, d time.Duration, value []by
 	return nil
 }
 
-// getExpiring returns a value that is not over yet. It is valid until the batch ends.
+// getExpiring returns the value of an item that has not expired. The value is valid until the batch
+// ends.
 func getExpiring(b *store.Batch, space, name string) (value []byte, ok bool, err error) {
 	rec, ok, err := b.Get(store.KeptName(space, name))
 	if err != nil || !ok || binary.BigEndian.Uint64(rec.Value) <= now(b) {
@@ -51,7 +52,7 @@ func getExpiring(b *store.Batch, space, name string) (value []byte, ok bool, err
 	return rec.Value[8:], true, nil
 }
 
-// deleteExpiring removes what is kept under a name, over or not.
+// deleteExpiring deletes the item with the given name, whether or not it has expired.
 func deleteExpiring(b *store.Batch, space, name string) error {
 	rec, ok, err := b.Get(store.KeptName(space, name))
 	if err != nil || !ok {
@@ -63,7 +64,7 @@ func deleteExpiring(b *store.Batch, space, name string) error {
 	return nil
 }
 
-// deleteExpired removes what is over, the oldest first, up to a number.
+// deleteExpired deletes expired items, oldest first, until most have been deleted.
 func deleteExpired(b *store.Batch, space string, most int) error {
 	queue := space + "t/"
 	var names []string

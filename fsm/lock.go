@@ -9,11 +9,12 @@ import (
 // in the lock index (store.SpaceHolds), which is ordered by session. Destroying a session uses the
 // index to find the session's keys.
 
-// delaysPurged is how many lock-delays that are over the end of a session drops
-// beside as many as it makes.
+// delaysPurged is the number of expired lock-delays that destroying a session deletes, in addition
+// to one for each key that the session held.
 const delaysPurged = 16
 
-// lockIndexKey names the record that a session holds a key. A session's id has no slash.
+// lockIndexKey returns the name of the record that says that session holds the lock on key. The
+// name is unambiguous because a session ID contains no slash.
 func lockIndexKey(session, key string) string { return store.SpaceHolds + session + "/" + key }
 
 func hasSession(b *store.Batch, id string) (bool, error) {
@@ -69,7 +70,7 @@ func acquire(b *store.Batch, c *command.Put) (command.Result, error) {
 	return applyAsTxn(b, command.VerbLock, c)
 }
 
-// applyAsTxn carries out a put as the only operation of a transaction.
+// applyAsTxn applies a put as a transaction with a single operation.
 func applyAsTxn(b *store.Batch, verb command.Verb, c *command.Put) (command.Result, error) {
 	d := newDraft(b)
 	_, what, err := d.write(&command.TxnOp{Verb: verb, Key: c.Key, Value: c.Value, Flags: c.Flags, Session: c.Session})
@@ -79,7 +80,7 @@ func applyAsTxn(b *store.Batch, verb command.Verb, c *command.Put) (command.Resu
 	return command.Result{OK: true}, d.apply()
 }
 
-// inLockDelay reports whether the key was lost by a session too recently to be locked.
+// inLockDelay reports whether key cannot be locked yet because its lock-delay has not passed.
 func inLockDelay(b *store.Batch, key string) (bool, error) {
 	_, ok, err := getExpiring(b, store.SpaceDelays, key)
 	return ok, err
@@ -102,7 +103,7 @@ func putLocked(b *store.Batch, before string, rec *command.Record) error {
 	return deleteExpiring(b, store.SpaceDelays, rec.Key) // the lock-delay has expired
 }
 
-// releaseLock takes the session off a locked key. The rest of it stays.
+// releaseLock clears the session of a locked key, and leaves the rest of its record unchanged.
 func releaseLock(b *store.Batch, key string) error {
 	rec, _, err := b.Get(key)
 	if err == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// blockingMirror finds a mirror whose keys a command would change without being that mirror's; nil when there is none.
+// blockingMirror returns a mirror whose read-only keys c would change, or nil if there is none.
 func blockingMirror(b *store.Batch, c command.Command) (*command.Mirror, error) {
 	mirrors, err := b.Mirrors()
 	for i := range mirrors {

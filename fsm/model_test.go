@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// model is what the state machine should be: plain maps, and rules written down
-// without regard to how they are carried out.
+// model is a reference implementation of the state machine. It uses plain maps, and states the
+// rules without regard to efficiency.
 type model struct {
 	revision, oldest uint64
 	now              time.Duration
@@ -291,7 +291,7 @@ func (w *model) op(op command.TxnOp) (recs []command.Record, ok bool) {
 	return nil, false
 }
 
-// generator makes commands that often meet each other.
+// generator produces random commands that often touch the same keys and sessions.
 type generator struct {
 	*rand.Rand
 	w    *model

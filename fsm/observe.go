@@ -13,7 +13,7 @@ type observer struct {
 	pending []appliedEntry // entries of the current batch
 }
 
-// appliedEntry is an entry that fn is to be told of.
+// appliedEntry is an entry that has not been reported yet.
 type appliedEntry struct {
 	index, term uint64
 	entry       *command.Entry
@@ -36,14 +36,14 @@ func (f *FSM) Observe(fn func(index, term uint64, e *command.Entry, results []co
 // is not called, all results are complete. It must be called before the first entry is applied.
 func (f *FSM) Awaited(waits func(id command.ID) bool) { f.records.awaited = waits }
 
-// enqueue notes an entry of the batch; nothing is told before the batch is visible.
+// enqueue records an entry of the current batch, to be reported once the batch is visible.
 func (o *observer) enqueue(l *raft.Log, e *command.Entry, results []command.Result) {
 	if o.observe != nil && l.Type == raft.LogCommand {
 		o.pending = append(o.pending, appliedEntry{l.Index, l.Term, e, results})
 	}
 }
 
-// notify passes on what was seen.
+// notify reports the pending entries.
 func (o *observer) notify() {
 	for _, s := range o.pending {
 		o.observe(s.index, s.term, s.entry, s.results)
@@ -51,13 +51,13 @@ func (o *observer) notify() {
 	o.discard()
 }
 
-// discard drops what was seen: all of it was told, or the batch is not to be.
+// discard drops the pending entries, either because they were reported or because the batch failed.
 func (o *observer) discard() {
 	clear(o.pending)
 	o.pending = o.pending[:0]
 }
 
-// rejectAll gives the results of an entry that was proposed for another term.
+// rejectAll sets the results of an entry that was proposed for another term.
 func rejectAll(results []command.Result) {
 	for i := range results {
 		results[i].Err = command.ErrNotLeader

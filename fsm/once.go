@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-db/holdfast/store"
 )
 
-// resultsPurged is how many results that are past their retention a new one drops.
+// resultsPurged is the number of expired results that are deleted when a new one is stored.
 const resultsPurged = 4
 
 // once applies a command and stores its result in the same revision. If a result is already stored
@@ -49,7 +49,7 @@ func once(b *store.Batch, c *command.Once, a *collector) (command.Result, error)
 	return res, putExpiring(b, store.SpaceOnce, c.Key, c.Retention, command.AppendResult(c.Request[:], known))
 }
 
-// replayResult is the result that is kept for a repeated command.
+// replayResult rebuilds the result of a repeated command from its stored form.
 func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) (command.Result, error) {
 	if [16]byte(result) != c.Request {
 		return command.Result{Err: command.ErrKeyReused}, nil
@@ -92,8 +92,8 @@ func replayResult(b *store.Batch, c *command.Once, result []byte, a *collector) 
 	return res, nil
 }
 
-// returnedValue is the value that a transaction of a revision gave with a record,
-// behind these operations; ok is false when it is no longer kept.
+// returnedValue recovers the value of rec, a record that the transaction at revision returned after
+// the operations in before. ok is false if the value is no longer in history.
 func returnedValue(b *store.Batch, before []command.TxnOp, rec *command.Record, revision uint64) (value []byte, ok bool, err error) {
 	if rec.ModifyRevision == revision {
 		// The transaction itself wrote the value. A later operation may have overwritten it, so

@@ -144,7 +144,7 @@ func outcomes(t *testing.T, response any) (text string) {
 	return text
 }
 
-// loadFrom takes from a state what commands are made of.
+// loadFrom copies the revision and the keys of s into the model, for the generator to use.
 func (w *model) loadFrom(t *testing.T, s *store.State) {
 	v, err := s.View()
 	if err != nil {

@@ -92,8 +92,8 @@ func (d *draft) Scan(prefix string, fn func(command.Record) bool) error {
 	return err
 }
 
-// scanBase calls fn for each record of the batch under the prefix that is in none of
-// the deleted trees. It jumps over those: they may be large, and many operations read.
+// scanBase calls fn for each record of the underlying batch under prefix that is not in a deleted
+// tree. It seeks past the deleted trees, because they may be large and many operations may scan.
 func (d *draft) scanBase(prefix string, fn func(command.Record) bool) error {
 	if d.cleared(prefix) {
 		return nil
@@ -182,9 +182,9 @@ func (d *draft) write(op *command.TxnOp) (recs []command.Record, what string, er
 	return []command.Record{rec}, "", nil
 }
 
-// updatedRecord is the record that a key has after a write, and whether it is another
-// than before. Lock and session stay: locks are advisory, and LockIndex must not
-// go down while the key exists.
+// updatedRecord returns the record of a key after a write, and whether it differs from the old one.
+// The session and LockIndex are kept, because locks are advisory and LockIndex must not decrease
+// while the key exists.
 func updatedRecord(b *store.Batch, old *command.Record, exists bool, key string, value []byte, flags uint64) (rec command.Record, changed bool) {
 	if exists && old.Flags == flags && bytes.Equal(old.Value, value) {
 		return *old, false

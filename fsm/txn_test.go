@@ -13,8 +13,8 @@ import (
 
 func txnOf(ops ...command.TxnOp) *command.Txn { return &command.Txn{Ops: ops} }
 
-// formatResult is a transaction's result on one line: key=value@ModifyRevision for each
-// record, or the errors.
+// formatResult formats the result of a transaction on one line: key=value@ModifyRevision for each
+// record, or else the errors.
 func formatResult(res *command.TxnResult) string {
 	var parts []string
 	for _, r := range res.Records {
@@ -118,7 +118,7 @@ func TestTxn_Verbs(t *testing.T) {
 	}
 }
 
-// checkLockIndex fails unless the holds that are noted are those that the keys say.
+// checkLockIndex fails the test unless the lock index matches the sessions in the keys' records.
 func checkLockIndex(t *testing.T, v command.View) {
 	t.Helper()
 	var want, got []string

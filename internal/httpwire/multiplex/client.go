@@ -201,11 +201,12 @@ func (c *Conn) end(err error) {
 	clear(c.calls)
 }
 
-// maxDirect is the size of a request that an empty socket takes without waiting.
+// maxDirect is the size of a request that can be written to an idle socket without blocking.
 const maxDirect = 2 << 10
 
-// After longestSilence without an answer a connection may be dead, and gets no new requests. So it is after
-// minSilence if a caller has given up meanwhile, whose next requests would else fail too.
+// A connection that has waited maxSilence without receiving a frame may be dead, and gets no new
+// requests. minSilence is enough if a caller has timed out in the meantime, because that caller's
+// next requests would probably time out too.
 const (
 	maxSilence = time.Second
 	minSilence = 50 * time.Millisecond
@@ -267,9 +268,9 @@ func (c *Conn) newCall() (one *call) {
 	return &call{done: make(chan struct{}, 1)}
 }
 
-// abandon cancels a call that began when so many were answered, and reports false if its outcome is
-// there. A connection that was silent all that time may be dead, and gets no new requests; the
-// other calls keep their own deadlines.
+// abandon cancels a call, and reports false if the call is already complete. answered is the value
+// of c.answered when the call began. If no response has arrived since then, the connection may be
+// dead and gets no new requests. The other calls keep their own deadlines.
 func (c *Conn) abandon(id, answered uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 //	index in knownNames (1 byte) | name, if the index is 0 | value
 type Fields string
 
-// knownNames are the names that travel as their index. The list is part of the protocol.
+// knownNames lists the header names that are sent as their index. The list is part of the protocol.
 var knownNames = []string{
 	"", "Content-Type", "X-Consul-Index", "X-Consul-Knownleader", "X-Consul-Lastcontact", "Etag",
 	"X-Holdfast-Node", "X-Holdfast-Site", "X-Holdfast-Applied", "X-Holdfast-Staleness", "Idempotency-Key",

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// sender is the sending half of a connection. Senders queue their frames, and the first of them sees to
-// it that the queue is written, with one system call.
+// sender is the sending half of a connection. Goroutines append their frames to a queue, and the
+// first of them becomes responsible for writing the whole queue with one system call.
 type sender struct {
 	conn net.Conn
 	// limit is the timeout of each write.
@@ -29,7 +29,7 @@ type sender struct {
 	err      error     // guarded by mu
 }
 
-// maxQueued is the size from which the queue is full.
+// maxQueued is the size above which the queue counts as full.
 const maxQueued = 256 << 10
 
 func newSender(conn net.Conn, limit time.Duration) *sender {

@@ -46,15 +46,16 @@ type Server struct {
 	ended    bool      // guarded by mu; no more requests will arrive
 }
 
-// maxInFlight and maxBytesUnderWay limit the requests of a connection that are under way. Further
-// ones are declined, and the client sends them by plain HTTP.
+// maxInFlight and maxBytesInFlight limit the requests in flight on one connection. Further requests
+// are declined, and the client sends them by plain HTTP.
 const (
 	maxInFlight      = 1024
 	maxBytesInFlight = 8 << 20
 )
 
-// leaveTimeout is how long a client that was told to leave may take to do so. Over a slow line its last
-// requests take seconds; one that is frozen delays the end of the server by as much.
+// leaveTimeout is how long a client may take to disconnect after it was told to leave. Over a slow
+// link its last requests can take seconds. A frozen client delays the shutdown of the server by
+// this long.
 const leaveTimeout = 5 * time.Second
 
 // Serve serves requests until the client leaves or the connection is closed. It returns when all

@@ -70,7 +70,7 @@ func (s *Server) enqueue(ctx context.Context, t task) {
 	s.wakeWorker(ctx)
 }
 
-// wakeWorker sees to it that a worker is on its way if a request waits. Called with mu held.
+// wakeWorker ensures that a worker is waking if a request is queued. mu must be held.
 func (s *Server) wakeWorker(ctx context.Context) {
 	if s.waking || s.taken == len(s.queue) {
 		return
@@ -113,7 +113,7 @@ func markCancelled(tasks []task, id uint32) {
 	}
 }
 
-// stopWorkers has the workers end once the queue is empty.
+// stopWorkers makes the workers exit once the queue is empty.
 func (s *Server) stopWorkers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,7 +179,7 @@ func (w *worker) begin() {
 	}).WithContext(ctx)
 }
 
-// parse makes r the request of a payload.
+// parse fills in w.r from the payload of a request frame.
 func (w *worker) parse(payload []byte) error {
 	f := bytesutil.Fields{Left: payload}
 	method, target := methodOf(f.Bytes()), string(f.Bytes())
