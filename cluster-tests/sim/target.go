@@ -360,7 +360,7 @@ func (c *Cluster) Restore(ctx context.Context, snapshot []byte) error {
 	})
 }
 
-// Found implements fault.Foundings.
+// Found implements fault.Rebuilds.
 func (c *Cluster) Found(context.Context) error {
 	if err := c.kill(c.members...); err != nil {
 		return err
