@@ -2,14 +2,10 @@ package node
 
 import (
 	"container/heap"
-	"context"
-	"encoding/json"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
 // A session with a TTL ends when nobody has renewed it for twice as long. Only
@@ -307,136 +303,4 @@ func (q *sessionQueue) Pop() any {
 	(*q)[last] = nil
 	*q = (*q)[:last]
 	return t
-}
-
-// newSessionTimers are the timers of a node's sessions.
-func (n *Node) newSessionTimers() *sessionTimers {
-	return &sessionTimers{
-		steady: n.cfg.Clock.Steady,
-		sessions: func(fn func(command.Session) bool) error {
-			view, err := n.parts.State.View()
-			if err != nil {
-				return err
-			}
-			defer view.Close()
-			return view.Sessions(fn)
-		},
-		gone: func(id string) bool {
-			view, err := n.parts.State.View() // not of the node, which waits for the state machine to hold still
-			if err != nil {
-				return false
-			}
-			defer view.Close()
-			_, err = view.Session(id)
-			return errors.Is(err, command.ErrSessionNotFound)
-		},
-		// Never through another leader: its timers say something else.
-		destroy: func(term uint64, id string) error {
-			w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
-			_, err := n.submitWithRoom(n.ctx, w, 0)
-			if errors.Is(err, command.ErrDiskFull) && n.deletes.refusalIsNews(time.Now()) {
-				n.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
-			}
-			return err
-		},
-		kick: make(chan struct{}, 1),
-	}
-}
-
-// RenewSession starts a session's time anew, on whichever node leads, and returns
-// the session: it will not expire before its TTL is over. Renewing writes nothing.
-// One that never expires is only looked up.
-//
-// Errors: command.ErrSessionNotFound, it has ended; command.ErrNoLeader.
-func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, error) {
-	var session command.Session
-	err := n.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		if leader == n.id {
-			session, err = n.renew(ctx, id)
-			return err
-		}
-		answer, err := n.callMember(ctx, leader, methodRenew, []byte(id))
-		if err == nil {
-			session, err = decodeSession(answer)
-		}
-		return askAgain(err) // renewing twice does no harm
-	})
-	return session, err
-}
-
-// renew is RenewSession on the leader.
-func (n *Node) renew(ctx context.Context, id string) (command.Session, error) {
-	for {
-		term := n.parts.FSM.Term()
-		if !n.leads(term) {
-			return command.Session{}, command.ErrNotLeader
-		}
-		session, missing := n.session(id)
-		if missing != nil && !errors.Is(missing, command.ErrSessionNotFound) {
-			return command.Session{}, missing
-		}
-		if missing == nil {
-			closing, err := n.timers.restart(id, session.Lifetime())
-			if err != nil {
-				return command.Session{}, err
-			}
-			if closing != nil {
-				select {
-				case <-closing:
-					continue
-				case <-ctx.Done():
-					return command.Session{}, command.ErrNotLeader.With("the session is about to end")
-				}
-			}
-		}
-		// The round comes last. It proves that no other leader had begun when the
-		// timer was restarted, so whoever leads later gives the session its full
-		// time after that moment; and that what was looked up above was the newest
-		// state. The other way round the timer could run out after the round, and
-		// the session end, though the answer says that it lives on.
-		c, err := n.proveLeadership(ctx, false)
-		if err == nil && c.term != term {
-			err = command.ErrNotLeader
-		}
-		if err == nil {
-			err = missing
-		}
-		return session, err
-	}
-}
-
-// session looks a session up.
-func (n *Node) session(id string) (command.Session, error) {
-	view, err := n.View()
-	if errors.Is(err, command.ErrDiverged) {
-		err = command.ErrNotLeader.With("%v", err) // it will hand over
-	}
-	if err != nil {
-		return command.Session{}, err
-	}
-	defer view.Close()
-	return view.Session(id)
-}
-
-// renewed is a session as it travels between nodes.
-type renewed struct {
-	Session        command.Session `json:"session"`
-	CreateRevision uint64          `json:"create_revision"`
-}
-
-func (n *Node) answerRenew(ctx context.Context, id []byte) ([]byte, error) {
-	s, err := n.renew(ctx, string(id))
-	if err != nil {
-		return nil, err
-	}
-	return encode(renewed{Session: s, CreateRevision: s.CreateRevision})
-}
-
-func decodeSession(b []byte) (command.Session, error) {
-	var r renewed
-	if err := json.Unmarshal(b, &r); err != nil {
-		return command.Session{}, command.ErrPeer.With("%v", err)
-	}
-	r.Session.CreateRevision = r.CreateRevision
-	return r.Session, nil
 }

@@ -107,3 +107,17 @@ func (s snapshotSink) Close() error {
 	defer s.node.stateMu.RUnlock()
 	return s.SnapshotSink.Close()
 }
+
+// applied is told of every entry that the state machine applies.
+func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
+	n.pendingWrites.observe(index, term, e, results)
+	n.timers.observe(term, e, results)
+	n.restoring.observe(index, e, results)
+}
+
+// stateJumped is told when the state came to hold the entries up to index without having applied
+// each.
+func (n *Node) stateJumped(index uint64) {
+	n.pendingWrites.jumped(index)
+	n.restoring.jumped(index)
+}

@@ -239,11 +239,3 @@ func (l *asyncLog) run() {
 		l.mu.Unlock()
 	}
 }
-
-// mayWriteLater reports whether entries are committed by the answers of others only: this
-// node leads, and is not the only voter. It is asked on Raft's main loop, where neither
-// changes meanwhile.
-func (n *Node) mayWriteLater() bool {
-	return n.raft.State() == raft.Leader && slices.ContainsFunc(n.raft.GetConfiguration().Configuration().Servers,
-		func(s raft.Server) bool { return s.Suffrage == raft.Voter && string(s.ID) != n.id })
-}

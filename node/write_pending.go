@@ -2,11 +2,9 @@ package node
 
 import (
 	"context"
-	"encoding/binary"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
@@ -197,87 +195,4 @@ func (o *pendingWrites) hide(index uint64) {
 			o.decide(w, outcomeHidden)
 		}
 	}
-}
-
-// applied is told of every entry that the state machine applies.
-func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
-	n.pendingWrites.observe(index, term, e, results)
-	n.timers.observe(term, e, results)
-	n.restoring.observe(index, e, results)
-}
-
-// stateJumped is told when the state came to hold the entries up to index without having applied
-// each.
-func (n *Node) stateJumped(index uint64) {
-	n.pendingWrites.jumped(index)
-	n.restoring.jumped(index)
-}
-
-// resolveOutcome finds out what became of a write that was handed to a leader and not
-// answered. Errors: command.ErrNotLeader, it never happens; why, which is a
-// command.ErrOutcomeUnknown, when that cannot be told, or not before ctx ends.
-func (n *Node) resolveOutcome(ctx context.Context, w *pendingWrite, leader string, why error) (command.Result, error) {
-	// The timer keeps running when an entry is applied. Otherwise a steady stream of other writes
-	// would postpone the question to the leader for ever.
-	pause := retryInterval
-	nextAsk := time.NewTimer(pause)
-	defer nextAsk.Stop()
-	for {
-		moved := n.pendingWrites.moved.Wait()
-		switch outcome, result := n.pendingWrites.outcome(w); outcome {
-		case outcomeDone:
-			return result, nil
-		case outcomeLost:
-			return command.Result{}, command.ErrNotLeader.With("%v", why)
-		case outcomeHidden:
-			return command.Result{}, why
-		}
-		if n.Failure() != nil {
-			return command.Result{}, why // nothing is applied here any more
-		}
-		select {
-		case <-moved:
-		case <-nextAsk.C:
-			if leader != n.id && leader == n.leaderID() {
-				n.ask(ctx, w, leader)
-			}
-			pause = min(2*pause, maxAskPause)
-			nextAsk.Reset(pause)
-		case <-ctx.Done():
-			return command.Result{}, why
-		case <-n.stop:
-			return command.Result{}, why
-		}
-	}
-}
-
-// maxAskPause is the longest time between two questions for one write.
-const maxAskPause = 200 * time.Millisecond
-
-// ask asks the leader that a write was handed to whether it is decided.
-func (n *Node) ask(ctx context.Context, w *pendingWrite, leader string) {
-	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(n.cfg.RoundTimeout, 2))
-	defer cancel()
-	n.pendingWrites.askingLeader(w, cancel)
-	var req []byte
-	for _, v := range []uint64{w.term, w.id.Run, w.id.Seq} {
-		req = binary.BigEndian.AppendUint64(req, v)
-	}
-	answer, err := n.parts.Transport.Call(ctx, leader, methodDecided, req)
-	if err == nil && len(answer) == 8 {
-		n.pendingWrites.decidedBy(w, binary.BigEndian.Uint64(answer))
-	}
-}
-
-// answerDecided sees to it that a write is decided that was meant for this leader,
-// and says behind which index its entry is not to be looked for.
-func (n *Node) answerDecided(ctx context.Context, req []byte) ([]byte, error) {
-	if len(req) != 24 {
-		return nil, command.ErrInvalidCommand.With("question of %d bytes", len(req))
-	}
-	u := binary.BigEndian.Uint64
-	if err := n.group.Fence(ctx, u(req), command.ID{Run: u(req[8:]), Seq: u(req[16:])}); err != nil {
-		return nil, err
-	}
-	return binary.BigEndian.AppendUint64(nil, n.pendingWrites.seen()), nil
 }
