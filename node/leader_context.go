@@ -51,7 +51,7 @@ func (n *Node) leaderChanged(leader string) {
 		return
 	}
 	n.leaderCtx.of(leader)
-	if leader != n.id && n.pendingWrites.anyWaiting() {
+	if leader != n.id && n.pendingWrites.AnyWaiting() {
 		n.loop(n.catchUpWithLeader)
 	}
 }

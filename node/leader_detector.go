@@ -202,7 +202,7 @@ func (n *Node) assessLeader() (f leaderView, why string) {
 	if why == "" {
 		return f, ""
 	}
-	f.Leaderless, f.Priority, f.Isolated = true, n.cfg.LeaderPriority, n.links().isolated(n.id) || n.watchdog.losesRequests()
+	f.Leaderless, f.Priority, f.Isolated = true, n.cfg.LeaderPriority, n.links().Isolated(n.id) || n.watchdog.losesRequests()
 	f.Eligible = !stood && n.MayLead() && n.raft.State() == raft.Follower
 	f.LastTerm, f.LastIndex = n.lastEntry()
 	return f, why

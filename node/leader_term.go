@@ -91,7 +91,7 @@ func (n *Node) beginLeading(term uint64) bool {
 	}
 	base, _ := n.parts.State.Stamp()
 	n.time.Store(&clusterTime{base: base, since: n.cfg.Clock.Steady(), steady: n.cfg.Clock.Steady})
-	n.timers.begin(term)
+	n.timers.Begin(term)
 	n.beginPilot(term)
 	n.preference.begin(n.cfg.Clock.Steady(), n.cfg.LeaderHoldOff)
 	n.log.Info("leading", "term", term)
@@ -107,7 +107,7 @@ func (n *Node) apply(entry []byte) raft.ApplyFuture {
 
 func (n *Node) endLeading() {
 	n.group.End()
-	n.timers.end()
+	n.timers.End()
 	n.endPilot()
 	n.time.Store(nil)
 	n.lastProof.Store(nil)

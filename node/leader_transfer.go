@@ -298,7 +298,7 @@ func (n *Node) fitVoters() []transferCandidate {
 	var fit []transferCandidate
 	links := n.links()
 	for _, m := range h.Members {
-		if links.reach(m.ID) < links.reach(n.id) {
+		if links.Reach(m.ID) < links.Reach(n.id) {
 			continue
 		}
 		if r, reported := n.reports.get(m.ID); reported && m.Voter && m.Healthy && r.differs == 0 && !r.Disk.Down() && m.ID != n.id {

@@ -101,7 +101,7 @@ func (n *Node) judgeProgress(term uint64) {
 		if id == n.id {
 			continue
 		}
-		_, faulty := links.fault(n.id, id) // no restart would repair that
+		_, faulty := links.Fault(n.id, id) // no restart would repair that
 		answers := n.answersWell(id, now) && !faulty
 		r := n.parts.Transport.Replication(id)
 		if r.Term != term {
@@ -122,9 +122,9 @@ func (n *Node) judgeProgress(term uint64) {
 		}
 		behind = append(behind, member{id, r.Index, answers && r.Index < last && !moves})
 	}
-	losing = losing && n.results(now).stalled > leaderPatience*n.cfg.Heartbeat && !n.raftLog.writes(commit+1)
+	losing = losing && n.results(now).stalled > leaderPatience*n.cfg.Heartbeat && !n.raftLog.IsWriting(commit+1)
 	n.watchdog.observe(lossStall, term, commit, losing && n.lostMajority(term, commit), now, 0, n.yieldForLoss)
-	moving = moving || n.raftLog.writes(commit+1) // who watches the disk knows what is too long
+	moving = moving || n.raftLog.IsWriting(commit+1) // who watches the disk knows what is too long
 	stands := answering > voters/2 && !moving && (commit < last || n.group.FailedWithin(n.cfg.Heartbeat))
 	n.watchdog.observe(n.id, term, commit, stands, now, leaderPatience*n.cfg.Heartbeat, n.renewLeader)
 	applied, _ := n.parts.State.Applied()
@@ -150,13 +150,13 @@ const lossMemory = time.Minute
 func (n *Node) lostMajority(term, commit uint64) bool {
 	links := n.links()
 	lost := 0
-	for _, id := range links.voters {
+	for _, id := range links.Voters {
 		r := n.parts.Transport.Replication(id)
-		if _, faulty := links.fault(n.id, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
+		if _, faulty := links.Fault(n.id, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
 			lost++
 		}
 	}
-	return len(links.voters)-lost < links.majority()
+	return len(links.Voters)-lost < links.Majority()
 }
 
 // yieldForLoss tells the voter with the longest log to stand for election.
@@ -167,7 +167,7 @@ func (n *Node) yieldForLoss(string, int) {
 	})
 	links := n.links()
 	for _, id := range candidates {
-		if links.isolated(id) {
+		if links.Isolated(id) {
 			continue
 		}
 		n.log.Warn("another voter is to lead, because replication from this node fails", "to", n.nameOf(id), "error", n.parts.Transport.Replication(id).Failure)

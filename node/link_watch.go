@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
 // Heartbeats are small and travel on connections that the leader makes, so Raft sees nothing wrong
@@ -76,40 +77,40 @@ func (n *Node) watchLinks() {
 	}
 }
 
-func (w *linkWatch) noteLeaderFaults(links linkMap, leader string, now time.Time) {
+func (w *linkWatch) noteLeaderFaults(links linkmap.Map, leader string, now time.Time) {
 	maps.DeleteFunc(w.failedLeaders, func(_ [2]string, at time.Time) bool { return now.Sub(at) > linkTransferMemory })
-	for _, id := range links.voters {
-		if fault, _ := links.fault(leader, id); fault.State.LosesLargeMessages() {
+	for _, id := range links.Voters {
+		if fault, _ := links.Fault(leader, id); fault.State.LosesLargeMessages() {
 			w.failedLeaders[[2]string{leader, id}] = now
 		}
 	}
 }
 
 // links returns what this node knows about links now.
-func (n *Node) links() linkMap {
+func (n *Node) links() linkmap.Map {
 	voters, self := n.voters()
 	if self == 1 {
 		voters = append(voters, n.id)
 	}
-	return linkMap{voters: voters, probes: n.parts.Transport.LinkProbes()}
+	return linkmap.Map{Voters: voters, Probes: n.parts.Transport.LinkProbes()}
 }
 
 // chooseLinks tells the transport which links to probe.
-func (n *Node) chooseLinks(w *linkWatch, links linkMap, now time.Time) {
+func (n *Node) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	var voters, others []string
 	switch leader := n.leaderID(); {
 	case n.Failure() != nil || n.Paused():
-	case slices.Contains(links.voters, n.id):
+	case slices.Contains(links.Voters, n.id):
 		voters, _ = n.voters()
 	default:
-		if n.inTrouble(now) || len(links.faulty(n.id)) > 0 {
+		if n.inTrouble(now) || len(links.Faulty(n.id)) > 0 {
 			w.probeUntil = now.Add(n.remoteTimeout(2*n.cfg.Wait, 12)) // long enough for two failures
 		}
 		if n.inTrouble(now) && n.RoundTrip() > n.cfg.Heartbeat/linkChecks && now.After(w.nextConnect) {
 			w.nextConnect = now.Add(n.remoteTimeout(n.cfg.Wait, 4))
-			n.connectToVoters(links.voters)
+			n.connectToVoters(links.Voters)
 		}
-		if others = links.voters; leader != "" {
+		if others = links.Voters; leader != "" {
 			others = []string{leader}
 		}
 		if now.After(w.probeUntil) {
@@ -120,14 +121,14 @@ func (n *Node) chooseLinks(w *linkWatch, links linkMap, now time.Time) {
 }
 
 // judgeLeaderLinks tells the failure detector whether the leader's links speak against it.
-func (n *Node) judgeLeaderLinks(links linkMap) {
+func (n *Node) judgeLeaderLinks(links linkmap.Map) {
 	v := &n.detector
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	was := v.linkFault
 	v.linkFault = ""
 	if v.leader != "" && v.leader != n.id {
-		if fault, against := links.againstLeader(n.id, v.leader, v.leaderSince); against {
+		if fault, against := links.AgainstLeader(n.id, v.leader, v.leaderSince); against {
 			v.linkFault = fault.Describe(n.nameOf).Problem
 		}
 	}
@@ -137,8 +138,8 @@ func (n *Node) judgeLeaderLinks(links linkMap) {
 }
 
 // transferForLinks transfers leadership to a voter with better links, if there is one.
-func (n *Node) transferForLinks(w *linkWatch, links linkMap, now time.Time) {
-	if links.reach(n.id) == len(links.voters) || now.Before(w.nextTransfer) || len(n.transferring) > 0 {
+func (n *Node) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+	if links.Reach(n.id) == len(links.Voters) || now.Before(w.nextTransfer) || len(n.transferring) > 0 {
 		return
 	}
 	var candidates []string
@@ -153,13 +154,13 @@ func (n *Node) transferForLinks(w *linkWatch, links linkMap, now time.Time) {
 		}
 	}
 	stable := func(candidate, voter string) time.Duration {
-		current, _ := links.fault(n.id, voter)
+		current, _ := links.Fault(n.id, voter)
 		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed && current.State.LosesLargeMessages() {
 			return linkTransferMemory
 		}
 		return 2 * n.cfg.Heartbeat << w.transfers[voter].count
 	}
-	to, gained, fault := links.betterLeader(n.id, candidates, n.cfg.Heartbeat/linkChecks, stable, now)
+	to, gained, fault := links.BetterLeader(n.id, candidates, n.cfg.Heartbeat/linkChecks, stable, now)
 	if to == "" {
 		return
 	}
@@ -176,9 +177,9 @@ func (n *Node) transferForLinks(w *linkWatch, links linkMap, now time.Time) {
 }
 
 // logLinks logs each faulty link of this node once, and again when it works.
-func (n *Node) logLinks(w *linkWatch, links linkMap, now time.Time) {
+func (n *Node) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	current := map[[2]string]bool{}
-	for _, p := range links.faulty(n.id) {
+	for _, p := range links.Faulty(n.id) {
 		ends := [2]string{min(p.From, p.To), max(p.From, p.To)}
 		current[ends] = true
 		if !w.logged[ends] && now.Sub(p.Since) > linkLogDelay*n.cfg.Heartbeat {
@@ -192,7 +193,7 @@ func (n *Node) logLinks(w *linkWatch, links linkMap, now time.Time) {
 			continue
 		}
 		delete(w.logged, ends)
-		if len(links.between(ends[0], ends[1])) > 0 { // otherwise it is just not probed any more
+		if len(links.Between(ends[0], ends[1])) > 0 { // otherwise it is just not probed any more
 			n.log.Info("a link works again", "between", n.nameOf(ends[0]), "and", n.nameOf(ends[1]))
 		}
 	}

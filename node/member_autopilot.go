@@ -13,6 +13,8 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/linkmap"
+	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
 // Autopilot looks after the members while this node leads: it judges their health,
@@ -42,7 +44,7 @@ func (n *Node) beginPilot(term uint64) {
 	p := &pilot{n: n, term: term, began: n.cfg.Clock.Steady()}
 	p.ctx, p.end = context.WithCancel(n.ctx)
 	// What it does is logged where it is done.
-	p.auto = autopilot.New(&pilotRaft{Raft: n.raft, p: p}, p, autopilot.WithPromoter(promoter{}),
+	p.auto = autopilot.New(&pilotRaft{Raft: n.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
 	n.pilot.Store(p)
@@ -88,28 +90,28 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	links := p.n.links()
 	for _, m := range members {
 		st := p.memberHealth(m, term, &pilot, links)
-		st.home = m.Site == cluster.HomeSite
+		st.Home = m.Site == cluster.HomeSite
 		known[raft.ServerID(m.ID)] = p.server(m, st, &pilot)
 	}
 	return known
 }
 
-func (p *pilot) server(m command.Member, st memberHealth, pilot *command.Autopilot) *autopilot.Server {
+func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Autopilot) *autopilot.Server {
 	srv := &autopilot.Server{
 		ID: raft.ServerID(m.ID), Name: m.Name, Address: raft.ServerAddress(m.ID), Version: m.Version,
-		NodeStatus: autopilot.NodeAlive, NodeType: nodeLearner, IsLeader: m.ID == p.n.id, Ext: st,
+		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.n.id, Ext: st,
 	}
 	switch m.Role {
 	case command.RoleVoter:
 		srv.NodeType = autopilot.NodeVoter
 	case command.RoleSpare:
-		srv.NodeType = nodeSpare
+		srv.NodeType = promoter.NodeSpare
 	}
 	r, heard := p.n.reports.get(m.ID)
 	switch {
-	case srv.IsLeader && p.n.Unfit() != nil, st.isDead(pilot):
+	case srv.IsLeader && p.n.Unfit() != nil, st.IsDead(pilot):
 		srv.NodeStatus = autopilot.NodeFailed
-	case st.degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // it is there, and not healthy
+	case st.Degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // it is there, and not healthy
 		srv.NodeStatus = autopilot.NodeUnknown
 	}
 	return srv
@@ -118,41 +120,41 @@ func (p *pilot) server(m command.Member, st memberHealth, pilot *command.Autopil
 // memberHealth judges a member by its last report. What the leader wrote since then
 // the member cannot have reported, so it is compared with what the leader had then.
 // term is that of the leader's last entry.
-func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkMap) memberHealth {
-	st := memberHealth{role: m.Role, level: true}
+func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkmap.Map) promoter.Health {
+	st := promoter.Health{Role: m.Role, CaughtUp: true}
 	if m.ID == p.n.id {
 		if err := p.n.Unfit(); err != nil {
-			st.because = err.Error()
+			st.Reason = err.Error()
 		} else if problem := p.n.problem(links, time.Now()); problem.kind == problemNoCommits || problem.kind == problemLink {
-			st.because, st.degraded = problem.text, true
+			st.Reason, st.Degraded = problem.text, true
 		}
 		return st
 	}
 	if p.n.parts.Transport.Link(m.ID).Paused {
-		st.level, st.because = false, "it is paused" // and meant to be silent
+		st.CaughtUp, st.Reason = false, "it is paused" // and meant to be silent
 		return st
 	}
 	r, heard := p.n.reports.get(m.ID)
 	if !heard {
-		st.silent, st.level, st.because = p.n.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
+		st.Silent, st.CaughtUp, st.Reason = p.n.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
 		return st
 	}
-	st.silent, st.level, st.disk = p.n.overdue(m.ID, r), p.n.level(m.ID), r.Disk
-	switch fault, faulty := links.fault(p.n.id, m.ID); {
+	st.Silent, st.CaughtUp, st.Disk = p.n.overdue(m.ID, r), p.n.level(m.ID), r.Disk
+	switch fault, faulty := links.Fault(p.n.id, m.ID); {
 	case faulty && fault.State.LosesLargeMessages():
-		st.because, st.degraded = fault.Describe(p.n.nameOf).Problem, true
-	case st.silent > reportGrace+pilot.LastContactThreshold:
-		st.because = fmt.Sprintf("its last report came %v ago", (p.n.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
+		st.Reason, st.Degraded = fault.Describe(p.n.nameOf).Problem, true
+	case st.Silent > reportGrace+pilot.LastContactThreshold:
+		st.Reason = fmt.Sprintf("its last report came %v ago", (p.n.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
 	case r.Degraded != "":
-		st.because, st.degraded = r.Degraded, true
+		st.Reason, st.Degraded = r.Degraded, true
 	case faulty:
-		st.because, st.degraded = fault.Describe(p.n.nameOf).Problem, true
+		st.Reason, st.Degraded = fault.Describe(p.n.nameOf).Problem, true
 	case r.LastTerm != term:
-		st.because = fmt.Sprintf("its log ends in term %d, the leader's in %d", r.LastTerm, term)
+		st.Reason = fmt.Sprintf("its log ends in term %d, the leader's in %d", r.LastTerm, term)
 	case r.Disk.Down():
-		st.because = fmt.Sprintf("its disk is %s", r.Disk)
+		st.Reason = fmt.Sprintf("its disk is %s", r.Disk)
 	case r.lacks() > pilot.MaxTrailingLogs:
-		st.because = fmt.Sprintf("it lacks %d entries of the log", r.lacks())
+		st.Reason = fmt.Sprintf("it lacks %d entries of the log", r.lacks())
 	}
 	return st
 }

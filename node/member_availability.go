@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
 // A node is available if it can get a write committed and answer a read with the current state. It
@@ -175,7 +176,7 @@ type problem struct {
 }
 
 // problem returns why this node is degraded. Its kind is noProblem if the node is not.
-func (n *Node) problem(links linkMap, now time.Time) problem {
+func (n *Node) problem(links linkmap.Map, now time.Time) problem {
 	if n.Paused() || n.Failure() != nil {
 		return problem{} // these are reported as what they are
 	}
@@ -203,28 +204,28 @@ func (n *Node) problem(links linkMap, now time.Time) problem {
 }
 
 // largeMessageFaults returns the faults that keep large writes at self from being committed.
-func largeMessageFaults(links linkMap, self, leader string) []peerproto.LinkProbe {
-	faults := links.between(self, leader)
-	if self == leader && links.isolated(self) {
-		faults = links.faulty(self)
+func largeMessageFaults(links linkmap.Map, self, leader string) []peerproto.LinkProbe {
+	faults := links.Between(self, leader)
+	if self == leader && links.Isolated(self) {
+		faults = links.Faulty(self)
 	}
 	return slices.DeleteFunc(faults, func(p peerproto.LinkProbe) bool { return !p.State.LosesLargeMessages() })
 }
 
 // commitStall returns why this node, as the leader, commits nothing. It is empty while it does.
-func (n *Node) commitStall(links linkMap, r results) string {
+func (n *Node) commitStall(links linkmap.Map, r results) string {
 	if r.stalled <= commitStallLimit*n.cfg.Heartbeat {
 		return ""
 	}
 	var causes, waitedFor []string
 	commit, term := n.raft.CommitIndex(), n.raft.CurrentTerm()
-	for _, id := range links.voters {
+	for _, id := range links.Voters {
 		held := n.parts.Transport.Replication(id)
 		if id == n.id || held.Term == term && held.Index > commit {
 			continue
 		}
 		waitedFor = append(waitedFor, n.nameOf(id))
-		if fault, faulty := links.fault(n.id, id); faulty {
+		if fault, faulty := links.Fault(n.id, id); faulty {
 			causes = append(causes, fault.Describe(n.nameOf).Problem)
 		} else if report, ok := n.reports.get(id); ok && (report.Disk == command.DiskFull || report.Disk.Down()) {
 			causes = append(causes, fmt.Sprintf("the disk of %s is %s", n.nameOf(id), report.Disk))
@@ -233,11 +234,11 @@ func (n *Node) commitStall(links linkMap, r results) string {
 		}
 	}
 	// A large entry on its way to a sound majority may take its time.
-	if len(links.voters)-len(causes) >= links.majority() {
+	if len(links.Voters)-len(causes) >= links.Majority() {
 		if r.stalled <= n.cfg.Wait {
 			return ""
 		}
-		if len(links.voters)-len(waitedFor) >= links.majority() {
+		if len(links.Voters)-len(waitedFor) >= links.Majority() {
 			waitedFor = []string{"its own disk"}
 		}
 		causes = append(causes, "it is waiting for "+strings.Join(waitedFor, ", "))
@@ -246,11 +247,11 @@ func (n *Node) commitStall(links linkMap, r results) string {
 }
 
 // silentLeader says why freshness probes fail.
-func (n *Node) silentLeader(links linkMap, leader string, r results) string {
-	took, faults := r.failing.Truncate(time.Second), links.faulty(n.id)
+func (n *Node) silentLeader(links linkmap.Map, leader string, r results) string {
+	took, faults := r.failing.Truncate(time.Second), links.Faulty(n.id)
 	if leader == "" {
 		recent := func(p peerproto.LinkProbe) bool { return time.Since(p.Latest) < r.failing }
-		if len(faults) == 0 && slices.ContainsFunc(links.probes, recent) && !n.isVoter() {
+		if len(faults) == 0 && slices.ContainsFunc(links.Probes, recent) && !n.isVoter() {
 			return fmt.Sprintf("no known leader for %v: the voters can be reached from here, so they have no leader, or it cannot connect to %s at %s",
 				took, n.cfg.Self.Name, n.cfg.Self.RaftAddr)
 		}
@@ -279,11 +280,11 @@ func (n *Node) outOfSpace() string {
 }
 
 // whyBehind returns the known cause of a lag, as the end of a sentence.
-func (n *Node) whyBehind(links linkMap, leader string) string {
+func (n *Node) whyBehind(links linkmap.Map, leader string) string {
 	if n.Disk().State == command.DiskFull {
 		return ": its disk is full"
 	}
-	if fault, faulty := links.fault(leader, n.id); faulty {
+	if fault, faulty := links.Fault(leader, n.id); faulty {
 		return n.because([]peerproto.LinkProbe{fault})
 	}
 	if failed := n.parts.Transport.Link(leader).TransferError; failed != "" {
@@ -310,12 +311,12 @@ func (n *Node) because(faults []peerproto.LinkProbe) string {
 
 // updateAvailability records the leader's progress, and logs when the node becomes degraded and
 // when it recovers.
-func (n *Node) updateAvailability(w *linkWatch, links linkMap, now time.Time) {
+func (n *Node) updateAvailability(w *linkWatch, links linkmap.Map, now time.Time) {
 	n.availability.committed(n.raft.State() == raft.Leader, n.raft.CommitIndex(), n.raft.LastIndex(), now)
 	p := n.problem(links, now)
 	n.availability.rejecting.Store(p.hopeless)
 	switch {
-	case p.kind == w.problem, n.outside.Load() != nil && len(links.voters) == 0: // it has logged that it is no member yet
+	case p.kind == w.problem, n.outside.Load() != nil && len(links.Voters) == 0: // it has logged that it is no member yet
 		return
 	case p.kind != noProblem:
 		n.log.Warn("this node is degraded", "because", p.text)

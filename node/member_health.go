@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
 // reportGrace is how long after its last report a member is not called silent:
@@ -74,7 +75,7 @@ func (n *Node) judgeHealth() (command.Health, error) {
 	}
 	state := p.auto.GetState()
 	h.Healthy, h.FailureTolerance, h.Leader = state.Healthy, state.FailureTolerance, n.id
-	if !n.links().survivesWithout(n.id) {
+	if !n.links().SurvivesWithout(n.id) {
 		h.FailureTolerance = 0
 	}
 	for i := range h.Members {
@@ -94,8 +95,8 @@ func (n *Node) judgeHealth() (command.Health, error) {
 		}
 		m.Healthy, m.StableSince = s.Health.Healthy, s.Health.StableSince
 		if !m.Healthy {
-			st, _ := memberHealthOf(&s.Server)
-			m.UnhealthyBecause = cmp.Or(st.because, "it is not known what it holds")
+			st, _ := promoter.HealthOf(&s.Server)
+			m.UnhealthyBecause = cmp.Or(st.Reason, "it is not known what it holds")
 		}
 	}
 	return h, nil

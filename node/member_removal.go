@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
 // RemovePeer takes a member out of the cluster for good, given by id or by node
@@ -157,14 +158,14 @@ func (p *pilot) removeDead(ctx context.Context, id string) error {
 			left++
 		}
 	}
-	if !known || !p.n.leads(p.term) || !removable(&pilot, srv, left) {
+	if !known || !p.n.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
 		return nil // it has come back, or something else has changed
 	}
 	if err := p.n.canSpare(ctx, id); err != nil {
 		return err
 	}
-	st, _ := memberHealthOf(srv)
-	p.n.log.Info("removing a member that has been dead for long", "name", srv.Name, "id", id, "silent", st.silent.Round(time.Second))
+	st, _ := promoter.HealthOf(srv)
+	p.n.log.Info("removing a member that has been dead for long", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
 	if _, err := p.n.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
 		return err
 	}

@@ -109,7 +109,7 @@ func (n *Node) Status() command.NodeStatus {
 		}
 	}
 	links, now := n.links(), time.Now()
-	s.Degraded, s.FaultyLinks = n.problem(links, now).text, n.describeLinks(links.faulty(n.id))
+	s.Degraded, s.FaultyLinks = n.problem(links, now).text, n.describeLinks(links.Faulty(n.id))
 	if n.Paused() {
 		s.Degraded = "replication to it is paused"
 	}
@@ -134,7 +134,7 @@ func (n *Node) Status() command.NodeStatus {
 	case s.Degraded != "":
 		s.NotReadyBecause = s.Degraded
 	case s.LeaderID == "":
-		s.NotReadyBecause = "no known leader" + cmp.Or(n.refused(), n.because(links.faulty(n.id)))
+		s.NotReadyBecause = "no known leader" + cmp.Or(n.refused(), n.because(links.Faulty(n.id)))
 	case s.Cluster.ID == "":
 		s.NotReadyBecause = "no complete copy yet"
 	case !n.results(now).caughtUp:

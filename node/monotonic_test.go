@@ -6,12 +6,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
 // Raft keeps the entries behind a copy in logs that may have gaps, also behind an entry that
 // is another one in the copy.
 func TestACopyTakesThePlaceOfTheWholeLog(t *testing.T) {
-	log := newAsyncLog(raft.NewInmemStore(), func() error { return nil })
+	log := asynclog.New(raft.NewInmemStore(), func() error { return nil })
 	stable := raft.NewInmemStore()
 	for i := range uint64(10) {
 		if err := log.StoreLog(&raft.Log{Index: 1 + i, Term: 1, Type: raft.LogNoop}); err != nil {

@@ -13,6 +13,9 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/asynclog"
+	"github.com/holdfast-db/holdfast/node/internal/pending"
+	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
 // Node is one running member.
@@ -25,15 +28,15 @@ type Node struct {
 	log   hclog.Logger
 	raft  *raft.Raft
 	// raftLog is Raft's log.
-	raftLog *asyncLog
+	raftLog *asynclog.Log
 	began   time.Time
 
 	outside       atomic.Pointer[string]  // why this node is no member yet; nil when it is one
 	refusal       atomic.Pointer[refusal] // the last one
 	group         *groupcommit.Group
-	pendingWrites *pendingWrites
+	pendingWrites *pending.Tracker
 	traces        entryTraces
-	timers        *sessionTimers
+	timers        *sessiontimer.Timers
 	reports       reports
 	lagLog        lagLog
 	lockWaiters   waiters
@@ -162,10 +165,7 @@ func (n *Node) Start() {
 	})
 	n.raft.RegisterObserver(o)
 	n.observers = append(n.observers, o)
-	may := n.mayWriteLater
-	n.raftLog.may.Store(&may)
-	withhold := n.withholdCommit
-	n.raftLog.withhold.Store(&withhold)
+	n.raftLog.SetHooks(n.mayWriteLater, n.withholdCommit)
 	close(n.started)
 	n.loop(func() {
 		for {
@@ -195,7 +195,7 @@ func (n *Node) Start() {
 	n.loop(n.repairLoop)
 	n.loop(n.backfilling)
 	n.loop(n.fenceLoop)
-	n.loop(func() { n.timers.run(n.stop) })
+	n.loop(func() { n.timers.Run(n.stop) })
 }
 
 func (n *Node) loop(fn func()) {
@@ -327,13 +327,13 @@ func (n *Node) Stop() error {
 
 func (n *Node) shutdownRaft() error {
 	f := n.raft.Shutdown()
-	n.raftLog.end()
+	n.raftLog.Stop()
 	// A replication call held for an absent peer would keep Raft from ending;
 	// the leadership loop may just be about to hold them.
 	done := make(chan error, 1)
 	go func() {
 		err := f.Error()
-		<-n.raftLog.ended
+		<-n.raftLog.Done()
 		done <- err
 	}()
 	for began := time.Now(); ; {

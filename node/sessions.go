@@ -8,13 +8,14 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
 // newSessionTimers are the timers of a node's sessions.
-func (n *Node) newSessionTimers() *sessionTimers {
-	return &sessionTimers{
-		steady: n.cfg.Clock.Steady,
-		sessions: func(fn func(command.Session) bool) error {
+func (n *Node) newSessionTimers() *sessiontimer.Timers {
+	return sessiontimer.New(sessiontimer.Config{
+		Now: n.cfg.Clock.Steady,
+		Sessions: func(fn func(command.Session) bool) error {
 			view, err := n.parts.State.View()
 			if err != nil {
 				return err
@@ -22,7 +23,7 @@ func (n *Node) newSessionTimers() *sessionTimers {
 			defer view.Close()
 			return view.Sessions(fn)
 		},
-		gone: func(id string) bool {
+		Gone: func(id string) bool {
 			view, err := n.parts.State.View() // not of the node, which waits for the state machine to hold still
 			if err != nil {
 				return false
@@ -32,7 +33,7 @@ func (n *Node) newSessionTimers() *sessionTimers {
 			return errors.Is(err, command.ErrSessionNotFound)
 		},
 		// Never through another leader: its timers say something else.
-		destroy: func(term uint64, id string) error {
+		Destroy: func(term uint64, id string) error {
 			w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
 			_, err := n.submitWithRoom(n.ctx, w, 0)
 			if errors.Is(err, command.ErrDiskFull) && n.deletes.refusalIsNews(time.Now()) {
@@ -40,8 +41,7 @@ func (n *Node) newSessionTimers() *sessionTimers {
 			}
 			return err
 		},
-		kick: make(chan struct{}, 1),
-	}
+	})
 }
 
 // RenewSession starts a session's time anew, on whichever node leads, and returns
@@ -77,7 +77,7 @@ func (n *Node) renew(ctx context.Context, id string) (command.Session, error) {
 			return command.Session{}, missing
 		}
 		if missing == nil {
-			closing, err := n.timers.restart(id, session.Lifetime())
+			closing, err := n.timers.Restart(id, session.Lifetime())
 			if err != nil {
 				return command.Session{}, err
 			}

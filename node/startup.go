@@ -13,6 +13,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/asynclog"
+	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
 // New brings the state to where it was and starts Raft. The start-up order is
@@ -45,7 +47,7 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	n := &Node{
 		cfg: cfg, parts: parts, id: cfg.Self.ID, log: cfg.Log, began: time.Now(),
 		joining: make(chan struct{}, 1), transferring: make(chan struct{}, 1), started: make(chan struct{}), stop: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan error, 1),
-		repairNeeded: make(chan struct{}, 1), left: make(chan struct{}, 1), pendingWrites: newPendingWrites(), heavy: make(chan struct{}, 1), detector: failureDetector{wake: make(chan struct{}, 1)}, stateMu: newStateLock(),
+		repairNeeded: make(chan struct{}, 1), left: make(chan struct{}, 1), pendingWrites: pending.NewTracker(), heavy: make(chan struct{}, 1), detector: failureDetector{wake: make(chan struct{}, 1)}, stateMu: newStateLock(),
 	}
 	n.seen.incarnation = map[string]string{}
 	n.voterStarts.Store(1)
@@ -367,8 +369,8 @@ func (n *Node) startRaft() error {
 	rc.Logger = n.cfg.RaftLog
 	// Without Close: a node that leaves Raft because its disk failed goes on
 	// talking to its peers, and the library would close what it did not open.
-	n.raftLog = newAsyncLog(n.parts.Log, n.parts.Logs.Room)
-	n.parts.Transport.HoldAnswers(n.raftLog.hold)
+	n.raftLog = asynclog.New(n.parts.Log, n.parts.Logs.Room)
+	n.parts.Transport.HoldAnswers(n.raftLog.WaitDurable)
 	n.parts.Transport.ReadEntriesFrom(n.raftLog)
 	r, err := raft.NewRaft(rc, stateMachine{n.parts.FSM, n}, n.raftLog, n.parts.Stable,
 		snapshots{n.parts.Snapshots, n}, struct{ Transport }{n.parts.Transport})
@@ -376,7 +378,7 @@ func (n *Node) startRaft() error {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	n.raft = r
-	go n.raftLog.run()
+	go n.raftLog.Run()
 	return nil
 }
 

@@ -24,7 +24,7 @@ func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l
 // ApplyBatch applies entries. Raft hands each over once, so when a record that a
 // decision needs is damaged they wait here until the node has had it mended.
 func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
-	if !m.node.raftLog.hold(l[len(l)-1].Index, nil) {
+	if !m.node.raftLog.WaitDurable(l[len(l)-1].Index, nil) {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
 	}
 	if tracer := m.node.cfg.Tracer; tracer != nil {
@@ -110,14 +110,14 @@ func (s snapshotSink) Close() error {
 
 // applied is told of every entry that the state machine applies.
 func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
-	n.pendingWrites.observe(index, term, e, results)
-	n.timers.observe(term, e, results)
+	n.pendingWrites.Observe(index, term, e, results)
+	n.timers.Observe(term, e, results)
 	n.restoring.observe(index, e, results)
 }
 
 // stateJumped is told when the state came to hold the entries up to index without having applied
 // each.
 func (n *Node) stateJumped(index uint64) {
-	n.pendingWrites.jumped(index)
+	n.pendingWrites.Jumped(index)
 	n.restoring.jumped(index)
 }

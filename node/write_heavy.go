@@ -111,4 +111,4 @@ func (n *Node) cost(c command.Command) (deletes uint64, answer int64, err error)
 
 // awaited reports whether anybody waits for a write on this node: a client of its own, or
 // the node that has handed it to this leader.
-func (n *Node) awaited(id command.ID) bool { return n.pendingWrites.has(id) || n.group.Has(id) }
+func (n *Node) awaited(id command.ID) bool { return n.pendingWrites.Has(id) || n.group.Has(id) }

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
 // Propose carries out a write, on whichever node leads, exactly once, and returns
@@ -37,41 +38,41 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 		return command.Result{}, err
 	}
 	var (
-		pending *pendingWrite
+		tracked *pending.Write
 		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Deletes: deletesKeys(c), Ends: endedSession(c), Once: onceKey(c), Trees: treeCommand(c)}
 		res     command.Result
 	)
 	author := n.ownAuthor(ctx, c)
 	defer func() {
-		if pending != nil {
-			n.pendingWrites.end(pending)
+		if tracked != nil {
+			n.pendingWrites.End(tracked)
 		}
 	}()
 	prepare := func() {
-		pending = n.pendingWrites.begin()
-		w.ID, w.Encoded = pending.id, command.AppendProposal(nil, &command.Proposal{ID: pending.id, Author: author, Command: c})
+		tracked = n.pendingWrites.Begin()
+		w.ID, w.Encoded = tracked.ID, command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Author: author, Command: c})
 	}
 	if n.RoundTrip() > 0 {
 		prepare() // the timeout depends on the size
 	}
 	var lost *lostWrite
 	err := n.withLeaderFor(ctx, slowStartTrips(len(w.Encoded)), func(ctx context.Context, leader string) (err error) {
-		if pending == nil {
+		if tracked == nil {
 			prepare()
 		}
 		w.Term = n.leaderTerm()
-		res, err = n.sendToLeader(ctx, pending, w, leader)
+		res, err = n.sendToLeader(ctx, tracked, w, leader)
 		if !errors.Is(err, command.ErrOutcomeUnknown) {
 			return err
 		}
 		if leader != n.id && ctx.Err() == nil {
 			lost = &lostWrite{leader: leader, term: w.Term, bytes: len(w.Encoded)}
 		}
-		if res, err = n.resolveOutcome(ctx, pending, leader, err); errors.Is(err, command.ErrNotLeader) {
+		if res, err = n.resolveOutcome(ctx, tracked, leader, err); errors.Is(err, command.ErrNotLeader) {
 			// It never happens under this id. Another try gets another one, since a
 			// leader may have been told to keep this one out.
-			n.pendingWrites.end(pending)
-			pending = nil
+			n.pendingWrites.End(tracked)
+			tracked = nil
 		}
 		return err
 	})
@@ -93,17 +94,17 @@ func (n *Node) ownAuthor(ctx context.Context, c command.Command) []byte {
 }
 
 // sendToLeader hands a write to the leader and waits for its answer.
-func (n *Node) sendToLeader(ctx context.Context, pending *pendingWrite, w groupcommit.Write, leader string) (command.Result, error) {
+func (n *Node) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
 	applied, _ := n.parts.State.Applied()
 	if leader == n.id {
-		if !n.pendingWrites.sentIn(pending, w.Term, applied, nil) {
+		if !n.pendingWrites.Send(tracked, w.Term, applied, nil) {
 			return command.Result{}, command.ErrNotLeader
 		}
 		return n.commit(ctx, w)
 	}
 	short, cancel := deadline.WithCancel(ctx)
 	defer cancel()
-	if !n.pendingWrites.sentIn(pending, w.Term, applied, cancel) {
+	if !n.pendingWrites.Send(tracked, w.Term, applied, cancel) {
 		return command.Result{}, command.ErrNotLeader
 	}
 	req := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(w.Encoded)), w.Term)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
 // proposeLink delivers proposals to a leader, and loses a response that comes after the deadline.
@@ -58,12 +59,12 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 			synctest.Wait()
 
 			parts.Transport = proposeLink{leader: leader}
-			follower := &Node{id: "follower", pendingWrites: newPendingWrites(), parts: parts}
+			follower := &Node{id: "follower", pendingWrites: pending.NewTracker(), parts: parts}
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()
-			pending := follower.pendingWrites.begin()
-			w := groupcommit.Write{Term: 1, ID: pending.id, Encoded: command.AppendProposal(nil, &command.Proposal{ID: pending.id, Command: c})}
-			if _, err := follower.sendToLeader(ctx, pending, w, "leader"); !errors.Is(err, command.ErrBusy) {
+			tracked := follower.pendingWrites.Begin()
+			w := groupcommit.Write{Term: 1, ID: tracked.ID, Encoded: command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Command: c})}
+			if _, err := follower.sendToLeader(ctx, tracked, w, "leader"); !errors.Is(err, command.ErrBusy) {
 				t.Errorf("%s: got %v, want ErrBusy", name, err)
 			}
 			close(quorum)

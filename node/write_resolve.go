@@ -6,25 +6,26 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
 // resolveOutcome finds out what became of a write that was handed to a leader and not
 // answered. Errors: command.ErrNotLeader, it never happens; why, which is a
 // command.ErrOutcomeUnknown, when that cannot be told, or not before ctx ends.
-func (n *Node) resolveOutcome(ctx context.Context, w *pendingWrite, leader string, why error) (command.Result, error) {
+func (n *Node) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
 	// The timer keeps running when an entry is applied. Otherwise a steady stream of other writes
 	// would postpone the question to the leader for ever.
 	pause := retryInterval
 	nextAsk := time.NewTimer(pause)
 	defer nextAsk.Stop()
 	for {
-		moved := n.pendingWrites.moved.Wait()
-		switch outcome, result := n.pendingWrites.outcome(w); outcome {
-		case outcomeDone:
+		moved := n.pendingWrites.Changed()
+		switch outcome, result := n.pendingWrites.Outcome(w); outcome {
+		case pending.Done:
 			return result, nil
-		case outcomeLost:
+		case pending.Lost:
 			return command.Result{}, command.ErrNotLeader.With("%v", why)
-		case outcomeHidden:
+		case pending.Unknown:
 			return command.Result{}, why
 		}
 		if n.Failure() != nil {
@@ -50,17 +51,17 @@ func (n *Node) resolveOutcome(ctx context.Context, w *pendingWrite, leader strin
 const maxAskPause = 200 * time.Millisecond
 
 // ask asks the leader that a write was handed to whether it is decided.
-func (n *Node) ask(ctx context.Context, w *pendingWrite, leader string) {
+func (n *Node) ask(ctx context.Context, w *pending.Write, leader string) {
 	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(n.cfg.RoundTimeout, 2))
 	defer cancel()
-	n.pendingWrites.askingLeader(w, cancel)
+	n.pendingWrites.AskingLeader(w, cancel)
 	var req []byte
-	for _, v := range []uint64{w.term, w.id.Run, w.id.Seq} {
+	for _, v := range []uint64{w.Term, w.ID.Run, w.ID.Seq} {
 		req = binary.BigEndian.AppendUint64(req, v)
 	}
 	answer, err := n.parts.Transport.Call(ctx, leader, methodDecided, req)
 	if err == nil && len(answer) == 8 {
-		n.pendingWrites.decidedBy(w, binary.BigEndian.Uint64(answer))
+		n.pendingWrites.DecidedBy(w, binary.BigEndian.Uint64(answer))
 	}
 }
 
@@ -74,5 +75,5 @@ func (n *Node) answerDecided(ctx context.Context, req []byte) ([]byte, error) {
 	if err := n.group.Fence(ctx, u(req), command.ID{Run: u(req[8:]), Seq: u(req[16:])}); err != nil {
 		return nil, err
 	}
-	return binary.BigEndian.AppendUint64(nil, n.pendingWrites.seen()), nil
+	return binary.BigEndian.AppendUint64(nil, n.pendingWrites.LastIndex()), nil
 }

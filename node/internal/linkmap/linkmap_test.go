@@ -1,4 +1,4 @@
-package node
+package linkmap
 
 import (
 	"testing"
@@ -25,10 +25,10 @@ func failing(from, to string, since, latest float64) []peerproto.LinkProbe {
 	return []peerproto.LinkProbe{{From: from, To: to, State: peerproto.LinkSendFails, Since: second(since), Latest: second(latest)}}
 }
 
-func threeVoters(links ...[]peerproto.LinkProbe) linkMap {
-	m := linkMap{voters: []string{"a", "b", "c"}}
+func threeVoters(links ...[]peerproto.LinkProbe) Map {
+	m := Map{Voters: []string{"a", "b", "c"}}
 	for _, l := range links {
-		m.probes = append(m.probes, l...)
+		m.Probes = append(m.Probes, l...)
 	}
 	return m
 }
@@ -36,7 +36,7 @@ func threeVoters(links ...[]peerproto.LinkProbe) linkMap {
 func TestLinkMap_BetterLeader(t *testing.T) {
 	fault, toCandidate := failing("a", "b", 10, 11), sound("a", "c", 0, 12)
 	for name, tc := range map[string]struct {
-		links  linkMap
+		links  Map
 		stable time.Duration
 		want   string
 	}{
@@ -48,7 +48,7 @@ func TestLinkMap_BetterLeader(t *testing.T) {
 		"c does not reach b either":        {threeVoters(fault, toCandidate, failing("b", "c", 10, 11)), time.Second, ""},
 		"c answers no probes":              {threeVoters(fault), time.Second, ""},
 	} {
-		got, _, _ := tc.links.betterLeader("a", []string{"c"}, 100*time.Millisecond, func(_, _ string) time.Duration { return tc.stable }, second(12))
+		got, _, _ := tc.links.BetterLeader("a", []string{"c"}, 100*time.Millisecond, func(_, _ string) time.Duration { return tc.stable }, second(12))
 		if got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
@@ -58,7 +58,7 @@ func TestLinkMap_BetterLeader(t *testing.T) {
 func TestLinkMap_AgainstLeader(t *testing.T) {
 	unneeded := []peerproto.LinkProbe{{From: "b", To: "a", State: peerproto.LinkUnreachable, RaftOnly: true, Since: second(10), Latest: second(11)}}
 	for name, tc := range map[string]struct {
-		links linkMap
+		links Map
 		want  bool
 	}{
 		"its link to the leader is faulty":     {threeVoters(failing("a", "b", 10, 11), sound("b", "c", 0, 12)), true},
@@ -66,9 +66,9 @@ func TestLinkMap_AgainstLeader(t *testing.T) {
 		"the fault precedes the election":      {threeVoters(failing("a", "b", 1, 4), sound("b", "c", 0, 12)), false},
 		"only another voter's link is faulty":  {threeVoters(failing("a", "c", 10, 11), sound("b", "c", 0, 12)), false},
 		"only unneeded connections are faulty": {threeVoters(unneeded, sound("b", "c", 0, 12)), false},
-		"it has no configuration yet":          {linkMap{}, false},
+		"it has no configuration yet":          {Map{}, false},
 	} {
-		if _, got := tc.links.againstLeader("b", "a", second(5)); got != tc.want {
+		if _, got := tc.links.AgainstLeader("b", "a", second(5)); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}

@@ -1,4 +1,5 @@
-package node
+// Package sessiontimer expires sessions that are not renewed in time.
+package sessiontimer
 
 import (
 	"container/heap"
@@ -26,28 +27,37 @@ const (
 	expiryRetry = time.Second
 )
 
-// sessionTimers are the timers of all sessions, on the leader: one heap, one
-// goroutine, one timer.
-type sessionTimers struct {
-	steady func() time.Duration
-	// sessions calls fn for each session there is.
-	sessions func(fn func(command.Session) bool) error
-	// gone reports whether there is no session of an id.
-	gone func(id string) bool
-	// destroy ends a session, if this node still leads in that term. When it
+// Config connects Timers to the replicated state.
+type Config struct {
+	// Now reads a monotonic clock.
+	Now func() time.Duration
+	// Sessions calls fn for each session there is.
+	Sessions func(fn func(command.Session) bool) error
+	// Gone reports whether there is no session of an id.
+	Gone func(id string) bool
+	// Destroy ends a session, if this node still leads in that term. When it
 	// returns nil, observe has been told.
-	destroy func(term uint64, id string) error
-	kick    chan struct{} // holds one: run is to look again
-
-	mu      sync.Mutex
-	term    uint64                   // guarded by mu; in which this node leads, or 0
-	byID    map[string]*sessionTimer // guarded by mu; empty while term is 0
-	queue   sessionQueue             // guarded by mu; all of byID but those that are closing
-	rebuild bool                     // guarded by mu; byID is not complete
+	Destroy func(term uint64, id string) error
 }
 
-// sessionTimer is the timer of one session.
-type sessionTimer struct {
+// New returns stopped timers. The caller must call Run.
+func New(cfg Config) *Timers { return &Timers{cfg: cfg, kick: make(chan struct{}, 1)} }
+
+// Timers are the timers of all sessions, on the leader: one heap, one
+// goroutine, one timer.
+type Timers struct {
+	cfg  Config
+	kick chan struct{} // holds one: run is to look again
+
+	mu      sync.Mutex
+	term    uint64            // guarded by mu; in which this node leads, or 0
+	byID    map[string]*timer // guarded by mu; empty while term is 0
+	queue   timerQueue        // guarded by mu; all of byID but those that are closing
+	rebuild bool              // guarded by mu; byID is not complete
+}
+
+// timer is the timer of one session.
+type timer struct {
 	id  string
 	ttl time.Duration
 	due time.Duration // by the steady clock
@@ -57,15 +67,15 @@ type sessionTimer struct {
 	closing chan struct{}
 }
 
-// begin starts the timers of all sessions in full.
-func (s *sessionTimers) begin(term uint64) {
+// Begin starts the timers of all sessions in full.
+func (s *Timers) Begin(term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reset(term)
 }
 
-// end stops all timers.
-func (s *sessionTimers) end() {
+// End stops all timers.
+func (s *Timers) End() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.term, s.byID, s.queue, s.rebuild = 0, nil, nil, false
@@ -73,29 +83,29 @@ func (s *sessionTimers) end() {
 
 // reset forgets all timers, but for sessions that are closing in this term; run
 // builds them anew. Called with mu held.
-func (s *sessionTimers) reset(term uint64) {
+func (s *Timers) reset(term uint64) {
 	before := s.byID
-	s.byID, s.queue, s.rebuild = map[string]*sessionTimer{}, nil, true
+	s.byID, s.queue, s.rebuild = map[string]*timer{}, nil, true
 	for id, t := range before {
 		if t.closing != nil && term == s.term {
 			s.byID[id] = t
 		}
 	}
 	s.term = term
-	s.look()
+	s.wake()
 }
 
-// look makes run look again.
-func (s *sessionTimers) look() {
+// wake makes run look again.
+func (s *Timers) wake() {
 	select {
 	case s.kick <- struct{}{}:
 	default:
 	}
 }
 
-// restart gives a session its full time again. closing is not nil when its end is
+// Restart gives a session its full time again. closing is not nil when its end is
 // proposed, and it has none any more: it is closed when that is decided.
-func (s *sessionTimers) restart(id string, ttl time.Duration) (closing <-chan struct{}, err error) {
+func (s *Timers) Restart(id string, ttl time.Duration) (closing <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term == 0 {
@@ -109,14 +119,14 @@ func (s *sessionTimers) restart(id string, ttl time.Duration) (closing <-chan st
 }
 
 // set starts a timer in full, or starts it again. Called with mu held.
-func (s *sessionTimers) set(id string, ttl time.Duration) {
+func (s *Timers) set(id string, ttl time.Duration) {
 	if ttl <= 0 {
 		return
 	}
-	due := s.steady() + expiryFactor*ttl
+	due := s.cfg.Now() + expiryFactor*ttl
 	t := s.byID[id]
 	if t == nil {
-		t = &sessionTimer{id: id, ttl: ttl, due: due}
+		t = &timer{id: id, ttl: ttl, due: due}
 		s.byID[id] = t
 		heap.Push(&s.queue, t)
 	} else {
@@ -124,13 +134,13 @@ func (s *sessionTimers) set(id string, ttl time.Duration) {
 		heap.Fix(&s.queue, t.at)
 	}
 	if t.at == 0 {
-		s.look()
+		s.wake()
 	}
 }
 
-// observe is told of every entry of commands that is applied, with the term it
+// Observe is told of every entry of commands that is applied, with the term it
 // stands in.
-func (s *sessionTimers) observe(term uint64, e *command.Entry, results []command.Result) {
+func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result) {
 	if e == nil {
 		s.replaced() // by a copy, and what came with it is not known
 		return
@@ -149,7 +159,7 @@ func (s *sessionTimers) observe(term uint64, e *command.Entry, results []command
 		switch c := c.(type) {
 		case *command.SessionCreate:
 			// The result may be that of an earlier time, and the session have ended.
-			if !isOnce || !s.gone(c.Session.ID) {
+			if !isOnce || !s.cfg.Gone(c.Session.ID) {
 				s.created(&c.Session)
 			}
 		case *command.SessionDestroy:
@@ -160,7 +170,7 @@ func (s *sessionTimers) observe(term uint64, e *command.Entry, results []command
 	}
 }
 
-func (s *sessionTimers) created(session *command.Session) {
+func (s *Timers) created(session *command.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Creating one that there is already is no renewal.
@@ -169,7 +179,7 @@ func (s *sessionTimers) created(session *command.Session) {
 	}
 }
 
-func (s *sessionTimers) destroyed(id string) {
+func (s *Timers) destroyed(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t := s.byID[id]; t != nil {
@@ -182,7 +192,7 @@ func (s *sessionTimers) destroyed(id string) {
 
 // replaced gives all sessions of a state that took the place of another their full
 // time.
-func (s *sessionTimers) replaced() {
+func (s *Timers) replaced() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.term != 0 {
@@ -190,8 +200,8 @@ func (s *sessionTimers) replaced() {
 	}
 }
 
-// run ends sessions whose time is over, until stop is closed.
-func (s *sessionTimers) run(stop <-chan struct{}) {
+// Run ends sessions whose time is over, until stop is closed.
+func (s *Timers) Run(stop <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -205,16 +215,16 @@ func (s *sessionTimers) run(stop <-chan struct{}) {
 		term, due := s.take()
 		var all sync.WaitGroup
 		for _, t := range due {
-			all.Go(func() { s.decided(term, t, s.destroy(term, t.id)) })
+			all.Go(func() { s.decided(term, t, s.cfg.Destroy(term, t.id)) })
 		}
 		all.Wait()
-		timer.Reset(s.pause())
+		timer.Reset(s.idleTime())
 	}
 }
 
 // build starts the timers of the sessions there are, when that is still to be
 // done.
-func (s *sessionTimers) build() {
+func (s *Timers) build() {
 	s.mu.Lock()
 	term, rebuild := s.term, s.rebuild
 	s.rebuild = false
@@ -224,7 +234,7 @@ func (s *sessionTimers) build() {
 	}
 	// Sessions that are created meanwhile are told of, since the term is set. One
 	// that is destroyed meanwhile may get a timer, which ends nothing.
-	err := s.sessions(func(session command.Session) bool {
+	err := s.cfg.Sessions(func(session command.Session) bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.term == term && s.byID[session.ID] == nil {
@@ -241,12 +251,12 @@ func (s *sessionTimers) build() {
 
 // take removes sessions whose time is over from the queue: from now on they are
 // closing.
-func (s *sessionTimers) take() (term uint64, due []*sessionTimer) {
+func (s *Timers) take() (term uint64, due []*timer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.steady()
+	now := s.cfg.Now()
 	for len(s.queue) > 0 && s.queue[0].due <= now && len(due) < maxExpiring {
-		t := heap.Pop(&s.queue).(*sessionTimer)
+		t := heap.Pop(&s.queue).(*timer)
 		t.closing = make(chan struct{})
 		due = append(due, t)
 	}
@@ -255,19 +265,19 @@ func (s *sessionTimers) take() (term uint64, due []*sessionTimer) {
 
 // decided wakes who waits for the end of a session. If it has not ended, it is
 // tried again.
-func (s *sessionTimers) decided(term uint64, t *sessionTimer, err error) {
+func (s *Timers) decided(term uint64, t *timer, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil && s.term == term && s.byID[t.id] == t {
-		again := &sessionTimer{id: t.id, ttl: t.ttl, due: s.steady() + expiryRetry}
+		again := &timer{id: t.id, ttl: t.ttl, due: s.cfg.Now() + expiryRetry}
 		s.byID[t.id] = again
 		heap.Push(&s.queue, again)
 	}
 	close(t.closing)
 }
 
-// pause is how long there is nothing to do.
-func (s *sessionTimers) pause() time.Duration {
+// idleTime is how long there is nothing to do.
+func (s *Timers) idleTime() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -276,28 +286,28 @@ func (s *sessionTimers) pause() time.Duration {
 	case len(s.queue) == 0:
 		return time.Hour // begin and set tell of what comes
 	}
-	return max(s.queue[0].due-s.steady(), 0)
+	return max(s.queue[0].due-s.cfg.Now(), 0)
 }
 
-// sessionQueue is a heap of timers, the first one due on top.
-type sessionQueue []*sessionTimer
+// timerQueue is a heap of timers, the first one due on top.
+type timerQueue []*timer
 
-func (q sessionQueue) Len() int           { return len(q) }
-func (q sessionQueue) Less(i, j int) bool { return q[i].due < q[j].due }
-func (q sessionQueue) Swap(i, j int) {
+func (q timerQueue) Len() int           { return len(q) }
+func (q timerQueue) Less(i, j int) bool { return q[i].due < q[j].due }
+func (q timerQueue) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
 	q[i].at, q[j].at = i, j
 }
 
 // Push implements heap.Interface.
-func (q *sessionQueue) Push(x any) {
-	t := x.(*sessionTimer)
+func (q *timerQueue) Push(x any) {
+	t := x.(*timer)
 	t.at = len(*q)
 	*q = append(*q, t)
 }
 
 // Pop implements heap.Interface.
-func (q *sessionQueue) Pop() any {
+func (q *timerQueue) Pop() any {
 	last := len(*q) - 1
 	t := (*q)[last]
 	(*q)[last] = nil

@@ -1,4 +1,5 @@
-package node
+// Package asynclog lets a Raft leader replicate entries while its own disk is still writing them.
+package asynclog
 
 import (
 	"math"
@@ -14,7 +15,7 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
-// asyncLog is Raft's log store over the one on disk. While this node leads, entries are
+// Log is Raft's log store over the one on disk. While this node leads, entries are
 // written in the background, and Raft sends them to the followers meanwhile: a write takes
 // the longer one of two disk syncs, not both (Ongaro, Consensus: Bridging Theory and
 // Practice, 10.2.1).
@@ -30,16 +31,12 @@ import (
 //   - The state machine is given nothing that the disk lacks (machine.ApplyBatch).
 //
 // What is lost with the process was acknowledged to nobody.
-type asyncLog struct {
+type Log struct {
 	raft.LogStore              // on disk
 	room          func() error // why it would take nothing now
 
-	// may is asked on Raft's main loop whether entries may be written in the background.
-	// Nil before Start: no.
-	may atomic.Pointer[func() bool]
-	// withhold is asked whether an entry is to be taken for one that is gone. Nil before
-	// Start: no.
-	withhold atomic.Pointer[func(index uint64) bool]
+	// hooks is nil until SetHooks is called.
+	hooks atomic.Pointer[hooks]
 	// first is the index of the first entry of unsynced, math.MaxUint64 when there is none.
 	first atomic.Uint64
 
@@ -54,21 +51,38 @@ type asyncLog struct {
 	ended  chan struct{} // closed when run has
 }
 
-func newAsyncLog(disk raft.LogStore, room func() error) *asyncLog {
-	l := &asyncLog{LogStore: disk, room: room, wake: make(chan struct{}, 1),
+type hooks struct {
+	mayDefer func() bool
+	withhold func(index uint64) bool
+}
+
+// New returns a Log that writes to disk. room reports why the disk would reject an entry now. The
+// caller must call Run.
+func New(disk raft.LogStore, room func() error) *Log {
+	l := &Log{LogStore: disk, room: room, wake: make(chan struct{}, 1),
 		quit: make(chan struct{}), ended: make(chan struct{})}
 	l.first.Store(math.MaxUint64)
 	return l
 }
 
+// SetHooks installs two functions that need a running Raft instance. mayDefer is called on Raft's
+// main loop, and reports whether entries may be written in the background. withhold reports whether
+// GetLog should treat an entry as deleted. Until then, every write is synchronous.
+func (l *Log) SetHooks(mayDefer func() bool, withhold func(index uint64) bool) {
+	l.hooks.Store(&hooks{mayDefer, withhold})
+}
+
+// Done returns a channel that is closed when Run has returned.
+func (l *Log) Done() <-chan struct{} { return l.ended }
+
 // IsMonotonic implements raft.MonotonicLogStore: a copy takes the place of the whole log,
 // whichever store that is in. Raft would else keep what stands behind the copy, also where
 // the log has another entry than the copy ends with, and refuse all that follows
 // (hashicorp/raft issue 697).
-func (l *asyncLog) IsMonotonic() bool { return true }
+func (l *Log) IsMonotonic() bool { return true }
 
 // LastIndex implements raft.LogStore.
-func (l *asyncLog) LastIndex() (uint64, error) {
+func (l *Log) LastIndex() (uint64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := len(l.unsynced); n > 0 {
@@ -79,8 +93,8 @@ func (l *asyncLog) LastIndex() (uint64, error) {
 
 // GetLog implements raft.LogStore. A leader for which an entry is gone sends a copy to who
 // would begin with it.
-func (l *asyncLog) GetLog(index uint64, log *raft.Log) error {
-	if withhold := l.withhold.Load(); withhold != nil && (*withhold)(index) {
+func (l *Log) GetLog(index uint64, log *raft.Log) error {
+	if h := l.hooks.Load(); h != nil && h.withhold(index) {
 		return raft.ErrLogNotFound
 	}
 	if index >= l.first.Load() {
@@ -98,12 +112,12 @@ func (l *asyncLog) GetLog(index uint64, log *raft.Log) error {
 }
 
 // StoreLog implements raft.LogStore.
-func (l *asyncLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 // StoreLogs implements raft.LogStore. What it leaves to the background is bounded by what
 // group has in flight.
-func (l *asyncLog) StoreLogs(logs []*raft.Log) error {
-	if !l.mayWriteLater(logs) {
+func (l *Log) StoreLogs(logs []*raft.Log) error {
+	if !l.canDefer(logs) {
 		if err := l.awaitWritten(); err != nil {
 			return err
 		}
@@ -128,13 +142,13 @@ func (l *asyncLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-func (l *asyncLog) mayWriteLater(logs []*raft.Log) bool {
-	may := l.may.Load()
-	return may != nil && (*may)() && !slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type != raft.LogCommand && e.Type != raft.LogNoop })
+func (l *Log) canDefer(logs []*raft.Log) bool {
+	h := l.hooks.Load()
+	return h != nil && h.mayDefer() && !slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type != raft.LogCommand && e.Type != raft.LogNoop })
 }
 
 // DeleteRange implements raft.LogStore.
-func (l *asyncLog) DeleteRange(first, last uint64) error {
+func (l *Log) DeleteRange(first, last uint64) error {
 	if last >= l.first.Load() {
 		if err := l.awaitWritten(); err != nil {
 			return err
@@ -144,7 +158,7 @@ func (l *asyncLog) DeleteRange(first, last uint64) error {
 }
 
 // awaitWritten returns when the disk has all that was appended, or why it does not take it.
-func (l *asyncLog) awaitWritten() error {
+func (l *Log) awaitWritten() error {
 	for {
 		l.mu.Lock()
 		if len(l.unsynced) == 0 || l.err != nil {
@@ -161,8 +175,8 @@ func (l *asyncLog) awaitWritten() error {
 	}
 }
 
-// writes reports whether the disk is at work on an entry, and has not refused it.
-func (l *asyncLog) writes(index uint64) bool {
+// IsWriting reports whether the disk is at work on an entry, and has not refused it.
+func (l *Log) IsWriting(index uint64) bool {
 	if index < l.first.Load() {
 		return false
 	}
@@ -171,9 +185,9 @@ func (l *asyncLog) writes(index uint64) bool {
 	return l.err == nil && len(l.unsynced) > 0
 }
 
-// hold returns when the disk has the log up to index, and false when Raft ends, or gone is
+// WaitDurable returns when the disk has the log up to index, and false when Raft ends, or gone is
 // closed, before that.
-func (l *asyncLog) hold(index uint64, gone <-chan struct{}) bool {
+func (l *Log) WaitDurable(index uint64, gone <-chan struct{}) bool {
 	for index >= l.first.Load() {
 		l.mu.Lock()
 		if index < l.first.Load() {
@@ -193,16 +207,16 @@ func (l *asyncLog) hold(index uint64, gone <-chan struct{}) bool {
 	return true
 }
 
-// end has nothing more written: Raft ends. What was not written yet was acknowledged to
+// Stop has nothing more written: Raft ends. What was not written yet was acknowledged to
 // nobody.
-func (l *asyncLog) end() { l.ending.Do(func() { close(l.quit) }) }
+func (l *Log) Stop() { l.ending.Do(func() { close(l.quit) }) }
 
-// writeAgain is the pause before another try to write what the disk refused.
-const writeAgain = 50 * time.Millisecond
+// retryDelay is the pause before another try to write what the disk refused.
+const retryDelay = 50 * time.Millisecond
 
-// run writes what is unsynced, until end. What the disk refuses is tried again: it may have
+// Run writes what is unsynced, until end. What the disk refuses is tried again: it may have
 // been full.
-func (l *asyncLog) run() {
+func (l *Log) Run() {
 	defer close(l.ended)
 	for {
 		select {
@@ -229,7 +243,7 @@ func (l *asyncLog) run() {
 			if err != nil {
 				l.mu.Unlock()
 				select {
-				case <-time.After(writeAgain):
+				case <-time.After(retryDelay):
 				case <-l.quit:
 					return
 				}

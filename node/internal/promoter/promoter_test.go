@@ -1,4 +1,4 @@
-package node
+package promoter
 
 import (
 	"slices"
@@ -22,15 +22,15 @@ func membersOf(words ...string) *autopilot.State {
 		f := strings.Fields(w)
 		is := func(what string) bool { return slices.Contains(f[1:], what) }
 		id := raft.ServerID(f[0])
-		st := memberHealth{role: command.RoleVoter, home: !is("away"), level: !is("behind") && !is("dead")}
+		st := Health{Role: command.RoleVoter, Home: !is("away"), CaughtUp: !is("behind") && !is("dead")}
 		srv := &autopilot.ServerState{State: autopilot.RaftNonVoter}
 		srv.Health.Healthy = !is("dead") && !is("ill")
 		srv.Health.StableSince = now.Add(-time.Hour)
 		switch {
 		case is("spare"):
-			st.role = command.RoleSpare
+			st.Role = command.RoleSpare
 		case is("learner"):
-			st.role = command.RoleLearner
+			st.Role = command.RoleLearner
 		}
 		if is("fresh") {
 			srv.Health.StableSince = now
@@ -39,10 +39,10 @@ func membersOf(words ...string) *autopilot.State {
 			srv.Health.StableSince = now.Add(-2 * time.Hour)
 		}
 		if is("dead") {
-			st.silent = time.Hour
+			st.Silent = time.Hour
 		}
 		if is("broken") {
-			st.disk, st.level, srv.Health.Healthy = command.DiskFailed, false, false
+			st.Disk, st.CaughtUp, srv.Health.Healthy = command.DiskFailed, false, false
 		}
 		if is("votes") || is("leads") {
 			srv.State = autopilot.RaftVoter
@@ -94,7 +94,7 @@ func TestWhoIsGivenAVoteAndWhoseIsTaken(t *testing.T) {
 		"also the leader, which hands over first":                                      {[]string{"n1 leads learner", "n2 votes ill", "n3 votes"}, ">n3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := promoter{}.CalculatePromotionsAndDemotions(setting(), membersOf(tt.members...))
+			c := Promoter{}.CalculatePromotionsAndDemotions(setting(), membersOf(tt.members...))
 			got := ""
 			for _, id := range c.Promotions {
 				got += "+" + string(id)
@@ -148,13 +148,13 @@ func settles(t *testing.T, members []string) {
 		return // nobody leads there
 	}
 	for range 20 {
-		c := promoter{}.CalculatePromotionsAndDemotions(setting(), s)
+		c := Promoter{}.CalculatePromotionsAndDemotions(setting(), s)
 		switch {
 		case len(c.Promotions)+len(c.Demotions) > 1:
 			t.Fatalf("%q: more than one change at a time: %+v", members, c)
 		case len(c.Promotions) == 1:
 			srv := s.Servers[c.Promotions[0]]
-			if st, _ := memberHealthOf(&srv.Server); !st.home || st.role == command.RoleLearner || !srv.Health.Healthy {
+			if st, _ := HealthOf(&srv.Server); !st.Home || st.Role == command.RoleLearner || !srv.Health.Healthy {
 				t.Fatalf("%q: %s is made a voter", members, c.Promotions[0])
 			}
 			srv.State = autopilot.RaftVoter
@@ -167,7 +167,7 @@ func settles(t *testing.T, members []string) {
 		}
 		if live() < len(s.Voters)/2+1 {
 			// Whether it was taken in spite of that is for canSpare to say.
-			if learner, _ := memberHealthOf(&s.Servers[last(c)].Server); learner.role != command.RoleLearner {
+			if learner, _ := HealthOf(&s.Servers[last(c)].Server); learner.Role != command.RoleLearner {
 				t.Fatalf("%q: %+v leaves %d of %d voters", members, c, live(), len(s.Voters))
 			}
 			return
@@ -198,12 +198,12 @@ func TestWhoIsRemovedWhenItHasBeenDeadForLong(t *testing.T) {
 		"but not for ever":                   {"e1 learner away", 73 * time.Hour, 5, 3, true},
 	} {
 		srv := membersOf(tt.member).Servers[raft.ServerID(strings.Fields(tt.member)[0])].Server
-		st, _ := memberHealthOf(&srv)
-		st.silent = tt.silent
+		st, _ := HealthOf(&srv)
+		st.Silent = tt.silent
 		srv.Ext = st
 		pilot := command.DefaultAutopilot
 		pilot.MinQuorum = tt.quorum
-		if got := removable(&pilot, &srv, tt.left); got != tt.want {
+		if got := Removable(&pilot, &srv, tt.left); got != tt.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package sessiontimer
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ import (
 
 // timed is the timers of a leader over sessions that are kept in a map.
 type timed struct {
-	*sessionTimers
+	*Timers
 	t     *testing.T
 	began time.Time
 	state sync.Mutex
@@ -32,9 +32,9 @@ type timed struct {
 func runTimed(t *testing.T, fn func(s *timed)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &timed{t: t, began: time.Now(), alive: map[string]command.Session{}, ended: map[string]time.Duration{}}
-		s.sessionTimers = &sessionTimers{
-			steady: func() time.Duration { return time.Since(s.began) },
-			sessions: func(fn func(command.Session) bool) error {
+		s.Timers = New(Config{
+			Now: func() time.Duration { return time.Since(s.began) },
+			Sessions: func(fn func(command.Session) bool) error {
 				s.state.Lock()
 				defer s.state.Unlock()
 				for _, x := range s.alive {
@@ -42,8 +42,8 @@ func runTimed(t *testing.T, fn func(s *timed)) {
 				}
 				return nil
 			},
-			gone: func(id string) bool { return !s.lives(id) },
-			destroy: func(term uint64, id string) error {
+			Gone: func(id string) bool { return !s.lives(id) },
+			Destroy: func(term uint64, id string) error {
 				time.Sleep(s.takes)
 				s.state.Lock()
 				defer s.state.Unlock()
@@ -54,12 +54,11 @@ func runTimed(t *testing.T, fn func(s *timed)) {
 				}
 				return s.refuse
 			},
-			kick: make(chan struct{}, 1),
-		}
+		})
 		stop := make(chan struct{})
 		ended := make(chan struct{})
 		go func() {
-			s.run(stop)
+			s.Run(stop)
 			close(ended)
 		}()
 		fn(s)
@@ -70,7 +69,7 @@ func runTimed(t *testing.T, fn func(s *timed)) {
 
 // apply is an entry of one command.
 func (s *timed) apply(term uint64, c command.Command) {
-	s.observe(term, &command.Entry{Term: term, Commands: []command.Command{c}}, []command.Result{{OK: true}})
+	s.Observe(term, &command.Entry{Term: term, Commands: []command.Command{c}}, []command.Result{{OK: true}})
 }
 
 func (s *timed) create(id, ttl string) {
@@ -114,14 +113,14 @@ func (s *timed) lives(id string) bool {
 
 func (s *timed) mustRestart(id string, ttl time.Duration) {
 	s.t.Helper()
-	if closing, err := s.restart(id, ttl); closing != nil || err != nil {
+	if closing, err := s.Restart(id, ttl); closing != nil || err != nil {
 		s.t.Errorf("renew %s: closing %v, %v", id, closing != nil, err)
 	}
 }
 
 func TestASessionEndsTwoTTLsAfterItWasLastRenewed(t *testing.T) {
 	runTimed(t, func(s *timed) {
-		s.begin(1)
+		s.Begin(1)
 		s.create("left", "10s")
 		s.create("renewed", "10s")
 		s.create("for ever", "")
@@ -142,15 +141,15 @@ func TestASessionEndsTwoTTLsAfterItWasLastRenewed(t *testing.T) {
 
 func TestANewLeaderGivesEachSessionItsFullTime(t *testing.T) {
 	runTimed(t, func(s *timed) {
-		s.begin(1)
+		s.Begin(1)
 		s.create("a", "10s")
 		s.at(19 * time.Second)
-		s.end()
-		if _, err := s.restart("a", 10*time.Second); !errors.Is(err, command.ErrNotLeader) {
+		s.End()
+		if _, err := s.Restart("a", 10*time.Second); !errors.Is(err, command.ErrNotLeader) {
 			t.Errorf("renewed where nobody leads: %v", err)
 		}
 		s.at(50 * time.Second)
-		s.begin(2)
+		s.Begin(2)
 		s.at(69_999 * time.Millisecond)
 		if !s.lives("a") {
 			t.Errorf("ended: %v", s.hasEnded())
@@ -164,7 +163,7 @@ func TestANewLeaderGivesEachSessionItsFullTime(t *testing.T) {
 
 func TestARestoredArchiveGivesItsSessionsTheirFullTime(t *testing.T) {
 	runTimed(t, func(s *timed) {
-		s.begin(1)
+		s.Begin(1)
 		s.create("gone", "10s")
 		s.create("kept", "10s")
 		s.at(19 * time.Second)
@@ -183,7 +182,7 @@ func TestARestoredArchiveGivesItsSessionsTheirFullTime(t *testing.T) {
 
 func TestCreatingASessionAgainIsNoRenewal(t *testing.T) {
 	runTimed(t, func(s *timed) {
-		s.begin(1)
+		s.Begin(1)
 		s.create("a", "10s")
 		s.at(10 * time.Second)
 		s.create("a", "10s")
@@ -206,11 +205,11 @@ func TestCreatingASessionAgainIsNoRenewal(t *testing.T) {
 // A leader that had its contents mended by a copy may not have seen each entry.
 func TestASessionThatCameWithACopyEnds(t *testing.T) {
 	runTimed(t, func(s *timed) {
-		s.begin(1)
+		s.Begin(1)
 		s.create("a", "10s")
 		s.at(5 * time.Second)
 		s.exists("copied", "10s")
-		s.observe(1, nil, nil)
+		s.Observe(1, nil, nil)
 		s.at(time.Hour)
 		want := map[string]time.Duration{"a": 25 * time.Second, "copied": 25 * time.Second}
 		if ended := s.hasEnded(); !maps.Equal(ended, want) {
@@ -222,7 +221,7 @@ func TestASessionThatCameWithACopyEnds(t *testing.T) {
 // The result of a creation that is repeated may be that of a session which ended long ago.
 func TestASessionThatIsMadeAgainHasItsFullTime(t *testing.T) {
 	runTimed(t, func(s *timed) {
-		s.begin(1)
+		s.Begin(1)
 		create := &command.SessionCreate{Session: command.Session{ID: "a", TTL: "10s"}}
 		s.apply(1, &command.Once{Command: create}) // a repeat: there is no such session
 		s.at(19 * time.Second)
@@ -242,10 +241,10 @@ func TestASessionThatIsMadeAgainHasItsFullTime(t *testing.T) {
 func TestASessionThatIsClosingIsNotRenewed(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.takes = 3 * time.Second
-		s.begin(1)
+		s.Begin(1)
 		s.create("a", "10s")
 		s.at(21 * time.Second)
-		closing, err := s.restart("a", 10*time.Second)
+		closing, err := s.Restart("a", 10*time.Second)
 		if closing == nil || err != nil {
 			t.Fatalf("renewed although its end is proposed: %v", err)
 		}
@@ -259,7 +258,7 @@ func TestASessionThatIsClosingIsNotRenewed(t *testing.T) {
 func TestASessionThatCouldNotBeEndedMayBeRenewedAndIsTriedAgain(t *testing.T) {
 	runTimed(t, func(s *timed) {
 		s.refuses(command.ErrNotLeader)
-		s.begin(1)
+		s.Begin(1)
 		s.create("renewed", "10s")
 		s.create("left", "10s")
 		s.at(20 * time.Second)
@@ -283,7 +282,7 @@ func TestManySessionsShareOneTimer(t *testing.T) {
 			s.exists(fmt.Sprint(i), "10s")
 		}
 		before := runtime.NumGoroutine()
-		s.begin(1)
+		s.Begin(1)
 		s.at(time.Second)
 		if now := runtime.NumGoroutine(); now > before {
 			t.Errorf("%d goroutines more", now-before)
