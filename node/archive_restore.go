@@ -152,10 +152,7 @@ type building struct {
 // any voter is short of space, and one of them lead. Errors: command.ErrDiskFull; those of
 // TransferLeader; that of the context.
 func (n *Node) buildEverywhere(ctx context.Context, b *building) error {
-	req, err := encode(b)
-	if err != nil {
-		panic(err) // a plain struct always marshals
-	}
+	req := mustEncode(b)
 	due := time.Duration(b.Restore.Pieces) * buildPiece
 	silence := min(due, buildSilence)
 	inTime, cancel := context.WithTimeout(ctx, n.cfg.BuildPatience+due)
@@ -165,7 +162,7 @@ func (n *Node) buildEverywhere(ctx context.Context, b *building) error {
 	var all int
 	var mu sync.Mutex
 	var built, short []string // of the voters; guarded by mu
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		group := &others
 		votes := s.Suffrage == raft.Voter
 		if votes {

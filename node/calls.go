@@ -101,7 +101,7 @@ func (n *Node) onceLeading(ctx context.Context, do func() ([]byte, error)) ([]by
 // winning reports whether this node was elected and has not applied its term's
 // first command yet.
 func (n *Node) winning() bool {
-	return n.raft.State() == raft.Leader && n.parts.FSM.Term() != n.raft.CurrentTerm()
+	return n.isLeader() && n.parts.FSM.Term() != n.raft.CurrentTerm()
 }
 
 // ofVoters are the calls that only those who may vote can make, where certificates say who may.
@@ -253,7 +253,7 @@ func (n *Node) MayLead() bool {
 
 // server finds a member in the latest Raft configuration.
 func (n *Node) server(id string) (raft.Server, bool) {
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		if string(s.ID) == id {
 			return s, true
 		}
@@ -268,6 +268,25 @@ func (n *Node) IsVoter(id string) bool {
 }
 
 func encode(v any) ([]byte, error) { return json.Marshal(v) }
+
+// mustEncode encodes a request type of this package as JSON, which cannot fail.
+func mustEncode(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+// fanOut calls fn for all items concurrently. The returned channel delivers one result per item, in
+// the order of completion. It is buffered, so the caller may stop receiving early.
+func fanOut[I, R any](items []I, fn func(I) R) <-chan R {
+	results := make(chan R, len(items))
+	for _, item := range items {
+		go func() { results <- fn(item) }()
+	}
+	return results
+}
 
 // serve decodes a JSON request for a handler.
 func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
@@ -337,3 +356,9 @@ func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Conte
 		return json.Marshal(answer)
 	})
 }
+
+// isLeader reports whether Raft is in the leader state. See leads for a stricter check.
+func (n *Node) isLeader() bool { return n.raft.State() == raft.Leader }
+
+// servers returns the latest Raft configuration, which may not be committed yet.
+func (n *Node) servers() []raft.Server { return n.raft.GetConfiguration().Configuration().Servers }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -156,6 +157,11 @@ func (c *Config) validate() error {
 		c.RaftLog = c.Log.Named("raft")
 	}
 	return nil
+}
+
+// otherAddresses returns the addresses of Join other than this node's own.
+func (c *Config) otherAddresses() []string {
+	return slices.DeleteFunc(slices.Clone(c.Join), func(addr string) bool { return addr == c.Self.RaftAddr })
 }
 
 func setDefault[T comparable](v *T, d T) {

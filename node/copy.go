@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // copyPatience is how long a node that is asked for a copy waits until it has
@@ -127,6 +128,7 @@ func (n *Node) takeCopy(ctx context.Context, full bool, open opener) (command.Ca
 	var taken uint64
 	var before []byte // request of the try before
 	tries, damaged, begun := 0, 0, false
+	backoff := retry.Backoff{Min: copyPause, Max: copyMaxPause}
 	for {
 		if err := n.parts.State.RoomForCopy(); err != nil {
 			return command.CatchUp{}, err
@@ -134,14 +136,12 @@ func (n *Node) takeCopy(ctx context.Context, full bool, open opener) (command.Ca
 		req := n.parts.State.CopyRequest(full)
 		if !bytes.Equal(req, before) {
 			tries, damaged, before = 0, 0, req
+			backoff.Reset()
 		}
 		c, got, err := n.tryCopy(ctx, req, open)
 		taken, begun = taken+got, begun || got > 0
 		if err == nil {
-			c.Bytes, c.Seconds = taken, (n.cfg.Clock.Steady() - began).Seconds()
-			n.CaughtUp(c)
-			n.log.Info("took a copy", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
-			return c, nil
+			return n.completed(c, taken, began), nil
 		}
 		tries++
 		if errors.Is(err, command.ErrDamaged) {
@@ -153,9 +153,7 @@ func (n *Node) takeCopy(ctx context.Context, full bool, open opener) (command.Ca
 			return command.CatchUp{}, err
 		}
 		n.log.Info("a copy broke off and is taken up again", "error", err, "bytes", got)
-		select {
-		case <-time.After(min(copyPause<<(tries-1), copyMaxPause)):
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return command.CatchUp{}, ctx.Err()
 		}
 	}
@@ -234,4 +232,12 @@ func (n *Node) swapState() error {
 		return err
 	}
 	return nil
+}
+
+// completed records and logs a state transfer that began at the given time on the monotonic clock.
+func (n *Node) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
+	c.Bytes, c.Seconds = bytes, (n.cfg.Clock.Steady() - began).Seconds()
+	n.CaughtUp(c)
+	n.log.Info("took a copy", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
+	return c
 }

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // How often a backfill is tried.
@@ -21,23 +20,16 @@ const (
 // backfilling fetches the history that a new copy has left out to serve the present
 // first. It is no part of Raft and holds nothing up.
 func (n *Node) backfilling() {
-	pause, told := backfillPause, ""
-	for {
-		select {
-		case <-time.After(pause):
-		case <-n.stop:
-			return
-		}
-		err := n.backfill()
-		switch {
+	backoff, told := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, ""
+	for backoff.Wait(n.ctx) {
+		switch err := n.backfill(); {
 		case err == nil:
-			pause, told = backfillPause, ""
-			continue
+			backoff.Reset()
+			told = ""
 		case n.ctx.Err() == nil && !n.Paused() && err.Error() != told:
 			told = err.Error()
 			n.log.Info("the past is not here yet", "error", err)
 		}
-		pause = min(2*pause, backfillMaxPause)
 	}
 }
 
@@ -89,7 +81,7 @@ const (
 // copyFirst reports whether this node leads and a learner that has nothing is to begin with
 // a copy: the log goes through all of the past before it comes to the present.
 func (n *Node) copyFirst() bool {
-	if n.raft.State() != raft.Leader || n.raft.AppliedIndex() == 0 || !n.parts.State.Backfilled() {
+	if !n.isLeader() || n.raft.AppliedIndex() == 0 || !n.parts.State.Backfilled() {
 		return false // else Raft itself may want the entry, to apply it
 	}
 	log := n.parts.Logs.Bytes(0, n.raft.LastIndex())

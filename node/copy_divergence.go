@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -165,7 +163,7 @@ func (n *Node) compareWithVoters(revision uint64) (same, different, all int) {
 // outvoted reports whether this node leads with contents that most voters do not
 // have.
 func (n *Node) outvoted() bool {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		return false
 	}
 	_, different, all := n.compareWithVoters(0)
@@ -186,7 +184,7 @@ func (n *Node) judged(r Report, v verdict) {
 	if err == nil && own != r.Lineage || errors.Is(err, command.ErrRevisionNotReached) {
 		return // the contents have been replaced since
 	}
-	if n.raft.State() == raft.Leader {
+	if n.isLeader() {
 		return // elected since: whoever asks it next finds out who is right
 	}
 	d := n.diverged.Load()

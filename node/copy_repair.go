@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -25,28 +26,24 @@ const (
 // repairLoop replaces contents that are damaged or differ from the leader's by those
 // of another member.
 func (n *Node) repairLoop() {
-	pause := healPause
-	again := time.After(0) // what was found before Start
-	failed := 0
-	for {
-		found, requested := n.parts.State.DamageFound(), (<-chan struct{})(n.repairNeeded)
-		if again != nil {
-			found, requested = nil, nil // what they tell waits for its turn
+	for { // the first pass repairs corruption that was found before Start
+		backoff := retry.Backoff{Min: healPause, Max: healMaxPause}
+		for failed := 0; ; failed++ {
+			err := n.repair(n.ctx, failed >= rangeTries)
+			if err == nil {
+				break
+			}
+			delay := backoff.Next()
+			n.log.Warn("contents are not repaired yet", "error", err, "again-in", delay)
+			if !retry.Sleep(n.ctx, delay) {
+				return
+			}
 		}
 		select {
-		case <-found:
-		case <-requested:
-		case <-again:
-		case <-n.stop:
+		case <-n.parts.State.DamageFound():
+		case <-n.repairNeeded:
+		case <-n.ctx.Done():
 			return
-		}
-		again = nil
-		if err := n.repair(n.ctx, failed >= rangeTries); err != nil {
-			failed++
-			n.log.Warn("contents are not repaired yet", "error", err, "again-in", pause)
-			again, pause = time.After(pause), min(2*pause, healMaxPause)
-		} else {
-			failed, pause = 0, healPause
 		}
 	}
 }
@@ -69,9 +66,9 @@ func (n *Node) repair(ctx context.Context, full bool) error {
 // repairDivergence replaces this node's contents by the leader's, once it is settled
 // whose are right.
 func (n *Node) repairDivergence(ctx context.Context, d *divergence) error {
-	if n.raft.State() == raft.Leader {
+	if n.isLeader() {
 		err := n.yieldLeadership(ctx)
-		if err == nil && n.raft.State() == raft.Leader {
+		if err == nil && n.isLeader() {
 			n.diverged.CompareAndSwap(d, nil) // the only voter there is: its contents are the cluster's
 		}
 		return err
@@ -156,7 +153,7 @@ func (n *Node) takeMissing(ctx context.Context, from string) error {
 
 // yieldLeadership hands leadership over, if this node leads and another voter can.
 func (n *Node) yieldLeadership(ctx context.Context) error {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		return nil
 	}
 	bounded, cancel := context.WithTimeout(ctx, healHandOver)
@@ -180,7 +177,7 @@ func (n *Node) sources() []string {
 		}
 		return 2
 	}
-	servers := slices.Clone(n.raft.GetConfiguration().Configuration().Servers)
+	servers := slices.Clone(n.servers())
 	slices.SortStableFunc(servers, func(a, b raft.Server) int { return rank(a) - rank(b) })
 	var ids []string
 	for _, s := range servers {

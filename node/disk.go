@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -99,14 +100,17 @@ func (n *Node) Muted() bool { return n.disk.mute.Load() }
 
 // watchDisk looks at the disk until the node stops.
 func (n *Node) watchDisk() {
-	tick := time.NewTicker(diskPeriod)
-	defer tick.Stop()
 	var w diskHistory
+	retry.Every(n.ctx, diskPeriod, func() { n.judgeDisk(&w, n.Disk(), time.Now()) })
+}
+
+// awaitDiskFailure handles the errors of the storage layer until the node stops.
+func (n *Node) awaitDiskFailure() {
 	for {
 		select {
-		case <-tick.C:
-			n.judgeDisk(&w, n.Disk(), time.Now())
-		case <-n.stop:
+		case err := <-n.parts.Failed:
+			n.diskFailed(err)
+		case <-n.ctx.Done():
 			return
 		}
 	}
@@ -125,10 +129,8 @@ type diskHistory struct {
 
 // judgeDisk draws the consequences of how the disk does.
 func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
-	if n.raft.State() == raft.Leader {
+	if n.isLeader() {
 		n.disk.led.Store(&leading{n.raft.CurrentTerm(), now})
-	}
-	if n.raft.State() == raft.Leader {
 		n.disk.quorumFull.Store(n.quorumIsFull())
 		n.disk.quorumFree.Store(n.quorumFree(d))
 	} else {
@@ -151,7 +153,7 @@ func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 		n.muteLeader()
 		// Whoever hears that this node is unfit holds an election, so the voter chosen here
 		// is told before.
-		if term := n.raft.CurrentTerm(); n.raft.State() == raft.Leader && w.passed != term {
+		if term := n.raft.CurrentTerm(); n.isLeader() && w.passed != term {
 			w.passed = term
 			n.forceTransfer()
 		}
@@ -173,7 +175,7 @@ func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 	if d.State == command.DiskFull {
 		rest = fullPause
 	}
-	if n.raft.State() == raft.Leader && now.Sub(w.tried) > rest && !d.State.Well() {
+	if n.isLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
 		if to := n.betterDiskVoter(d); to != "" {
 			w.tried = now
 			n.transferForDisk(to, d)
@@ -209,7 +211,7 @@ func (n *Node) diskRecovered(w *diskHistory, now time.Time) {
 // muteLeader keeps this node from being heard as a leader while its disk is down,
 // unless no other voter is better off: then it is no worse a leader than they are.
 func (n *Node) muteLeader() {
-	n.disk.mute.Store(n.raft.State() == raft.Leader && n.replaceable())
+	n.disk.mute.Store(n.isLeader() && n.replaceable())
 }
 
 // replaceable reports whether there is another voter that is not known to be unable
@@ -286,16 +288,12 @@ func (n *Node) findLeader() {
 	others, _ := n.voters()
 	ctx, cancel := context.WithTimeout(n.ctx, seekPeriod)
 	defer cancel()
-	answers := make(chan pong, len(others))
-	for _, id := range others {
-		go func() { // ends with ctx
-			var p pong
-			if b, err := n.parts.Transport.Call(ctx, id, methodPing, nil); err == nil {
-				_ = json.Unmarshal(b, &p) // what cannot be read names nobody
-			}
-			answers <- p
-		}()
-	}
+	answers := fanOut(others, func(id string) (p pong) {
+		if b, err := n.parts.Transport.Call(ctx, id, methodPing, nil); err == nil {
+			_ = json.Unmarshal(b, &p) // an unreadable response names no leader
+		}
+		return p
+	})
 	var found following
 	for range others {
 		if p := <-answers; p.Leader != "" && p.Leader != n.id && p.Term > found.term {

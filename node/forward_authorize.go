@@ -6,8 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -101,7 +99,7 @@ func (n *Node) votesAtHome(peer command.Hello, home string) bool {
 // the request's verified author, which may be nil.
 func (n *Node) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
 	// Only a leader that has applied its term's first entry is certain to have the current rules.
-	if n.raft.State() != raft.Leader || n.winning() {
+	if !n.isLeader() || n.winning() {
 		return nil, command.ErrNotLeader
 	}
 	rules, err := n.currentSiteRules()

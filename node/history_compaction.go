@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -22,18 +23,11 @@ const (
 // compaction moves the compaction point as Config.History asks for, while this
 // node leads.
 func (n *Node) compaction() {
-	tick := time.NewTicker(compactionInterval)
-	defer tick.Stop()
 	moved, told := n.cfg.Clock.Steady(), ""
-	for {
-		select {
-		case <-tick.C:
-		case <-n.stop:
-			return
-		}
+	retry.Every(n.ctx, compactionInterval, func() {
 		if n.time.Load() == nil {
 			moved = n.cfg.Clock.Steady() // it does not lead
-			continue
+			return
 		}
 		due := n.cfg.Clock.Steady()-moved >= n.cfg.History.Age/compactionAgeParts
 		did, err := n.compact(due)
@@ -48,7 +42,7 @@ func (n *Node) compaction() {
 		if did {
 			moved = n.cfg.Clock.Steady()
 		}
-	}
+	})
 }
 
 // compact proposes the compaction point that the retention gives, when that

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
@@ -28,21 +29,14 @@ const (
 
 // reclaimLoop frees space that only the leader can free, until the node stops.
 func (n *Node) reclaimLoop() {
-	tick := time.NewTicker(reclaimPeriod)
-	defer tick.Stop()
 	var staged stagedWatch
 	var dropped uint64 // the compaction point after the last step
 	since, reported := n.cfg.Clock.Steady(), ""
-	for {
-		select {
-		case <-tick.C:
-		case <-n.stop:
-			return
-		}
+	retry.Every(n.ctx, reclaimPeriod, func() {
 		now := n.cfg.Clock.Steady()
 		if n.time.Load() == nil { // it does not lead
 			since, staged = now, stagedWatch{}
-			continue
+			return
 		}
 		err := n.dropAbandonedRestore(&staged, now)
 		switch want, least := n.spaceWanted(); {
@@ -66,7 +60,7 @@ func (n *Node) reclaimLoop() {
 			reported = err.Error()
 			n.log.Warn("cannot free disk space", "error", err)
 		}
-	}
+	})
 }
 
 // spaceWanted returns how many bytes of history to give up for the voters whose disks are full or within

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -94,7 +93,7 @@ func (n *Node) detectFailures() {
 		case <-changed:
 		case <-v.wake:
 		case <-time.After(pause):
-		case <-n.stop:
+		case <-n.ctx.Done():
 			return
 		}
 		if time.Since(counted) >= n.beat() {
@@ -332,21 +331,10 @@ type pollAnswer struct {
 func (n *Node) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollAnswer) {
 	ctx, cancel := context.WithTimeout(n.ctx, silentBeats*n.beat())
 	defer cancel()
-	req, err := encode(mine)
-	if err != nil {
-		return nil, later
-	}
-	answers := make(chan pollAnswer, len(others))
-	for _, id := range others {
-		go func() {
-			s := pollAnswer{id: id}
-			var answer []byte
-			if answer, s.err = n.parts.Transport.Call(ctx, id, methodAssessLeader, req); s.err == nil {
-				s.err = json.Unmarshal(answer, &s.leaderView)
-			}
-			answers <- s
-		}()
-	}
+	answers := fanOut(others, func(id string) pollAnswer {
+		view, err := askMember[leaderView](ctx, n.parts.Transport, id, methodAssessLeader, mine)
+		return pollAnswer{id, view, err}
+	})
 	found = map[string]leaderView{n.id: mine}
 	var enough <-chan time.Time
 	for range others {
@@ -404,7 +392,7 @@ func (n *Node) checkVoter(id string) error {
 // Condition is what this node tells those who watch it.
 func (n *Node) Condition() peerproto.Condition {
 	c := peerproto.Condition{Term: n.raft.CurrentTerm()}
-	c.Leads = n.raft.State() == raft.Leader // after the term: who leads it says so
+	c.Leads = n.isLeader() // after the term: who leads it says so
 	if err := n.Unfit(); err != nil {
 		c.Unfit = cmp.Or(err.Error(), "no reason given")
 	}

@@ -108,17 +108,10 @@ func (n *Node) forceElection(mine leaderView, why string, others []string, need 
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, silentBeats*n.beat())
 	defer cancel()
-	req, err := encode(mine)
-	if err != nil {
-		return false
-	}
-	answers := make(chan bool, len(others))
-	for _, id := range others {
-		go func() {
-			answer, err := n.parts.Transport.Call(ctx, id, methodReserveTerm, req)
-			answers <- err == nil && len(answer) == 1 && answer[0] == 1
-		}()
-	}
+	answers := fanOut(others, func(id string) bool {
+		answer, err := n.parts.Transport.Call(ctx, id, methodReserveTerm, mustEncode(mine))
+		return err == nil && len(answer) == 1 && answer[0] == 1
+	})
 	yielded := 1
 	for left := len(others); yielded < need; left-- {
 		if left < need-yielded {

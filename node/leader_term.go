@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -41,7 +40,7 @@ func (n *Node) leadership() {
 	var term uint64 // in which this node leads; 0: it does not
 	for {
 		now := uint64(0)
-		if n.raft.State() == raft.Leader {
+		if n.isLeader() {
 			now = n.raft.CurrentTerm()
 		}
 		if now != term {
@@ -60,7 +59,7 @@ func (n *Node) leadership() {
 		select {
 		case <-n.raft.LeaderCh():
 		case <-tick.C:
-		case <-n.stop:
+		case <-n.ctx.Done():
 			if term != 0 {
 				n.endLeading()
 			}
@@ -127,21 +126,16 @@ func (n *Node) clusterTable() (command.Cluster, []command.Member, error) {
 	return view.Cluster(), members, err
 }
 
-// wait returns what became of a future, or raft.ErrRaftShutdown when the node
-// stops first: the library leaves some futures unanswered when it shuts down.
-func (n *Node) wait(f raft.Future) error { return n.waitUntil(context.Background(), f) }
-
-// waitUntil is wait for as long as ctx lasts: Raft answers nothing while its disk hangs.
-func (n *Node) waitUntil(ctx context.Context, f raft.Future) error {
+// wait returns the result of a future, or raft.ErrRaftShutdown if the node stops first.
+// hashicorp/raft never completes some futures when it shuts down.
+func (n *Node) wait(f raft.Future) error {
 	endWith(f, n.ended)
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	select {
 	case err := <-done:
 		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-n.stop:
+	case <-n.ctx.Done():
 		return raft.ErrRaftShutdown
 	}
 }

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -29,7 +27,7 @@ func (n *Node) TransferLeader(ctx context.Context, to string) error {
 }
 
 func (n *Node) answerTransfer(ctx context.Context, to []byte) ([]byte, error) {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		return nil, command.ErrNotLeader
 	}
 	target, err := n.transferTarget(ctx, string(to))
@@ -92,7 +90,7 @@ func (n *Node) Leave(ctx context.Context) error {
 // there is a new leader. Writes that are under way are finished first, and those
 // that arrive meanwhile wait and go to the new leader: none fails.
 func (n *Node) StepDown(ctx context.Context) error {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		return nil
 	}
 	if others, _ := n.voters(); len(others) == 0 {
@@ -101,7 +99,7 @@ func (n *Node) StepDown(ctx context.Context) error {
 	if err := n.raftStuck(); err != nil {
 		return err
 	}
-	for n.raft.State() == raft.Leader {
+	for n.isLeader() {
 		if err := n.transferLeadership(ctx, ""); !errors.Is(err, command.ErrNotLeader) {
 			return err
 		}
@@ -123,11 +121,11 @@ func (n *Node) transferLeadership(ctx context.Context, to string) error {
 		defer func() { <-n.transferring }()
 	case <-ctx.Done():
 		return command.ErrNoTarget.With("another transfer is under way")
-	case <-n.stop:
+	case <-n.ctx.Done():
 		return command.ErrStopping
 	}
 	declined := map[string]bool{}
-	for n.raft.State() == raft.Leader {
+	for n.isLeader() {
 		target := to
 		if target == "" {
 			target = n.bestCandidate(declined)
@@ -158,7 +156,7 @@ func (n *Node) transferTo(ctx context.Context, target string) error {
 	if err == nil {
 		err = n.electInstead(ctx, target)
 	}
-	if err == nil || n.raft.State() != raft.Leader {
+	if err == nil || !n.isLeader() {
 		n.counts.transfers.Add(1)
 		return nil
 	}
@@ -205,7 +203,7 @@ func (n *Node) electInstead(ctx context.Context, target string) error {
 	defer cancel()
 	for {
 		changed := n.changed.Wait()
-		if n.raft.State() != raft.Leader {
+		if !n.isLeader() {
 			return nil
 		}
 		select {
@@ -234,7 +232,7 @@ func (n *Node) awaitLeader(ctx context.Context, want string) error {
 	for {
 		changed := n.changed.Wait()
 		switch id := n.leaderID(); {
-		case id == "", id == n.id && n.raft.State() != raft.Leader: // not yet, or still the old news
+		case id == "", id == n.id && !n.isLeader(): // not yet, or still the old news
 		case id == want, want == "" && id != n.id:
 			return nil
 		default:

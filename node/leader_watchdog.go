@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // The watchdog looks at what the leader's Raft achieves, not at what it believes. A member
@@ -67,20 +68,13 @@ type stall struct {
 // watchReplication looks after the members' progress, and the leader's own, until the node
 // stops.
 func (n *Node) watchReplication() {
-	tick := time.NewTicker(n.cfg.Heartbeat / 4)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			if term := n.raft.CurrentTerm(); n.raft.State() == raft.Leader && !n.Disk().State.Down() {
-				n.judgeProgress(term)
-			} else {
-				n.watchdog.forget()
-			}
-		case <-n.stop:
-			return
+	retry.Every(n.ctx, n.cfg.Heartbeat/4, func() {
+		if term := n.raft.CurrentTerm(); n.isLeader() && !n.Disk().State.Down() {
+			n.judgeProgress(term)
+		} else {
+			n.watchdog.forget()
 		}
-	}
+	})
 }
 
 func (w *watchdog) forget() {
@@ -96,7 +90,7 @@ func (n *Node) judgeProgress(term uint64) {
 	answering, voters, moving, losing := 1, 1, false, false
 	var behind []member
 	links := n.links()
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		id := string(s.ID)
 		if id == n.id {
 			continue
@@ -177,10 +171,7 @@ func (n *Node) yieldForLoss(string, int) {
 			break
 		}
 	}
-	select { // the election takes a moment
-	case <-time.After(n.cfg.Heartbeat):
-	case <-n.stop:
-	}
+	retry.Sleep(n.ctx, n.cfg.Heartbeat) // the election takes a moment
 }
 
 // losesRequests reports whether this node has lately given up leadership for lost requests.
@@ -331,7 +322,7 @@ func (n *Node) renewLeader(_ string, step int) {
 	}
 	n.log.Error("nothing is committed though a majority answers: another voter is to lead, and this node starts anew")
 	for _, id := range n.transferCandidates() {
-		if n.sendTimeoutNow(id) == nil && pause(n.ctx) == nil && n.raft.State() != raft.Leader {
+		if n.sendTimeoutNow(id) == nil && pause(n.ctx) == nil && !n.isLeader() {
 			break
 		}
 	}

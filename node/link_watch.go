@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
@@ -62,7 +60,7 @@ func (n *Node) watchLinks() {
 		n.updateRoundTrip(&w)
 		n.chooseLinks(&w, links, now)
 		w.noteLeaderFaults(links, n.leaderID(), now)
-		if n.raft.State() == raft.Leader {
+		if n.isLeader() {
 			n.transferForLinks(&w, links, now)
 		} else {
 			n.judgeLeaderLinks(links)
@@ -71,7 +69,7 @@ func (n *Node) watchLinks() {
 		n.updateAvailability(&w, links, now)
 		select {
 		case <-tick.C:
-		case <-n.stop:
+		case <-n.ctx.Done():
 			return
 		}
 	}
@@ -88,11 +86,16 @@ func (w *linkWatch) noteLeaderFaults(links linkmap.Map, leader string, now time.
 
 // links returns what this node knows about links now.
 func (n *Node) links() linkmap.Map {
+	return linkmap.Map{Voters: n.allVoters(), Probes: n.parts.Transport.LinkProbes()}
+}
+
+// allVoters returns the voters of the latest configuration. If this node is one, it comes last.
+func (n *Node) allVoters() []string {
 	voters, self := n.voters()
 	if self == 1 {
 		voters = append(voters, n.id)
 	}
-	return linkmap.Map{Voters: voters, Probes: n.parts.Transport.LinkProbes()}
+	return voters
 }
 
 // chooseLinks tells the transport which links to probe.
@@ -215,10 +218,8 @@ func (n *Node) nameOf(id string) string {
 	if id == n.id {
 		return n.cfg.Self.Name
 	}
-	for _, m := range n.parts.State.Members() {
-		if m.ID == id {
-			return m.Name
-		}
+	if m, ok := n.member(id); ok {
+		return m.Name
 	}
 	return id
 }

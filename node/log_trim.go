@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // hashicorp/raft trims its log by counts of entries, and only after a snapshot. Entries differ in size
@@ -37,18 +38,11 @@ type logTrimmer struct {
 
 // trimLoop keeps the log within its limit in bytes until the node stops.
 func (n *Node) trimLoop() {
-	tick := time.NewTicker(trimPeriod)
-	defer tick.Stop()
 	var t logTrimmer
-	for {
-		select {
-		case <-tick.C:
-		case <-n.stop:
-			return
-		}
+	retry.Every(n.ctx, trimPeriod, func() {
 		d := n.Disk()
 		if d.State.Down() || n.Failure() != nil {
-			continue
+			return
 		}
 		err := n.trimLog(&t, d)
 		if err == nil && isLow(d) {
@@ -58,7 +52,7 @@ func (n *Node) trimLoop() {
 			t.reported = err.Error()
 			n.log.Warn("cannot free the space of old Raft log entries", "error", err)
 		}
-	}
+	})
 }
 
 // isLow reports whether a disk has less than twice its reserve free.

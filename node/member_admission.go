@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -30,26 +29,18 @@ func (n *Node) setMember(ctx context.Context, m command.Member) error {
 // handleJoin lets a member in, or updates its entry. Served by the leader; any
 // other node passes the request on to it.
 func (n *Node) handleJoin(ctx context.Context, j join) (joined, error) {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		leader := n.leaderID()
 		if leader == "" || j.Hops > 0 {
 			return joined{}, command.ErrNoLeader
 		}
 		j.Hops++
-		req, err := encode(j)
-		if err != nil {
-			return joined{}, err
-		}
-		b, err := n.parts.Transport.Call(ctx, leader, methodJoin, req)
+		answer, err := askMember[joined](ctx, n.parts.Transport, leader, methodJoin, j)
 		if errors.As(err, new(interface{ OfPeer() bool })) {
 			// That is between this node and the leader. Who asks would take it for its own refusal, and end.
 			return joined{}, command.ErrNoLeader.With("%v", err)
 		}
-		if err != nil {
-			return joined{}, err
-		}
-		var answer joined
-		return answer, json.Unmarshal(b, &answer)
+		return answer, err
 	}
 	unlock, err := n.lockMembers(ctx)
 	if err != nil {
@@ -86,7 +77,7 @@ func (n *Node) lockMembers(ctx context.Context) (unlock func(), err error) {
 		return func() { <-n.joining }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-n.stop:
+	case <-n.ctx.Done():
 		return nil, command.ErrStopping
 	}
 }

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
@@ -312,7 +310,7 @@ func (n *Node) because(faults []peerproto.LinkProbe) string {
 // updateAvailability records the leader's progress, and logs when the node becomes degraded and
 // when it recovers.
 func (n *Node) updateAvailability(w *linkWatch, links linkmap.Map, now time.Time) {
-	n.availability.committed(n.raft.State() == raft.Leader, n.raft.CommitIndex(), n.raft.LastIndex(), now)
+	n.availability.committed(n.isLeader(), n.raft.CommitIndex(), n.raft.LastIndex(), now)
 	p := n.problem(links, now)
 	n.availability.rejecting.Store(p.hopeless)
 	switch {

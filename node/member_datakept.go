@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -36,22 +35,18 @@ const (
 func DataKept(ctx context.Context, cfg Config, t Transport) error {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, keptLimit+keptPatience))
 	defer cancel()
-	answers := make(chan error, len(cfg.Join))
-	for _, addr := range cfg.Join {
-		go func() { // ends with ctx
-			if addr == cfg.Self.RaftAddr {
-				answers <- errors.New("no other member is known")
-				return
-			}
-			p, err := ask[pong](ctx, t, addr, methodPing, inquiry{Without: cfg.Self.Name})
-			switch {
-			case err != nil:
-			case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // nil: by an older build
-				err = fmt.Errorf("%s knows of no majority of voters that has the data", addr)
-			}
-			answers <- err
-		}()
-	}
+	answers := fanOut(cfg.Join, func(addr string) error {
+		if addr == cfg.Self.RaftAddr {
+			return errors.New("no other member is known")
+		}
+		p, err := ask[pong](ctx, t, addr, methodPing, inquiry{Without: cfg.Self.Name})
+		switch {
+		case err != nil:
+		case p.Kept == nil && p.Leader == "", p.Kept != nil && !*p.Kept: // nil: by an older build
+			err = fmt.Errorf("%s knows of no majority of voters that has the data", addr)
+		}
+		return err
+	})
 	problem := errors.New("no --join address is given")
 	for range cfg.Join {
 		if err := <-answers; err == nil {
@@ -104,36 +99,25 @@ func (n *Node) probeDisk() command.DiskState {
 func (n *Node) keptWithout(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, keptLimit)
 	defer cancel()
-	names, err := n.memberNames()
+	_, members, err := n.clusterTable()
 	if err != nil {
 		return false
 	}
-	voters, asked := 0, 0
-	answers := make(chan bool)
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
-		if id := string(s.ID); names[id] != name {
-			asked++
-			go func() { // ends with ctx, or when it was heard
-				select {
-				case answers <- n.keeps(ctx, id):
-				case <-ctx.Done():
-				}
-			}()
-		}
-	}
+	asked := n.allVoters()
+	voters := len(asked)
+	asked = slices.DeleteFunc(asked, func(id string) bool {
+		return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Name == name })
+	})
+	answers := fanOut(asked, func(id string) bool { return n.keeps(ctx, id) })
 	kept := 0
-	for ; asked > 0; asked-- {
+	for range asked {
 		select {
 		case keeps := <-answers:
 			if keeps {
 				kept++
 			}
 		case <-ctx.Done():
-			asked = 1
+			return kept > voters/2
 		}
 	}
 	return kept > voters/2
@@ -146,19 +130,4 @@ func (n *Node) keeps(ctx context.Context, id string) bool {
 	}
 	p, err := askMember[pong](ctx, n.parts.Transport, id, methodPing, inquiry{Disk: true})
 	return err == nil && !p.Disk.Down() && (p.Disk != "" || p.Leader != "") // empty: by an older build
-}
-
-// memberNames has the names of all members by their ids.
-func (n *Node) memberNames() (map[string]string, error) {
-	view, err := n.parts.State.View()
-	if err != nil {
-		return nil, err
-	}
-	defer view.Close()
-	members, err := view.Members()
-	names := map[string]string{}
-	for _, m := range members {
-		names[m.ID] = m.Name
-	}
-	return names, err
 }

@@ -216,11 +216,7 @@ func sameName(among map[string]command.Member, m command.Member) (command.Member
 // a former that failed half-way has begun is gone on with: id is the cluster that
 // any of them has promised to, empty when none has.
 func (n *Node) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
-	members := make([]command.Member, 0, len(candidates))
-	for _, m := range candidates {
-		members = append(members, m)
-	}
-	slices.SortFunc(members, func(a, b command.Member) int { return strings.Compare(a.ID, b.ID) })
+	members := slices.SortedFunc(maps.Values(candidates), func(a, b command.Member) int { return strings.Compare(a.ID, b.ID) })
 	if members[0].ID != n.id {
 		return fmt.Errorf("waiting for %s to form the cluster", members[0].Name)
 	}
@@ -233,10 +229,7 @@ func (n *Node) formCluster(ctx context.Context, id string, candidates map[string
 		return err
 	}
 	p := promise{ClusterID: id, Members: members}
-	req, err := encode(p)
-	if err != nil {
-		return err
-	}
+	req := mustEncode(p)
 	var servers []raft.Server
 	for _, m := range members {
 		servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.ID)})
@@ -279,8 +272,6 @@ func (n *Node) accept(p promise) error {
 
 func newClusterID() string {
 	var b [16]byte
-	if _, err := rand.Read(b[:]); err != nil {
-		panic(err) // crypto/rand never fails on supported systems
-	}
+	rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }

@@ -38,7 +38,7 @@ func (n *Node) LocalHealth() (command.Health, error) {
 	}
 	h := command.Health{Leader: n.leaderID()}
 	_, h.Configuration = n.parts.State.Configuration() // Raft's own future has no index
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		m := command.MemberHealth{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == h.Leader, LastContact: -1}
 		if i := slices.IndexFunc(members, func(x command.Member) bool { return x.ID == m.ID }); i >= 0 {
 			m.Name, m.Site, m.Address, m.Version, m.Role = members[i].Name, members[i].Site, members[i].RaftAddr, members[i].Version, members[i].Role
@@ -66,7 +66,7 @@ func (n *Node) answerHealth(context.Context, []byte) ([]byte, error) {
 // the leader.
 func (n *Node) judgeHealth() (command.Health, error) {
 	p := n.pilot.Load()
-	if p == nil || n.raft.State() != raft.Leader {
+	if p == nil || !n.isLeader() {
 		return command.Health{}, command.ErrNotLeader
 	}
 	h, err := n.LocalHealth()
@@ -113,10 +113,7 @@ func (n *Node) lastTerm() uint64 {
 func (n *Node) lastEntry() (term, index uint64) {
 	stats := n.raft.Stats()
 	number := func(key string) uint64 {
-		v, err := strconv.ParseUint(stats[key], 10, 64)
-		if err != nil {
-			return 0
-		}
+		v, _ := strconv.ParseUint(stats[key], 10, 64) // 0 if it is missing
 		return v
 	}
 	if log, snapshot := number("last_log_index"), number("last_snapshot_index"); snapshot > log {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // join asks the leader to add a member, or to update what the members table
@@ -26,8 +27,8 @@ type join struct {
 // it true. It tries for ever, unless the cluster refuses for good: then the
 // node ends.
 func (n *Node) membership() {
-	pause := 50 * time.Millisecond
-	told := ""
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
+	pause, told := 50*time.Millisecond, ""
 	for {
 		done, err := n.enterCluster()
 		switch {
@@ -41,15 +42,13 @@ func (n *Node) membership() {
 				told = text
 			}
 			n.outside.Store(&text)
-			pause = min(2*pause, time.Second)
+			pause = backoff.Next()
 		case done:
 			n.outside.Store(nil)
-			pause = 2 * time.Second
+			pause, backoff.Min = 2*time.Second, backoff.Max // a member retries no faster than that
 			n.goOnRemoving()
 		}
-		select {
-		case <-time.After(pause):
-		case <-n.stop:
+		if !retry.Sleep(n.ctx, pause) {
 			return
 		}
 	}
@@ -106,7 +105,7 @@ func (n *Node) identityLoop() {
 		select {
 		case <-changed:
 		case <-again:
-		case <-n.stop:
+		case <-n.ctx.Done():
 			unwatch()
 			return
 		}
@@ -150,19 +149,12 @@ func (c *Config) entry() join {
 // announce sends the member's entry to the leader, by the way the node knows
 // it or by the addresses of Config.Join.
 func (n *Node) announce(ctx context.Context) error {
-	req, err := encode(n.cfg.entry())
-	if err != nil {
-		return err
-	}
 	if leader := n.leaderID(); leader != "" {
-		_, err := n.parts.Transport.Call(ctx, leader, methodJoin, req)
+		_, err := n.parts.Transport.Call(ctx, leader, methodJoin, mustEncode(n.cfg.entry()))
 		return err
 	}
-	err = command.ErrNoLeader
+	var err error = command.ErrNoLeader
 	for _, addr := range n.knownAddresses() {
-		if addr == n.cfg.Self.RaftAddr {
-			continue
-		}
 		short, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, time.Second)) // it may be at a home that is no more
 		_, err = n.askToJoin(short, addr)
 		cancel()
@@ -182,9 +174,6 @@ func (n *Node) recheckMembership(ctx context.Context) error {
 		return nil
 	}
 	for _, addr := range n.knownAddresses() {
-		if addr == n.cfg.Self.RaftAddr {
-			continue
-		}
 		short, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, time.Second))
 		_, err := n.askToJoin(short, addr)
 		cancel()
@@ -208,7 +197,7 @@ func (n *Node) knownAddresses() []string {
 			}
 		}
 	}
-	return addrs
+	return slices.DeleteFunc(addrs, func(addr string) bool { return addr == n.cfg.Self.RaftAddr })
 }
 
 // askToJoin sends the member's entry to the leader by way of the node at addr.

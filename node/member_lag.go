@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 const (
@@ -51,14 +52,7 @@ func (l *lagLog) history() command.LagHistory {
 // milliseconds. Each voter notes all members, so that the record outlasts a leader; a learner only
 // itself, which costs the WAN nothing.
 func (n *Node) RecordLag(ctx context.Context, own func() int64) {
-	tick := time.NewTicker(lagEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	retry.Every(ctx, lagEvery, func() {
 		sample := lagSample{at: time.Now(), staleness: map[string]int64{n.cfg.Self.Name: own()}}
 		var sites []command.Site
 		if n.isVoter() {
@@ -72,7 +66,7 @@ func (n *Node) RecordLag(ctx context.Context, own func() int64) {
 			}
 		}
 		n.lagLog.add(sample)
-	}
+	})
 }
 
 // LagHistory is the leader's record of the last hour, or this node's own when no leader answers.

@@ -46,7 +46,7 @@ func (n *Node) pruneStrangers() {
 	for _, m := range n.parts.State.Members() {
 		members[m.ID] = true
 	}
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		members[string(s.ID)] = true
 	}
 	n.parts.Transport.Prune(func(id string) bool { return members[id] })

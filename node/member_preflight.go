@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Preflight asks the addresses of cfg.Join, briefly, whether they would have
@@ -26,13 +27,10 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Transport) e
 		welcome bool
 		err     error
 	}
-	verdicts := make(chan verdict, len(cfg.Join))
-	for _, addr := range cfg.Join {
-		go func() {
-			welcome, err := preflightOne(ctx, t, addr, me, check)
-			verdicts <- verdict{welcome, err}
-		}()
-	}
+	verdicts := fanOut(cfg.Join, func(addr string) verdict {
+		welcome, err := preflightOne(ctx, t, addr, me, check)
+		return verdict{welcome, err}
+	})
 	for range cfg.Join {
 		switch v := <-verdicts; {
 		case v.welcome:
@@ -74,10 +72,7 @@ func FindCopy(ctx context.Context, cfg Config, clusterID string, t Transport) er
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no address of another member is given")
 	for {
-		for _, addr := range cfg.Join {
-			if addr == cfg.Self.RaftAddr {
-				continue
-			}
+		for _, addr := range cfg.otherAddresses() {
 			they, err := greet(ctx, t, addr, me)
 			switch {
 			case err != nil:
@@ -91,9 +86,7 @@ func FindCopy(ctx context.Context, cfg Config, clusterID string, t Transport) er
 		if len(cfg.Join) == 0 || time.Since(began) >= anySiteTimeout(t, findCopyLimit) {
 			return problem
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, time.Second) {
 			return problem
 		}
 	}

@@ -23,11 +23,7 @@ import (
 func (n *Node) RemovePeer(ctx context.Context, id, address string) error {
 	r := removal{ID: id, Address: address}
 	return n.withLeader(ctx, func(ctx context.Context, leader string) error {
-		req, err := encode(r)
-		if err != nil {
-			return err
-		}
-		_, err = n.callOn(ctx, leader, methodRemove, req, n.answerRemove)
+		_, err := n.callOn(ctx, leader, methodRemove, mustEncode(r), n.answerRemove)
 		r.Again = r.Again || errors.Is(err, command.ErrOutcomeUnknown)
 		return askAgain(err)
 	})
@@ -104,7 +100,7 @@ func (n *Node) removeSelf(ctx context.Context) error {
 	if err != nil || cluster.ID == "" { // the table is not filled yet
 		return err
 	}
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		id := string(s.ID)
 		member := slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id })
 		if member || id == n.id { // which ends by itself
@@ -124,7 +120,7 @@ func (n *Node) removeSelf(ctx context.Context) error {
 // goOnRemoving finishes the removals that a leader which was lost had begun, if this
 // node leads now.
 func (n *Node) goOnRemoving() {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Wait)

@@ -37,7 +37,7 @@ func (n *Node) answerReplicas(context.Context, []byte) ([]byte, error) {
 
 // replicas looks at all learners, on the leader.
 func (n *Node) replicas() ([]command.Replica, error) {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		return nil, command.ErrNotLeader
 	}
 	_, members, err := n.clusterTable()
@@ -50,7 +50,7 @@ func (n *Node) replicas() ([]command.Replica, error) {
 	}
 	seen := n.parts.Logs.Peers()
 	all := []command.Replica{}
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		id := string(s.ID)
 		if s.Suffrage == raft.Voter || id == n.id {
 			continue

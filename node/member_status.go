@@ -20,7 +20,7 @@ import (
 // LastContact is the time since a leader was heard; 0 on the leader. When there
 // never was one it is the time since the start, and ok is false.
 func (n *Node) LastContact() (since time.Duration, ok bool) {
-	if n.raft.State() == raft.Leader {
+	if n.isLeader() {
 		return 0, true
 	}
 	at := n.raft.LastContact()
@@ -101,7 +101,7 @@ func (n *Node) Status() command.NodeStatus {
 				byID[m.ID] = m
 			}
 			s.Leader, s.LeaderRaftAddr = byID[s.LeaderID].Name, byID[s.LeaderID].RaftAddr
-			for _, v := range n.raft.GetConfiguration().Configuration().Servers {
+			for _, v := range n.servers() {
 				if v.Suffrage == raft.Voter {
 					s.VoterRaftAddrs = append(s.VoterRaftAddrs, byID[string(v.ID)].RaftAddr)
 				}
@@ -154,7 +154,7 @@ type sitesAnswer struct {
 // what only the leader knows (lag, contact) comes from it when it can be
 // reached within a second and two round trips, and is left unknown when not. A paused copy does not ask.
 func (n *Node) Sites(ctx context.Context) ([]command.Site, uint64, error) {
-	if n.raft.State() == raft.Leader {
+	if n.isLeader() {
 		return n.leaderSites()
 	}
 	if leader := n.leaderID(); leader != "" && !n.Paused() {
@@ -171,7 +171,7 @@ func (n *Node) Sites(ctx context.Context) ([]command.Site, uint64, error) {
 }
 
 func (n *Node) leaderSites() ([]command.Site, uint64, error) {
-	if n.raft.State() != raft.Leader {
+	if !n.isLeader() {
 		return nil, 0, command.ErrNotLeader
 	}
 	return n.sites(func(m command.Member, s *command.Server) {
@@ -263,7 +263,7 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 		return nil, 0, err
 	}
 	voters := map[string]bool{}
-	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range n.servers() {
 		voters[string(s.ID)] = s.Suffrage == raft.Voter
 	}
 	leader, home := n.leaderID(), view.Cluster().HomeSite
@@ -321,13 +321,7 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 	}
 	// Home first, then by name.
 	slices.SortFunc(out, func(a, b command.Site) int {
-		if a.Home != b.Home {
-			if a.Home {
-				return -1
-			}
-			return 1
-		}
-		return strings.Compare(a.Name, b.Name)
+		return cmp.Or(lastIf(!a.Home, !b.Home), strings.Compare(a.Name, b.Name))
 	})
 	return out, view.MembersRevision(), nil
 }

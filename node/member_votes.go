@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // errOutdated: what autopilot decided was decided of another configuration.
@@ -131,10 +131,8 @@ func (n *Node) majorityAnswers(ctx context.Context, with, without string) error 
 		r, ok := n.reports.get(other)
 		return ok && r.Disk == command.DiskFailed
 	})
-	answers, term := make(chan error, len(others)), n.raft.CurrentTerm()
-	for _, id := range others {
-		go func() { answers <- n.followsInto(ctx, id, term) }()
-	}
+	term := n.raft.CurrentTerm()
+	answers := fanOut(others, func(id string) error { return n.followsInto(ctx, id, term) })
 	later := false
 	for i := 0; i < len(others) && answer < voters/2+1; i++ {
 		if err := <-answers; err == nil {
@@ -162,13 +160,8 @@ func (n *Node) majorityAnswers(ctx context.Context, with, without string) error 
 func (n *Node) followsInto(ctx context.Context, id string, term uint64) error {
 	for {
 		err := n.askTerm(ctx, id, term)
-		if err == nil || errors.Is(err, errNewerTerm) {
+		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, n.beat()) {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(n.beat()):
 		}
 	}
 }

@@ -128,7 +128,6 @@ type Node struct {
 	ctx       context.Context // ends with the node
 	cancel    context.CancelFunc
 	started   chan struct{} // closed by Start: calls are served from then on
-	stop      chan struct{} // closed by Stop
 	ended     chan struct{} // closed when Raft has ended
 	stopOnce  sync.Once
 	loops     sync.WaitGroup
@@ -176,7 +175,7 @@ func (n *Node) Start() {
 				}
 				n.leaderChanged(n.leaderID())
 				n.changed.Notify()
-			case <-n.stop:
+			case <-n.ctx.Done():
 				return
 			}
 		}
@@ -195,16 +194,10 @@ func (n *Node) Start() {
 	n.loop(n.repairLoop)
 	n.loop(n.backfilling)
 	n.loop(n.fenceLoop)
-	n.loop(func() { n.timers.Run(n.stop) })
+	n.loop(func() { n.timers.Run(n.ctx.Done()) })
 }
 
-func (n *Node) loop(fn func()) {
-	n.loops.Add(1)
-	go func() {
-		defer n.loops.Done()
-		fn()
-	}()
-}
+func (n *Node) loop(fn func()) { n.loops.Go(fn) }
 
 // housekeeping sizes the log, warns of learners that will need more of it, looks for the
 // voters when no leader does, and watches for failures of the disk.
@@ -229,7 +222,7 @@ func (n *Node) housekeeping() {
 			n.pruneStrangers()
 		case err := <-n.parts.Failed:
 			n.diskFailed(err)
-		case <-n.stop:
+		case <-n.ctx.Done():
 			return
 		}
 	}
@@ -313,7 +306,6 @@ func (n *Node) Failure() error {
 func (n *Node) Stop() error {
 	var err error
 	n.stopOnce.Do(func() {
-		close(n.stop)
 		n.cancel()
 		for _, o := range n.observers {
 			n.raft.DeregisterObserver(o)
@@ -390,11 +382,7 @@ func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (
 		return n.localIndex(ctx, true)
 	}
 	report := n.report(staleness, known)
-	req, err := encode(report)
-	if err != nil {
-		return ReadIndex{}, err
-	}
-	p, rest, err := n.remoteIndex(ctx, methodProbe, req)
+	p, rest, err := n.remoteIndex(ctx, methodProbe, mustEncode(report))
 	if err == nil && len(rest) > 0 {
 		n.judged(report, verdict(rest[0]))
 		leaderSays = string(rest[1:])

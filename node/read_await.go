@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Await returns when this node's state holds p.Index.
@@ -62,7 +63,9 @@ func (n *Node) reach(ctx context.Context, p ReadIndex) error {
 func (n *Node) followTo(ctx context.Context, p ReadIndex) error {
 	delivered := uint64(0) // last index of the log at the last delivery
 	began := time.Now()
-	for poll := 200 * time.Microsecond; ; poll = min(2*poll, 5*time.Millisecond) {
+	backoff := retry.Backoff{Min: 200 * time.Microsecond, Max: 5 * time.Millisecond}
+	for {
+		poll := backoff.Next()
 		if last := n.raft.LastIndex(); last >= p.Index && last != delivered && n.raft.CommitIndex() < p.Index &&
 			n.raft.CurrentTerm() == p.LeaderTerm && p.Leader != "" && n.leaderID() == p.Leader {
 			n.parts.Transport.InjectCommit(p.Leader, p.LeaderTerm, p.Index, p.LeaderTerm)
@@ -75,10 +78,8 @@ func (n *Node) followTo(ctx context.Context, p ReadIndex) error {
 		if err == nil || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		select {
-		case <-n.stop:
+		if n.ctx.Err() != nil {
 			return command.ErrStopping
-		default:
 		}
 	}
 }

@@ -111,7 +111,7 @@ func (n *Node) gatherWaiters(ctx context.Context) command.Waiters {
 	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+n.parts.Transport.RoundTrip(""))
 	defer cancel()
-	servers := n.raft.GetConfiguration().Configuration().Servers
+	servers := n.servers()
 	answers := make([]command.Waiters, len(servers))
 	var asking sync.WaitGroup
 	for i, s := range servers {

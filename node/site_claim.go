@@ -79,21 +79,12 @@ func (n *Node) sendClaim(c claim) error {
 	if err != nil {
 		return err
 	}
-	req, err := encode(c)
-	if err != nil {
+	answers := fanOut(members, func(m command.Member) (err error) {
+		if m.ID != n.id {
+			_, err = n.parts.Transport.Call(ctx, m.ID, methodClaim, mustEncode(c))
+		}
 		return err
-	}
-	answers := make(chan error, len(members))
-	for _, m := range members {
-		go func() { // ends with ctx
-			if m.ID == n.id {
-				answers <- nil
-				return
-			}
-			_, err := n.parts.Transport.Call(ctx, m.ID, methodClaim, req)
-			answers <- err
-		}()
-	}
+	})
 	var refusal error
 	for range members {
 		if err := <-answers; errors.Is(err, command.ErrPlanChanged) {

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // An epoch of the cluster begins when a site is made the new home, since the old one
@@ -97,23 +98,19 @@ func (n *Node) becomeHome(ctx context.Context, p command.Promotion) error {
 func (n *Node) isSuperseded(ctx context.Context, members []command.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, reachLimit))
 	defer cancel()
-	later := make(chan bool, len(members))
-	for _, m := range members {
-		go func() {
-			if m.ID == n.id {
-				later <- false
-				return
-			}
-			_, err := n.parts.Transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
-			var refusal interface{ OfPeer() bool }
-			refused := errors.As(err, &refusal) && !refusal.OfPeer()
-			var unconfirmed *command.UnconfirmedError
-			if errors.As(err, &unconfirmed) { // A learner's word is enough to give up, which is safer than a second home.
-				err = unconfirmed.Claim
-			}
-			later <- refused && errors.Is(err, command.ErrStaleEpoch)
-		}()
-	}
+	later := fanOut(members, func(m command.Member) bool {
+		if m.ID == n.id {
+			return false
+		}
+		_, err := n.parts.Transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
+		var refusal interface{ OfPeer() bool }
+		refused := errors.As(err, &refusal) && !refusal.OfPeer()
+		var unconfirmed *command.UnconfirmedError
+		if errors.As(err, &unconfirmed) { // A learner's word is enough to give up, which is safer than a second home.
+			err = unconfirmed.Claim
+		}
+		return refused && errors.Is(err, command.ErrStaleEpoch)
+	})
 	for range members {
 		if <-later {
 			return true
@@ -262,7 +259,7 @@ func (n *Node) Newer(forks []command.Fork) {
 func (n *Node) fenceLoop() {
 	select {
 	case <-n.left:
-	case <-n.stop:
+	case <-n.ctx.Done():
 		return
 	}
 	n.changed.Notify()
@@ -311,9 +308,7 @@ func (n *Node) announceFork() {
 		if len(told) > len(members) {
 			return
 		}
-		select {
-		case <-time.After(tellPause):
-		case <-n.stop:
+		if !retry.Sleep(n.ctx, tellPause) {
 			return
 		}
 	}
@@ -337,9 +332,7 @@ func (n *Node) catchUpWith(ctx context.Context, p command.Promotion) error {
 			return err // the source follows another home
 		}
 		n.log.Warn("what goes furthest is not here yet", "from", p.Source, "error", err)
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, time.Second) {
 			return err
 		}
 	}

@@ -65,10 +65,7 @@ func (n *Node) orderPromotion(ctx context.Context, plan command.PromotionPlan, o
 	if seed.ID == n.id {
 		return n.acceptPromotion(order)
 	}
-	req, err := encode(order)
-	if err == nil {
-		_, err = n.parts.Transport.Call(ctx, seed.ID, methodPromote, req)
-	}
+	_, err := n.parts.Transport.Call(ctx, seed.ID, methodPromote, mustEncode(order))
 	return err
 }
 
@@ -184,40 +181,28 @@ func (n *Node) promotionStatus(ctx context.Context) command.Standing {
 
 // reaches lists the leader, if this node hears of one, and the voters of the
 // configuration that answer it.
-func (n *Node) reaches(ctx context.Context) []string {
+func (n *Node) reaches(ctx context.Context) (reached []string) {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, reachLimit))
 	defer cancel()
-	_, members, err := n.clusterTable()
-	if err != nil {
+	if _, _, err := n.clusterTable(); err != nil {
 		return nil
 	}
-	name := func(id string) string {
-		if i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id }); i >= 0 {
-			return members[i].Name
-		}
-		return id
-	}
-	others, self := n.voters()
-	answers := make(chan string, len(others))
-	for _, id := range others {
-		go func() {
+	voters := n.allVoters()
+	answers := fanOut(voters, func(id string) string {
+		if id != n.id {
 			if _, err := n.parts.Transport.Call(ctx, id, methodPing, nil); err != nil {
-				id = ""
+				return ""
 			}
-			answers <- id
-		}()
-	}
-	var reached []string
-	for range others {
-		if id := <-answers; id != "" {
-			reached = append(reached, name(id))
+		}
+		return n.nameOf(id)
+	})
+	for range voters {
+		if name := <-answers; name != "" {
+			reached = append(reached, name)
 		}
 	}
-	if self == 1 {
-		reached = append(reached, n.cfg.Self.Name)
-	}
-	if leader := n.leaderID(); leader != "" && !slices.Contains(reached, name(leader)) {
-		reached = append(reached, name(leader))
+	if leader := n.leaderID(); leader != "" && !slices.Contains(reached, n.nameOf(leader)) {
+		reached = append(reached, n.nameOf(leader))
 	}
 	slices.Sort(reached)
 	return reached

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
@@ -46,7 +47,7 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, parts: parts, id: cfg.Self.ID, log: cfg.Log, began: time.Now(),
-		joining: make(chan struct{}, 1), transferring: make(chan struct{}, 1), started: make(chan struct{}), stop: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan error, 1),
+		joining: make(chan struct{}, 1), transferring: make(chan struct{}, 1), started: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan error, 1),
 		repairNeeded: make(chan struct{}, 1), left: make(chan struct{}, 1), pendingWrites: pending.NewTracker(), heavy: make(chan struct{}, 1), detector: failureDetector{wake: make(chan struct{}, 1)}, stateMu: newStateLock(),
 	}
 	n.seen.incarnation = map[string]string{}
@@ -165,10 +166,7 @@ func (n *Node) repairAtStart(ctx context.Context, healed func() bool) error {
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
 		unmended := false
-		for _, addr := range n.cfg.Join {
-			if addr == n.cfg.Self.RaftAddr {
-				continue
-			}
+		for _, addr := range n.cfg.otherAddresses() {
 			problem = n.repairFrom(ctx, addr, full)
 			unmended = unmended || n.unmended(problem)
 			if problem != nil {
@@ -184,9 +182,7 @@ func (n *Node) repairAtStart(ctx context.Context, healed func() bool) error {
 			continue
 		}
 		n.log.Warn("no copy yet", "error", problem)
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, time.Second) {
 			return fmt.Errorf("no peer gave the copy that the state needs (%w); start a peer, or move the data directory away to join anew", problem)
 		}
 	}
@@ -211,9 +207,9 @@ func (n *Node) startupDelta(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startupDeltaLimit)
 	defer cancel()
 	impatient := time.AfterFunc(startupDeltaPatience, cancel)
-	for _, addr := range n.cfg.Join {
-		if addr == n.cfg.Self.RaftAddr || ctx.Err() != nil {
-			continue
+	for _, addr := range n.cfg.otherAddresses() {
+		if ctx.Err() != nil {
+			break
 		}
 		began := n.cfg.Clock.Steady()
 		c, bytes, err := n.tryCopy(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
@@ -227,9 +223,7 @@ func (n *Node) startupDelta(ctx context.Context) error {
 			n.log.Debug("there is no delta to begin with", "from", addr, "error", err)
 			continue
 		}
-		c.Bytes, c.Seconds = bytes, (n.cfg.Clock.Steady() - began).Seconds()
-		n.CaughtUp(c)
-		n.log.Info("took a copy", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
+		n.completed(c, bytes, began)
 		return n.dropStaleLog()
 	}
 	return nil
@@ -386,6 +380,6 @@ func (n *Node) startRaft() error {
 // node leads, and is not the only voter. It is asked on Raft's main loop, where neither
 // changes meanwhile.
 func (n *Node) mayWriteLater() bool {
-	return n.raft.State() == raft.Leader && slices.ContainsFunc(n.raft.GetConfiguration().Configuration().Servers,
+	return n.isLeader() && slices.ContainsFunc(n.servers(),
 		func(s raft.Server) bool { return s.Suffrage == raft.Voter && string(s.ID) != n.id })
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // stateMachine is the state machine as Raft drives it: it holds still while the state
@@ -31,7 +32,8 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 		defer m.node.traces.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
 	}
 	defer m.node.awaitsMend.Store(false)
-	for pause := mendPause; ; pause = min(2*pause, mendMaxPause) {
+	backoff := retry.Backoff{Min: mendPause, Max: mendMaxPause}
+	for {
 		m.node.stateMu.RLock()
 		responses := m.FSM.ApplyBatch(l)
 		m.node.stateMu.RUnlock()
@@ -41,9 +43,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 		if !m.node.awaitsMend.Swap(true) {
 			m.node.changed.Notify()
 		}
-		select {
-		case <-time.After(pause):
-		case <-m.node.stop:
+		if !backoff.Wait(m.node.ctx) {
 			return responses
 		}
 	}

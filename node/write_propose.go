@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
@@ -328,7 +329,7 @@ func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx con
 				return command.ErrNoLeader
 			}
 			return ctx.Err()
-		case <-n.stop:
+		case <-n.ctx.Done():
 			return command.ErrStopping
 		}
 	}
@@ -361,12 +362,8 @@ const retryInterval = 25 * time.Millisecond
 
 // pause waits for retryInterval, or until ctx ends, whose error it returns.
 func pause(ctx context.Context) error {
-	select {
-	case <-time.After(retryInterval):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	retry.Sleep(ctx, retryInterval)
+	return ctx.Err()
 }
 
 // tryElsewhere reports whether an error means that nothing was done and that

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
@@ -15,8 +16,8 @@ import (
 func (n *Node) resolveOutcome(ctx context.Context, w *pending.Write, leader string, why error) (command.Result, error) {
 	// The timer keeps running when an entry is applied. Otherwise a steady stream of other writes
 	// would postpone the question to the leader for ever.
-	pause := retryInterval
-	nextAsk := time.NewTimer(pause)
+	backoff := retry.Backoff{Min: retryInterval, Max: maxAskPause}
+	nextAsk := time.NewTimer(backoff.Next())
 	defer nextAsk.Stop()
 	for {
 		moved := n.pendingWrites.Changed()
@@ -37,11 +38,10 @@ func (n *Node) resolveOutcome(ctx context.Context, w *pending.Write, leader stri
 			if leader != n.id && leader == n.leaderID() {
 				n.ask(ctx, w, leader)
 			}
-			pause = min(2*pause, maxAskPause)
-			nextAsk.Reset(pause)
+			nextAsk.Reset(backoff.Next())
 		case <-ctx.Done():
 			return command.Result{}, why
-		case <-n.stop:
+		case <-n.ctx.Done():
 			return command.Result{}, why
 		}
 	}

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -97,7 +95,7 @@ func (n *Node) withholdCommit(index uint64) bool {
 	if index == 1 && n.copyFirst() {
 		return true
 	}
-	return n.shortcuts.over(index) && n.raft.State() == raft.Leader && index <= n.raft.AppliedIndex()
+	return n.shortcuts.over(index) && n.isLeader() && index <= n.raft.AppliedIndex()
 }
 
 // seekShortcut looks for one for a member whose contents are this leader's own at the
