@@ -84,7 +84,7 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 // look for the leader that it has found.
 func (n *Node) onceLeading(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
 	for {
-		changed := n.changed.Wait()
+		changed := n.changes()
 		answer, err := do()
 		if !errors.Is(err, command.ErrNotLeader) || !n.winning() {
 			return answer, err
@@ -129,34 +129,13 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodReadIndex, methodLeaseIndex:
 		return n.answerIndex(ctx, from.ID, method == methodLeaseIndex)
 	case methodProbe:
-		return serve(req, func(r Report) ([]byte, error) {
-			applied, _ := n.parts.State.Applied()
-			verdict := n.judge(from.ID, r, applied)
-			point, err := n.answerIndex(ctx, from.ID, true)
-			point = append(point, byte(verdict))
-			if n.availability.rejecting.Load() {
-				point = append(point, n.commitStall(n.links(), n.results(time.Now()))...)
-			}
-			return point, err
-		})
+		return serve(req, func(r Report) ([]byte, error) { return n.answerProbe(ctx, from.ID, r) })
 	case methodHello:
 		return serve(req, func(c candidate) ([]byte, error) { return encode(n.hello(c)) })
 	case methodPromise:
 		return serve(req, func(p promise) ([]byte, error) { return nil, n.accept(p) })
 	case methodJoin:
-		return serve(req, func(j join) ([]byte, error) {
-			if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
-				if m.ID == from.ID && m.Role != command.RoleLearner {
-					return nil, command.ErrWrongCertificate.With("that of %s is a learner's, and it would be a %s: give it the cluster's secret", from.Name, m.Role)
-				}
-				return nil, command.ErrWrongCertificate.With("%s cannot ask for %s, a %s at site %s, to be let in: ask a voter", from.Name, m.Name, m.Role, m.Site)
-			}
-			answer, err := n.handleJoin(ctx, j)
-			if err != nil {
-				return nil, err
-			}
-			return encode(answer)
-		})
+		return n.answerJoin(ctx, from, req)
 	case methodPing:
 		var q inquiry
 		if len(req) > 0 {
@@ -194,13 +173,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodRemove:
 		return n.answerRemove(ctx, req)
 	case methodAssessLeader:
-		return serve(req, func(f leaderView) ([]byte, error) {
-			mine, err := n.answerAssessLeader(from.ID, f)
-			if err != nil {
-				return nil, err
-			}
-			return encode(mine)
-		})
+		return answerWith(ctx, req, func(_ context.Context, f leaderView) (leaderView, error) { return n.answerAssessLeader(from.ID, f) })
 	case methodReserveTerm:
 		return serve(req, func(f leaderView) ([]byte, error) { return n.answerReserveTerm(from.ID, f) })
 	case methodPromotionStatus:
@@ -230,13 +203,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	case methodJournals:
 		return answerWith(ctx, req, n.listJournals)
 	case methodTail:
-		return serve(req, func(t committedTail) ([]byte, error) {
-			page, err := n.answerTail(t)
-			if err != nil {
-				return nil, err
-			}
-			return encode(page)
-		})
+		return answerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.answerTail(t) })
 	default:
 		return nil, fmt.Errorf("method %d is not known to this build", method)
 	}
@@ -245,7 +212,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 // MayLead reports whether this node is a voter in its latest configuration, fit to
 // lead, with contents that are not known to be wrong, and not about to stop.
 func (n *Node) MayLead() bool {
-	if n.raft == nil || n.leaving.Load() || !n.contentsTrusted() || n.Unfit() != nil {
+	if !n.running() || n.leaving.Load() || !n.contentsTrusted() || n.Unfit() != nil {
 		return false
 	}
 	return n.isVoter()
@@ -339,10 +306,16 @@ func asked[T any](whom string, req any, call func([]byte) ([]byte, error)) (answ
 	return answer, nil
 }
 
+// handler serves one method of the node protocol.
+type handler = func(ctx context.Context, req []byte) ([]byte, error)
+
+// leaderCall is the type of router.atLeader.
+type leaderCall func(ctx context.Context, method uint8, req []byte, do handler) ([]byte, error)
+
 // askLeader runs do on the leader, where method leads to it by way of answerWith.
-func askLeader[Q, A any](ctx context.Context, n *Node, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
+func askLeader[Q, A any](ctx context.Context, atLeader leaderCall, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
 	return asked[A]("the leader", question, func(req []byte) ([]byte, error) {
-		return n.atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
+		return atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
 	})
 }
 
@@ -362,3 +335,58 @@ func (n *Node) isLeader() bool { return n.raft.State() == raft.Leader }
 
 // servers returns the latest Raft configuration, which may not be committed yet.
 func (n *Node) servers() []raft.Server { return n.raft.GetConfiguration().Configuration().Servers }
+
+// changes returns a channel that is closed at the next call of notify. Callers take it before they
+// look at the leader, so that they miss no change.
+func (n *Node) changes() <-chan struct{} { return n.changed.Wait() }
+
+// notify wakes all goroutines that wait for a leader, or for a change in its ability to serve.
+func (n *Node) notify() { n.changed.Notify() }
+
+// tenure returns the clock of this node's current leadership, or nil if it does not lead.
+func (n *Node) tenure() *clusterTime { return n.time.Load() }
+
+func (n *Node) setTenure(t *clusterTime) { n.time.Store(t) }
+
+// setLeaderHint overrides the leader that Raft reports. A nil hint ends the override.
+func (n *Node) setLeaderHint(hint *following) {
+	if was := n.leaderHint.Swap(hint); hint != nil && (was == nil || *was != *hint) {
+		n.notify()
+	}
+}
+
+func (n *Node) hasLeaderHint() bool { return n.leaderHint.Load() != nil }
+
+// setRoundTrip records the measured round trip to the home site.
+func (n *Node) setRoundTrip(d time.Duration) { n.homeRoundTrip.Store(int64(d)) }
+
+// rememberLeader records the leader that Raft knows now, for rememberedLeader.
+func (n *Node) rememberLeader() {
+	if term, leader := n.raftTerm(); leader != "" {
+		n.lastLeader.Store(&following{leader, term})
+	}
+}
+
+// running reports whether Raft has been started.
+func (n *Node) running() bool { return n.raft != nil }
+
+// observeLeader calls fn after each change of leader, until the node stops.
+func (n *Node) observeLeader(fn func()) {
+	changes := make(chan raft.Observation, 16)
+	o := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
+		_, ok := o.Data.(raft.LeaderObservation)
+		return ok
+	})
+	n.raft.RegisterObserver(o)
+	n.loop(func() {
+		defer n.raft.DeregisterObserver(o)
+		for {
+			select {
+			case <-changes:
+				fn()
+			case <-n.ctx.Done():
+				return
+			}
+		}
+	})
+}

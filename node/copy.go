@@ -42,9 +42,7 @@ func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Wr
 // there still. A copy that takes hours must not fill the disk, though: a member that lacks
 // more than that by then is offered another one, which is a small delta.
 func (n *Node) OfferCopy(ctx context.Context, to string) error {
-	n.offers.Add(1)
-	defer n.offers.Add(-1) // housekeeping sets the budget back
-	n.setLogBudget()
+	defer n.extendLog()()
 	_, err := n.parts.Transport.Call(ctx, to, methodFetch, nil)
 	if err != nil && ctx.Err() == nil {
 		n.shortcuts.fail()
@@ -89,8 +87,7 @@ func (n *Node) fetchCopy(ctx context.Context, from string) error {
 // then is only what came since. Otherwise a copy that takes longer than the line or the
 // leader lasts would be taken again and again. Needs copying.
 func (n *Node) adoptCopy() {
-	n.stateMu.RLock()
-	defer n.stateMu.RUnlock()
+	defer n.shareState()()
 	switch err := n.parts.State.SwapCopy(false); {
 	case err == nil:
 		index, _ := n.parts.State.Applied()
@@ -209,10 +206,8 @@ func (n *Node) memberOpener(id string) opener {
 // If the log has been trimmed past the copy all the same, the state stays as it is and the
 // caller takes a newer copy.
 func (n *Node) swapState() error {
-	n.trimming.Lock()
-	defer n.trimming.Unlock()
-	n.stateMu.Lock()
-	defer n.stateMu.Unlock()
+	defer n.blockTrimming()()
+	defer n.lockState()()
 	had, _ := n.parts.State.Applied()
 	first, _, err := n.parts.Logs.Bounds()
 	if err != nil {

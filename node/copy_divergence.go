@@ -258,3 +258,20 @@ func (n *Node) sameAt(ctx context.Context, leader string, revision uint64) (bool
 	}
 	return command.Lineage(theirs) == own, nil
 }
+
+// trustOwnContents is called when this node becomes the leader. It clears a dispute that the voters
+// have not decided, because the others are now compared with this node.
+func (n *Node) trustOwnContents() {
+	if n.contentsTrusted() {
+		n.diverged.Store(nil)
+	}
+}
+
+// currentDivergence returns the known difference from the leader's state, or nil.
+func (n *Node) currentDivergence() *divergence { return n.diverged.Load() }
+
+// clearDivergence records that d is resolved, unless a newer divergence has replaced it.
+func (n *Node) clearDivergence(d *divergence) { n.diverged.CompareAndSwap(d, nil) }
+
+// voterStarted makes checkWithLeader compare the state again.
+func (n *Node) voterStarted() { n.voterStarts.Add(1) }

@@ -20,9 +20,9 @@ import (
 type pausing struct {
 	on atomic.Bool
 
-	mu  sync.Mutex
-	ctx context.Context // guarded by mu; ends with the node and when it is paused
-	end context.CancelFunc
+	mu      sync.Mutex
+	syncCtx context.Context // guarded by mu; ends with the node and when it is paused
+	end     context.CancelFunc
 }
 
 // Paused reports whether this copy is paused. A voter never is, nor a spare: the cluster
@@ -34,7 +34,7 @@ func (n *Node) mayPause() error {
 	if n.cfg.Self.Role != command.RoleLearner {
 		return command.ErrNotLearner.With("%s was started as a %s", n.cfg.Self.Name, n.cfg.Self.Role)
 	}
-	if n.raft == nil {
+	if !n.running() {
 		return nil // as the node starts: a learner does not vote
 	}
 	if n.isVoter() {
@@ -45,11 +45,10 @@ func (n *Node) mayPause() error {
 
 // initPause takes up what was when the process ended.
 func (n *Node) initPause() {
-	p := &n.pausing
-	p.ctx, p.end = context.WithCancel(n.ctx)
+	n.pausing.syncCtx, n.pausing.end = context.WithCancel(n.ctx)
 	if n.mayPause() == nil && n.parts.Identity.Paused() {
-		p.on.Store(true)
-		p.end()
+		n.pausing.on.Store(true)
+		n.pausing.end()
 		n.log.Warn("this copy is paused; it takes nothing from the leader until it is resumed")
 	}
 }
@@ -87,10 +86,10 @@ func (n *Node) setPaused(paused bool) error {
 	if paused {
 		n.log.Info("this copy is paused")
 	} else {
-		p.ctx, p.end = context.WithCancel(n.ctx)
+		p.syncCtx, p.end = context.WithCancel(n.ctx)
 		n.log.Info("this copy is resumed")
 	}
-	n.changed.Notify() // who waits for the leader learns that there is nothing to wait for
+	n.notify() // who waits for the leader learns that there is nothing to wait for
 	return nil
 }
 
@@ -103,7 +102,7 @@ func (n *Node) syncing() (context.Context, error) {
 	if n.Paused() {
 		return nil, command.ErrPaused
 	}
-	return p.ctx, nil
+	return p.syncCtx, nil
 }
 
 // pingVotersLimit bounds how long the voters are waited for. The leader asks once a second by

@@ -51,7 +51,7 @@ func (n *Node) repairLoop() {
 // repair does what there is to do. With full it replaces damaged contents as a
 // whole.
 func (n *Node) repair(ctx context.Context, full bool) error {
-	switch d := n.diverged.Load(); {
+	switch d := n.currentDivergence(); {
 	case d != nil:
 		return n.repairDivergence(ctx, d)
 	case n.outvoted():
@@ -69,7 +69,7 @@ func (n *Node) repairDivergence(ctx context.Context, d *divergence) error {
 	if n.isLeader() {
 		err := n.yieldLeadership(ctx)
 		if err == nil && n.isLeader() {
-			n.diverged.CompareAndSwap(d, nil) // the only voter there is: its contents are the cluster's
+			n.clearDivergence(d) // the only voter there is: its contents are the cluster's
 		}
 		return err
 	}
@@ -93,7 +93,7 @@ func (n *Node) repairDivergence(ctx context.Context, d *divergence) error {
 	if err := n.replaceState(ctx, leader); err != nil {
 		return err
 	}
-	n.diverged.CompareAndSwap(d, nil)
+	n.clearDivergence(d)
 	return nil
 }
 

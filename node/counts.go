@@ -1,7 +1,5 @@
 package node
 
-import "sync/atomic"
-
 // Counts are what a node has done since its start.
 type Counts struct {
 	// IndexRequests are the messages to the leader that asked which index reads need.
@@ -17,10 +15,7 @@ type Counts struct {
 	Unblocked uint64
 }
 
-// counts holds them while they grow.
-type counts struct{ indexRequests, rounds, transfers atomic.Uint64 }
-
 // Counts says what this node has done.
 func (n *Node) Counts() Counts {
-	return Counts{IndexRequests: n.counts.indexRequests.Load(), Rounds: n.counts.rounds.Load(), HandOvers: n.counts.transfers.Load(), Unblocked: n.watchdog.steps.Load()}
+	return Counts{IndexRequests: n.indexRequests.Load(), Rounds: n.roundCount.Load(), HandOvers: n.transferCount.Load(), Unblocked: n.watchdog.steps.Load()}
 }

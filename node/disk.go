@@ -34,16 +34,14 @@ type diskWatch struct {
 	unsteady atomic.Bool
 	// mute: this node must not be heard as a leader.
 	mute atomic.Bool
-	// quorumFull is what quorumIsFull said last while this node leads.
-	quorumFull atomic.Bool
-	// quorumFree is the same for Node.quorumFree.
-	quorumFree atomic.Uint64
+	// lastQuorumFull is what quorumIsFull said last while this node leads.
+	lastQuorumFull atomic.Bool
+	// lastQuorumFree is the same for Node.quorumFree.
+	lastQuorumFree atomic.Uint64
 	// handing: leadership is being handed over for the sake of a better disk.
 	handing atomic.Bool
 	// led is the term in which this node was last seen to lead, and when.
 	led atomic.Pointer[leading]
-	// follows is who leads, as others say, while this node's own Raft cannot know.
-	follows atomic.Pointer[following]
 }
 
 type leading struct {
@@ -131,15 +129,15 @@ type diskHistory struct {
 func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 	if n.isLeader() {
 		n.disk.led.Store(&leading{n.raft.CurrentTerm(), now})
-		n.disk.quorumFull.Store(n.quorumIsFull())
-		n.disk.quorumFree.Store(n.quorumFree(d))
+		n.disk.lastQuorumFull.Store(n.quorumIsFull())
+		n.disk.lastQuorumFree.Store(n.quorumFree(d))
 	} else {
-		n.disk.quorumFull.Store(false)
-		n.disk.quorumFree.Store(d.Free)
+		n.disk.lastQuorumFull.Store(false)
+		n.disk.lastQuorumFree.Store(d.Free)
 	}
 	before := n.disk.now.Swap(&d)
 	if before == nil || before.State != d.State {
-		n.changed.Notify()
+		n.notify()
 	}
 	stalled := d.State == command.DiskStalled
 	switch {
@@ -168,7 +166,7 @@ func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 		return
 	}
 	n.disk.mute.Store(false)
-	n.disk.follows.Store(nil)
+	n.setLeaderHint(nil)
 	n.disk.unfit.Store(nil)
 	n.disk.unsteady.Store(now.Before(w.until))
 	rest := transferPause
@@ -205,7 +203,7 @@ func (n *Node) diskRecovered(w *diskHistory, now time.Time) {
 	n.disk.unsteady.Store(true)
 	w.until = now.Add(w.probation)
 	n.log.Warn("the disk answers again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "well again in", w.probation)
-	n.changed.Notify()
+	n.notify()
 }
 
 // muteLeader keeps this node from being heard as a leader while its disk is down,
@@ -247,7 +245,7 @@ func (n *Node) forceTransfer() {
 			}
 			n.log.Warn("leadership is passed on", "to", id)
 			for began := time.Now(); time.Since(began) < standPatience; {
-				if n.findLeader(); n.disk.follows.Load() != nil || pause(n.ctx) != nil {
+				if n.findLeader(); n.hasLeaderHint() || pause(n.ctx) != nil {
 					return
 				}
 			}
@@ -303,9 +301,7 @@ func (n *Node) findLeader() {
 	if n.raft.CurrentTerm() > found.term || !n.Disk().State.Down() {
 		return // what this node's own Raft knows is newer, or it can be asked again
 	}
-	if was := n.disk.follows.Swap(&found); was == nil || *was != found {
-		n.changed.Notify()
-	}
+	n.setLeaderHint(&found)
 }
 
 // transferCandidates lists the other voters, those first that are best off to lead. Those whose
@@ -368,7 +364,7 @@ func (n *Node) anyBetterDisk(d command.Disk) bool {
 	if n.betterDiskVoter(d) != "" {
 		return true
 	}
-	leads := n.time.Load()
+	leads := n.tenure()
 	if leads != nil && n.cfg.Clock.Steady()-leads.since > reportGrace {
 		return false
 	}
@@ -404,7 +400,7 @@ func (n *Node) diskRefuses(w groupcommit.Write) error {
 	switch d := n.parts.Disk.Look(); {
 	case d.State.Down():
 		return command.ErrNotLeader.With("its disk is %s", d.State)
-	case !w.Adds || d.State != command.DiskFull && !n.disk.quorumFull.Load() || n.hasResultOf(w.Once):
+	case !w.Adds || d.State != command.DiskFull && !n.disk.lastQuorumFull.Load() || n.hasResultOf(w.Once):
 		return nil
 	case d.State != command.DiskFull:
 		return command.ErrDiskFull.With("too few voters have more free space than the %d MiB kept for votes, deletes and the state (--disk-reserve)", d.Reserve>>20)
@@ -437,3 +433,11 @@ func (n *Node) raftStuck() error {
 
 // abandonAfter is how long the end of Raft is waited for when its disk hangs.
 const abandonAfter = 2 * time.Second
+
+// diskProblem returns why this node must not lead because of its disk, or nil.
+func (n *Node) diskProblem() error {
+	if why := n.disk.unfit.Load(); why != nil {
+		return *why
+	}
+	return nil
+}

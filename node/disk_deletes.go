@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -137,8 +138,7 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || n.hasResultOf(w.Once) {
 		return n.group.Submit(ctx, w) // it takes no space, or is rejected anyway
 	}
-	free := func() uint64 { return min(n.Disk().Free, n.disk.quorumFree.Load()) }
-	if w.Once != "" && treeKeys == 0 && !n.deletes.takeResult(free(), d.Reserve) {
+	if w.Once != "" && treeKeys == 0 && !n.deletes.takeResult(n.usableFree(), d.Reserve) {
 		return command.Result{}, errNoRoomForResults
 	}
 	need := 3 * uint64(len(w.Encoded)) // a key is in the log, in history and in a tombstone
@@ -165,8 +165,8 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 	if err := n.checkRoomToDelete(need, tooLarge); err != nil {
 		return command.Result{}, err // before it takes a round from deletes that fit
 	}
-	for !n.deletes.take(need, free(), d.Reserve) {
-		if n.time.Load() == nil {
+	for !n.deletes.take(need, n.usableFree(), d.Reserve) {
+		if n.tenure() == nil {
 			return command.Result{}, command.ErrNotLeader
 		}
 		if !w.Expires.IsZero() && time.Now().After(w.Expires) || pause(ctx) != nil {
@@ -209,4 +209,14 @@ func (n *Node) checkRoomToDelete(need uint64, advice string) error {
 			need>>20+1, room>>20, advice)
 	}
 	return nil
+}
+
+// expireSession destroys a session whose TTL has run out, if this node still leads in term.
+func (n *Node) expireSession(term uint64, id string) error {
+	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
+	_, err := n.submitWithRoom(n.ctx, w, 0)
+	if errors.Is(err, command.ErrDiskFull) && n.deletes.refusalIsNews(time.Now()) {
+		n.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
+	}
+	return err
 }

@@ -24,7 +24,7 @@ func (n *Node) recentReport(id string) (reported, bool) {
 // data would use up that voter's reserve, and then not even a delete could be committed.
 func (n *Node) quorumIsFull() bool {
 	others, self := n.voters()
-	full, roomy, leads := 0, self, n.time.Load()
+	full, roomy, leads := 0, self, n.tenure()
 	for _, id := range others {
 		switch r, ok := n.recentReport(id); {
 		case ok && r.Disk == command.DiskFull:
@@ -65,3 +65,7 @@ func isOutOfSpace(r Report, reserve uint64) bool {
 func (n *Node) copyRescues(r Report) bool {
 	return isOutOfSpace(r, n.Disk().Reserve) && r.Revision < n.parts.State.Revision() && 2*n.parts.State.DataBytes() < r.FreeMiB<<20
 }
+
+// usableFree returns the bytes that are free on this node's disk and, if it leads, on a majority of
+// the voters.
+func (n *Node) usableFree() uint64 { return min(n.Disk().Free, n.disk.lastQuorumFree.Load()) }

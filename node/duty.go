@@ -54,7 +54,7 @@ func (n *Node) Claim(ctx context.Context, duty string, report []byte) (held bool
 		n.duties.noteHeld(duty, false, n.cfg.Clock.Steady())
 		return false, nil
 	}
-	held, err = askLeader(ctx, n, methodClaimDuty, dutyClaim{duty, n.duties.holds(duty), report}, func(_ context.Context, c dutyClaim) (bool, error) {
+	held, err = askLeader(ctx, n.atLeader, methodClaimDuty, dutyClaim{duty, n.duties.holds(duty), report}, func(_ context.Context, c dutyClaim) (bool, error) {
 		return n.lendDuty(n.id, c)
 	})
 	if err == nil {
@@ -86,12 +86,13 @@ func (d *duties) noteHeld(duty string, held bool, now time.Duration) {
 
 // Duties lists the duties that have had a holder under this leader, by name.
 func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) {
-	return askLeader(ctx, n, methodDuties, struct{}{}, n.listDuties)
+	return askLeader(ctx, n.atLeader, methodDuties, struct{}{}, n.listDuties)
 }
 
 // withLeases calls fn with the leases locked, on the leader.
-func (n *Node) withLeases(fn func(d *duties, now time.Duration)) error {
-	term, d, now := n.time.Load(), &n.duties, n.cfg.Clock.Steady()
+func (n *Node) withLeases(fn func(now time.Duration)) error {
+	term, now := n.tenure(), n.cfg.Clock.Steady()
+	d := &n.duties
 	if term == nil {
 		return command.ErrNotLeader
 	}
@@ -101,7 +102,7 @@ func (n *Node) withLeases(fn func(d *duties, now time.Duration)) error {
 		d.term, d.leases = term, map[string]*lease{}
 	}
 	maps.DeleteFunc(d.leases, func(_ string, l *lease) bool { return now-l.ends > dutyMemory })
-	fn(d, now)
+	fn(now)
 	return nil
 }
 
@@ -115,16 +116,16 @@ func (n *Node) lendDuty(id string, c dutyClaim) (lent bool, err error) {
 		return false, err
 	}
 	learns := func(m command.Member) bool { return m.Role != command.RoleVoter }
-	err = n.withLeases(func(d *duties, now time.Duration) {
-		l := d.leases[c.Duty]
+	err = n.withLeases(func(now time.Duration) {
+		l := n.duties.leases[c.Duty]
 		if l == nil {
 			l = &lease{ends: now, had: map[string]bool{}}
-			d.leases[c.Duty] = l
+			n.duties.leases[c.Duty] = l
 		}
 		switch {
 		case l.holder.ID == id, l.holder.ID == "" && c.Holds, len(members) == 1:
 			lent = true
-		case now-d.term.since < dutyGrace:
+		case now-n.duties.term.since < dutyGrace:
 		case now < l.ends: // a learner relieves a voter, but not again once it has let the duty go
 			lent = learns(members[i]) && !learns(l.holder) && !l.had[id]
 		default:
@@ -143,8 +144,8 @@ func (n *Node) lendDuty(id string, c dutyClaim) (lent bool, err error) {
 
 // hasHeldDuty reports whether this leader has lent a member a duty whose name begins with prefix.
 func (n *Node) hasHeldDuty(member, prefix string) (held bool) {
-	_ = n.withLeases(func(d *duties, _ time.Duration) { // a node that does not lead has lent none
-		for name, l := range d.leases {
+	_ = n.withLeases(func(_ time.Duration) { // a node that does not lead has lent none
+		for name, l := range n.duties.leases {
 			held = held || strings.HasPrefix(name, prefix) && l.had[member]
 		}
 	})
@@ -152,9 +153,9 @@ func (n *Node) hasHeldDuty(member, prefix string) (held bool) {
 }
 
 func (n *Node) listDuties(context.Context, struct{}) (all []command.Duty, err error) {
-	err = n.withLeases(func(d *duties, now time.Duration) {
-		for _, name := range slices.Sorted(maps.Keys(d.leases)) {
-			if l := d.leases[name]; l.holder.ID != "" {
+	err = n.withLeases(func(now time.Duration) {
+		for _, name := range slices.Sorted(maps.Keys(n.duties.leases)) {
+			if l := n.duties.leases[name]; l.holder.ID != "" {
 				all = append(all, command.Duty{Name: name, Node: l.holder.Name, Site: l.holder.Site, Held: now < l.ends, Silent: now - l.renewed, Report: l.report})
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"strings"
-	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -21,12 +20,9 @@ type siteRules struct {
 	proofsRequired bool
 }
 
-// siteRulesCache keeps the rules until a setting changes.
-type siteRulesCache struct{ atomic.Pointer[siteRules] }
-
 func (n *Node) currentSiteRules() (*siteRules, error) {
 	changed, term := n.parts.State.SettingsChanged(), n.raft.CurrentTerm()
-	if rules := n.siteRules.Load(); rules != nil && rules.changed == changed && rules.term == term {
+	if rules := n.cached.Load(); rules != nil && rules.changed == changed && rules.term == term {
 		return rules, nil
 	}
 	v, err := n.View()
@@ -43,7 +39,7 @@ func (n *Node) currentSiteRules() (*siteRules, error) {
 		return nil, err
 	}
 	rules.proofsRequired = since > 0
-	n.siteRules.Store(rules)
+	n.cached.Store(rules)
 	return rules, nil
 }
 

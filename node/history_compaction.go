@@ -25,7 +25,7 @@ const (
 func (n *Node) compaction() {
 	moved, told := n.cfg.Clock.Steady(), ""
 	retry.Every(n.ctx, compactionInterval, func() {
-		if n.time.Load() == nil {
+		if n.tenure() == nil {
 			moved = n.cfg.Clock.Steady() // it does not lead
 			return
 		}
@@ -48,12 +48,11 @@ func (n *Node) compaction() {
 // compact proposes the compaction point that the retention gives, when that
 // forgets enough of the kept revisions or, with due, anything at all.
 func (n *Node) compact(due bool) (did bool, err error) {
-	s := n.parts.State
-	start, err := s.HistoryStart(n.cfg.History)
+	start, err := n.parts.State.HistoryStart(n.cfg.History)
 	if err != nil {
 		return false, err
 	}
-	oldest, newest := s.OldestRevision(), s.Revision()
+	oldest, newest := n.parts.State.OldestRevision(), n.parts.State.Revision()
 	if start <= oldest || !due && (start-oldest)*compactionParts < newest-oldest {
 		return false, nil
 	}

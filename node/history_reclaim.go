@@ -34,7 +34,7 @@ func (n *Node) reclaimLoop() {
 	since, reported := n.cfg.Clock.Steady(), ""
 	retry.Every(n.ctx, reclaimPeriod, func() {
 		now := n.cfg.Clock.Steady()
-		if n.time.Load() == nil { // it does not lead
+		if n.tenure() == nil { // it does not lead
 			since, staged = now, stagedWatch{}
 			return
 		}
@@ -95,25 +95,24 @@ func (n *Node) spaceWanted() (want, least uint64) {
 
 // giveUpHistory moves the compaction point to free about want bytes, unless it would free fewer than least.
 func (n *Node) giveUpHistory(want, least uint64) error {
-	s := n.parts.State
-	start, bytes, err := s.HistoryStartToFree(want)
+	start, bytes, err := n.parts.State.HistoryStartToFree(want)
 	if err != nil || bytes == 0 || bytes < least {
 		return err
 	}
-	if start > s.Revision() {
+	if start > n.parts.State.Revision() {
 		if err := n.stepRevision(); err != nil {
 			return err
 		}
 	}
-	if start = min(start, s.Revision()); start <= s.OldestRevision() {
+	if start = min(start, n.parts.State.Revision()); start <= n.parts.State.OldestRevision() {
 		return nil
 	}
 	late, copied := n.lateJournals(start)
 	if want, _ := n.spaceWanted(); want == 0 {
 		return nil // space was freed meanwhile
 	}
-	oldest := s.OldestRevision()
-	first, _ := s.Moment(max(oldest, 1)) // only for the alert
+	oldest := n.parts.State.OldestRevision()
+	first, _ := n.parts.State.Moment(max(oldest, 1)) // only for the alert
 	if err := n.submitOwn(&command.Compact{Revision: start}); err != nil {
 		return err
 	}

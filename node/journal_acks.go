@@ -51,7 +51,8 @@ type journalWait struct {
 
 // withAck calls fn with what the leader knows of a journal, locked.
 func (n *Node) withAck(name string, fn func(*journalAck)) error {
-	term, j := n.time.Load(), &n.journals
+	term := n.tenure()
+	j := &n.journals
 	if term == nil {
 		return command.ErrNotLeader
 	}
@@ -70,7 +71,7 @@ func (n *Node) withAck(name string, fn func(*journalAck)) error {
 // AckJournal tells the leader how far a journal is. It returns the highest revision that a writer waits for: as soon as
 // the journal lacks that, else after a second.
 func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return askLeader(ctx, n, methodAckJournal, namedAck{name, ack}, n.takeAck)
+	return askLeader(ctx, n.atLeader, methodAckJournal, namedAck{name, ack}, n.takeAck)
 }
 
 func (n *Node) takeAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
@@ -155,7 +156,7 @@ func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revi
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // the last answer is on its way then
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
-		got, err := askLeader(ctx, n, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, n.awaitAcks)
+		got, err := askLeader(ctx, n.atLeader, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, n.awaitAcks)
 		if err != nil && pause(ctx) != nil {
 			break
 		}
@@ -210,7 +211,7 @@ func (n *Node) flushJournals(ctx context.Context, revision uint64) {
 
 // Journals lists the journals as the leader sees them.
 func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
-	return askLeader(ctx, n, methodJournals, struct{}{}, n.listJournals)
+	return askLeader(ctx, n.atLeader, methodJournals, struct{}{}, n.listJournals)
 }
 
 func (n *Node) listJournals(context.Context, struct{}) ([]command.Journal, error) {

@@ -44,17 +44,23 @@ func (n *Node) callLeader(ctx context.Context, leader string, method uint8, req 
 	return answer, err
 }
 
-// leaderChanged does what is due when Raft knows a leader: nothing waits for another one,
-// and what became of the writes that were handed to that is found out.
-func (n *Node) leaderChanged(leader string) {
-	if leader == "" {
-		return
+// leaderChanged runs when Raft reports a change of leader. It cancels calls to the previous leader,
+// and resolves the writes that were sent to it.
+func (n *Node) leaderChanged() {
+	n.rememberLeader()
+	if leader := n.leaderID(); leader != "" {
+		n.followLeader(leader)
+		if leader != n.id && n.hasPendingWrites() {
+			n.loop(n.catchUpWithLeader)
+		}
 	}
-	n.leaderCtx.of(leader)
-	if leader != n.id && n.pendingWrites.AnyWaiting() {
-		n.loop(n.catchUpWithLeader)
-	}
+	n.notify()
 }
+
+// followLeader cancels the calls of callLeader that wait for any other leader.
+func (n *Node) followLeader(leader string) { n.leaderCtx.of(leader) }
+
+func (n *Node) hasPendingWrites() bool { return n.pendingWrites.AnyWaiting() }
 
 // catchUpWithLeader has this node apply what its new leader has committed, of which it would
 // otherwise learn with the next entry or commit interval only. Once the first entry of the

@@ -76,7 +76,7 @@ func (n *Node) detectFailures() {
 	defer func() { unwatch() }()
 	counted := time.Now()
 	for {
-		changed := n.changed.Wait()
+		changed := n.changes()
 		var now subject
 		if now.term, now.leader = n.observeTerm(); !n.isVoter() {
 			now.leader = "" // and nobody to watch

@@ -10,8 +10,5 @@ func (n *Node) Unfit() error {
 	if err := n.Failure(); err != nil {
 		return err
 	}
-	if why := n.disk.unfit.Load(); why != nil {
-		return *why
-	}
-	return nil
+	return n.diskProblem()
 }

@@ -25,7 +25,7 @@ func (t *clusterTime) now() command.Stamp {
 // cluster time go back, whatever an entry says.
 func (n *Node) stamp() (command.Stamp, time.Time) {
 	wall := n.cfg.Clock.Wall()
-	if t := n.time.Load(); t != nil {
+	if t := n.tenure(); t != nil {
 		return t.now(), wall
 	}
 	s, _ := n.parts.State.Stamp()
@@ -51,7 +51,7 @@ func (n *Node) leadership() {
 				now = 0 // lost it again; look once more
 			}
 			term = now
-			n.changed.Notify()
+			n.notify()
 		}
 		if term != 0 {
 			n.prefer()
@@ -73,23 +73,21 @@ func (n *Node) leadership() {
 func (n *Node) beginLeading(term uint64) bool {
 	n.parts.Transport.SetLeading(true)
 	n.reports.clear() // one that came in as a former term ended would show who is there as dead
-	if n.contentsTrusted() {
-		n.diverged.Store(nil) // it is for the others now to differ from this one
-	}
+	n.trustOwnContents()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
 	stamp, wall := n.stamp()
 	command.SetTime(entry, stamp, wall)
 	command.SetTerm(entry, term)
 	f := n.apply(entry)
 	n.group.Lead(term)
-	n.changed.Notify()
+	n.notify()
 	if err := n.wait(f); err != nil || n.parts.FSM.Term() != term {
 		n.group.NoteRefusal()
 		n.endLeading()
 		return false
 	}
 	base, _ := n.parts.State.Stamp()
-	n.time.Store(&clusterTime{base: base, since: n.cfg.Clock.Steady(), steady: n.cfg.Clock.Steady})
+	n.setTenure(&clusterTime{base: base, since: n.cfg.Clock.Steady(), steady: n.cfg.Clock.Steady})
 	n.timers.Begin(term)
 	n.beginPilot(term)
 	n.preference.begin(n.cfg.Clock.Steady(), n.cfg.LeaderHoldOff)
@@ -108,8 +106,8 @@ func (n *Node) endLeading() {
 	n.group.End()
 	n.timers.End()
 	n.endPilot()
-	n.time.Store(nil)
-	n.lastProof.Store(nil)
+	n.setTenure(nil)
+	n.dropProof()
 	n.parts.Transport.SetLeading(false)
 	n.reports.clear()
 	n.log.Info("no longer leading")

@@ -157,7 +157,7 @@ func (n *Node) transferTo(ctx context.Context, target string) error {
 		err = n.electInstead(ctx, target)
 	}
 	if err == nil || !n.isLeader() {
-		n.counts.transfers.Add(1)
+		n.transferCount.Add(1)
 		return nil
 	}
 	n.group.Unlock()
@@ -170,8 +170,8 @@ func (n *Node) transferTo(ctx context.Context, target string) error {
 func (n *Node) finishWrites(ctx context.Context) error {
 	idle := n.group.Lock()
 	for {
-		changed := n.changed.Wait()
-		if idle == nil || n.awaitsMend.Load() || n.watchdog.applyStalled.Load() {
+		changed := n.changes()
+		if idle == nil || n.awaitsRepair() || n.watchdog.isApplyStalled() {
 			return nil
 		}
 		select {
@@ -202,7 +202,7 @@ func (n *Node) electInstead(ctx context.Context, target string) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
 	defer cancel()
 	for {
-		changed := n.changed.Wait()
+		changed := n.changes()
 		if !n.isLeader() {
 			return nil
 		}
@@ -230,7 +230,7 @@ func (n *Node) awaitLog(ctx context.Context, id string) error {
 // it is not; command.ErrNoLeader.
 func (n *Node) awaitLeader(ctx context.Context, want string) error {
 	for {
-		changed := n.changed.Wait()
+		changed := n.changes()
 		switch id := n.leaderID(); {
 		case id == "", id == n.id && !n.isLeader(): // not yet, or still the old news
 		case id == want, want == "" && id != n.id:
@@ -305,3 +305,6 @@ func (n *Node) fitVoters() []transferCandidate {
 	}
 	return fit
 }
+
+// inTransfer reports whether a leadership transfer is in progress.
+func (n *Node) inTransfer() bool { return len(n.transferring) > 0 }

@@ -344,3 +344,12 @@ func (n *Node) answerStartAnew(ctx context.Context, from string) error {
 	n.Restart("the leader's log did not reach it")
 	return nil
 }
+
+// isApplyStalled reports whether leadership is being transferred because this node applies nothing.
+func (w *watchdog) isApplyStalled() bool { return w.applyStalled.Load() }
+
+// prune forgets the nodes for which gone returns true.
+func (w *watchdog) prune(gone func(id string) bool) {
+	pruneMap(&w.mu, &w.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
+	pruneMap(&w.mu, &w.yielded, gone)
+}

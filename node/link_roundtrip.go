@@ -14,8 +14,8 @@ func (n *Node) RoundTrip() time.Duration { return time.Duration(n.homeRoundTrip.
 // others may have been measured only once, and while they were starting.
 func (n *Node) updateRoundTrip(w *linkWatch) {
 	w.lastLeader = cmp.Or(n.leaderID(), w.lastLeader)
-	if t := n.parts.Transport; !n.cfg.Home {
-		n.homeRoundTrip.Store(int64(cmp.Or(t.RoundTrip(w.lastLeader), t.RoundTrip(""))))
+	if !n.cfg.Home {
+		n.setRoundTrip(cmp.Or(n.parts.Transport.RoundTrip(w.lastLeader), n.parts.Transport.RoundTrip("")))
 	}
 }
 

@@ -40,7 +40,6 @@ type linkWatch struct {
 	failedLeaders map[[2]string]time.Time
 	logged        map[[2]string]bool // faulty links that are in the log, by their ends
 	lastLeader    string
-	problem       problemKind // the last one that was logged
 }
 
 // linkTransfer counts the recent transfers of leadership for the sake of one voter.
@@ -66,7 +65,7 @@ func (n *Node) watchLinks() {
 			n.judgeLeaderLinks(links)
 		}
 		n.logLinks(&w, links, now)
-		n.updateAvailability(&w, links, now)
+		n.updateAvailability(links, now)
 		select {
 		case <-tick.C:
 		case <-n.ctx.Done():
@@ -142,7 +141,7 @@ func (n *Node) judgeLeaderLinks(links linkmap.Map) {
 
 // transferForLinks transfers leadership to a voter with better links, if there is one.
 func (n *Node) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
-	if links.Reach(n.id) == len(links.Voters) || now.Before(w.nextTransfer) || len(n.transferring) > 0 {
+	if links.Reach(n.id) == len(links.Voters) || now.Before(w.nextTransfer) || n.inTransfer() {
 		return
 	}
 	var candidates []string

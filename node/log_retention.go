@@ -145,3 +145,22 @@ func (n *Node) warn(w *warnings) {
 		w.given[r.ID] = r.Log.Warning || w.given[r.ID] && r.Log.Used > farEnough
 	}
 }
+
+// extendLog doubles the log's limit while a member receives a state transfer, until release is
+// called. budgetLoop then restores the limit.
+func (n *Node) extendLog() (release func()) {
+	n.offers.Add(1)
+	n.setLogBudget()
+	return func() { n.offers.Add(-1) }
+}
+
+// blockTrimming keeps trimLog from deleting entries until release is called.
+func (n *Node) blockTrimming() (release func()) {
+	n.trimming.Lock()
+	return n.trimming.Unlock
+}
+
+// logPlace describes how close a member is to falling behind the log. See retention.place.
+func (n *Node) logPlace(held, last, first uint64, progress float64) command.LogPlace {
+	return n.retention.place(n.cfg.Clock.Steady(), held, last, first, progress, n.logLimit())
+}

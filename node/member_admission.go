@@ -191,3 +191,16 @@ func raftError(err error) error {
 		return err
 	}
 }
+
+// answerJoin serves methodJoin. A node with a learner's certificate may only ask for itself.
+func (n *Node) answerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+	return answerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
+		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
+			if m.ID == from.ID && m.Role != command.RoleLearner {
+				return joined{}, command.ErrWrongCertificate.With("that of %s is a learner's, and it would be a %s: give it the cluster's secret", from.Name, m.Role)
+			}
+			return joined{}, command.ErrWrongCertificate.With("%s cannot ask for %s, a %s at site %s, to be let in: ask a voter", from.Name, m.Name, m.Role, m.Site)
+		}
+		return n.handleJoin(ctx, j)
+	})
+}

@@ -40,6 +40,9 @@ type availability struct {
 	// has succeeded since. Some links fail only with more bytes than a probe has.
 	lostWrite atomic.Pointer[lostWrite]
 
+	// logged is the last problem that was logged. Only updateAvailability uses it.
+	logged problemKind
+
 	mu           sync.Mutex // guards what follows
 	failingSince time.Time  // when the first of the failed freshness probes began; zero after a success
 	failure      error      // of the last one
@@ -129,7 +132,7 @@ type results struct {
 	caughtUp                 bool
 }
 
-func (a *availability) results(applied uint64, now time.Time) results {
+func (a *availability) resultsAt(applied uint64, now time.Time) results {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	before := len(a.awaited)
@@ -145,7 +148,7 @@ func (a *availability) results(applied uint64, now time.Time) results {
 
 func (n *Node) results(now time.Time) results {
 	applied, _ := n.parts.State.Applied()
-	return n.availability.results(applied, now)
+	return n.availability.resultsAt(applied, now)
 }
 
 // inTrouble reports whether results are bad enough to look for a faulty link.
@@ -309,19 +312,19 @@ func (n *Node) because(faults []peerproto.LinkProbe) string {
 
 // updateAvailability records the leader's progress, and logs when the node becomes degraded and
 // when it recovers.
-func (n *Node) updateAvailability(w *linkWatch, links linkmap.Map, now time.Time) {
+func (n *Node) updateAvailability(links linkmap.Map, now time.Time) {
 	n.availability.committed(n.isLeader(), n.raft.CommitIndex(), n.raft.LastIndex(), now)
 	p := n.problem(links, now)
 	n.availability.rejecting.Store(p.hopeless)
 	switch {
-	case p.kind == w.problem, n.outside.Load() != nil && len(links.Voters) == 0: // it has logged that it is no member yet
+	case p.kind == n.availability.logged, n.whyOutside() != "" && len(links.Voters) == 0: // it has logged that it is no member yet
 		return
 	case p.kind != noProblem:
 		n.log.Warn("this node is degraded", "because", p.text)
 	case !n.Paused() && n.Failure() == nil:
 		n.log.Info("this node is no longer degraded")
 	}
-	w.problem = p.kind
+	n.availability.logged = p.kind
 }
 
 // awaitAvailability rejects a write at a node whose writes have been failing for long, unless that
@@ -343,3 +346,14 @@ func (n *Node) awaitAvailability(ctx context.Context) error {
 	}
 	return nil
 }
+
+// stallReason returns why this leader commits nothing while it rejects writes, and otherwise "".
+func (n *Node) stallReason() string {
+	if !n.availability.rejecting.Load() {
+		return ""
+	}
+	return n.commitStall(n.links(), n.results(time.Now()))
+}
+
+// currentProblem returns why this node is degraded right now.
+func (n *Node) currentProblem() problem { return n.problem(n.links(), time.Now()) }

@@ -231,3 +231,11 @@ func (n *Node) joinAt(ctx context.Context, addr string) error {
 	}
 	return nil
 }
+
+// whyOutside returns why this node is not a member yet, or "" if it is one.
+func (n *Node) whyOutside() string {
+	if why := n.outside.Load(); why != nil {
+		return *why
+	}
+	return ""
+}

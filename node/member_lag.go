@@ -71,7 +71,8 @@ func (n *Node) RecordLag(ctx context.Context, own func() int64) {
 
 // LagHistory is the leader's record of the last hour, or this node's own when no leader answers.
 func (n *Node) LagHistory(ctx context.Context) command.LagHistory {
-	if h, told := askLeaderBriefly[command.LagHistory](ctx, n, methodLag); told {
+	var h command.LagHistory
+	if n.askLeaderBriefly(ctx, methodLag, &h) {
 		return h
 	}
 	return n.lagLog.history()

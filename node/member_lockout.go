@@ -55,7 +55,7 @@ func (n *Node) askAdmission(ctx context.Context, c admissionChange) (command.Loc
 			return command.LockoutResult{}, errIgnoresLockouts(m)
 		}
 	}
-	return askLeader(ctx, n, methodAdmission, c, n.changeAdmission)
+	return askLeader(ctx, n.atLeader, methodAdmission, c, n.changeAdmission)
 }
 
 func errIgnoresLockouts(m command.Member) error {
@@ -244,7 +244,7 @@ func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, cluste
 			"If you have done so since the host was lost, or it never had the secret, no further action is needed.", l.Name(), replaceSecret))
 	}
 	for _, m := range targets {
-		switch onlyLearns, seen := n.learnerCertificates.Load(m.ID); {
+		switch onlyLearns, seen := n.certificateOf(m.ID); {
 		case onlyLearns == (oldSecret{}):
 			warnings = append(warnings, fmt.Sprintf("%s has not connected since the cluster secret was replaced. If the host was given the new secret, replace it again.", m.Name))
 		case m.Role.MayVote() || onlyLearns == false:

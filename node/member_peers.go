@@ -16,19 +16,14 @@ import (
 // rememberPeers notes what each member has been seen to hold, so that a disk
 // that is rolled back later is noticed (Check).
 func (n *Node) rememberPeers() {
-	n.reports.mu.Lock()
-	seen := make(map[string]uint64, len(n.reports.byID))
-	for id, r := range n.reports.byID {
-		seen[id] = r.Applied
-	}
-	n.reports.mu.Unlock()
+	seen := n.reports.all()
 	n.remembering.Lock()
 	defer n.remembering.Unlock()
 	known := n.parts.Logs.Peers()
-	for id, applied := range seen {
+	for id, r := range seen {
 		p := known[id]
-		if applied > p.LastIndex {
-			p.LastIndex = applied
+		if r.Applied > p.LastIndex {
+			p.LastIndex = r.Applied
 			if err := n.parts.Logs.SetPeer(id, p); err != nil {
 				n.log.Warn("could not remember a peer", "id", id, "error", err)
 			}
@@ -58,10 +53,9 @@ func (n *Node) pruneStrangers() {
 		return true
 	})
 	pruneMap(&n.seen, &n.seen.incarnation, gone)
-	pruneMap(&n.traffic.mu, &n.traffic.byID, gone)
-	pruneMap(&n.reports.mu, &n.reports.byID, gone)
-	pruneMap(&n.watchdog.mu, &n.watchdog.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
-	pruneMap(&n.watchdog.mu, &n.watchdog.yielded, gone)
+	n.traffic.prune(gone)
+	n.reports.prune(gone)
+	n.watchdog.prune(gone)
 }
 
 // pruneMap deletes the entries of nodes that are gone from a map that mu guards.
@@ -151,7 +145,7 @@ func (n *Node) judgePeer(peer command.Hello, sure bool) (doubt bool, err error) 
 		return false, fmt.Errorf("remember %s: %w", peer.Name, err)
 	}
 	if n.IsVoter(peer.ID) {
-		n.voterStarts.Add(1)
+		n.voterStarted()
 	}
 	n.seen.Lock()
 	defer n.seen.Unlock()
@@ -270,4 +264,9 @@ func (n *Node) endOutdated() bool {
 	n.Fail(err, false)
 	n.restart(&Restart{Reason: "it is to enter the cluster as a new member", Err: err})
 	return true
+}
+
+// certificateOf returns a member's entry in learnerCertificates.
+func (n *Node) certificateOf(id string) (onlyLearns any, seen bool) {
+	return n.learnerCertificates.Load(id)
 }

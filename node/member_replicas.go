@@ -89,7 +89,7 @@ func (n *Node) describe(r *command.Replica, first, seen uint64) {
 	if !v.silent && !v.link.Paused {
 		progress = v.report.perSecond
 	}
-	r.Log = n.retention.place(n.cfg.Clock.Steady(), v.place, v.level, first, progress, n.logLimit())
+	r.Log = n.logPlace(v.place, v.level, first, progress)
 }
 
 // untilLevel is in how many seconds a member that has applied place will have reached level; -1 when
@@ -172,3 +172,5 @@ func (w copyTeller) CopyKind(kind string) {
 		}
 	})
 }
+
+func (t *traffic) prune(gone func(id string) bool) { pruneMap(&t.mu, &t.byID, gone) }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -91,3 +92,12 @@ func (r *reports) clear() {
 	defer r.mu.Unlock()
 	r.byID = nil
 }
+
+// all returns a copy of the latest reports, by member ID.
+func (r *reports) all() map[string]reported {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return maps.Clone(r.byID)
+}
+
+func (r *reports) prune(gone func(id string) bool) { pruneMap(&r.mu, &r.byID, gone) }

@@ -57,7 +57,7 @@ func (n *Node) report(staleness time.Duration, known bool) Report {
 	disk := n.Disk()
 	r := Report{LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: n.cfg.LeaderPriority, HistoryFrom: n.parts.State.HistoryFrom()}
 	// The leader knows its own problems, and a report that arrives shows that it can be reached.
-	if p := n.problem(n.links(), time.Now()); p.kind == problemLink || p.kind == problemBehind {
+	if p := n.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text
 	}
 	if known {
@@ -83,7 +83,7 @@ func (n *Node) Status() command.NodeStatus {
 	s := command.NodeStatus{
 		ID: n.id, Name: n.cfg.Self.Name, Site: n.cfg.Self.Site, HTTPAddr: n.cfg.Self.HTTPAddr, RaftAddr: n.cfg.Self.RaftAddr,
 		State: n.raft.State().String(), LeaderID: n.leaderID(), Term: n.raft.CurrentTerm(),
-		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), Started: n.began, Version: n.cfg.Self.Version, Disk: n.Disk(),
+		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), Started: n.startTime(), Version: n.cfg.Self.Version, Disk: n.Disk(),
 	}
 	if s.State == raft.Follower.String() && !n.isVoter() {
 		s.State = "Learner"
@@ -122,8 +122,8 @@ func (n *Node) Status() command.NodeStatus {
 		s.NotReadyBecause = n.contentsError().Error()
 	case n.stalled(n.id) != 0:
 		s.NotReadyBecause = fmt.Sprintf("it leads and has committed nothing for %v though a majority answers", n.stalled(n.id).Round(time.Second))
-	case s.LeaderID == "" && s.Cluster.ID == "" && n.outside.Load() != nil:
-		s.NotReadyBecause = "it belongs to no cluster yet: " + *n.outside.Load()
+	case s.LeaderID == "" && s.Cluster.ID == "" && n.whyOutside() != "":
+		s.NotReadyBecause = "it belongs to no cluster yet: " + n.whyOutside()
 	case n.Learner() && n.parts.State.LastCertified().IsZero():
 		s.NotReadyBecause = "no complete copy yet"
 		if s.Degraded != "" {
@@ -212,7 +212,7 @@ func (n *Node) viewOf(id string, held uint64) memberView {
 	v.since = now - v.report.at
 	silentAfter := command.SilentAfter + 2*n.parts.Transport.RoundTrip(id)
 	v.silent = !v.heard || v.since > silentAfter
-	led := n.time.Load()
+	led := n.tenure()
 	v.fresh = led == nil || now-led.since <= silentAfter
 	v.level, _ = n.parts.State.Applied()
 	if v.heard {
@@ -283,7 +283,7 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 			s.Priority = n.cfg.LeaderPriority
 			lineage := view.Lineage()
 			disk := n.Disk()
-			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), n.problem(n.links(), time.Now()).text
+			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), n.currentProblem().text
 			s.Applied, s.Lineage, s.LastContact = view.Revision(), hex.EncodeToString(lineage[:]), "0s"
 			if s.Leader {
 				s.Lag = command.Lag{}
@@ -325,3 +325,5 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 	})
 	return out, view.MembersRevision(), nil
 }
+
+func (n *Node) startTime() time.Time { return n.began }

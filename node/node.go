@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
@@ -20,7 +21,8 @@ import (
 
 // Node is one running member.
 type Node struct {
-	siteRules siteRulesCache
+	// cached holds the rules until a setting changes.
+	cached atomic.Pointer[siteRules]
 
 	cfg   Config
 	parts Parts
@@ -42,12 +44,14 @@ type Node struct {
 	lockWaiters   waiters
 	pilot         atomic.Pointer[pilot] // nil while not leading
 	// transferring holds one: who hands leadership over.
-	transferring chan struct{}
-	leaving      atomic.Bool // set by Leave
-	preference   preference
-	counts       counts
-	traffic      traffic
-	pausing      pausing
+	transferring  chan struct{}
+	leaving       atomic.Bool // set by Leave
+	preference    preference
+	indexRequests atomic.Uint64
+	roundCount    atomic.Uint64
+	transferCount atomic.Uint64
+	traffic       traffic
+	pausing       pausing
 	// retention is when the log was how long.
 	retention retention
 	// changed wakes those who wait for a leader.
@@ -59,21 +63,24 @@ type Node struct {
 	homeRoundTrip atomic.Int64              // nanoseconds, see RoundTrip
 	lastLeader    atomic.Pointer[following] // see rememberedLeader
 
-	shortcuts shortcuts
-	leaderCtx leaderContext
-	deadlines deadline.Source
-	rounds    flight[leadershipProof]
-	lastProof atomic.Pointer[leadershipProof] // nil while not leading
-	readAsks  flight[ReadIndex]
-	leaseAsks flight[ReadIndex]
-	fetches   flight[struct{}]
-	fetchFrom atomic.Value // string: whom the next fetch asks
-	logHolds  atomic.Int64 // repairs that need more of the log kept: see holdLog
-	offers    atomic.Int64 // copies that members take by order of this node
-	budget    sync.Mutex   // held while Raft is told the log's budget
-	trimming  sync.Mutex   // held by trimLog, and by swapState to keep it out
-	catchUp   atomic.Pointer[command.CatchUp]
-	time      atomic.Pointer[clusterTime] // nil while not leading
+	// leaderHint is the leader according to other voters, while this node's disk is down and its
+	// own Raft instance cannot know.
+	leaderHint atomic.Pointer[following]
+	shortcuts  shortcuts
+	leaderCtx  leaderContext
+	deadlines  deadline.Source
+	rounds     flight[leadershipProof]
+	lastProof  atomic.Pointer[leadershipProof] // nil while not leading
+	readAsks   flight[ReadIndex]
+	leaseAsks  flight[ReadIndex]
+	fetches    flight[struct{}]
+	fetchFrom  atomic.Value // string: whom the next fetch asks
+	logHolds   atomic.Int64 // repairs that need more of the log kept: see holdLog
+	offers     atomic.Int64 // copies that members take by order of this node
+	budget     sync.Mutex   // held while Raft is told the log's budget
+	trimming   sync.Mutex   // held by trimLog, and by swapState to keep it out
+	catchUp    atomic.Pointer[command.CatchUp]
+	time       atomic.Pointer[clusterTime] // nil while not leading
 
 	copying sync.Mutex // held while a copy is taken in, until it is in place or staged for Raft
 	// stateMu is held while the state is exchanged under Raft, and shared by who
@@ -125,13 +132,12 @@ type Node struct {
 		incarnation map[string]string // by id: the run judged last
 	}
 
-	ctx       context.Context // ends with the node
-	cancel    context.CancelFunc
-	started   chan struct{} // closed by Start: calls are served from then on
-	ended     chan struct{} // closed when Raft has ended
-	stopOnce  sync.Once
-	loops     sync.WaitGroup
-	observers []*raft.Observer
+	ctx      context.Context // ends with the node
+	cancel   context.CancelFunc
+	started  chan struct{} // closed by Start: calls are served from then on
+	ended    chan struct{} // closed when Raft has ended
+	stopOnce sync.Once
+	loops    sync.WaitGroup
 
 	disk        diskWatch
 	diskFailure atomic.Bool // the disk is what failed
@@ -155,82 +161,75 @@ func (n *Node) logBudget() (threshold, trailing uint64) {
 	return min(max(trailing/4, 64), 8192), trailing
 }
 
-// Start begins to serve calls, to lead when elected, and to become a member.
+// Start makes the node serve calls, join its cluster, and lead when it is elected.
 func (n *Node) Start() {
-	ch := make(chan raft.Observation, 16)
-	o := raft.NewObserver(ch, false, func(o *raft.Observation) bool {
-		_, ok := o.Data.(raft.LeaderObservation)
-		return ok
-	})
-	n.raft.RegisterObserver(o)
-	n.observers = append(n.observers, o)
+	n.observeLeader(n.leaderChanged)
 	n.raftLog.SetHooks(n.mayWriteLater, n.withholdCommit)
 	close(n.started)
-	n.loop(func() {
-		for {
-			select {
-			case <-ch:
-				if term, leader := n.raftTerm(); leader != "" {
-					n.lastLeader.Store(&following{leader, term})
-				}
-				n.leaderChanged(n.leaderID())
-				n.changed.Notify()
-			case <-n.ctx.Done():
-				return
-			}
-		}
-	})
-	n.loop(n.leadership)
-	n.loop(n.detectFailures)
-	n.loop(n.identityLoop)
-	n.loop(n.membership)
-	n.loop(n.housekeeping)
-	n.loop(n.watchDisk)
-	n.loop(n.watchReplication)
-	n.loop(n.watchLinks)
-	n.loop(n.compaction)
-	n.loop(n.reclaimLoop)
-	n.loop(n.trimLoop)
-	n.loop(n.repairLoop)
-	n.loop(n.backfilling)
-	n.loop(n.fenceLoop)
-	n.loop(func() { n.timers.Run(n.ctx.Done()) })
+	for _, run := range []func(){
+		n.leadership,
+		n.detectFailures,
+		n.identityLoop,
+		n.membership,
+		n.peersLoop,
+		n.pruneLoop,
+		n.watchDisk,
+		n.awaitDiskFailure,
+		n.watchReplication,
+		n.watchLinks,
+		n.compaction,
+		n.reclaimLoop,
+		n.budgetLoop,
+		n.trimLoop,
+		n.warnLoop,
+		n.repairLoop,
+		n.backfilling,
+		n.fenceLoop,
+		n.expiryLoop,
+	} {
+		n.loop(run)
+	}
 }
 
 func (n *Node) loop(fn func()) { n.loops.Go(fn) }
 
-// housekeeping sizes the log, warns of learners that will need more of it, looks for the
-// voters when no leader does, and watches for failures of the disk.
-func (n *Node) housekeeping() {
-	tick := time.NewTicker(5 * time.Second)
-	defer tick.Stop()
-	prune := time.NewTicker(prunePeriod)
-	defer prune.Stop()
-	var warned warnings
-	for {
-		select {
-		case <-tick.C:
-			n.retention.note(n.cfg.Clock.Steady(), n.lastIndex())
-			n.setLogBudget()
-			n.rememberPeers()
-			n.warn(&warned)
-			if n.leaderID() == "" && !n.Paused() && n.Failure() == nil {
-				// Who calls nobody does not hear why nobody calls.
-				n.pingVoters(n.ctx)
-			}
-		case <-prune.C:
-			n.pruneStrangers()
-		case err := <-n.parts.Failed:
-			n.diskFailed(err)
-		case <-n.ctx.Done():
-			return
-		}
-	}
+// housekeepingPeriod is the interval of background work that is not urgent.
+const housekeepingPeriod = 5 * time.Second
+
+// budgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
+func (n *Node) budgetLoop() {
+	retry.Every(n.ctx, housekeepingPeriod, func() {
+		n.retention.note(n.cfg.Clock.Steady(), n.lastIndex())
+		n.setLogBudget()
+	})
 }
+
+// peersLoop records the progress of the peers, until the node stops. While no leader is known it
+// also contacts the voters, because a node learns that it is rejected only by connecting.
+func (n *Node) peersLoop() {
+	retry.Every(n.ctx, housekeepingPeriod, func() {
+		n.rememberPeers()
+		if n.leaderID() == "" && !n.Paused() && n.Failure() == nil {
+			n.pingVoters(n.ctx)
+		}
+	})
+}
+
+// pruneLoop forgets nodes that are not members, until the node stops.
+func (n *Node) pruneLoop() { retry.Every(n.ctx, prunePeriod, n.pruneStrangers) }
+
+// warnLoop logs learners that are about to fall behind the log, until the node stops.
+func (n *Node) warnLoop() {
+	var warned warnings
+	retry.Every(n.ctx, housekeepingPeriod, func() { n.warn(&warned) })
+}
+
+// expiryLoop expires sessions while this node leads, until the node stops.
+func (n *Node) expiryLoop() { n.timers.Run(n.ctx.Done()) }
 
 // lastIndex is the last entry of the log, 0 before Raft has started.
 func (n *Node) lastIndex() uint64 {
-	if n.raft == nil {
+	if !n.running() {
 		return 0
 	}
 	return n.raft.LastIndex()
@@ -307,11 +306,7 @@ func (n *Node) Stop() error {
 	var err error
 	n.stopOnce.Do(func() {
 		n.cancel()
-		for _, o := range n.observers {
-			n.raft.DeregisterObserver(o)
-		}
-		err = n.shutdownRaft()
-		close(n.ended)
+		err = n.stopRaft()
 		n.loops.Wait()
 	})
 	return err
@@ -396,4 +391,18 @@ func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn fu
 		return err
 	}
 	return n.parts.State.Export(ctx, prefix, revision, fn)
+}
+
+// stopRaft shuts Raft down for the last time, and completes the futures that it leaves behind.
+func (n *Node) stopRaft() error {
+	defer close(n.ended)
+	return n.shutdownRaft()
+}
+
+// answerProbe serves a member's freshness probe on the leader.
+func (n *Node) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
+	applied, _ := n.parts.State.Applied()
+	verdict := n.judge(from, r, applied)
+	point, err := n.answerIndex(ctx, from, true)
+	return append(append(point, byte(verdict)), n.stallReason()...), err
 }

@@ -48,7 +48,7 @@ func (n *Node) confirmRound() (leadershipProof, error) {
 	if !n.leads(c.term) {
 		return c, command.ErrNotLeader
 	}
-	n.counts.rounds.Add(1)
+	n.roundCount.Add(1)
 	voters, self := n.voters()
 	need := (len(voters)+self)/2 + 1 - self
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RoundTimeout)
@@ -256,7 +256,7 @@ func (n *Node) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 
 // remoteReadIndex asks for all callers who share it, and so is detached from each.
 func (n *Node) remoteReadIndex(method uint8) (ReadIndex, error) {
-	n.counts.indexRequests.Add(1)
+	n.indexRequests.Add(1)
 	p, _, err := n.remoteIndex(n.ctx, method, nil)
 	return p, err
 }
@@ -322,3 +322,6 @@ func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err
 	u := binary.BigEndian.Uint64
 	return ReadIndex{Index: u(b), LeaderTerm: u(b[8:])}, time.Duration(u(b[16:])), b[24:], nil
 }
+
+// dropProof ends the read lease when this node stops leading.
+func (n *Node) dropProof() { n.lastProof.Store(nil) }

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -90,8 +91,8 @@ func (n *Node) NoteWaiter(key string, w command.Waiter) (done func(linger time.D
 // Waiters lists who waits for locks at any node. The leader gathers them, since far sites need not
 // reach each other; without it a node knows its own.
 func (n *Node) Waiters(ctx context.Context) command.Waiters {
-	all, told := askLeaderBriefly[command.Waiters](ctx, n, methodAllWaiters)
-	if !told {
+	var all command.Waiters
+	if !n.askLeaderBriefly(ctx, methodAllWaiters, &all) {
 		all = n.gatherWaiters(ctx)
 	}
 	for _, of := range all.ByKey {
@@ -134,14 +135,15 @@ func (n *Node) gatherWaiters(ctx context.Context) command.Waiters {
 	return all
 }
 
-// askLeaderBriefly asks another node that leads, once, and reports whether it has answered. A paused copy does not ask.
-func askLeaderBriefly[T any](ctx context.Context, n *Node, method uint8) (answer T, told bool) {
+// askLeaderBriefly asks the leader once, decodes its response into answer, and reports whether that
+// succeeded. It does not ask if this node is the leader or is paused.
+func (n *Node) askLeaderBriefly(ctx context.Context, method uint8, answer any) bool {
 	leader := n.leaderID()
 	if leader == "" || leader == n.id || n.Paused() {
-		return answer, false
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(2*surveyTimeout, 2)) // the leader may ask others in turn
 	defer cancel()
-	answer, err := askMember[T](ctx, n.parts.Transport, leader, method, nil)
-	return answer, err == nil
+	b, err := n.parts.Transport.Call(ctx, leader, method, mustEncode(nil))
+	return err == nil && json.Unmarshal(b, answer) == nil
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
@@ -33,14 +31,7 @@ func (n *Node) newSessionTimers() *sessiontimer.Timers {
 			return errors.Is(err, command.ErrSessionNotFound)
 		},
 		// Never through another leader: its timers say something else.
-		Destroy: func(term uint64, id string) error {
-			w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
-			_, err := n.submitWithRoom(n.ctx, w, 0)
-			if errors.Is(err, command.ErrDiskFull) && n.deletes.refusalIsNews(time.Now()) {
-				n.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
-			}
-			return err
-		},
+		Destroy: n.expireSession,
 	})
 }
 

@@ -262,7 +262,7 @@ func (n *Node) fenceLoop() {
 	case <-n.ctx.Done():
 		return
 	}
-	n.changed.Notify()
+	n.notify()
 	if n.endOutdated() {
 		return
 	}
@@ -418,4 +418,16 @@ func (n *Node) takeTail(ctx context.Context, p command.Promotion) error {
 		}
 	}
 	return nil
+}
+
+// fenceAfter calls decide while nothing else can fence this node. If decide succeeds, the node is
+// fenced for the reason why, and the caller must restart it.
+func (n *Node) fenceAfter(why error, decide func() error) error {
+	n.learning.Lock()
+	defer n.learning.Unlock()
+	err := decide()
+	if err == nil {
+		n.fencedBecause.Store(&fencing{why})
+	}
+	return err
 }

@@ -301,9 +301,18 @@ func (n *Node) acceptPromotion(p command.Promotion) error {
 	return err
 }
 
+// takeOrder stores the promotion, stops this node's part in the current epoch, and restarts it.
 func (n *Node) takeOrder(p command.Promotion) error {
-	n.learning.Lock()
-	defer n.learning.Unlock()
+	why := command.ErrStopping.With("%s is becoming the home site", n.cfg.Self.Site)
+	err := n.fenceAfter(why, func() error { return n.storeOrder(p) })
+	if err == nil {
+		time.AfterFunc(restartGrace, func() { n.Restart("it is to be the seed of a new home") })
+	}
+	return err
+}
+
+// storeOrder makes the promotion durable if its plan still holds.
+func (n *Node) storeOrder(p command.Promotion) error {
 	_, epoch := n.parts.Identity.Cluster()
 	index, term, err := n.lastHeld()
 	switch {
@@ -319,14 +328,7 @@ func (n *Node) takeOrder(p command.Promotion) error {
 		return command.ErrPlanChanged.With("the log of %s ends with entry %d of term %d, the order is for %d of term %d", n.cfg.Self.Name, index, term, p.Index, p.Term)
 	}
 	if p.Source == "" {
-		err = n.sealPromotion(p)
-	} else {
-		err = n.parts.Identity.SetPromotion(&p)
+		return n.sealPromotion(p)
 	}
-	if err != nil {
-		return err
-	}
-	n.fencedBecause.Store(&fencing{command.ErrStopping.With("%s is becoming the home site", n.cfg.Self.Site)})
-	time.AfterFunc(restartGrace, func() { n.Restart("it is to be the seed of a new home") })
-	return nil
+	return n.parts.Identity.SetPromotion(&p)
 }

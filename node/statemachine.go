@@ -41,7 +41,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 			return responses
 		}
 		if !m.node.awaitsMend.Swap(true) {
-			m.node.changed.Notify()
+			m.node.notify()
 		}
 		if !backoff.Wait(m.node.ctx) {
 			return responses
@@ -121,3 +121,18 @@ func (n *Node) stateJumped(index uint64) {
 	n.pendingWrites.Jumped(index)
 	n.restoring.jumped(index)
 }
+
+// lockState keeps Raft and readers away from the state until unlock is called.
+func (n *Node) lockState() (unlock func()) {
+	n.stateMu.Lock()
+	return n.stateMu.Unlock
+}
+
+// shareState keeps callers of lockState out until unlock is called.
+func (n *Node) shareState() (unlock func()) {
+	n.stateMu.RLock()
+	return n.stateMu.RUnlock
+}
+
+// awaitsRepair reports whether the state machine is waiting for a corrupt record to be repaired.
+func (n *Node) awaitsRepair() bool { return n.awaitsMend.Load() }

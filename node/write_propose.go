@@ -302,7 +302,7 @@ func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx con
 	defer cancel()
 	var last error
 	for {
-		changed := n.changed.Wait()
+		changed := n.changes()
 		if err := n.fencedOff(); err != nil {
 			return err
 		}
@@ -320,7 +320,7 @@ func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx con
 		case <-time.After(retryInterval):
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), command.ErrNoLeader) {
-				if p := n.problem(n.links(), time.Now()); p.kind != noProblem {
+				if p := n.currentProblem(); p.kind != noProblem {
 					return command.ErrNoLeader.With("%s", p.text)
 				}
 				if last != nil && !errors.Is(last, command.ErrNotLeader) {
@@ -337,7 +337,7 @@ func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx con
 
 // atLeader runs do on the leader: here, or there as a call. Nothing happened when
 // it fails with an error that tryElsewhere accepts.
-func (n *Node) atLeader(ctx context.Context, method uint8, req []byte, do func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
+func (n *Node) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
 	err = n.withLeader(ctx, func(ctx context.Context, leader string) error {
 		answer, err = n.callOn(ctx, leader, method, req, do)
 		if isQuery(method) && errors.Is(err, command.ErrOutcomeUnknown) {
@@ -349,7 +349,7 @@ func (n *Node) atLeader(ctx context.Context, method uint8, req []byte, do func(c
 }
 
 // callOn runs do on a node: here, or there as a call.
-func (n *Node) callOn(ctx context.Context, id string, method uint8, req []byte, do func(context.Context, []byte) ([]byte, error)) ([]byte, error) {
+func (n *Node) callOn(ctx context.Context, id string, method uint8, req []byte, do handler) ([]byte, error) {
 	if id == n.id {
 		return do(ctx, req)
 	}
@@ -395,7 +395,7 @@ func askAgain(err error) error {
 // leaderID is the Raft id of the leader as this node knows it, "" without one. While
 // its disk is down its Raft cannot tell, and others do.
 func (n *Node) leaderID() string {
-	if f := n.disk.follows.Load(); f != nil {
+	if f := n.leaderHint.Load(); f != nil {
 		return f.id
 	}
 	if id := n.raftLeader(); id != "" {
@@ -412,7 +412,7 @@ func (n *Node) raftLeader() string {
 
 // leaderTerm is the term in which leaderID leads.
 func (n *Node) leaderTerm() uint64 {
-	if s := n.disk.follows.Load(); s != nil {
+	if s := n.leaderHint.Load(); s != nil {
 		return s.term
 	}
 	return n.raft.CurrentTerm()

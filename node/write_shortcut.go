@@ -110,7 +110,7 @@ func (n *Node) seekShortcut(id string, r Report) {
 
 func (n *Node) shortcut(id string, r Report) (entries, error) {
 	// The copy must be a full one, and must not carry the records that compaction has yet to drop.
-	if s := n.parts.State; n.copyRescues(r) && r.Revision < s.OldestRevision() && !s.Compacting() {
+	if n.copyRescues(r) && r.Revision < n.parts.State.OldestRevision() && !n.parts.State.Compacting() {
 		list, err := n.parts.Snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
 			return entries{}, err
