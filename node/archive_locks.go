@@ -96,52 +96,33 @@ func (o *endings) observe(index uint64, e *command.Entry, results []command.Resu
 			o.observeLocks(c)
 			continue
 		}
-		switch c := c.(type) {
-		case *command.SessionDestroy:
-			o.sessions[c.ID] = index
-		case *command.Put:
-			if c.Mode == command.PutRelease {
-				o.keys[c.Key] = index
-			}
-		case *command.Delete:
-			o.keys[c.Key] = index
-		case *command.DeleteTree:
-			o.trees[c.Prefix] = index
-		case *command.Txn:
-			for i := range c.Ops {
-				switch op := &c.Ops[i]; op.Verb {
-				case command.VerbUnlock, command.VerbDelete, command.VerbDeleteCAS:
-					o.keys[op.Key] = index
-				case command.VerbDeleteTree:
-					o.trees[op.Key] = index
-				}
-			}
-		case *command.Restore: // it comes last in its entry
-			o.over = true
+		if id := command.TraitsOf(c).EndsSession; id != "" {
+			o.sessions[id] = index
 		}
+		for op := range command.Ops(c) {
+			switch {
+			case c.Kind() == command.KindTransfer: // each of its writes has a condition, so success proves no delete
+			case op.Verb == command.VerbDeleteTree:
+				o.trees[op.Key] = index
+			case op.Verb == command.VerbUnlock, op.Verb.Deletes():
+				o.keys[op.Key] = index
+			}
+		}
+		o.over = c.Kind() == command.KindRestore // a restore is the last command of its entry
 	}
 }
 
 // observeLocks notes which locks are taken behind a restore.
 func (o *endings) observeLocks(c command.Command) {
-	took := func(key string, value []byte) {
-		if mark, ok := o.marks[key]; ok && bytes.Equal(value, mark) {
-			o.marked[key] = true
+	for op := range command.Ops(c) {
+		if op.Verb != command.VerbLock {
+			continue
+		}
+		if mark, ok := o.marks[op.Key]; ok && bytes.Equal(op.Value, mark) {
+			o.marked[op.Key] = true
 			o.seen.Notify()
-		} else if !o.marked[key] {
-			o.taken[key] = true
-		}
-	}
-	switch c := c.(type) {
-	case *command.Put:
-		if c.Mode == command.PutAcquire {
-			took(c.Key, c.Value)
-		}
-	case *command.Txn:
-		for i := range c.Ops {
-			if op := &c.Ops[i]; op.Verb == command.VerbLock {
-				took(op.Key, op.Value)
-			}
+		} else if !o.marked[op.Key] {
+			o.taken[op.Key] = true
 		}
 	}
 }

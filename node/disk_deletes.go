@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -102,32 +101,6 @@ func (b *deleteBudget) refusalIsNews(now time.Time) bool {
 	return true
 }
 
-// endedSession returns the ID of the session that a command ends, if any.
-func endedSession(c command.Command) string {
-	switch c := c.(type) {
-	case *command.SessionDestroy:
-		return c.ID
-	case *command.Once:
-		return endedSession(c.Command)
-	}
-	return ""
-}
-
-// deletesKeys reports whether a command may delete keys.
-func deletesKeys(c command.Command) bool {
-	switch c := c.(type) {
-	case *command.Delete, *command.DeleteTree:
-		return true
-	case *command.Txn:
-		return slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool { return op.Verb.Writes() && !op.Verb.Puts() })
-	case *command.Transfer:
-		return slices.ContainsFunc(c.Writes, func(w command.TransferWrite) bool { return w.Delete })
-	case *command.Once:
-		return deletesKeys(c.Command)
-	}
-	return false
-}
-
 // submitWithRoom submits a write once the disks have room for the keys that it deletes. treeKeys is how many
 // of those are under prefixes.
 func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
@@ -182,14 +155,9 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 
 // deletedPrefixes returns the prefixes under which a command deletes all keys.
 func deletedPrefixes(c command.Command) (prefixes []string) {
-	switch c := c.(type) {
-	case *command.DeleteTree:
-		prefixes = append(prefixes, c.Prefix)
-	case *command.Txn:
-		for i := range c.Ops {
-			if c.Ops[i].Verb == command.VerbDeleteTree {
-				prefixes = append(prefixes, c.Ops[i].Key)
-			}
+	for op := range command.Ops(c) {
+		if op.Verb == command.VerbDeleteTree {
+			prefixes = append(prefixes, op.Key)
 		}
 	}
 	return prefixes

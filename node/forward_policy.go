@@ -47,22 +47,19 @@ func (s *sitePolicyCheck) forbids(c command.Command) (what string, err error) {
 			return fmt.Sprintf("change %q", key), nil
 		}
 	}
-	switch c := c.(type) {
-	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn:
-		return "", nil
-	case *command.Once:
-		return s.forbids(c.Command)
-	case *command.SessionCreate:
-		return s.forbidsNode(c.Session.Node, "create")
-	case *command.SessionDestroy:
-		return s.forbidsDestroy(c.ID)
-	case *command.Transfer:
-		return s.forbidsMirror(c.Mirror)
-	case *command.MirrorSet:
-		if m := &c.Mirror; m.Forward || !c.Release && !s.policy.AllowsPrefix(s.site, m.Prefix) {
+	switch t := command.TraitsOf(c); t.Right {
+	case command.RightKeys:
+		return s.forbidsMirror(t.Mirror)
+	case command.RightCreateSession:
+		return s.forbidsNode(t.CreatesSession.Node, "create")
+	case command.RightEndSession:
+		return s.forbidsDestroy(t.EndsSession)
+	case command.RightMirror:
+		m := &t.SetsMirror.Mirror
+		if m.Forward || !t.SetsMirror.Release && !s.policy.AllowsPrefix(s.site, m.Prefix) {
 			return fmt.Sprintf("set up this mirror of %q", m.Prefix), nil
 		}
-		return s.forbidsMirror(c.Mirror.ID)
+		return s.forbidsMirror(m.ID)
 	}
 	return "change the cluster's settings, tokens or jobs, or restore it", nil
 }

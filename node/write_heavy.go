@@ -23,22 +23,20 @@ const (
 
 var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
 
-// treeCommand is the command in c if it deletes or reads keys that it does not name one by
-// one, or many values; else nil.
-func treeCommand(c command.Command) command.Command {
-	switch c := c.(type) {
-	case *command.DeleteTree:
-		return c
-	case *command.Txn:
-		for i := range c.Ops {
-			if v := c.Ops[i].Verb; v.Gets() || v == command.VerbDeleteTree {
-				return c
-			}
-		}
-	case *command.Once:
-		return treeCommand(c.Command)
+// describe sets the fields of w by which the leader decides whether it has room for the command.
+func describe(w *groupcommit.Write, c command.Command) {
+	t := command.TraitsOf(c)
+	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
+	w.Ends, w.Once = t.EndsSession, t.OnceKey
+	if once, ok := c.(*command.Once); ok {
+		c = once.Command // cost needs the transaction itself
 	}
-	return nil
+	for op := range command.Ops(c) {
+		w.Deletes = w.Deletes || op.Verb.Deletes()
+		if op.Verb.Gets() || op.Verb.IsTree() {
+			w.Trees = c
+		}
+	}
 }
 
 // submit puts a write into the log as group.submit does, a heavy one when it is its turn.
@@ -86,25 +84,17 @@ func (n *Node) cost(c command.Command) (deletes uint64, answer int64, err error)
 		return 0, 0, err
 	}
 	defer view.Close()
-	under := func(prefix string) {
-		if deletes < hugeTree && err == nil {
-			var keys uint64
-			keys, _, err = view.TreeSize(prefix)
+	for op := range command.Ops(c) {
+		if op.Verb == command.VerbDeleteTree && deletes < hugeTree {
+			keys, _, err := view.TreeSize(op.Key)
+			if err != nil {
+				return 0, 0, err
+			}
 			deletes += keys
 		}
 	}
-	switch c := c.(type) {
-	case *command.DeleteTree:
-		under(c.Prefix)
-	case *command.Txn:
-		for i := range c.Ops {
-			if c.Ops[i].Verb == command.VerbDeleteTree {
-				under(c.Ops[i].Key)
-			}
-		}
-		if err == nil {
-			answer, err = c.Cost(view)
-		}
+	if txn, ok := c.(*command.Txn); ok { // only a transaction returns records
+		answer, err = txn.Cost(view)
 	}
 	return deletes, answer, err
 }

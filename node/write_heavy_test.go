@@ -71,7 +71,9 @@ func TestLargeTreesTakeTurns(t *testing.T) {
 			ask := func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				_, err := n.submit(ctx, groupcommit.Write{Encoded: command.Append(nil, row.c), Trees: treeCommand(row.c)})
+				var described groupcommit.Write
+				describe(&described, row.c)
+				_, err := n.submit(ctx, groupcommit.Write{Encoded: command.Append(nil, row.c), Trees: described.Trees})
 				return err
 			}
 			if err := ask(); !errors.Is(err, row.alone) || s.flushed != row.flushed {

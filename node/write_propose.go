@@ -6,8 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -40,9 +38,10 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 	}
 	var (
 		tracked *pending.Write
-		w       = groupcommit.Write{Grows: grows(c), Adds: adds(c), Deletes: deletesKeys(c), Ends: endedSession(c), Once: onceKey(c), Trees: treeCommand(c)}
+		w       groupcommit.Write
 		res     command.Result
 	)
+	describe(&w, c)
 	author := n.ownAuthor(ctx, c)
 	defer func() {
 		if tracked != nil {
@@ -151,7 +150,7 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 		return nil, err
 	}
 	author, err := n.authorize(ctx, from, command.Forwarded{Command: c, Author: command.DecodeAuthor(p.Author)})
-	if from.MayOnlyLearn && !ofClients(c) && err == nil {
+	if from.MayOnlyLearn && !command.TraitsOf(c).FromLearner && err == nil {
 		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change the cluster's settings: send the request to a voter", from.Name)
 	}
 	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && n.requiresProofs() {
@@ -171,8 +170,8 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 // commitForwarded commits an authorized write of another node, and returns the encoded result.
 func (n *Node) commitForwarded(ctx context.Context, from command.Hello, w groupcommit.Write, p *command.Proposal) ([]byte, error) {
 	c := p.Command
-	w.ID, w.Grows, w.Adds, w.Deletes, w.Once, w.Trees = p.ID, grows(c), adds(c), deletesKeys(c), onceKey(c), treeCommand(c)
-	w.Ends = endedSession(c)
+	w.ID = p.ID
+	describe(&w, c)
 	if end, ok := ctx.Deadline(); ok {
 		// The sender stops waiting at the deadline. A write that is still queued is dropped
 		// earlier, so that the sender learns in time that nothing was written.
@@ -180,7 +179,7 @@ func (n *Node) commitForwarded(ctx context.Context, from command.Hello, w groupc
 	}
 	res, err := n.commit(ctx, w)
 	n.parts.Transport.Hurry(from.ID)
-	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) && ofClients(c) {
+	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) && command.TraitsOf(c).FromLearner {
 		// Refused for what it is, not for who leads. As a result that is final also for a
 		// node that does not know these errors.
 		res, err = command.Result{Err: err}, nil
@@ -189,64 +188,6 @@ func (n *Node) commitForwarded(ctx context.Context, from command.Hello, w groupc
 		return nil, err
 	}
 	return command.AppendResult(nil, res), nil
-}
-
-// ofClients reports whether a command is about data. The others are about members and how the cluster works.
-func ofClients(c command.Command) bool {
-	switch c := c.(type) {
-	case *command.Put, *command.PutMany, *command.Delete, *command.DeleteTree, *command.Txn, *command.SessionCreate, *command.SessionDestroy, *command.Transfer:
-		return true
-	case *command.MirrorSet:
-		return !c.Mirror.Forward // which says where clients' tokens go
-	case *command.SettingsChange: // only when tokens were used, and what came of a job
-		for i := range c.Changes {
-			if name := c.Changes[i].Name; !strings.HasPrefix(name, command.SettingsOfUses) && !strings.HasPrefix(name, command.SettingsOfOutcomes) {
-				return false
-			}
-		}
-		return true
-	case *command.Once:
-		return ofClients(c.Command)
-	}
-	return false
-}
-
-// grows reports whether a command may add to the data. What is staged for a restore
-// does not count: that replaces the data, and may be the remedy.
-func grows(c command.Command) bool {
-	switch c := c.(type) {
-	case *command.Put, *command.PutMany:
-		return true
-	case *command.Txn:
-		return slices.ContainsFunc(c.Ops, func(op command.TxnOp) bool { return op.Verb.Puts() })
-	case *command.Transfer:
-		return c.Puts()
-	case *command.Once:
-		return grows(c.Command)
-	}
-	return false
-}
-
-// adds reports whether a command may take much more space on disk than it gives back
-// in time: what grows the data, a new session, and what is staged for a restore.
-func adds(c command.Command) bool {
-	switch c := c.(type) {
-	case *command.Stage:
-		return len(c.Data) > 0
-	case *command.SessionCreate:
-		return true
-	case *command.Once:
-		return adds(c.Command)
-	}
-	return grows(c)
-}
-
-// onceKey is the idempotency key of a command; empty when it has none.
-func onceKey(c command.Command) string {
-	if once, ok := c.(*command.Once); ok {
-		return once.Key
-	}
-	return ""
 }
 
 // hasResultOf reports whether a write with that idempotency key has happened already:

@@ -149,22 +149,18 @@ func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result
 		return
 	}
 	for i, c := range e.Commands {
-		once, isOnce := c.(*command.Once)
-		if isOnce {
-			c = once.Command
-		}
 		if results[i].Err != nil {
 			continue
 		}
-		switch c := c.(type) {
-		case *command.SessionCreate:
-			// The result may be that of an earlier time, and the session have ended.
-			if !isOnce || !s.cfg.Gone(c.Session.ID) {
-				s.created(&c.Session)
+		switch t := command.TraitsOf(c); {
+		case t.CreatesSession != nil:
+			// A repeated request gets its earlier result, although the session may have ended since.
+			if t.OnceKey == "" || !s.cfg.Gone(t.CreatesSession.ID) {
+				s.created(t.CreatesSession)
 			}
-		case *command.SessionDestroy:
-			s.destroyed(c.ID)
-		case *command.Restore:
+		case t.EndsSession != "":
+			s.destroyed(t.EndsSession)
+		case c.Kind() == command.KindRestore:
 			s.replaced()
 		}
 	}
