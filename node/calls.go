@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -57,11 +55,6 @@ const (
 	methodAdmission       uint8 = 100 // admissionChange -> command.LockoutResult; leader only
 )
 
-// isQuery reports whether a call of atLeader changes nothing, and so may be made again when its answer is lost.
-func isQuery(method uint8) bool {
-	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodDuties
-}
-
 // Call serves a request of another node; it implements the transport's handler.
 func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
 	select {
@@ -96,12 +89,6 @@ func (n *Node) onceLeading(ctx context.Context, do func() ([]byte, error)) ([]by
 			return nil, err
 		}
 	}
-}
-
-// winning reports whether this node was elected and has not applied its term's
-// first command yet.
-func (n *Node) winning() bool {
-	return n.isLeader() && n.parts.FSM.Term() != n.raft.CurrentTerm()
 }
 
 // ofVoters are the calls that only those who may vote can make, where certificates say who may.
@@ -207,186 +194,4 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 	default:
 		return nil, fmt.Errorf("method %d is not known to this build", method)
 	}
-}
-
-// MayLead reports whether this node is a voter in its latest configuration, fit to
-// lead, with contents that are not known to be wrong, and not about to stop.
-func (n *Node) MayLead() bool {
-	if !n.running() || n.leaving.Load() || !n.contentsTrusted() || n.Unfit() != nil {
-		return false
-	}
-	return n.isVoter()
-}
-
-// server finds a member in the latest Raft configuration.
-func (n *Node) server(id string) (raft.Server, bool) {
-	for _, s := range n.servers() {
-		if string(s.ID) == id {
-			return s, true
-		}
-	}
-	return raft.Server{}, false
-}
-
-// IsVoter reports whether a member is a voter in the latest Raft configuration.
-func (n *Node) IsVoter(id string) bool {
-	s, ok := n.server(id)
-	return ok && s.Suffrage == raft.Voter
-}
-
-func encode(v any) ([]byte, error) { return json.Marshal(v) }
-
-// mustEncode encodes a request type of this package as JSON, which cannot fail.
-func mustEncode(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
-
-// fanOut calls fn for all items concurrently. The returned channel delivers one result per item, in
-// the order of completion. It is buffered, so the caller may stop receiving early.
-func fanOut[I, R any](items []I, fn func(I) R) <-chan R {
-	results := make(chan R, len(items))
-	for _, item := range items {
-		go func() { results <- fn(item) }()
-	}
-	return results
-}
-
-// serve decodes a JSON request for a handler.
-func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
-	var v T
-	if err := json.Unmarshal(req, &v); err != nil {
-		return nil, fmt.Errorf("decode request: %w", err)
-	}
-	return fn(v)
-}
-
-// pong says who answers at an address, and whom it follows.
-type pong struct {
-	ID          string `json:"id"`
-	Incarnation string `json:"incarnation"`
-	// Leader is the id of the leader that it follows, or is, in Term.
-	Leader string `json:"leader"`
-	Term   uint64 `json:"term"`
-	// Disk and Kept answer an inquiry; empty and nil where none was made.
-	Disk command.DiskState `json:"disk,omitempty"`
-	Kept *bool             `json:"kept,omitempty"`
-}
-
-// ask calls an address of Config.Join.
-func ask[T any](ctx context.Context, t Transport, addr string, method uint8, req any) (T, error) {
-	return asked[T](addr, req, func(b []byte) ([]byte, error) {
-		answer, err := t.CallAddr(ctx, addr, method, b)
-		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() != nil { // its text is about writes
-			err = fmt.Errorf("%s did not respond in time: %w", addr, ctx.Err())
-		}
-		return answer, err
-	})
-}
-
-// askMember is ask for a member by its id.
-func askMember[T any](ctx context.Context, t Transport, id string, method uint8, req any) (T, error) {
-	return asked[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
-}
-
-func asked[T any](whom string, req any, call func([]byte) ([]byte, error)) (answer T, err error) {
-	b, err := encode(req)
-	if err != nil {
-		return answer, err
-	}
-	if b, err = call(b); err != nil {
-		return answer, err
-	}
-	if err := json.Unmarshal(b, &answer); err != nil {
-		return answer, fmt.Errorf("decode answer of %s: %w", whom, err)
-	}
-	return answer, nil
-}
-
-// handler serves one method of the node protocol.
-type handler = func(ctx context.Context, req []byte) ([]byte, error)
-
-// leaderCall is the type of router.atLeader.
-type leaderCall func(ctx context.Context, method uint8, req []byte, do handler) ([]byte, error)
-
-// askLeader runs do on the leader, where method leads to it by way of answerWith.
-func askLeader[Q, A any](ctx context.Context, atLeader leaderCall, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
-	return asked[A]("the leader", question, func(req []byte) ([]byte, error) {
-		return atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
-	})
-}
-
-// answerWith is serve for a handler whose answer is JSON, too.
-func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Context, Q) (A, error)) ([]byte, error) {
-	return serve(req, func(question Q) ([]byte, error) {
-		answer, err := do(ctx, question)
-		if err != nil {
-			return nil, err
-		}
-		return json.Marshal(answer)
-	})
-}
-
-// isLeader reports whether Raft is in the leader state. See leads for a stricter check.
-func (n *Node) isLeader() bool { return n.raft.State() == raft.Leader }
-
-// servers returns the latest Raft configuration, which may not be committed yet.
-func (n *Node) servers() []raft.Server { return n.raft.GetConfiguration().Configuration().Servers }
-
-// changes returns a channel that is closed at the next call of notify. Callers take it before they
-// look at the leader, so that they miss no change.
-func (n *Node) changes() <-chan struct{} { return n.changed.Wait() }
-
-// notify wakes all goroutines that wait for a leader, or for a change in its ability to serve.
-func (n *Node) notify() { n.changed.Notify() }
-
-// tenure returns the clock of this node's current leadership, or nil if it does not lead.
-func (n *Node) tenure() *clusterTime { return n.time.Load() }
-
-func (n *Node) setTenure(t *clusterTime) { n.time.Store(t) }
-
-// setLeaderHint overrides the leader that Raft reports. A nil hint ends the override.
-func (n *Node) setLeaderHint(hint *following) {
-	if was := n.leaderHint.Swap(hint); hint != nil && (was == nil || *was != *hint) {
-		n.notify()
-	}
-}
-
-func (n *Node) hasLeaderHint() bool { return n.leaderHint.Load() != nil }
-
-// setRoundTrip records the measured round trip to the home site.
-func (n *Node) setRoundTrip(d time.Duration) { n.homeRoundTrip.Store(int64(d)) }
-
-// rememberLeader records the leader that Raft knows now, for rememberedLeader.
-func (n *Node) rememberLeader() {
-	if term, leader := n.raftTerm(); leader != "" {
-		n.lastLeader.Store(&following{leader, term})
-	}
-}
-
-// running reports whether Raft has been started.
-func (n *Node) running() bool { return n.raft != nil }
-
-// observeLeader calls fn after each change of leader, until the node stops.
-func (n *Node) observeLeader(fn func()) {
-	changes := make(chan raft.Observation, 16)
-	o := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
-		_, ok := o.Data.(raft.LeaderObservation)
-		return ok
-	})
-	n.raft.RegisterObserver(o)
-	n.loop(func() {
-		defer n.raft.DeregisterObserver(o)
-		for {
-			select {
-			case <-changes:
-				fn()
-			case <-n.ctx.Done():
-				return
-			}
-		}
-	})
 }

@@ -3,12 +3,11 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -47,11 +46,6 @@ type diskWatch struct {
 type leading struct {
 	term uint64
 	at   time.Time
-}
-
-type following struct {
-	id   string
-	term uint64
 }
 
 const (
@@ -259,24 +253,6 @@ func (n *Node) forceTransfer() {
 	}
 }
 
-// sendTimeoutNow has a voter stand for election.
-func (n *Node) sendTimeoutNow(id string) error {
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: []byte(n.id),
-	}}
-	done := make(chan error, 1)
-	go func() { // ends with the transport's own limit
-		var resp raft.TimeoutNowResponse
-		done <- n.parts.Transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), req, &resp)
-	}()
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(standPatience):
-		return command.ErrPeer.With("no answer")
-	}
-}
-
 // seekPeriod is how often others are asked who leads, while this node's own Raft
 // cannot tell.
 const seekPeriod = 250 * time.Millisecond
@@ -302,31 +278,6 @@ func (n *Node) findLeader() {
 		return // what this node's own Raft knows is newer, or it can be asked again
 	}
 	n.setLeaderHint(&found)
-}
-
-// transferCandidates lists the other voters, those first that are best off to lead. Those whose
-// disk is down are left out.
-func (n *Node) transferCandidates() []string {
-	others, _ := n.voters()
-	others = slices.DeleteFunc(others, func(id string) bool {
-		r, ok := n.reports.get(id)
-		return ok && (r.Disk.Down() || r.differs != 0)
-	})
-	slices.SortStableFunc(others, func(a, b string) int { return n.lacks(a) - n.lacks(b) })
-	return others
-}
-
-// lacks ranks a voter: 0 is as well off as can be known.
-func (n *Node) lacks(id string) int {
-	r, ok := n.reports.get(id)
-	rank := 0
-	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < n.raft.LastIndex(), !n.level(id), !ok} {
-		rank *= 2
-		if bad {
-			rank++
-		}
-	}
-	return rank
 }
 
 // betterDiskVoter is a voter that should lead in place of this node, whose disk is d: one that
@@ -431,13 +382,39 @@ func (n *Node) raftStuck() error {
 	return nil
 }
 
-// abandonAfter is how long the end of Raft is waited for when its disk hangs.
-const abandonAfter = 2 * time.Second
-
 // diskProblem returns why this node must not lead because of its disk, or nil.
 func (n *Node) diskProblem() error {
 	if why := n.disk.unfit.Load(); why != nil {
 		return *why
 	}
 	return nil
+}
+
+// keptPatience is how long a disk may take to show that it takes writes, and keptLimit how
+// long all of the voters may.
+const (
+	keptPatience = time.Second
+	keptLimit    = 3 * time.Second
+)
+
+// probeDisk says how the disk does, after a write to it: one that nobody has written to since
+// it failed still seems well.
+func (n *Node) probeDisk() command.DiskState {
+	if n.parts.Disk == nil || n.Disk().State.Down() {
+		return n.Disk().State
+	}
+	done := make(chan error, 1)
+	go func() { done <- n.parts.Disk.Probe() }() // ends with the disk's answer
+	select {
+	case err := <-done:
+		switch {
+		case errors.Is(err, command.ErrDiskFull):
+			return command.DiskFull
+		case err != nil:
+			return command.DiskFailed
+		}
+		return command.DiskOK
+	case <-time.After(keptPatience):
+		return command.DiskStalled
+	}
 }

@@ -3,22 +3,12 @@ package node
 import (
 	"math"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
 
 // A write needs space on a majority of the voters, so the leader judges by their reports as well as by its
 // own disk. It assumes that they have the same reserve as itself.
-
-// reportLife is how long a report says something about a member's disk.
-const reportLife = 5 * time.Second
-
-// recentReport returns a member's report unless it is older than reportLife.
-func (n *Node) recentReport(id string) (reported, bool) {
-	r, ok := n.reports.get(id)
-	return r, ok && n.cfg.Clock.Steady()-r.at < reportLife
-}
 
 // quorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
 // data would use up that voter's reserve, and then not even a delete could be committed.

@@ -1,15 +1,12 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
 // Deleted and replaced values stay in the state file for as long as history does, which in a cluster that
@@ -147,21 +144,6 @@ func (n *Node) recordHistoryLoss(first command.Moment, start uint64) error {
 	return n.submitOwn(record.Put(command.SettingHistoryCoverage, revision))
 }
 
-// lateJournals waits for the running journals to have a revision on disk, and returns all that do not.
-// copied is true if at least one has it.
-func (n *Node) lateJournals(revision uint64) (late []string, copied bool) {
-	all, _ := n.listJournals(n.ctx, struct{}{}) // on an error the compaction is not committed either
-	var running []string
-	for _, j := range all {
-		late = append(late, j.Name)
-		if j.SilentSeconds < journalLate.Seconds() {
-			running = append(running, j.Name)
-		}
-	}
-	have := n.AwaitJournals(n.ctx, running, len(running), revision, reclaimJournalWait)
-	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
-}
-
 // stepRevision makes a new revision without changing a key. The newest revision is always kept whole, and the
 // records of a large delete can take as much space as the keys did. Staging and dropping one byte does that
 // with commands that every release knows.
@@ -174,12 +156,4 @@ func (n *Node) stepRevision() error {
 		return err
 	}
 	return n.submitOwn(&command.Stage{ID: id})
-}
-
-// submitOwn commits a command of this leader's own, which a full disk does not refuse.
-func (n *Node) submitOwn(c command.Command) error {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Wait)
-	defer cancel()
-	_, err := n.group.Submit(ctx, groupcommit.Write{Encoded: command.Append(nil, c)})
-	return err
 }

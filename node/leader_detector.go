@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
 // The voters find a dead leader themselves, far sooner than Raft's timers would:
@@ -60,9 +61,6 @@ type failureDetector struct {
 
 	forced, changes uint64 // elections forced by this node, and leaders seen
 }
-
-// beat is how often the leader is pinged, the unit of all patience here.
-func (n *Node) beat() time.Duration { return n.cfg.Heartbeat / beatsPerHeartbeat }
 
 // detectFailures watches the leader, and acts when there is none.
 func (n *Node) detectFailures() {
@@ -128,16 +126,6 @@ func (n *Node) observeTerm() (term uint64, leader string) {
 	return v.term, v.leader
 }
 
-// raftTerm is Raft's term, and the leader it knows of that very term.
-func (n *Node) raftTerm() (term uint64, leader string) {
-	for {
-		term, leader = n.raft.CurrentTerm(), n.raftLeader()
-		if n.raft.CurrentTerm() == term {
-			return term, leader // Raft forgets the leader before it changes the term
-		}
-	}
-}
-
 // countLeaderlessBeat counts a beat without a leader.
 func (n *Node) countLeaderlessBeat() {
 	_, known := n.raftTerm()
@@ -148,9 +136,6 @@ func (n *Node) countLeaderlessBeat() {
 		v.leaderlessBeats++
 	}
 }
-
-// isVoter reports whether this node is a voter in its latest configuration.
-func (n *Node) isVoter() bool { return n.IsVoter(n.id) }
 
 // watchLeader watches the leader of a term, if there is one to watch, until the
 // function it returns is called.
@@ -397,4 +382,21 @@ func (n *Node) Condition() peerproto.Condition {
 		c.Unfit = cmp.Or(err.Error(), "no reason given")
 	}
 	return c
+}
+
+// judgeLeaderLinks tells the failure detector whether the leader's links speak against it.
+func (n *Node) judgeLeaderLinks(links linkmap.Map) {
+	v := &n.detector
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	was := v.linkFault
+	v.linkFault = ""
+	if v.leader != "" && v.leader != n.id {
+		if fault, against := links.AgainstLeader(n.id, v.leader, v.leaderSince); against {
+			v.linkFault = fault.Describe(n.nameOf).Problem
+		}
+	}
+	if (was == "") != (v.linkFault == "") {
+		n.wakeDetector()
+	}
 }

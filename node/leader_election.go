@@ -193,11 +193,3 @@ func (n *Node) elections() (changes, forced uint64) {
 	defer n.detector.mu.Unlock()
 	return n.detector.changes, n.detector.forced
 }
-
-// electFirstLeader makes the node that has formed a cluster its first leader: nobody
-// else has the configuration yet, and there is nothing to wait for.
-func (n *Node) electFirstLeader(ctx context.Context) {
-	if err := n.parts.Transport.InjectTimeoutNow(ctx); err != nil {
-		n.log.Debug("the first election is left to Raft's timers", "error", err)
-	}
-}

@@ -3,34 +3,8 @@ package node
 import (
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 )
-
-// clusterTime is the leader's cluster time: it continues from the last applied
-// stamp by the leader's own steady clock, so no wall clock ever moves it.
-type clusterTime struct {
-	base   command.Stamp // stamp at since
-	since  time.Duration // steady clock
-	steady func() time.Duration
-}
-
-func (t *clusterTime) now() command.Stamp {
-	return t.base + command.Stamp(t.steady()-t.since)
-}
-
-// stamp gives the time of a new entry. Before the term's first entry is applied
-// the base is what this node has applied so far; the state machine never lets
-// cluster time go back, whatever an entry says.
-func (n *Node) stamp() (command.Stamp, time.Time) {
-	wall := n.cfg.Clock.Wall()
-	if t := n.tenure(); t != nil {
-		return t.now(), wall
-	}
-	s, _ := n.parts.State.Stamp()
-	return s, wall
-}
 
 // leadership follows Raft's state. Raft's notifications can be missed or come
 // late, so each one only makes it look at the truth, and so does a ticker.
@@ -95,13 +69,6 @@ func (n *Node) beginLeading(term uint64) bool {
 	return true
 }
 
-// apply hands an entry to Raft, with its checksum.
-func (n *Node) apply(entry []byte) raft.ApplyFuture {
-	f := n.raft.ApplyLog(raft.Log{Data: entry, Extensions: command.Seal(entry)}, 0)
-	endWith(f, n.ended)
-	return f
-}
-
 func (n *Node) endLeading() {
 	n.group.End()
 	n.timers.End()
@@ -111,29 +78,4 @@ func (n *Node) endLeading() {
 	n.parts.Transport.SetLeading(false)
 	n.reports.clear()
 	n.log.Info("no longer leading")
-}
-
-// clusterTable is the cluster and its members as this node has them applied.
-func (n *Node) clusterTable() (command.Cluster, []command.Member, error) {
-	view, err := n.parts.State.View()
-	if err != nil {
-		return command.Cluster{}, nil, err
-	}
-	defer view.Close()
-	members, err := view.Members()
-	return view.Cluster(), members, err
-}
-
-// wait returns the result of a future, or raft.ErrRaftShutdown if the node stops first.
-// hashicorp/raft never completes some futures when it shuts down.
-func (n *Node) wait(f raft.Future) error {
-	endWith(f, n.ended)
-	done := make(chan error, 1)
-	go func() { done <- f.Error() }()
-	select {
-	case err := <-done:
-		return err
-	case <-n.ctx.Done():
-		return raft.ErrRaftShutdown
-	}
 }

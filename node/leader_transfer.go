@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -77,13 +80,6 @@ func (n *Node) transferTarget(ctx context.Context, to string) (id string, err er
 			return "", err
 		}
 	}
-}
-
-// Leave is StepDown for a node that is about to stop: it will not be made leader again
-// while it finishes what it has to.
-func (n *Node) Leave(ctx context.Context) error {
-	n.leaving.Store(true)
-	return n.StepDown(ctx)
 }
 
 // StepDown hands leadership to another voter, if this node leads, and returns when
@@ -308,3 +304,81 @@ func (n *Node) fitVoters() []transferCandidate {
 
 // inTransfer reports whether a leadership transfer is in progress.
 func (n *Node) inTransfer() bool { return len(n.transferring) > 0 }
+
+// Unfit is why this node must not lead, though Raft might elect it: nil while it may.
+// A leader that becomes unfit is to be replaced at once, also when it cannot hand
+// over by itself any more.
+func (n *Node) Unfit() error {
+	if err := n.fencedOff(); err != nil {
+		return err
+	}
+	if err := n.Failure(); err != nil {
+		return err
+	}
+	return n.diskProblem()
+}
+
+// MayLead reports whether this node is a voter in its latest configuration, fit to
+// lead, with contents that are not known to be wrong, and not about to stop.
+func (n *Node) MayLead() bool {
+	if !n.running() || n.leaving.Load() || !n.contentsTrusted() || n.Unfit() != nil {
+		return false
+	}
+	return n.isVoter()
+}
+
+// transferCandidates lists the other voters, those first that are best off to lead. Those whose
+// disk is down are left out.
+func (n *Node) transferCandidates() []string {
+	others, _ := n.voters()
+	others = slices.DeleteFunc(others, func(id string) bool {
+		r, ok := n.reports.get(id)
+		return ok && (r.Disk.Down() || r.differs != 0)
+	})
+	slices.SortStableFunc(others, func(a, b string) int { return n.lacks(a) - n.lacks(b) })
+	return others
+}
+
+// lacks ranks a voter: 0 is as well off as can be known.
+func (n *Node) lacks(id string) int {
+	r, ok := n.reports.get(id)
+	rank := 0
+	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < n.raft.LastIndex(), !n.level(id), !ok} {
+		rank *= 2
+		if bad {
+			rank++
+		}
+	}
+	return rank
+}
+
+// sendTimeoutNow has a voter stand for election.
+func (n *Node) sendTimeoutNow(id string) error {
+	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: []byte(n.id),
+	}}
+	done := make(chan error, 1)
+	go func() { // ends with the transport's own limit
+		var resp raft.TimeoutNowResponse
+		done <- n.parts.Transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), req, &resp)
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(standPatience):
+		return command.ErrPeer.With("no answer")
+	}
+}
+
+// yieldLeadership hands leadership over, if this node leads and another voter can.
+func (n *Node) yieldLeadership(ctx context.Context) error {
+	if !n.isLeader() {
+		return nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, healHandOver)
+	defer cancel()
+	if err := n.StepDown(bounded); err != nil {
+		return fmt.Errorf("hand leadership over: %w", err)
+	}
+	return nil
+}

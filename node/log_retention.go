@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // The log is kept behind a snapshot for members that were away: what was written
@@ -119,33 +120,6 @@ func (r *retention) place(now time.Duration, held, last, first uint64, progress 
 	return p
 }
 
-// warnings remembers which learners there was a warning for.
-type warnings struct{ given map[string]bool }
-
-// warn says of learners, once per episode, that they will soon need more than the
-// log. Used by housekeeping only.
-func (n *Node) warn(w *warnings) {
-	all, err := n.replicas()
-	if err != nil {
-		w.given = nil // another leader looks
-		return
-	}
-	if w.given == nil {
-		w.given = map[string]bool{}
-	}
-	for _, r := range all {
-		switch {
-		case r.Log.Distance < 0 && !w.given[r.ID]:
-			n.log.Warn("a learner lacks more than the log holds: it will take a delta, or a full copy",
-				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "status", r.Status)
-		case r.Log.Warning && !w.given[r.ID]:
-			n.log.Warn("a learner will soon lack more than the log keeps, and then take a delta or a full copy",
-				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
-		}
-		w.given[r.ID] = r.Log.Warning || w.given[r.ID] && r.Log.Used > farEnough
-	}
-}
-
 // extendLog doubles the log's limit while a member receives a state transfer, until release is
 // called. budgetLoop then restores the limit.
 func (n *Node) extendLog() (release func()) {
@@ -163,4 +137,47 @@ func (n *Node) blockTrimming() (release func()) {
 // logPlace describes how close a member is to falling behind the log. See retention.place.
 func (n *Node) logPlace(held, last, first uint64, progress float64) command.LogPlace {
 	return n.retention.place(n.cfg.Clock.Steady(), held, last, first, progress, n.logLimit())
+}
+
+// logBudget turns the retention into Raft's two counts of entries. trimLog enforces the limit in bytes.
+func (n *Node) logBudget() (threshold, trailing uint64) {
+	if n.logHolds.Load() > 0 {
+		return 1 << 20, 1 << 40 // only trimLog trims, which swapState can keep out
+	}
+	trailing = n.logLimit()
+	if n.offers.Load() > 0 {
+		trailing *= 2 // a member will need what follows its copy
+	} else if entries, ok := n.retention.within(n.cfg.Clock.Steady(), n.lastIndex()); ok {
+		trailing = max(min(trailing, entries), leastTrailing)
+	}
+	return min(max(trailing/4, 64), 8192), trailing
+}
+
+func (n *Node) setLogBudget() {
+	n.budget.Lock()
+	defer n.budget.Unlock()
+	rc := n.raft.ReloadableConfig()
+	threshold, trailing := n.logBudget()
+	if rc.SnapshotThreshold == threshold && rc.TrailingLogs == trailing {
+		return
+	}
+	rc.SnapshotThreshold, rc.TrailingLogs = threshold, trailing
+	if err := n.raft.ReloadConfig(rc); err != nil {
+		n.log.Warn("log budget not set", "error", err)
+	}
+}
+
+// budgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
+func (n *Node) budgetLoop() {
+	retry.Every(n.ctx, housekeepingPeriod, func() {
+		n.retention.note(n.cfg.Clock.Steady(), n.lastIndex())
+		n.setLogBudget()
+	})
+}
+
+// holdLog keeps more of the log until the returned function is called: see logByteLimit.
+func (n *Node) holdLog() (release func()) {
+	n.logHolds.Add(1)
+	n.setLogBudget()
+	return func() { n.logHolds.Add(-1) } // housekeeping sets the budget back
 }

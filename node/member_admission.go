@@ -19,13 +19,6 @@ type joined struct {
 	RefusedBy *command.Member `json:"refused_by,omitempty"`
 }
 
-// setMember puts a member into the members table. Errors: those of Propose;
-// command.ErrRemoved.
-func (n *Node) setMember(ctx context.Context, m command.Member) error {
-	res, err := n.Propose(ctx, &command.MemberSet{Member: m})
-	return cmp.Or(err, res.Err)
-}
-
 // handleJoin lets a member in, or updates its entry. Served by the leader; any
 // other node passes the request on to it.
 func (n *Node) handleJoin(ctx context.Context, j join) (joined, error) {
@@ -139,16 +132,6 @@ func (n *Node) checkLevel(m command.Member, members []command.Member) error {
 	return nil
 }
 
-// barred reports whether a member was removed for good.
-func (n *Node) barred(id string) (bool, error) {
-	view, err := n.parts.State.View()
-	if err != nil {
-		return false, err
-	}
-	defer view.Close()
-	return view.Barred(id)
-}
-
 // add puts m into the members table and the Raft configuration, in place of
 // former, whose identity never votes again. A new member never votes at once, and who
 // asks to vote no longer may for a moment: autopilot gives and takes votes.
@@ -180,18 +163,6 @@ func (n *Node) add(ctx context.Context, m command.Member, former string) error {
 	return raftError(n.wait(n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, n.cfg.Wait)))
 }
 
-// raftError turns Raft's words for lost leadership into ours.
-func raftError(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return command.ErrNoLeader.With("%v", err)
-	default:
-		return err
-	}
-}
-
 // answerJoin serves methodJoin. A node with a learner's certificate may only ask for itself.
 func (n *Node) answerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	return answerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
@@ -203,4 +174,11 @@ func (n *Node) answerJoin(ctx context.Context, from command.Hello, req []byte) (
 		}
 		return n.handleJoin(ctx, j)
 	})
+}
+
+// setMember puts a member into the members table. Errors: those of Propose;
+// command.ErrRemoved.
+func (n *Node) setMember(ctx context.Context, m command.Member) error {
+	res, err := n.Propose(ctx, &command.MemberSet{Member: m})
+	return cmp.Or(err, res.Err)
 }

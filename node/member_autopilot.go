@@ -165,24 +165,6 @@ func (n *Node) overdue(id string, r reported) time.Duration {
 	return max(n.cfg.Clock.Steady()-r.at-n.parts.Transport.RoundTrip(id), 0)
 }
 
-// levelEntries is how many entries a member may lack and still be called level.
-const levelEntries = 128
-
-// level reports whether a member said, recently, that it holds nearly all of the log,
-// on a disk that takes more.
-func (n *Node) level(id string) bool {
-	r, ok := n.reports.get(id)
-	return ok && n.cfg.Clock.Steady()-r.at < 2*time.Second && r.lacks() <= levelEntries && !r.Disk.Down()
-}
-
-// lacks is how many entries the member lacked of the leader's log when it reported.
-func (r *reported) lacks() uint64 {
-	if r.LastIndex >= r.leader {
-		return 0
-	}
-	return r.leader - r.LastIndex
-}
-
 // FetchServerStats implements autopilot.ApplicationIntegration: the members' reports.
 func (p *pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
 	last := p.n.raft.LastIndex()

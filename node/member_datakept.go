@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -22,13 +21,6 @@ type inquiry struct {
 	// counted among those that do.
 	Without string `json:"without,omitempty"`
 }
-
-// keptPatience is how long a disk may take to show that it takes writes, and keptLimit how
-// long all of the voters may.
-const (
-	keptPatience = time.Second
-	keptLimit    = 3 * time.Second
-)
 
 // DataKept asks the members at the addresses of cfg.Join whether a majority of the voters has
 // the cluster's data without this node, and can write. Nil: so one of them says.
@@ -70,28 +62,6 @@ func (n *Node) answerPing(ctx context.Context, q inquiry) pong {
 		p.Kept = &kept
 	}
 	return p
-}
-
-// probeDisk says how the disk does, after a write to it: one that nobody has written to since
-// it failed still seems well.
-func (n *Node) probeDisk() command.DiskState {
-	if n.parts.Disk == nil || n.Disk().State.Down() {
-		return n.Disk().State
-	}
-	done := make(chan error, 1)
-	go func() { done <- n.parts.Disk.Probe() }() // ends with the disk's answer
-	select {
-	case err := <-done:
-		switch {
-		case errors.Is(err, command.ErrDiskFull):
-			return command.DiskFull
-		case err != nil:
-			return command.DiskFailed
-		}
-		return command.DiskOK
-	case <-time.After(keptPatience):
-		return command.DiskStalled
-	}
 }
 
 // keptWithout reports whether a majority of the voters has its data and can write, without

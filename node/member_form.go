@@ -275,3 +275,11 @@ func newClusterID() string {
 	rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }
+
+// electFirstLeader makes the node that has formed a cluster its first leader: nobody
+// else has the configuration yet, and there is nothing to wait for.
+func (n *Node) electFirstLeader(ctx context.Context) {
+	if err := n.parts.Transport.InjectTimeoutNow(ctx); err != nil {
+		n.log.Debug("the first election is left to Raft's timers", "error", err)
+	}
+}

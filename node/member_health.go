@@ -5,19 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
-
-// reportGrace is how long after its last report a member is not called silent:
-// members report twice a second.
-const reportGrace = 700 * time.Millisecond
 
 // Health is how the leader sees the cluster. Errors: command.ErrNoLeader.
 func (n *Node) Health(ctx context.Context) (command.Health, error) {
@@ -100,27 +94,6 @@ func (n *Node) judgeHealth() (command.Health, error) {
 		}
 	}
 	return h, nil
-}
-
-func (n *Node) lastTerm() uint64 {
-	term, _ := n.lastEntry()
-	return term
-}
-
-// lastEntry is the term and index of the last entry Raft has, in the log or in the
-// snapshot: what it compares when it grants a vote. Raft tells both in its statistics
-// only.
-func (n *Node) lastEntry() (term, index uint64) {
-	stats := n.raft.Stats()
-	number := func(key string) uint64 {
-		v, _ := strconv.ParseUint(stats[key], 10, 64) // 0 if it is missing
-		return v
-	}
-	if log, snapshot := number("last_log_index"), number("last_snapshot_index"); snapshot > log {
-		return number("last_snapshot_term"), snapshot
-	} else {
-		return number("last_log_term"), log
-	}
 }
 
 // autopilot is the cluster's setting.

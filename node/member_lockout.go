@@ -204,19 +204,6 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 	return l, targets, err
 }
 
-// oldSecret is the value in Node.learnerCertificates for a member that has not connected since the secret was replaced.
-type oldSecret struct{}
-
-// NoteSecretReplaced records that none of the earlier CAs is trusted any more, so a member is not known to hold the
-// cluster secret until it connects again. The caller must then close all encrypted connections.
-func (n *Node) NoteSecretReplaced() {
-	for _, m := range n.parts.State.Members() {
-		if onlyLearns, _ := n.learnerCertificates.Load(m.ID); onlyLearns != true && m.ID != n.id {
-			n.learnerCertificates.Store(m.ID, oldSecret{})
-		}
-	}
-}
-
 // lockoutLimits explains what a lockout cannot achieve.
 func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
 	tlsRequired := tlsSetting == command.TLSRequired

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // rememberPeers notes what each member has been seen to hold, so that a disk
@@ -221,52 +223,67 @@ func (n *Node) refused() string {
 	return ""
 }
 
-// outdatedBy is what command.ErrWentBack says of this node's data directory.
-func outdatedBy(err error) command.Outdated {
-	var e *command.Error
-	if errors.As(err, &e) && e.Detail != "" {
-		return command.Outdated{Why: e.Detail}
-	}
-	return command.Outdated{Why: err.Error()}
-}
-
-// checkAhead is told that this node had applied an entry before it asked the leader for its
-// commit index, which is lower. All that was ever committed is in a leader's log and below
-// that index; so what this node holds is of another past.
-func (n *Node) checkAhead(applied uint64, p ReadIndex) error {
-	o := command.Outdated{Ahead: true, Why: fmt.Sprintf("%s has applied entry %d, and the cluster has come to entry %d", n.cfg.Self.Name, applied, p.Index)}
-	n.markOutdated(o)
-	return o.Err()
-}
-
-// markOutdated ends this node's part as the member it is, durably on return. It is started again,
-// and enters the cluster as a new one.
-func (n *Node) markOutdated(o command.Outdated) {
-	n.learning.Lock()
-	defer n.learning.Unlock()
-	if n.fencedBecause.Load() != nil {
-		return
-	}
-	n.fencedBecause.Store(&fencing{o.Err()})
-	if err := n.parts.Identity.SetOutdated(o); err != nil {
-		n.log.Error("it is not noted that the data directory is outdated", "error", err)
-	}
-	n.left <- struct{}{} // has room: it is sent once
-}
-
-// endOutdated ends the run of a node whose data directory is outdated.
-func (n *Node) endOutdated() bool {
-	err := n.fencedOff()
-	if !errors.Is(err, command.ErrWentBack) && !errors.Is(err, command.ErrAhead) {
-		return false
-	}
-	_ = n.shutdownRaft() // it must not vote while it stops
-	n.Fail(err, false)
-	n.restart(&Restart{Reason: "it is to enter the cluster as a new member", Err: err})
-	return true
-}
-
 // certificateOf returns a member's entry in learnerCertificates.
 func (n *Node) certificateOf(id string) (onlyLearns any, seen bool) {
 	return n.learnerCertificates.Load(id)
+}
+
+// pong says who answers at an address, and whom it follows.
+type pong struct {
+	ID          string `json:"id"`
+	Incarnation string `json:"incarnation"`
+	// Leader is the id of the leader that it follows, or is, in Term.
+	Leader string `json:"leader"`
+	Term   uint64 `json:"term"`
+	// Disk and Kept answer an inquiry; empty and nil where none was made.
+	Disk command.DiskState `json:"disk,omitempty"`
+	Kept *bool             `json:"kept,omitempty"`
+}
+
+// peersLoop records the progress of the peers, until the node stops. While no leader is known it
+// also contacts the voters, because a node learns that it is rejected only by connecting.
+func (n *Node) peersLoop() {
+	retry.Every(n.ctx, housekeepingPeriod, func() {
+		n.rememberPeers()
+		if n.leaderID() == "" && !n.Paused() && n.Failure() == nil {
+			n.pingVoters(n.ctx)
+		}
+	})
+}
+
+// pruneLoop forgets nodes that are not members, until the node stops.
+func (n *Node) pruneLoop() { retry.Every(n.ctx, prunePeriod, n.pruneStrangers) }
+
+// pingVotersLimit bounds how long the voters are waited for. The leader asks once a second by
+// itself.
+const pingVotersLimit = time.Second
+
+// pingVoters shows the voters that this node is there: one of them leads, or says why it is
+// refused.
+func (n *Node) pingVoters(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(pingVotersLimit, 3))
+	defer cancel()
+	others, _ := n.voters()
+	var all sync.WaitGroup
+	for _, id := range others {
+		all.Go(func() {
+			if err := n.parts.Transport.Announce(ctx, id); err != nil {
+				n.log.Debug("a voter was not told that this node is there", "id", id, "error", err)
+			}
+		})
+	}
+	all.Wait()
+}
+
+// oldSecret is the value in Node.learnerCertificates for a member that has not connected since the secret was replaced.
+type oldSecret struct{}
+
+// NoteSecretReplaced records that none of the earlier CAs is trusted any more, so a member is not known to hold the
+// cluster secret until it connects again. The caller must then close all encrypted connections.
+func (n *Node) NoteSecretReplaced() {
+	for _, m := range n.parts.State.Members() {
+		if onlyLearns, _ := n.learnerCertificates.Load(m.ID); onlyLearns != true && m.ID != n.id {
+			n.learnerCertificates.Store(m.ID, oldSecret{})
+		}
+	}
 }

@@ -7,10 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
 // RemovePeer takes a member out of the cluster for good, given by id or by node
@@ -133,39 +130,6 @@ func (n *Node) goOnRemoving() {
 	if err := n.removeSelf(ctx); err != nil {
 		n.log.Warn("a member that was removed is still in Raft's configuration", "error", err)
 	}
-}
-
-// removeDead removes a member that has been dead for as long as the setting of autopilot
-// says. It is not barred: should it come back, it enters by itself.
-func (p *pilot) removeDead(ctx context.Context, id string) error {
-	unlock, err := p.n.lockMembers(ctx)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	pilot, err := p.n.autopilot()
-	if err != nil {
-		return err
-	}
-	srv, known := p.KnownServers()[raft.ServerID(id)]
-	others, left := p.n.voters()
-	for _, other := range others {
-		if other != id {
-			left++
-		}
-	}
-	if !known || !p.n.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
-		return nil // it has come back, or something else has changed
-	}
-	if err := p.n.canSpare(ctx, id); err != nil {
-		return err
-	}
-	st, _ := promoter.HealthOf(srv)
-	p.n.log.Info("removing a member that has been dead for long", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
-	if _, err := p.n.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
-		return err
-	}
-	return p.n.removeSelf(ctx)
 }
 
 // awaitReport waits, for two seconds at most, until a member has a revision or is

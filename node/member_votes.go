@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
 // errOutdated: what autopilot decided was decided of another configuration.
@@ -102,66 +103,35 @@ func (p *pilot) takeVote(ctx context.Context, id string) error {
 	})
 }
 
-// canSpare returns command.ErrNoTarget when a member is a voter without which no
-// majority of the voters would answer.
-func (n *Node) canSpare(ctx context.Context, id string) error {
-	if !n.IsVoter(id) {
-		return nil
+// removeDead removes a member that has been dead for as long as the setting of autopilot
+// says. It is not barred: should it come back, it enters by itself.
+func (p *pilot) removeDead(ctx context.Context, id string) error {
+	unlock, err := p.n.lockMembers(ctx)
+	if err != nil {
+		return err
 	}
-	return n.majorityAnswers(ctx, "", id)
-}
-
-// majorityAnswers returns nil when most of the voters, with one more or without one of them,
-// are there now and follow this leader. One whose disk has failed may answer, but acknowledges
-// nothing. Errors: command.ErrNoTarget; command.ErrNotLeader, a voter that would be needed is in
-// a later term, so this node is about to be deposed.
-func (n *Node) majorityAnswers(ctx context.Context, with, without string) error {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.RoundTimeout)
-	defer cancel()
-	others, self := n.voters()
-	if without == n.id {
-		self = 0
+	defer unlock()
+	pilot, err := p.n.autopilot()
+	if err != nil {
+		return err
 	}
-	others = slices.DeleteFunc(others, func(other string) bool { return other == without })
-	if with != "" {
-		others = append(others, with)
-	}
-	voters, answer := len(others)+self, self
-	others = slices.DeleteFunc(others, func(other string) bool {
-		r, ok := n.reports.get(other)
-		return ok && r.Disk == command.DiskFailed
-	})
-	term := n.raft.CurrentTerm()
-	answers := fanOut(others, func(id string) error { return n.followsInto(ctx, id, term) })
-	later := false
-	for i := 0; i < len(others) && answer < voters/2+1; i++ {
-		if err := <-answers; err == nil {
-			answer++
-		} else {
-			later = later || errors.Is(err, errNewerTerm)
+	srv, known := p.KnownServers()[raft.ServerID(id)]
+	others, left := p.n.voters()
+	for _, other := range others {
+		if other != id {
+			left++
 		}
 	}
-	switch {
-	case answer >= voters/2+1:
-		return nil
-	case later:
-		return command.ErrNotLeader
-	case with != "":
-		return command.ErrNoTarget.With("with %s, %d of %d voters answer, which is no majority", with, answer, voters)
+	if !known || !p.n.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
+		return nil // it has come back, or something else has changed
 	}
-	return command.ErrNoTarget.With("without %s, %d of %d voters answer, which is no majority", without, answer, voters)
-}
-
-// followsInto asks a voter for its term until that is this one, or ctx ends. A leader may
-// be asked to take a vote in its first moments, as by an operator who removes the leader
-// before it, or right after a cut has healed: a voter that was not needed to elect it
-// hears of the term a moment later, and one that was cut off answers a moment later.
-// Only a later term is final.
-func (n *Node) followsInto(ctx context.Context, id string, term uint64) error {
-	for {
-		err := n.askTerm(ctx, id, term)
-		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, n.beat()) {
-			return err
-		}
+	if err := p.n.canSpare(ctx, id); err != nil {
+		return err
 	}
+	st, _ := promoter.HealthOf(srv)
+	p.n.log.Info("removing a member that has been dead for long", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
+	if _, err := p.n.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
+		return err
+	}
+	return p.n.removeSelf(ctx)
 }

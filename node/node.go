@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/internal/util/wake"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
@@ -147,20 +146,6 @@ type Node struct {
 	fatal   chan error // the failure that ends the process
 }
 
-// logBudget turns the retention into Raft's two counts of entries. trimLog enforces the limit in bytes.
-func (n *Node) logBudget() (threshold, trailing uint64) {
-	if n.logHolds.Load() > 0 {
-		return 1 << 20, 1 << 40 // only trimLog trims, which swapState can keep out
-	}
-	trailing = n.logLimit()
-	if n.offers.Load() > 0 {
-		trailing *= 2 // a member will need what follows its copy
-	} else if entries, ok := n.retention.within(n.cfg.Clock.Steady(), n.lastIndex()); ok {
-		trailing = max(min(trailing, entries), leastTrailing)
-	}
-	return min(max(trailing/4, 64), 8192), trailing
-}
-
 // Start makes the node serve calls, join its cluster, and lead when it is elected.
 func (n *Node) Start() {
 	n.observeLeader(n.leaderChanged)
@@ -191,114 +176,6 @@ func (n *Node) Start() {
 	}
 }
 
-func (n *Node) loop(fn func()) { n.loops.Go(fn) }
-
-// housekeepingPeriod is the interval of background work that is not urgent.
-const housekeepingPeriod = 5 * time.Second
-
-// budgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
-func (n *Node) budgetLoop() {
-	retry.Every(n.ctx, housekeepingPeriod, func() {
-		n.retention.note(n.cfg.Clock.Steady(), n.lastIndex())
-		n.setLogBudget()
-	})
-}
-
-// peersLoop records the progress of the peers, until the node stops. While no leader is known it
-// also contacts the voters, because a node learns that it is rejected only by connecting.
-func (n *Node) peersLoop() {
-	retry.Every(n.ctx, housekeepingPeriod, func() {
-		n.rememberPeers()
-		if n.leaderID() == "" && !n.Paused() && n.Failure() == nil {
-			n.pingVoters(n.ctx)
-		}
-	})
-}
-
-// pruneLoop forgets nodes that are not members, until the node stops.
-func (n *Node) pruneLoop() { retry.Every(n.ctx, prunePeriod, n.pruneStrangers) }
-
-// warnLoop logs learners that are about to fall behind the log, until the node stops.
-func (n *Node) warnLoop() {
-	var warned warnings
-	retry.Every(n.ctx, housekeepingPeriod, func() { n.warn(&warned) })
-}
-
-// expiryLoop expires sessions while this node leads, until the node stops.
-func (n *Node) expiryLoop() { n.timers.Run(n.ctx.Done()) }
-
-// lastIndex is the last entry of the log, 0 before Raft has started.
-func (n *Node) lastIndex() uint64 {
-	if !n.running() {
-		return 0
-	}
-	return n.raft.LastIndex()
-}
-
-func (n *Node) setLogBudget() {
-	n.budget.Lock()
-	defer n.budget.Unlock()
-	rc := n.raft.ReloadableConfig()
-	threshold, trailing := n.logBudget()
-	if rc.SnapshotThreshold == threshold && rc.TrailingLogs == trailing {
-		return
-	}
-	rc.SnapshotThreshold, rc.TrailingLogs = threshold, trailing
-	if err := n.raft.ReloadConfig(rc); err != nil {
-		n.log.Warn("log budget not set", "error", err)
-	}
-}
-
-// Fail records why this node can no longer take part; fatal asks the process to
-// end. Without fatal the node goes on serving stale reads.
-func (n *Node) Fail(err error, fatal bool) {
-	n.failMu.Lock()
-	if n.failure == nil {
-		n.failure = err
-		n.log.Error("this node takes part no longer", "error", err)
-	}
-	n.failMu.Unlock()
-	if fatal {
-		select {
-		case n.fatal <- err:
-		default:
-		}
-	}
-}
-
-// Restart is the error with which a node ends so that it is started anew in the same
-// process: what it is to be from then on is on its disk, and is taken up by a start only.
-type Restart struct {
-	Reason string
-	Err    error // the cause, if it was an error
-}
-
-// Error implements error.
-func (r *Restart) Error() string { return r.Reason }
-
-// Unwrap gives the cause.
-func (r *Restart) Unwrap() error { return r.Err }
-
-// Restart ends the node for the sake of another start.
-func (n *Node) Restart(reason string) { n.restart(&Restart{Reason: reason}) }
-
-func (n *Node) restart(why *Restart) {
-	select {
-	case n.fatal <- why:
-	default: // it is ending already
-	}
-}
-
-// Fatal delivers the error that ends this run: for good, or *Restart.
-func (n *Node) Fatal() <-chan error { return n.fatal }
-
-// Failure is why this node takes part no longer, nil while it does.
-func (n *Node) Failure() error {
-	n.failMu.Lock()
-	defer n.failMu.Unlock()
-	return n.failure
-}
-
 // Stop ends the node's part in Raft and all its goroutines. What is in flight
 // ends with command.ErrOutcomeUnknown; call Leave first to let it finish.
 // The parts stay open: whoever made them closes them.
@@ -312,41 +189,63 @@ func (n *Node) Stop() error {
 	return err
 }
 
-func (n *Node) shutdownRaft() error {
-	f := n.raft.Shutdown()
-	n.raftLog.Stop()
-	// A replication call held for an absent peer would keep Raft from ending;
-	// the leadership loop may just be about to hold them.
-	done := make(chan error, 1)
-	go func() {
-		err := f.Error()
-		<-n.raftLog.Done()
-		done <- err
-	}()
-	for began := time.Now(); ; {
-		n.parts.Transport.SetLeading(false)
-		n.parts.Transport.CloseStreams()
-		select {
-		case err := <-done:
-			return err
-		case <-time.After(10 * time.Millisecond):
-		}
-		if err := n.raftStuck(); err != nil && time.Since(began) > abandonAfter {
-			return err
+// leaderChanged runs when Raft reports a change of leader. It cancels calls to the previous leader,
+// and resolves the writes that were sent to it.
+func (n *Node) leaderChanged() {
+	n.rememberLeader()
+	if leader := n.leaderID(); leader != "" {
+		n.followLeader(leader)
+		if leader != n.id && n.hasPendingWrites() {
+			n.loop(n.catchUpWithLeader)
 		}
 	}
+	n.notify()
 }
 
-// View opens the state as it is now. While it differs from the leader's it is
-// not to be read: command.ErrDiverged.
-func (n *Node) View() (command.View, error) {
-	n.stateMu.RLock()
-	defer n.stateMu.RUnlock()
-	if err := n.contentsError(); err != nil {
-		return nil, err
-	}
-	return n.parts.State.View()
+// applied is told of every entry that the state machine applies.
+func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
+	n.pendingWrites.Observe(index, term, e, results)
+	n.timers.Observe(term, e, results)
+	n.restoring.observe(index, e, results)
 }
+
+// stateJumped is told when the state came to hold the entries up to index without having applied
+// each.
+func (n *Node) stateJumped(index uint64) {
+	n.pendingWrites.Jumped(index)
+	n.restoring.jumped(index)
+}
+
+// Leave is StepDown for a node that is about to stop: it will not be made leader again
+// while it finishes what it has to.
+func (n *Node) Leave(ctx context.Context) error {
+	n.leaving.Store(true)
+	return n.StepDown(ctx)
+}
+
+// Counts says what this node has done.
+func (n *Node) Counts() Counts {
+	return Counts{IndexRequests: n.indexRequests.Load(), Rounds: n.roundCount.Load(), HandOvers: n.transferCount.Load(), Unblocked: n.watchdog.steps.Load()}
+}
+
+// Counts are what a node has done since its start.
+type Counts struct {
+	// IndexRequests are the messages to the leader that asked which index reads need.
+	// Reads that wait at the same time share one.
+	IndexRequests uint64
+	// Rounds are the leadership rounds of this node: all reads that wait for one
+	// share it.
+	Rounds uint64
+	// HandOvers are the times this node gave leadership away on purpose.
+	HandOvers uint64
+	// Unblocked are the steps that this node, as the leader, took because something stood
+	// still though the members answered.
+	Unblocked uint64
+}
+
+// awaited reports whether anybody waits for a write on this node: a client of its own, or
+// the node that has handed it to this leader.
+func (n *Node) awaited(id command.ID) bool { return n.pendingWrites.Has(id) || n.group.Has(id) }
 
 // Watch returns a channel that is closed at the first change of t that views
 // contain after the call, and when the whole state is replaced. stop must be
@@ -367,42 +266,3 @@ func (n *Node) Self() command.Member { return n.cfg.Self }
 
 // State is the node's store.
 func (n *Node) State() State { return n.parts.State }
-
-// Probe is ReadIndex with lease, which also tells the leader how this node does,
-// and learns whether its contents are the leader's.
-func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
-	began, leaderSays := time.Now(), ""
-	defer func() { n.availability.probed(began, p.Index, leaderSays, err) }()
-	if n.leaderID() == n.id {
-		return n.localIndex(ctx, true)
-	}
-	report := n.report(staleness, known)
-	p, rest, err := n.remoteIndex(ctx, methodProbe, mustEncode(report))
-	if err == nil && len(rest) > 0 {
-		n.judged(report, verdict(rest[0]))
-		leaderSays = string(rest[1:])
-	}
-	return p, err
-}
-
-// Export calls fn for every record under prefix exactly at revision; 0 is the newest.
-func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	if err := n.contentsError(); err != nil {
-		return err
-	}
-	return n.parts.State.Export(ctx, prefix, revision, fn)
-}
-
-// stopRaft shuts Raft down for the last time, and completes the futures that it leaves behind.
-func (n *Node) stopRaft() error {
-	defer close(n.ended)
-	return n.shutdownRaft()
-}
-
-// answerProbe serves a member's freshness probe on the leader.
-func (n *Node) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
-	applied, _ := n.parts.State.Applied()
-	verdict := n.judge(from, r, applied)
-	point, err := n.answerIndex(ctx, from, true)
-	return append(append(point, byte(verdict)), n.stallReason()...), err
-}

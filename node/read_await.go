@@ -90,3 +90,14 @@ func (n *Node) waitApplied(ctx context.Context, index uint64, limit time.Duratio
 	defer cancel()
 	return n.parts.State.WaitApplied(ctx, index)
 }
+
+// catchUpWithLeader has this node apply what its new leader has committed, of which it would
+// otherwise learn with the next entry or commit interval only. Once the first entry of the
+// leader's term is applied here, it is known what became of writes handed to others.
+func (n *Node) catchUpWithLeader() {
+	ctx, cancel := context.WithTimeout(n.ctx, n.remoteTimeout(n.cfg.RoundTimeout, 3))
+	defer cancel()
+	if p, err := n.ReadIndex(ctx, false); err == nil {
+		_ = n.reach(ctx, p) // then the log brings it
+	}
+}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -61,27 +59,6 @@ func (n *Node) confirmRound() (leadershipProof, error) {
 	}
 	n.lastProof.Store(&c)
 	return c, nil
-}
-
-// leads reports whether this node leads in term and has applied the term's
-// first command, so that its state holds all that earlier leaders committed.
-func (n *Node) leads(term uint64) bool {
-	return term != 0 && n.isLeader() && n.raft.CurrentTerm() == term && n.parts.FSM.Term() == term
-}
-
-// voters lists the other voters of the latest configuration, and 1 when this
-// node is one, else 0.
-func (n *Node) voters() (others []string, self int) {
-	for _, s := range n.servers() {
-		switch {
-		case s.Suffrage != raft.Voter:
-		case string(s.ID) == n.id:
-			self = 1
-		default:
-			others = append(others, string(s.ID))
-		}
-	}
-	return others, self
 }
 
 var (

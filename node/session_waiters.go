@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -133,17 +132,4 @@ func (n *Node) gatherWaiters(ctx context.Context) command.Waiters {
 		}
 	}
 	return all
-}
-
-// askLeaderBriefly asks the leader once, decodes its response into answer, and reports whether that
-// succeeded. It does not ask if this node is the leader or is paused.
-func (n *Node) askLeaderBriefly(ctx context.Context, method uint8, answer any) bool {
-	leader := n.leaderID()
-	if leader == "" || leader == n.id || n.Paused() {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(2*surveyTimeout, 2)) // the leader may ask others in turn
-	defer cancel()
-	b, err := n.parts.Transport.Call(ctx, leader, method, mustEncode(nil))
-	return err == nil && json.Unmarshal(b, answer) == nil
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
@@ -26,9 +24,6 @@ import (
 // levelLimit bounds how long a seed tries to get what the member has whose log goes
 // furthest. After that it is again what it was.
 const levelLimit = time.Minute
-
-// flushLimit bounds a flush of the state.
-const flushLimit = time.Minute
 
 // enterEpoch takes the node into the epoch that it was ordered, or has learned, to enter. It
 // is a step of New: the log has been applied up to the commit marker.
@@ -146,174 +141,6 @@ func (n *Node) beginEpoch(ctx context.Context, p command.Promotion) error {
 	})
 }
 
-// lastHeld is the index and the term of the last entry that this node holds, in its
-// log or in what its state stands for.
-func (n *Node) lastHeld() (index, term uint64, err error) {
-	end, err := n.logEnd()
-	if err != nil {
-		return 0, 0, err
-	}
-	_, last, err := n.parts.Logs.Bounds()
-	if err != nil {
-		return 0, 0, fmt.Errorf("read the log's bounds: %w", err)
-	}
-	if last <= end.index {
-		return end.index, end.term, nil
-	}
-	var l raft.Log
-	if err := n.parts.Log.GetLog(last, &l); err != nil {
-		return 0, 0, err
-	}
-	return last, l.Term, nil
-}
-
-// followEpoch enters a later epoch that this node has learned of, if it holds nothing that
-// the home of that epoch lacks; else it is noted to be fenced.
-func (n *Node) followEpoch(ctx context.Context) error {
-	_, epoch := n.parts.Identity.Cluster()
-	forks := n.parts.Identity.Forks()
-	fork, later := command.ForkAfter(forks, epoch)
-	if !later {
-		return nil
-	}
-	index, term, err := n.lastHeld()
-	if err != nil {
-		return err
-	}
-	if !fork.Has(index, term) {
-		n.fencedBecause.Store(&fencing{n.fencedBy(fork)})
-		n.left <- struct{}{}
-		return nil
-	}
-	// What was applied was committed, so it is part of what the new home has; the rest
-	// of the log was never acknowledged, or is there as well.
-	if err := n.dropLog(ctx); err != nil {
-		return err
-	}
-	for _, f := range forks {
-		epoch = max(epoch, f.Epoch)
-	}
-	if err := n.parts.Identity.EnterEpoch(epoch, false); err != nil {
-		return err
-	}
-	n.log.Warn("this node follows a new home", "site", fork.Site, "epoch", epoch)
-	return nil
-}
-
-// dropLog drops the whole log, once what was applied of it is durable in the state.
-func (n *Node) dropLog(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, flushLimit)
-	defer cancel()
-	if err := n.parts.State.Flush(ctx); err != nil {
-		return fmt.Errorf("make the state durable: %w", err)
-	}
-	if err := n.parts.Logs.Reset(); err != nil {
-		return fmt.Errorf("drop the log: %w", err)
-	}
-	return nil
-}
-
-// fencing is why a node that learned of a later epoch takes part no longer.
-type fencing struct{ err error }
-
-// fencedOff is why this node does not take part in its epoch any more, nil while it does.
-func (n *Node) fencedOff() error {
-	if p := n.fencedBecause.Load(); p != nil {
-		return p.err
-	}
-	return nil
-}
-
-func (n *Node) fencedBy(fork command.Fork) error {
-	_, epoch := n.parts.Identity.Cluster()
-	return command.ErrFenced.With("%s is home since %s, in epoch %d; %s lives in epoch %d and holds what that home never saw",
-		fork.Site, fork.At.Format(time.RFC3339), fork.Epoch, n.cfg.Self.Name, epoch)
-}
-
-// Newer is told of the epochs that another node knows. If this node lives in an
-// earlier one, that is durable on return, and it votes, leads and writes no more.
-func (n *Node) Newer(forks []command.Fork) {
-	n.learning.Lock()
-	defer n.learning.Unlock()
-	_, epoch := n.parts.Identity.Cluster()
-	fork, later := command.ForkAfter(forks, epoch)
-	if !later || n.fencedBecause.Load() != nil {
-		return
-	}
-	index, term, err := n.lastHeld()
-	p := &fencing{n.fencedBy(fork)}
-	follows := err == nil && fork.Has(index, term)
-	if follows {
-		p.err = command.ErrStopping.With("it enters epoch %d, in which %s is home", fork.Epoch, fork.Site)
-	}
-	n.fencedBecause.Store(p)
-	if err := n.parts.Identity.SetForks(command.AllForks(forks, n.parts.Identity.Forks())); err != nil {
-		n.log.Error("it is not noted that another site has become home", "error", err)
-	}
-	n.log.Warn("another site has become home", "site", fork.Site, "epoch", fork.Epoch, "own-epoch", epoch)
-	n.left <- struct{}{} // has room: it is sent once
-}
-
-// fenceLoop waits until this node takes part no longer, since another site has become
-// home. Who follows the new home starts again.
-func (n *Node) fenceLoop() {
-	select {
-	case <-n.left:
-	case <-n.ctx.Done():
-		return
-	}
-	n.notify()
-	if n.endOutdated() {
-		return
-	}
-	if !errors.Is(n.fencedOff(), command.ErrFenced) {
-		_ = n.shutdownRaft() // no vote in an epoch that is over, while it stops
-		n.Restart("another site has become home, and this node enters its epoch")
-		return
-	}
-	n.fenceOff()
-	n.announceFork()
-}
-
-// fenceOff ends this node's part in Raft for good.
-func (n *Node) fenceOff() {
-	n.Fail(n.fencedOff(), false)
-	_ = n.shutdownRaft() // Fail has said why
-}
-
-// tellPause is between two tries to reach who has not been told.
-const tellPause = time.Second
-
-// announceFork introduces this node to all members it knows, anew, until each has
-// heard, so that one contact with the new home fences all of the old one.
-func (n *Node) announceFork() {
-	_, members, err := n.clusterTable()
-	if err != nil {
-		n.log.Warn("the other members are not told of the new home", "error", err)
-		return
-	}
-	told := map[string]bool{n.id: true}
-	for {
-		for _, m := range members {
-			if told[m.ID] {
-				continue
-			}
-			n.parts.Transport.Disconnect(m.ID) // an introduction comes first on a connection
-			ctx, cancel := context.WithTimeout(n.ctx, tellPause)
-			_, err := n.parts.Transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
-			cancel()
-			var refused interface{ OfPeer() bool }
-			told[m.ID] = err == nil || errors.As(err, &refused)
-		}
-		if len(told) > len(members) {
-			return
-		}
-		if !retry.Sleep(n.ctx, tellPause) {
-			return
-		}
-	}
-}
-
 // catchUpWith makes this node's log end as the one of p's source does. What comes is what
 // its leader would have sent, so a node that goes no further is still what it was.
 func (n *Node) catchUpWith(ctx context.Context, p command.Promotion) error {
@@ -341,37 +168,6 @@ func (n *Node) catchUpWith(ctx context.Context, p command.Promotion) error {
 		err = fmt.Errorf("%s ended with entry %d of term %d, now this log ends with %d of term %d", p.Source, p.Index, p.Term, index, term)
 	}
 	return err
-}
-
-// committedTail asks a member for its log from an entry on.
-type committedTail struct {
-	From uint64 `json:"from"`
-}
-
-// tailPage answers it, with the first entries.
-type tailPage struct {
-	// First and Last bound the member's log.
-	First   uint64      `json:"first"`
-	Last    uint64      `json:"last"`
-	Entries []*raft.Log `json:"entries"`
-}
-
-const tailBytes = 1 << 20 // of one page
-
-func (n *Node) answerTail(t committedTail) (page tailPage, err error) {
-	if page.First, page.Last, err = n.parts.Logs.Bounds(); err != nil || t.From < page.First {
-		return page, err
-	}
-	size := 0
-	for i := t.From; i <= page.Last && size < tailBytes; i++ {
-		l := new(raft.Log)
-		if err := n.parts.Log.GetLog(i, l); err != nil {
-			return page, err
-		}
-		page.Entries = append(page.Entries, l)
-		size += len(l.Data)
-	}
-	return page, nil
 }
 
 // takeTail puts the source's log in the place of this node's, behind what the state
@@ -418,16 +214,4 @@ func (n *Node) takeTail(ctx context.Context, p command.Promotion) error {
 		}
 	}
 	return nil
-}
-
-// fenceAfter calls decide while nothing else can fence this node. If decide succeeds, the node is
-// fenced for the reason why, and the caller must restart it.
-func (n *Node) fenceAfter(why error, decide func() error) error {
-	n.learning.Lock()
-	defer n.learning.Unlock()
-	err := decide()
-	if err == nil {
-		n.fencedBecause.Store(&fencing{why})
-	}
-	return err
 }

@@ -8,10 +8,11 @@ import (
 	"fmt"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/bytesutil"
 	"github.com/holdfast-db/holdfast/internal/util/deadline"
-	"github.com/holdfast-db/holdfast/internal/util/retry"
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
@@ -190,171 +191,27 @@ func (n *Node) commitForwarded(ctx context.Context, from command.Hello, w groupc
 	return command.AppendResult(nil, res), nil
 }
 
-// hasResultOf reports whether a write with that idempotency key has happened already:
-// to repeat it adds nothing, and its sender is owed the result.
-func (n *Node) hasResultOf(onceKey string) bool {
-	if onceKey == "" {
-		return false
+// describe sets the fields of w by which the leader decides whether it has room for the command.
+func describe(w *groupcommit.Write, c command.Command) {
+	t := command.TraitsOf(c)
+	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
+	w.Ends, w.Once = t.EndsSession, t.OnceKey
+	if once, ok := c.(*command.Once); ok {
+		c = once.Command // cost needs the transaction itself
 	}
-	view, err := n.parts.State.View()
-	if err != nil {
-		return false
-	}
-	defer view.Close()
-	known, err := view.Remembers(onceKey)
-	return err == nil && known
-}
-
-// admitWrite says why this leader must not propose a write now: another site has
-// become home; its contents are wrong, so what it would answer is; its disk hangs or
-// is full; or the data is full. The last is a
-// limit of the leader, whichever node the write came by: two nodes with different
-// ones must not decide one entry differently, so it is judged before there is an
-// entry. Above it every write that puts is refused, whatever it would replace.
-func (n *Node) admitWrite(w groupcommit.Write) error {
-	if err := n.fencedOff(); err != nil {
-		return err
-	}
-	if n.Diverged() != 0 {
-		return command.ErrNotLeader.With("%v", n.contentsError())
-	}
-	if err := n.diskRefuses(w); err != nil {
-		return err
-	}
-	if n.cfg.MaxData == 0 || !w.Grows {
-		return nil
-	}
-	if size := n.parts.State.DataBytes(); size >= n.cfg.MaxData && !n.hasResultOf(w.Once) {
-		return command.ErrDataFull.With("%d of %d bytes", size, n.cfg.MaxData)
-	}
-	return nil
-}
-
-// withLeader runs do against the leader, and again when it turns out that
-// nothing was done because there is another one, or none yet. It gives up after
-// Config.Wait, and at once while this copy is paused.
-func (n *Node) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
-	return n.withLeaderFor(ctx, 0, do)
-}
-
-// withLeaderFor is withLeader for a request that takes some more round trips from a remote site.
-func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx context.Context, leader string) error) error {
-	ctx, cancel := n.deadlines.WithTimeoutCause(ctx, n.remoteTimeout(n.cfg.Wait, 3+moreTrips), command.ErrNoLeader)
-	defer cancel()
-	var last error
-	for {
-		changed := n.changes()
-		if err := n.fencedOff(); err != nil {
-			return err
-		}
-		if n.Paused() {
-			return command.ErrPaused
-		}
-		if leader := n.leaderID(); leader != "" {
-			last = do(ctx, leader)
-			if last == nil || !tryElsewhere(last) {
-				return last
-			}
-		}
-		select {
-		case <-changed:
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
-			if errors.Is(context.Cause(ctx), command.ErrNoLeader) {
-				if p := n.currentProblem(); p.kind != noProblem {
-					return command.ErrNoLeader.With("%s", p.text)
-				}
-				if last != nil && !errors.Is(last, command.ErrNotLeader) {
-					return command.ErrNoLeader.With("%v", last)
-				}
-				return command.ErrNoLeader
-			}
-			return ctx.Err()
-		case <-n.ctx.Done():
-			return command.ErrStopping
+	for op := range command.Ops(c) {
+		w.Deletes = w.Deletes || op.Verb.Deletes()
+		if op.Verb.Gets() || op.Verb.IsTree() {
+			w.Trees = c
 		}
 	}
 }
 
-// atLeader runs do on the leader: here, or there as a call. Nothing happened when
-// it fails with an error that tryElsewhere accepts.
-func (n *Node) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
-	err = n.withLeader(ctx, func(ctx context.Context, leader string) error {
-		answer, err = n.callOn(ctx, leader, method, req, do)
-		if isQuery(method) && errors.Is(err, command.ErrOutcomeUnknown) {
-			return askAgain(err)
-		}
-		return err
-	})
-	return answer, err
-}
+func (n *Node) hasPendingWrites() bool { return n.pendingWrites.AnyWaiting() }
 
-// callOn runs do on a node: here, or there as a call.
-func (n *Node) callOn(ctx context.Context, id string, method uint8, req []byte, do handler) ([]byte, error) {
-	if id == n.id {
-		return do(ctx, req)
+func (n *Node) answerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+	if len(req) < spanSize {
+		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
 	}
-	return n.callMember(ctx, id, method, req)
-}
-
-// retryInterval is how often a waiting request looks for the leader without
-// being told of a change.
-const retryInterval = 25 * time.Millisecond
-
-// pause waits for retryInterval, or until ctx ends, whose error it returns.
-func pause(ctx context.Context) error {
-	retry.Sleep(ctx, retryInterval)
-	return ctx.Err()
-}
-
-// tryElsewhere reports whether an error means that nothing was done and that
-// another try, perhaps with another leader, may do it.
-func tryElsewhere(err error) bool {
-	var coded *command.Error
-	if !errors.As(err, &coded) {
-		// Of the transport, which names every request that left: this one did
-		// not, for want of a connection or an address.
-		return !errors.Is(err, context.Canceled)
-	}
-	for _, again := range []error{command.ErrNotLeader, command.ErrNoLeader, command.ErrStopping} {
-		if errors.Is(err, again) {
-			return true
-		}
-	}
-	return false
-}
-
-// askAgain makes a lost answer one that withLeader asks for again. It is for requests
-// that may be made twice.
-func askAgain(err error) error {
-	if errors.Is(err, command.ErrOutcomeUnknown) || errors.Is(err, command.ErrPeer) {
-		return command.ErrNotLeader.With("%v", err)
-	}
-	return err
-}
-
-// leaderID is the Raft id of the leader as this node knows it, "" without one. While
-// its disk is down its Raft cannot tell, and others do.
-func (n *Node) leaderID() string {
-	if f := n.leaderHint.Load(); f != nil {
-		return f.id
-	}
-	if id := n.raftLeader(); id != "" {
-		return id
-	}
-	return n.rememberedLeader()
-}
-
-// raftLeader is the leader as Raft knows it.
-func (n *Node) raftLeader() string {
-	_, id := n.raft.LeaderWithID()
-	return string(id)
-}
-
-// leaderTerm is the term in which leaderID leads.
-func (n *Node) leaderTerm() uint64 {
-	if s := n.leaderHint.Load(); s != nil {
-		return s.term
-	}
-	return n.raft.CurrentTerm()
+	return n.answerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
 }

@@ -69,13 +69,6 @@ func (n *Node) forward(ctx context.Context, leader string, req []byte) ([]byte, 
 	return answer, err
 }
 
-func (n *Node) answerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
-	if len(req) < spanSize {
-		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
-	}
-	return n.answerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
-}
-
 // commit is submit, with the spans of a write that is traced.
 func (n *Node) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if !n.traced(ctx) {

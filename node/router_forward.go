@@ -60,11 +60,3 @@ func unwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method 
 	proof := command.Proof{Secret: string(rest[:size]), Restore: flags&proofRestore != 0, Checked: flags&proofChecked != 0, Operator: flags&proofOperator != 0}
 	return command.WithProof(ctx, proof), wrapped[0], rest[size:], nil
 }
-
-func (n *Node) member(id string) (command.Member, bool) {
-	members := n.parts.State.Members()
-	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id }); i >= 0 {
-		return members[i], true
-	}
-	return command.Member{}, false
-}

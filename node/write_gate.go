@@ -23,22 +23,6 @@ const (
 
 var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
 
-// describe sets the fields of w by which the leader decides whether it has room for the command.
-func describe(w *groupcommit.Write, c command.Command) {
-	t := command.TraitsOf(c)
-	w.Grows, w.Adds = t.Growth == command.GrowsData, t.Growth != command.GrowsNothing
-	w.Ends, w.Once = t.EndsSession, t.OnceKey
-	if once, ok := c.(*command.Once); ok {
-		c = once.Command // cost needs the transaction itself
-	}
-	for op := range command.Ops(c) {
-		w.Deletes = w.Deletes || op.Verb.Deletes()
-		if op.Verb.Gets() || op.Verb.IsTree() {
-			w.Trees = c
-		}
-	}
-}
-
 // submit puts a write into the log as group.submit does, a heavy one when it is its turn.
 // Errors are also command.ErrAnswerTooLarge and command.ErrBusy: it has not happened.
 func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
@@ -99,6 +83,50 @@ func (n *Node) cost(c command.Command) (deletes uint64, answer int64, err error)
 	return deletes, answer, err
 }
 
-// awaited reports whether anybody waits for a write on this node: a client of its own, or
-// the node that has handed it to this leader.
-func (n *Node) awaited(id command.ID) bool { return n.pendingWrites.Has(id) || n.group.Has(id) }
+// admitWrite says why this leader must not propose a write now: another site has
+// become home; its contents are wrong, so what it would answer is; its disk hangs or
+// is full; or the data is full. The last is a
+// limit of the leader, whichever node the write came by: two nodes with different
+// ones must not decide one entry differently, so it is judged before there is an
+// entry. Above it every write that puts is refused, whatever it would replace.
+func (n *Node) admitWrite(w groupcommit.Write) error {
+	if err := n.fencedOff(); err != nil {
+		return err
+	}
+	if n.Diverged() != 0 {
+		return command.ErrNotLeader.With("%v", n.contentsError())
+	}
+	if err := n.diskRefuses(w); err != nil {
+		return err
+	}
+	if n.cfg.MaxData == 0 || !w.Grows {
+		return nil
+	}
+	if size := n.parts.State.DataBytes(); size >= n.cfg.MaxData && !n.hasResultOf(w.Once) {
+		return command.ErrDataFull.With("%d of %d bytes", size, n.cfg.MaxData)
+	}
+	return nil
+}
+
+// hasResultOf reports whether a write with that idempotency key has happened already:
+// to repeat it adds nothing, and its sender is owed the result.
+func (n *Node) hasResultOf(onceKey string) bool {
+	if onceKey == "" {
+		return false
+	}
+	view, err := n.parts.State.View()
+	if err != nil {
+		return false
+	}
+	defer view.Close()
+	known, err := view.Remembers(onceKey)
+	return err == nil && known
+}
+
+// submitOwn commits a command of this leader's own, which a full disk does not refuse.
+func (n *Node) submitOwn(c command.Command) error {
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Wait)
+	defer cancel()
+	_, err := n.group.Submit(ctx, groupcommit.Write{Encoded: command.Append(nil, c)})
+	return err
+}

@@ -132,3 +132,6 @@ func decodeSession(b []byte) (command.Session, error) {
 	r.Session.CreateRevision = r.CreateRevision
 	return r.Session, nil
 }
+
+// expiryLoop expires sessions while this node leads, until the node stops.
+func (n *Node) expiryLoop() { n.timers.Run(n.ctx.Done()) }

@@ -50,13 +50,6 @@ func (n *Node) OfferCopy(ctx context.Context, to string) error {
 	return err
 }
 
-// holdLog keeps more of the log until the returned function is called: see logByteLimit.
-func (n *Node) holdLog() (release func()) {
-	n.logHolds.Add(1)
-	n.setLogBudget()
-	return func() { n.logHolds.Add(-1) } // housekeeping sets the budget back
-}
-
 // fetchCopy takes a copy from a member, by Raft's order. Requests that come while
 // one is under way share the next, since a repeated offer follows a broken one.
 //
@@ -235,4 +228,37 @@ func (n *Node) completed(c command.CatchUp, bytes uint64, began time.Duration) c
 	n.CaughtUp(c)
 	n.log.Info("took a copy", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
 	return c
+}
+
+// CaughtUp records how this node got level.
+func (n *Node) CaughtUp(c command.CatchUp) { n.catchUp.Store(&c) }
+
+// CatchUp is how this node last got level.
+func (n *Node) CatchUp() command.CatchUp {
+	if c := n.catchUp.Load(); c != nil {
+		return *c
+	}
+	return command.CatchUp{}
+}
+
+// takeMissing takes from a member what this one's request asks for, or everything where the
+// member finds that to be the better answer, and puts it in place while Raft runs.
+func (n *Node) takeMissing(ctx context.Context, from string) error {
+	defer n.holdLog()()
+	n.copying.Lock()
+	defer n.copying.Unlock()
+	c, err := n.takeCopy(ctx, false, n.memberOpener(from))
+	if err != nil || c.Kind != command.CopyFull {
+		return err
+	}
+	if err := n.yieldLeadership(ctx); err != nil {
+		return err
+	}
+	return n.swapState()
+}
+
+// unmended reports whether a member that was asked for what is damaged here has answered, and
+// had it no more. err is how that ended.
+func (n *Node) unmended(err error) bool {
+	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(n.parts.State.Damaged()) > 0
 }

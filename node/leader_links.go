@@ -1,13 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/internal/peerproto"
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
@@ -83,20 +82,6 @@ func (w *linkWatch) noteLeaderFaults(links linkmap.Map, leader string, now time.
 	}
 }
 
-// links returns what this node knows about links now.
-func (n *Node) links() linkmap.Map {
-	return linkmap.Map{Voters: n.allVoters(), Probes: n.parts.Transport.LinkProbes()}
-}
-
-// allVoters returns the voters of the latest configuration. If this node is one, it comes last.
-func (n *Node) allVoters() []string {
-	voters, self := n.voters()
-	if self == 1 {
-		voters = append(voters, n.id)
-	}
-	return voters
-}
-
 // chooseLinks tells the transport which links to probe.
 func (n *Node) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	var voters, others []string
@@ -120,23 +105,6 @@ func (n *Node) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 		}
 	}
 	n.parts.Transport.MonitorLinks(voters, others, n.cfg.Heartbeat)
-}
-
-// judgeLeaderLinks tells the failure detector whether the leader's links speak against it.
-func (n *Node) judgeLeaderLinks(links linkmap.Map) {
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	was := v.linkFault
-	v.linkFault = ""
-	if v.leader != "" && v.leader != n.id {
-		if fault, against := links.AgainstLeader(n.id, v.leader, v.leaderSince); against {
-			v.linkFault = fault.Describe(n.nameOf).Problem
-		}
-	}
-	if (was == "") != (v.linkFault == "") {
-		n.wakeDetector()
-	}
 }
 
 // transferForLinks transfers leadership to a voter with better links, if there is one.
@@ -201,24 +169,23 @@ func (n *Node) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	}
 }
 
-// describeLinks returns the faults in words, one for each direction of a link.
-func (n *Node) describeLinks(faults []peerproto.LinkProbe) (links []command.FaultyLink) {
-	for _, p := range faults {
-		l := p.Describe(n.nameOf)
-		if !slices.ContainsFunc(links, func(o command.FaultyLink) bool { return o.From == l.From && o.To == l.To }) {
-			links = append(links, l)
-		}
+// updateRoundTrip takes the round trip to the last known leader, or the longest if there is none. The
+// others may have been measured only once, and while they were starting.
+func (n *Node) updateRoundTrip(w *linkWatch) {
+	w.lastLeader = cmp.Or(n.leaderID(), w.lastLeader)
+	if !n.cfg.Home {
+		n.setRoundTrip(cmp.Or(n.parts.Transport.RoundTrip(w.lastLeader), n.parts.Transport.RoundTrip("")))
 	}
-	return links
 }
 
-// nameOf returns the name of a member, or its id if the name is not known.
-func (n *Node) nameOf(id string) string {
-	if id == n.id {
-		return n.cfg.Self.Name
+// connectToVoters connects to all voters in the background. Any of them may be about to lead, and
+// connecting only then would cost several round trips more.
+func (n *Node) connectToVoters(voters []string) {
+	for _, id := range voters {
+		n.loop(func() {
+			ctx, cancel := context.WithTimeout(n.ctx, n.remoteTimeout(n.cfg.RoundTimeout, 4))
+			defer cancel()
+			_, _ = n.parts.Transport.Call(ctx, id, methodTerm, nil) // only the connection is wanted
+		})
 	}
-	if m, ok := n.member(id); ok {
-		return m.Name
-	}
-	return id
 }

@@ -3,17 +3,16 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
 // Replicas is how the leader sees each learner. Errors: command.ErrNoLeader,
@@ -107,70 +106,35 @@ func (n *Node) untilLevel(link command.Link, perSecond float64, place, level uin
 	return -1
 }
 
-// traffic is what members ask of this node and were sent by it, beside Raft.
-type traffic struct {
-	mu   sync.Mutex
-	byID map[string]*memberTraffic // guarded by mu
+// warnLoop logs learners that are about to fall behind the log, until the node stops.
+func (n *Node) warnLoop() {
+	var warned warnings
+	retry.Every(n.ctx, housekeepingPeriod, func() { n.warn(&warned) })
 }
 
-type memberTraffic struct {
-	request     string
-	full, delta uint64
-}
+// warnings remembers which learners there was a warning for.
+type warnings struct{ given map[string]bool }
 
-func (t *traffic) of(id string, note func(*memberTraffic)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	m := t.byID[id]
-	if m == nil {
-		m = new(memberTraffic)
-		if t.byID == nil {
-			t.byID = map[string]*memberTraffic{}
-		}
-		t.byID[id] = m
+// warn says of learners, once per episode, that they will soon need more than the
+// log. Used by housekeeping only.
+func (n *Node) warn(w *warnings) {
+	all, err := n.replicas()
+	if err != nil {
+		w.given = nil // another leader looks
+		return
 	}
-	note(m)
-}
-
-func (t *traffic) last(id string) (request string) {
-	t.of(id, func(m *memberTraffic) { request = m.request })
-	return request
-}
-
-func (t *traffic) copies(id string) (full, delta uint64) {
-	t.of(id, func(m *memberTraffic) { full, delta = m.full, m.delta })
-	return full, delta
-}
-
-// requestNames are the requests of members that an operator has a word for.
-var requestNames = map[uint8]string{
-	methodPropose: "write", methodProposeTraced: "write", methodDecided: "write", methodReadIndex: "read", methodLeaseIndex: "read", methodProbe: "probe",
-	methodJoin: "join", methodRenew: "renew", methodLineage: "compare",
-}
-
-func (t *traffic) asked(id string, method uint8) {
-	if name, ok := requestNames[method]; ok {
-		t.of(id, func(m *memberTraffic) { m.request = name })
+	if w.given == nil {
+		w.given = map[string]bool{}
+	}
+	for _, r := range all {
+		switch {
+		case r.Log.Distance < 0 && !w.given[r.ID]:
+			n.log.Warn("a learner lacks more than the log holds: it will take a delta, or a full copy",
+				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "status", r.Status)
+		case r.Log.Warning && !w.given[r.ID]:
+			n.log.Warn("a learner will soon lack more than the log keeps, and then take a delta or a full copy",
+				"learner", r.Name, "site", r.Site, "entries", r.Lag.Entries, "used", r.Log.Used, "expected-in", time.Duration(r.Log.ExpiresIn*float64(time.Second)).Round(time.Second))
+		}
+		w.given[r.ID] = r.Log.Warning || w.given[r.ID] && r.Log.Used > farEnough
 	}
 }
-
-// copyTeller counts a copy for its receiver when the store says of which kind it is.
-type copyTeller struct {
-	io.Writer
-	traffic *traffic
-	to      string
-}
-
-// CopyKind is called by the store when a copy begins.
-func (w copyTeller) CopyKind(kind string) {
-	w.traffic.of(w.to, func(m *memberTraffic) {
-		switch kind {
-		case command.CopyFull:
-			m.full++
-		case command.CopyDelta:
-			m.delta++
-		}
-	})
-}
-
-func (t *traffic) prune(gone func(id string) bool) { pruneMap(&t.mu, &t.byID, gone) }

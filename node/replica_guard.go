@@ -1,13 +1,16 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -108,20 +111,6 @@ func (s snapshotSink) Close() error {
 	return s.SnapshotSink.Close()
 }
 
-// applied is told of every entry that the state machine applies.
-func (n *Node) applied(index, term uint64, e *command.Entry, results []command.Result) {
-	n.pendingWrites.Observe(index, term, e, results)
-	n.timers.Observe(term, e, results)
-	n.restoring.observe(index, e, results)
-}
-
-// stateJumped is told when the state came to hold the entries up to index without having applied
-// each.
-func (n *Node) stateJumped(index uint64) {
-	n.pendingWrites.Jumped(index)
-	n.restoring.jumped(index)
-}
-
 // lockState keeps Raft and readers away from the state until unlock is called.
 func (n *Node) lockState() (unlock func()) {
 	n.stateMu.Lock()
@@ -136,3 +125,57 @@ func (n *Node) shareState() (unlock func()) {
 
 // awaitsRepair reports whether the state machine is waiting for a corrupt record to be repaired.
 func (n *Node) awaitsRepair() bool { return n.awaitsMend.Load() }
+
+// View opens the state as it is now. While it differs from the leader's it is
+// not to be read: command.ErrDiverged.
+func (n *Node) View() (command.View, error) {
+	n.stateMu.RLock()
+	defer n.stateMu.RUnlock()
+	if err := n.contentsError(); err != nil {
+		return nil, err
+	}
+	return n.parts.State.View()
+}
+
+// Export calls fn for every record under prefix exactly at revision; 0 is the newest.
+func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
+	if err := n.contentsError(); err != nil {
+		return err
+	}
+	return n.parts.State.Export(ctx, prefix, revision, fn)
+}
+
+// Archive writes an archive of this node's state, at the revision it tells begin.
+// Errors: command.ErrDiverged; those of the store's Archive.
+func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
+	if err := n.contentsError(); err != nil {
+		return err
+	}
+	return n.parts.State.Archive(ctx, begin)
+}
+
+// contentsError is why this node's contents must not be read, nil when they may.
+func (n *Node) contentsError() error {
+	if err := n.fencedOff(); errors.Is(err, command.ErrAhead) {
+		return err
+	}
+	if at := n.Diverged(); at != 0 {
+		return command.ErrDiverged.With("from revision %d on", at)
+	}
+	return nil
+}
+
+// stateLock is a lock like sync.RWMutex. Who waits for it waits for a channel: in virtual
+// time, a goroutine that waits for a mutex would have time stand still.
+type stateLock struct{ shares *semaphore.Weighted }
+
+// An Acquire whose context does not end cannot fail.
+func (l stateLock) Lock() { _ = l.shares.Acquire(context.Background(), math.MaxInt64) }
+
+func (l stateLock) Unlock() { l.shares.Release(math.MaxInt64) }
+
+func (l stateLock) RLock() { _ = l.shares.Acquire(context.Background(), 1) }
+
+func (l stateLock) RUnlock() { l.shares.Release(1) }
+
+func newStateLock() stateLock { return stateLock{semaphore.NewWeighted(math.MaxInt64)} }

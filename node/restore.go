@@ -35,15 +35,6 @@ const (
 	buildLook = time.Second
 )
 
-// Archive writes an archive of this node's state, at the revision it tells begin.
-// Errors: command.ErrDiverged; those of the store's Archive.
-func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	if err := n.contentsError(); err != nil {
-		return err
-	}
-	return n.parts.State.Archive(ctx, begin)
-}
-
 // Restore puts what an archive holds in the place of the cluster's keys and settings, on
 // all nodes, and returns the revision at which it did. Sessions, and the keys they hold,
 // stay as they are, and nobody holds any other key. All of the archive is verified here

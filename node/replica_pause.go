@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -103,25 +102,4 @@ func (n *Node) syncing() (context.Context, error) {
 		return nil, command.ErrPaused
 	}
 	return p.syncCtx, nil
-}
-
-// pingVotersLimit bounds how long the voters are waited for. The leader asks once a second by
-// itself.
-const pingVotersLimit = time.Second
-
-// pingVoters shows the voters that this node is there: one of them leads, or says why it is
-// refused.
-func (n *Node) pingVoters(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(pingVotersLimit, 3))
-	defer cancel()
-	others, _ := n.voters()
-	var all sync.WaitGroup
-	for _, id := range others {
-		all.Go(func() {
-			if err := n.parts.Transport.Announce(ctx, id); err != nil {
-				n.log.Debug("a voter was not told that this node is there", "id", id, "error", err)
-			}
-		})
-	}
-	all.Wait()
 }

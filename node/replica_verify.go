@@ -93,17 +93,6 @@ func (n *Node) Diverged() uint64 {
 	return 0
 }
 
-// contentsError is why this node's contents must not be read, nil when they may.
-func (n *Node) contentsError() error {
-	if err := n.fencedOff(); errors.Is(err, command.ErrAhead) {
-		return err
-	}
-	if at := n.Diverged(); at != 0 {
-		return command.ErrDiverged.With("from revision %d on", at)
-	}
-	return nil
-}
-
 // judge records a member's report, on the leader, and compares its contents.
 func (n *Node) judge(id string, r Report, applied uint64) verdict {
 	v := n.compare(r)
@@ -196,14 +185,6 @@ func (n *Node) judged(r Report, v verdict) {
 	}
 	d.settled.Store(v == differs)
 	n.requestRepair()
-}
-
-// requestRepair makes the healing loop look.
-func (n *Node) requestRepair() {
-	select {
-	case n.repairNeeded <- struct{}{}:
-	default:
-	}
 }
 
 // answerLineage serves methodLineage.

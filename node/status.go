@@ -17,59 +17,6 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// LastContact is the time since a leader was heard; 0 on the leader. When there
-// never was one it is the time since the start, and ok is false.
-func (n *Node) LastContact() (since time.Duration, ok bool) {
-	if n.isLeader() {
-		return 0, true
-	}
-	at := n.raft.LastContact()
-	if at.IsZero() {
-		return time.Since(n.began), false
-	}
-	return time.Since(at), true
-}
-
-// KnowsLeader reports whether a leader is known now.
-func (n *Node) KnowsLeader() bool { return n.leaderID() != "" }
-
-// Learner reports whether the node is meant to serve reads on the spot: a spare is
-// while it does not vote.
-func (n *Node) Learner() bool {
-	if n.cfg.Self.Role != command.RoleSpare {
-		return n.cfg.Self.Role == command.RoleLearner
-	}
-	return !n.isVoter()
-}
-
-// CaughtUp records how this node got level.
-func (n *Node) CaughtUp(c command.CatchUp) { n.catchUp.Store(&c) }
-
-// CatchUp is how this node last got level.
-func (n *Node) CatchUp() command.CatchUp {
-	if c := n.catchUp.Load(); c != nil {
-		return *c
-	}
-	return command.CatchUp{}
-}
-
-func (n *Node) report(staleness time.Duration, known bool) Report {
-	disk := n.Disk()
-	r := Report{LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: n.cfg.LeaderPriority, HistoryFrom: n.parts.State.HistoryFrom()}
-	// The leader knows its own problems, and a report that arrives shows that it can be reached.
-	if p := n.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
-		r.Degraded = p.text
-	}
-	if known {
-		r.StalenessMS = staleness.Milliseconds()
-	}
-	if view, err := n.parts.State.View(); err == nil {
-		r.Revision, r.Applied, r.Lineage = view.Revision(), view.Applied(), view.Lineage()
-		view.Close()
-	}
-	return r
-}
-
 // knownFree is the space left on a disk; 0 while nobody has measured it.
 func knownFree(d command.Disk) uint64 {
 	if d.Free >= math.MaxInt64 {
@@ -325,5 +272,3 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 	})
 	return out, view.MembersRevision(), nil
 }
-
-func (n *Node) startTime() time.Time { return n.began }

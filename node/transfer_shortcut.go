@@ -135,3 +135,25 @@ func (n *Node) shortcut(id string, r Report) (entries, error) {
 	}
 	return entries{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutLife)}, nil
 }
+
+// A new learner gets a copy instead of the whole log when that is far less.
+const (
+	copyShare    = 4 // times the data that the log must take
+	copyLeastLog = 1 << 20
+)
+
+// copyFirst reports whether this node leads and a learner that has nothing is to begin with
+// a copy: the log goes through all of the past before it comes to the present.
+func (n *Node) copyFirst() bool {
+	if !n.isLeader() || n.raft.AppliedIndex() == 0 || !n.parts.State.Backfilled() {
+		return false // else Raft itself may want the entry, to apply it
+	}
+	log := n.parts.Logs.Bytes(0, n.raft.LastIndex())
+	if log < copyLeastLog || log/copyShare <= n.parts.State.DataBytes() {
+		return false
+	}
+	_, members, err := n.clusterTable()
+	return err == nil && slices.ContainsFunc(members, func(m command.Member) bool {
+		return m.Role == command.RoleLearner && n.parts.Transport.Replication(m.ID).Index == 0
+	})
+}

@@ -267,3 +267,18 @@ func (n *Node) judgeJournal(j *command.Journal) error {
 	}
 	return nil
 }
+
+// lateJournals waits for the running journals to have a revision on disk, and returns all that do not.
+// copied is true if at least one has it.
+func (n *Node) lateJournals(revision uint64) (late []string, copied bool) {
+	all, _ := n.listJournals(n.ctx, struct{}{}) // on an error the compaction is not committed either
+	var running []string
+	for _, j := range all {
+		late = append(late, j.Name)
+		if j.SilentSeconds < journalLate.Seconds() {
+			running = append(running, j.Name)
+		}
+	}
+	have := n.AwaitJournals(n.ctx, running, len(running), revision, reclaimJournalWait)
+	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
+}

@@ -101,3 +101,34 @@ func (r *reports) all() map[string]reported {
 }
 
 func (r *reports) prune(gone func(id string) bool) { pruneMap(&r.mu, &r.byID, gone) }
+
+// reportGrace is how long after its last report a member is not called silent:
+// members report twice a second.
+const reportGrace = 700 * time.Millisecond
+
+// reportLife is how long a report says something about a member's disk.
+const reportLife = 5 * time.Second
+
+// recentReport returns a member's report unless it is older than reportLife.
+func (n *Node) recentReport(id string) (reported, bool) {
+	r, ok := n.reports.get(id)
+	return r, ok && n.cfg.Clock.Steady()-r.at < reportLife
+}
+
+// levelEntries is how many entries a member may lack and still be called level.
+const levelEntries = 128
+
+// level reports whether a member said, recently, that it holds nearly all of the log,
+// on a disk that takes more.
+func (n *Node) level(id string) bool {
+	r, ok := n.reports.get(id)
+	return ok && n.cfg.Clock.Steady()-r.at < 2*time.Second && r.lacks() <= levelEntries && !r.Disk.Down()
+}
+
+// lacks is how many entries the member lacked of the leader's log when it reported.
+func (r *reported) lacks() uint64 {
+	if r.LastIndex >= r.leader {
+		return 0
+	}
+	return r.leader - r.LastIndex
+}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"time"
 
-	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
@@ -53,43 +51,4 @@ func (n *Node) backfill() error {
 		}
 	}
 	return err
-}
-
-// nearest lists the other members, those of this site first: the slow line is not between.
-func (n *Node) nearest() []string {
-	ids := n.sources()
-	_, members, err := n.clusterTable()
-	if err != nil {
-		return ids
-	}
-	far := map[string]int{}
-	for _, m := range members {
-		if m.Site != n.cfg.Self.Site {
-			far[m.ID] = 1
-		}
-	}
-	slices.SortStableFunc(ids, func(a, b string) int { return far[a] - far[b] })
-	return ids
-}
-
-// A new learner gets a copy instead of the whole log when that is far less.
-const (
-	copyShare    = 4 // times the data that the log must take
-	copyLeastLog = 1 << 20
-)
-
-// copyFirst reports whether this node leads and a learner that has nothing is to begin with
-// a copy: the log goes through all of the past before it comes to the present.
-func (n *Node) copyFirst() bool {
-	if !n.isLeader() || n.raft.AppliedIndex() == 0 || !n.parts.State.Backfilled() {
-		return false // else Raft itself may want the entry, to apply it
-	}
-	log := n.parts.Logs.Bytes(0, n.raft.LastIndex())
-	if log < copyLeastLog || log/copyShare <= n.parts.State.DataBytes() {
-		return false
-	}
-	_, members, err := n.clusterTable()
-	return err == nil && slices.ContainsFunc(members, func(m command.Member) bool {
-		return m.Role == command.RoleLearner && n.parts.Transport.Replication(m.ID).Index == 0
-	})
 }

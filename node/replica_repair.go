@@ -3,11 +3,7 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -129,61 +125,10 @@ func (n *Node) repairDamage(ctx context.Context, full bool) error {
 	return problem
 }
 
-// unmended reports whether a member that was asked for what is damaged here has answered, and
-// had it no more. err is how that ended.
-func (n *Node) unmended(err error) bool {
-	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(n.parts.State.Damaged()) > 0
-}
-
-// takeMissing takes from a member what this one's request asks for, or everything where the
-// member finds that to be the better answer, and puts it in place while Raft runs.
-func (n *Node) takeMissing(ctx context.Context, from string) error {
-	defer n.holdLog()()
-	n.copying.Lock()
-	defer n.copying.Unlock()
-	c, err := n.takeCopy(ctx, false, n.memberOpener(from))
-	if err != nil || c.Kind != command.CopyFull {
-		return err
+// requestRepair makes the healing loop look.
+func (n *Node) requestRepair() {
+	select {
+	case n.repairNeeded <- struct{}{}:
+	default:
 	}
-	if err := n.yieldLeadership(ctx); err != nil {
-		return err
-	}
-	return n.swapState()
-}
-
-// yieldLeadership hands leadership over, if this node leads and another voter can.
-func (n *Node) yieldLeadership(ctx context.Context) error {
-	if !n.isLeader() {
-		return nil
-	}
-	bounded, cancel := context.WithTimeout(ctx, healHandOver)
-	defer cancel()
-	if err := n.StepDown(bounded); err != nil {
-		return fmt.Errorf("hand leadership over: %w", err)
-	}
-	return nil
-}
-
-// sources lists the other members in the order in which they are asked for
-// contents: the leader, voters, the others.
-func (n *Node) sources() []string {
-	leader := n.leaderID()
-	rank := func(s raft.Server) int {
-		switch {
-		case string(s.ID) == leader:
-			return 0
-		case s.Suffrage == raft.Voter:
-			return 1
-		}
-		return 2
-	}
-	servers := slices.Clone(n.servers())
-	slices.SortStableFunc(servers, func(a, b raft.Server) int { return rank(a) - rank(b) })
-	var ids []string
-	for _, s := range servers {
-		if string(s.ID) != n.id {
-			ids = append(ids, string(s.ID))
-		}
-	}
-	return ids
 }

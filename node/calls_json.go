@@ -1,0 +1,94 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// handler serves one method of the node protocol.
+type handler = func(ctx context.Context, req []byte) ([]byte, error)
+
+// leaderCall is the type of router.atLeader.
+type leaderCall func(ctx context.Context, method uint8, req []byte, do handler) ([]byte, error)
+
+func encode(v any) ([]byte, error) { return json.Marshal(v) }
+
+// mustEncode encodes a request type of this package as JSON, which cannot fail.
+func mustEncode(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+// serve decodes a JSON request for a handler.
+func serve[T any](req []byte, fn func(T) ([]byte, error)) ([]byte, error) {
+	var v T
+	if err := json.Unmarshal(req, &v); err != nil {
+		return nil, fmt.Errorf("decode request: %w", err)
+	}
+	return fn(v)
+}
+
+// answerWith is serve for a handler whose answer is JSON, too.
+func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Context, Q) (A, error)) ([]byte, error) {
+	return serve(req, func(question Q) ([]byte, error) {
+		answer, err := do(ctx, question)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(answer)
+	})
+}
+
+// ask calls an address of Config.Join.
+func ask[T any](ctx context.Context, t Transport, addr string, method uint8, req any) (T, error) {
+	return asked[T](addr, req, func(b []byte) ([]byte, error) {
+		answer, err := t.CallAddr(ctx, addr, method, b)
+		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() != nil { // its text is about writes
+			err = fmt.Errorf("%s did not respond in time: %w", addr, ctx.Err())
+		}
+		return answer, err
+	})
+}
+
+// askMember is ask for a member by its id.
+func askMember[T any](ctx context.Context, t Transport, id string, method uint8, req any) (T, error) {
+	return asked[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
+}
+
+func asked[T any](whom string, req any, call func([]byte) ([]byte, error)) (answer T, err error) {
+	b, err := encode(req)
+	if err != nil {
+		return answer, err
+	}
+	if b, err = call(b); err != nil {
+		return answer, err
+	}
+	if err := json.Unmarshal(b, &answer); err != nil {
+		return answer, fmt.Errorf("decode answer of %s: %w", whom, err)
+	}
+	return answer, nil
+}
+
+// askLeader runs do on the leader, where method leads to it by way of answerWith.
+func askLeader[Q, A any](ctx context.Context, atLeader leaderCall, method uint8, question Q, do func(context.Context, Q) (A, error)) (A, error) {
+	return asked[A]("the leader", question, func(req []byte) ([]byte, error) {
+		return atLeader(ctx, method, req, func(ctx context.Context, req []byte) ([]byte, error) { return answerWith(ctx, req, do) })
+	})
+}
+
+// fanOut calls fn for all items concurrently. The returned channel delivers one result per item, in
+// the order of completion. It is buffered, so the caller may stop receiving early.
+func fanOut[I, R any](items []I, fn func(I) R) <-chan R {
+	results := make(chan R, len(items))
+	for _, item := range items {
+		go func() { results <- fn(item) }()
+	}
+	return results
+}

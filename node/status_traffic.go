@@ -1,0 +1,76 @@
+package node
+
+import (
+	"io"
+	"sync"
+
+	"github.com/holdfast-db/holdfast/command"
+)
+
+// traffic is what members ask of this node and were sent by it, beside Raft.
+type traffic struct {
+	mu   sync.Mutex
+	byID map[string]*memberTraffic // guarded by mu
+}
+
+func (t *traffic) of(id string, note func(*memberTraffic)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := t.byID[id]
+	if m == nil {
+		m = new(memberTraffic)
+		if t.byID == nil {
+			t.byID = map[string]*memberTraffic{}
+		}
+		t.byID[id] = m
+	}
+	note(m)
+}
+
+func (t *traffic) last(id string) (request string) {
+	t.of(id, func(m *memberTraffic) { request = m.request })
+	return request
+}
+
+func (t *traffic) copies(id string) (full, delta uint64) {
+	t.of(id, func(m *memberTraffic) { full, delta = m.full, m.delta })
+	return full, delta
+}
+
+func (t *traffic) asked(id string, method uint8) {
+	if name, ok := requestNames[method]; ok {
+		t.of(id, func(m *memberTraffic) { m.request = name })
+	}
+}
+
+func (t *traffic) prune(gone func(id string) bool) { pruneMap(&t.mu, &t.byID, gone) }
+
+type memberTraffic struct {
+	request     string
+	full, delta uint64
+}
+
+// requestNames are the requests of members that an operator has a word for.
+var requestNames = map[uint8]string{
+	methodPropose: "write", methodProposeTraced: "write", methodDecided: "write", methodReadIndex: "read", methodLeaseIndex: "read", methodProbe: "probe",
+	methodJoin: "join", methodRenew: "renew", methodLineage: "compare",
+}
+
+// copyTeller counts a copy for its receiver when the store says of which kind it is.
+type copyTeller struct {
+	io.Writer
+	traffic *traffic
+	to      string
+}
+
+// CopyKind is called by the store when a copy begins.
+func (w copyTeller) CopyKind(kind string) {
+	w.traffic.of(w.to, func(m *memberTraffic) {
+		switch kind {
+		case command.CopyFull:
+			m.full++
+		case command.CopyDelta:
+			m.delta++
+		}
+	})
+}
