@@ -77,9 +77,9 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 // look for the leader that it has found.
 func (n *Node) onceLeading(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
 	for {
-		changed := n.changes()
+		changed := n.cluster.changes()
 		answer, err := do()
-		if !errors.Is(err, command.ErrNotLeader) || !n.winning() {
+		if !errors.Is(err, command.ErrNotLeader) || !n.cluster.winning() {
 			return answer, err
 		}
 		select {
@@ -101,28 +101,28 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		}
 		return nil, command.ErrWrongCertificate.With("that of %s is a learner's: ask a voter", from.Name)
 	}
-	if err := n.authorizeCall(ctx, from, method, req); err != nil {
+	if err := n.authorizer.authorizeCall(ctx, from, method, req); err != nil {
 		return nil, err
 	}
 	switch method {
 	case methodPropose:
-		return n.answerPropose(ctx, from, req)
+		return n.writes.answerPropose(ctx, from, req)
 	case methodProposeTraced:
-		return n.answerProposeTraced(ctx, from, req)
+		return n.writes.answerProposeTraced(ctx, from, req)
 	case methodTraceEntry:
-		return n.answerTraceEntry(ctx, req)
+		return n.tracer.answerTraceEntry(ctx, req)
 	case methodTerm:
-		return n.answerTerm(), nil
+		return n.reads.answerTerm(), nil
 	case methodReadIndex, methodLeaseIndex:
-		return n.answerIndex(ctx, from.ID, method == methodLeaseIndex)
+		return n.reads.answerIndex(ctx, from.ID, method == methodLeaseIndex)
 	case methodProbe:
-		return serve(req, func(r Report) ([]byte, error) { return n.answerProbe(ctx, from.ID, r) })
+		return serve(req, func(r Report) ([]byte, error) { return n.prober.answerProbe(ctx, from.ID, r) })
 	case methodHello:
-		return serve(req, func(c candidate) ([]byte, error) { return encode(n.hello(c)) })
+		return serve(req, func(c candidate) ([]byte, error) { return encode(n.joiner.hello(c)) })
 	case methodPromise:
-		return serve(req, func(p promise) ([]byte, error) { return nil, n.accept(p) })
+		return serve(req, func(p promise) ([]byte, error) { return nil, n.joiner.accept(p) })
 	case methodJoin:
-		return n.answerJoin(ctx, from, req)
+		return n.roster.answerJoin(ctx, from, req)
 	case methodPing:
 		var q inquiry
 		if len(req) > 0 {
@@ -130,67 +130,69 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 				return nil, err
 			}
 		}
-		return encode(n.answerPing(ctx, q))
+		return encode(n.peers.answerPing(ctx, q))
 	case methodSites:
-		sites, revision, err := n.leaderSites()
+		sites, revision, err := n.reporter.leaderSites()
 		if err != nil {
 			return nil, err
 		}
 		return encode(sitesAnswer{Sites: sites, Revision: revision})
 	case methodFetch:
-		return nil, n.fetchCopy(ctx, from.ID)
+		return nil, n.transfers.fetchCopy(ctx, from.ID)
 	case methodLineage:
-		return n.answerLineage(req)
+		return n.verifier.answerLineage(req)
 	case methodDecided:
-		return n.answerDecided(ctx, req)
+		return n.writes.answerDecided(ctx, req)
 	case methodRenew:
-		return n.answerRenew(ctx, req)
+		return n.sessions.answerRenew(ctx, req)
 	case methodReplicas:
-		return n.answerReplicas(ctx, req)
+		return n.reporter.answerReplicas(ctx, req)
 	case methodLag:
-		return encode(n.lagLog.history())
+		return encode(n.reporter.lagLog.history())
 	case methodWaiters:
-		return encode(n.lockWaiters.list(n.cfg.Clock.Steady()))
+		return encode(n.sessions.lockWaiters.list(n.env.cfg.Clock.Steady()))
 	case methodAllWaiters:
-		return encode(n.gatherWaiters(ctx))
+		return encode(n.sessions.gatherWaiters(ctx))
 	case methodHealth:
-		return n.answerHealth(ctx, req)
+		return n.health.answerHealth(ctx, req)
 	case methodTransfer:
-		return n.answerTransfer(ctx, req)
+		return n.handover.answerTransfer(ctx, req)
 	case methodRemove:
-		return n.answerRemove(ctx, req)
+		return n.roster.answerRemove(ctx, req)
 	case methodAssessLeader:
-		return answerWith(ctx, req, func(_ context.Context, f leaderView) (leaderView, error) { return n.answerAssessLeader(from.ID, f) })
+		return answerWith(ctx, req, func(_ context.Context, f leaderView) (leaderView, error) {
+			return n.detector.answerAssessLeader(from.ID, f)
+		})
 	case methodReserveTerm:
-		return serve(req, func(f leaderView) ([]byte, error) { return n.answerReserveTerm(from.ID, f) })
+		return serve(req, func(f leaderView) ([]byte, error) { return n.detector.answerReserveTerm(from.ID, f) })
 	case methodPromotionStatus:
-		return encode(n.promotionStatus(ctx))
+		return encode(n.promotion.promotionStatus(ctx))
 	case methodPromote:
-		return serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.acceptPromotion(p) })
+		return serve(req, func(p command.Promotion) ([]byte, error) { return nil, n.promotion.acceptPromotion(p) })
 	case methodClaim:
-		return serve(req, func(c claim) ([]byte, error) { return nil, n.answerClaim(c) })
+		return serve(req, func(c claim) ([]byte, error) { return nil, n.promotion.answerClaim(c) })
 	case methodOrigins:
-		return encode(n.origins())
+		return encode(n.promotion.origins())
 	case methodBuild:
-		return n.answerBuild(ctx, req)
+		return n.restorer.answerBuild(ctx, req)
 	case methodStartAnew:
-		return nil, n.answerStartAnew(ctx, from.ID)
+		return nil, n.watchdog.answerStartAnew(ctx, from.ID)
 	case methodClaimDuty:
-		return answerWith(ctx, req, func(_ context.Context, c dutyClaim) (bool, error) { return n.lendDuty(from.ID, c) })
+		return answerWith(ctx, req, func(_ context.Context, c dutyClaim) (bool, error) { return n.tasks.lendDuty(from.ID, c) })
 	case methodAdmission:
-		return n.answerAdmission(ctx, from, req)
+		return n.lockouts.answerAdmission(ctx, from, req)
 	case methodJobs:
-		return n.answerJobs(ctx, req)
+		return n.tasks.answerJobs(ctx, req)
 	case methodDuties:
-		return answerWith(ctx, req, n.listDuties)
+		return answerWith(ctx, req, n.tasks.listDuties)
 	case methodAckJournal:
-		return answerWith(ctx, req, n.takeAck)
+		return answerWith(ctx, req, n.journals.takeAck)
 	case methodAwaitJournals:
-		return answerWith(ctx, req, n.awaitAcks)
+		return answerWith(ctx, req, n.journals.awaitAcks)
 	case methodJournals:
-		return answerWith(ctx, req, n.listJournals)
+		return answerWith(ctx, req, n.journals.listJournals)
 	case methodTail:
-		return answerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.answerTail(t) })
+		return answerWith(ctx, req, func(_ context.Context, t committedTail) (tailPage, error) { return n.localLog.answerTail(t) })
 	default:
 		return nil, fmt.Errorf("method %d is not known to this build", method)
 	}

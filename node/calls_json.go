@@ -47,7 +47,7 @@ func answerWith[Q, A any](ctx context.Context, req []byte, do func(context.Conte
 }
 
 // ask calls an address of Config.Join.
-func ask[T any](ctx context.Context, t Transport, addr string, method uint8, req any) (T, error) {
+func ask[T any](ctx context.Context, t Caller, addr string, method uint8, req any) (T, error) {
 	return asked[T](addr, req, func(b []byte) ([]byte, error) {
 		answer, err := t.CallAddr(ctx, addr, method, b)
 		if errors.Is(err, command.ErrOutcomeUnknown) && ctx.Err() != nil { // its text is about writes
@@ -58,7 +58,7 @@ func ask[T any](ctx context.Context, t Transport, addr string, method uint8, req
 }
 
 // askMember is ask for a member by its id.
-func askMember[T any](ctx context.Context, t Transport, id string, method uint8, req any) (T, error) {
+func askMember[T any](ctx context.Context, t Caller, id string, method uint8, req any) (T, error) {
 	return asked[T](id, req, func(b []byte) ([]byte, error) { return t.Call(ctx, id, method, b) })
 }
 

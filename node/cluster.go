@@ -3,34 +3,71 @@ package node
 import (
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/wake"
 )
 
+// raftState is the part of hashicorp/raft that only reports.
+type raftState interface {
+	// running reports whether Raft has been started. The other methods may be called only then.
+	running() bool
+	State() raft.RaftState
+	CurrentTerm() uint64
+	LastIndex() uint64
+	CommitIndex() uint64
+	AppliedIndex() uint64
+	LastContact() time.Time
+	LeaderWithID() (raft.ServerAddress, raft.ServerID)
+	GetConfiguration() raft.ConfigurationFuture
+	Stats() map[string]string
+}
+
+// clusterView is this node's local knowledge of the cluster: the members, the voters, the leader
+// and the links. It never contacts another node.
+type clusterView struct {
+	*env
+	raftState
+	state     StateReader
+	fsm       FSM
+	transport LinkMonitor
+
+	began time.Time
+	// changed wakes those who wait for a leader.
+	changed       wake.Signal
+	homeRoundTrip atomic.Int64              // nanoseconds, see RoundTrip
+	lastLeader    atomic.Pointer[following] // see rememberedLeader
+	// leaderHint is the leader according to other voters, while this node's disk is down and its
+	// own Raft instance cannot know.
+	leaderHint atomic.Pointer[following]
+	time       atomic.Pointer[clusterTime] // nil while not leading
+}
+
 // isLeader reports whether Raft is in the leader state. See leads for a stricter check.
-func (n *Node) isLeader() bool { return n.raft.State() == raft.Leader }
+func (cv *clusterView) isLeader() bool { return cv.State() == raft.Leader }
 
 // leads reports whether this node leads in term and has applied the term's
 // first command, so that its state holds all that earlier leaders committed.
-func (n *Node) leads(term uint64) bool {
-	return term != 0 && n.isLeader() && n.raft.CurrentTerm() == term && n.parts.FSM.Term() == term
+func (cv *clusterView) leads(term uint64) bool {
+	return term != 0 && cv.isLeader() && cv.CurrentTerm() == term && cv.fsm.Term() == term
 }
 
 // winning reports whether this node was elected and has not applied its term's
 // first command yet.
-func (n *Node) winning() bool {
-	return n.isLeader() && n.parts.FSM.Term() != n.raft.CurrentTerm()
+func (cv *clusterView) winning() bool {
+	return cv.isLeader() && cv.fsm.Term() != cv.CurrentTerm()
 }
 
 // servers returns the latest Raft configuration, which may not be committed yet.
-func (n *Node) servers() []raft.Server { return n.raft.GetConfiguration().Configuration().Servers }
+func (cv *clusterView) servers() []raft.Server { return cv.GetConfiguration().Configuration().Servers }
 
 // server finds a member in the latest Raft configuration.
-func (n *Node) server(id string) (raft.Server, bool) {
-	for _, s := range n.servers() {
+func (cv *clusterView) server(id string) (raft.Server, bool) {
+	for _, s := range cv.servers() {
 		if string(s.ID) == id {
 			return s, true
 		}
@@ -38,22 +75,22 @@ func (n *Node) server(id string) (raft.Server, bool) {
 	return raft.Server{}, false
 }
 
-// IsVoter reports whether a member is a voter in the latest Raft configuration.
-func (n *Node) IsVoter(id string) bool {
-	s, ok := n.server(id)
+// IsVoter implements [Node.IsVoter].
+func (cv *clusterView) IsVoter(id string) bool {
+	s, ok := cv.server(id)
 	return ok && s.Suffrage == raft.Voter
 }
 
 // isVoter reports whether this node is a voter in its latest configuration.
-func (n *Node) isVoter() bool { return n.IsVoter(n.id) }
+func (cv *clusterView) isVoter() bool { return cv.IsVoter(cv.id) }
 
 // voters lists the other voters of the latest configuration, and 1 when this
 // node is one, else 0.
-func (n *Node) voters() (others []string, self int) {
-	for _, s := range n.servers() {
+func (cv *clusterView) voters() (others []string, self int) {
+	for _, s := range cv.servers() {
 		switch {
 		case s.Suffrage != raft.Voter:
-		case string(s.ID) == n.id:
+		case string(s.ID) == cv.id:
 			self = 1
 		default:
 			others = append(others, string(s.ID))
@@ -63,26 +100,25 @@ func (n *Node) voters() (others []string, self int) {
 }
 
 // allVoters returns the voters of the latest configuration. If this node is one, it comes last.
-func (n *Node) allVoters() []string {
-	voters, self := n.voters()
+func (cv *clusterView) allVoters() []string {
+	voters, self := cv.voters()
 	if self == 1 {
-		voters = append(voters, n.id)
+		voters = append(voters, cv.id)
 	}
 	return voters
 }
 
-// Learner reports whether the node is meant to serve reads on the spot: a spare is
-// while it does not vote.
-func (n *Node) Learner() bool {
-	if n.cfg.Self.Role != command.RoleSpare {
-		return n.cfg.Self.Role == command.RoleLearner
+// Learner implements [Node.Learner].
+func (cv *clusterView) Learner() bool {
+	if cv.cfg.Self.Role != command.RoleSpare {
+		return cv.cfg.Self.Role == command.RoleLearner
 	}
-	return !n.isVoter()
+	return !cv.isVoter()
 }
 
 // clusterTable is the cluster and its members as this node has them applied.
-func (n *Node) clusterTable() (command.Cluster, []command.Member, error) {
-	view, err := n.parts.State.View()
+func (cv *clusterView) clusterTable() (command.Cluster, []command.Member, error) {
+	view, err := cv.state.View()
 	if err != nil {
 		return command.Cluster{}, nil, err
 	}
@@ -91,8 +127,8 @@ func (n *Node) clusterTable() (command.Cluster, []command.Member, error) {
 	return view.Cluster(), members, err
 }
 
-func (n *Node) member(id string) (command.Member, bool) {
-	members := n.parts.State.Members()
+func (cv *clusterView) member(id string) (command.Member, bool) {
+	members := cv.state.Members()
 	if i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id }); i >= 0 {
 		return members[i], true
 	}
@@ -100,19 +136,19 @@ func (n *Node) member(id string) (command.Member, bool) {
 }
 
 // nameOf returns the name of a member, or its id if the name is not known.
-func (n *Node) nameOf(id string) string {
-	if id == n.id {
-		return n.cfg.Self.Name
+func (cv *clusterView) nameOf(id string) string {
+	if id == cv.id {
+		return cv.cfg.Self.Name
 	}
-	if m, ok := n.member(id); ok {
+	if m, ok := cv.member(id); ok {
 		return m.Name
 	}
 	return id
 }
 
 // barred reports whether a member was removed for good.
-func (n *Node) barred(id string) (bool, error) {
-	view, err := n.parts.State.View()
+func (cv *clusterView) barred(id string) (bool, error) {
+	view, err := cv.state.View()
 	if err != nil {
 		return false, err
 	}
@@ -122,8 +158,8 @@ func (n *Node) barred(id string) (bool, error) {
 
 // sources lists the other members in the order in which they are asked for
 // contents: the leader, voters, the others.
-func (n *Node) sources() []string {
-	leader := n.leaderID()
+func (cv *clusterView) sources() []string {
+	leader := cv.leaderID()
 	rank := func(s raft.Server) int {
 		switch {
 		case string(s.ID) == leader:
@@ -133,11 +169,11 @@ func (n *Node) sources() []string {
 		}
 		return 2
 	}
-	servers := slices.Clone(n.servers())
+	servers := slices.Clone(cv.servers())
 	slices.SortStableFunc(servers, func(a, b raft.Server) int { return rank(a) - rank(b) })
 	var ids []string
 	for _, s := range servers {
-		if string(s.ID) != n.id {
+		if string(s.ID) != cv.id {
 			ids = append(ids, string(s.ID))
 		}
 	}
@@ -145,15 +181,15 @@ func (n *Node) sources() []string {
 }
 
 // nearest lists the other members, those of this site first: the slow line is not between.
-func (n *Node) nearest() []string {
-	ids := n.sources()
-	_, members, err := n.clusterTable()
+func (cv *clusterView) nearest() []string {
+	ids := cv.sources()
+	_, members, err := cv.clusterTable()
 	if err != nil {
 		return ids
 	}
 	far := map[string]int{}
 	for _, m := range members {
-		if m.Site != n.cfg.Self.Site {
+		if m.Site != cv.cfg.Self.Site {
 			far[m.ID] = 1
 		}
 	}
@@ -162,23 +198,23 @@ func (n *Node) nearest() []string {
 }
 
 // lastIndex is the last entry of the log, 0 before Raft has started.
-func (n *Node) lastIndex() uint64 {
-	if !n.running() {
+func (cv *clusterView) lastIndex() uint64 {
+	if !cv.running() {
 		return 0
 	}
-	return n.raft.LastIndex()
+	return cv.LastIndex()
 }
 
-func (n *Node) lastTerm() uint64 {
-	term, _ := n.lastEntry()
+func (cv *clusterView) lastTerm() uint64 {
+	term, _ := cv.lastEntry()
 	return term
 }
 
 // lastEntry is the term and index of the last entry Raft has, in the log or in the
 // snapshot: what it compares when it grants a vote. Raft tells both in its statistics
 // only.
-func (n *Node) lastEntry() (term, index uint64) {
-	stats := n.raft.Stats()
+func (cv *clusterView) lastEntry() (term, index uint64) {
+	stats := cv.Stats()
 	number := func(key string) uint64 {
 		v, _ := strconv.ParseUint(stats[key], 10, 64) // 0 if it is missing
 		return v
@@ -190,4 +226,4 @@ func (n *Node) lastEntry() (term, index uint64) {
 	}
 }
 
-func (n *Node) startTime() time.Time { return n.began }
+func (cv *clusterView) startTime() time.Time { return cv.began }

@@ -10,34 +10,34 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
-// RoundTrip returns the measured round trip from this node to the home site. It is 0 at home.
-func (n *Node) RoundTrip() time.Duration { return time.Duration(n.homeRoundTrip.Load()) }
+// RoundTrip implements [Node.RoundTrip].
+func (cv *clusterView) RoundTrip() time.Duration { return time.Duration(cv.homeRoundTrip.Load()) }
 
 // remoteTimeout extends a timeout that suits the home site by the given number of round trips to it.
-func (n *Node) remoteTimeout(base time.Duration, trips int) time.Duration {
-	return base + time.Duration(trips)*n.RoundTrip()
+func (cv *clusterView) remoteTimeout(base time.Duration, trips int) time.Duration {
+	return base + time.Duration(trips)*cv.RoundTrip()
 }
 
 // anySiteTimeout extends a timeout so that a request can reach any other site, also over a new
 // connection. That takes a round trip each for TCP, TLS, the introduction and the request.
-func anySiteTimeout(t Transport, base time.Duration) time.Duration { return base + 4*t.RoundTrip("") }
+func anySiteTimeout(t Caller, base time.Duration) time.Duration { return base + 4*t.RoundTrip("") }
 
 // slowStartTrips returns about how many more round trips TCP needs to send so many bytes over a
 // connection that was idle.
 func slowStartTrips(bytes int) int { return bits.Len(uint(bytes / (14 << 10))) }
 
 // setRoundTrip records the measured round trip to the home site.
-func (n *Node) setRoundTrip(d time.Duration) { n.homeRoundTrip.Store(int64(d)) }
+func (cv *clusterView) setRoundTrip(d time.Duration) { cv.homeRoundTrip.Store(int64(d)) }
 
 // links returns what this node knows about links now.
-func (n *Node) links() linkmap.Map {
-	return linkmap.Map{Voters: n.allVoters(), Probes: n.parts.Transport.LinkProbes()}
+func (cv *clusterView) links() linkmap.Map {
+	return linkmap.Map{Voters: cv.allVoters(), Probes: cv.transport.LinkProbes()}
 }
 
 // describeLinks returns the faults in words, one for each direction of a link.
-func (n *Node) describeLinks(faults []peerproto.LinkProbe) (links []command.FaultyLink) {
+func (cv *clusterView) describeLinks(faults []peerproto.LinkProbe) (links []command.FaultyLink) {
 	for _, p := range faults {
-		l := p.Describe(n.nameOf)
+		l := p.Describe(cv.nameOf)
 		if !slices.ContainsFunc(links, func(o command.FaultyLink) bool { return o.From == l.From && o.To == l.To }) {
 			links = append(links, l)
 		}

@@ -25,8 +25,11 @@ func (l logFrom) Bounds() (first, last uint64, err error) { return l.first, 100,
 
 func TestSwapState_RefusesACopyThatTheLogNoLongerContinues(t *testing.T) {
 	for first, want := range map[uint64]error{51: errSwapped, 52: command.ErrNotReady} {
-		n := &Node{parts: Parts{State: stagedState{}, Logs: logFrom{first: first}}, stateMu: newStateLock()}
-		if err := n.swapState(); !errors.Is(err, want) {
+		tr := stateTransfer{
+			state: stagedState{}, logs: logFrom{first: first},
+			guard: &stateGuard{stateMu: newStateLock()}, logKeeper: &logKeeper{},
+		}
+		if err := tr.swapState(); !errors.Is(err, want) {
 			t.Errorf("with a log from entry %d: %v, want %v", first, err, want)
 		}
 	}

@@ -9,8 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -56,8 +54,8 @@ func (virtualClock) Wall() time.Time         { return time.Now() }
 func takeFrom(t *testing.T, s *brokenState, open opener, check func(c command.CatchUp, err error)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		n := &Node{parts: Parts{State: s}, cfg: Config{Clock: virtualClock{time.Now()}}, log: hclog.NewNullLogger()}
-		c, err := n.takeCopy(t.Context(), false, open)
+		tr := stateTransfer{env: testEnv(Config{}), state: s}
+		c, err := tr.takeCopy(t.Context(), false, open)
 		check(c, err)
 	})
 }

@@ -24,8 +24,26 @@ import (
 // Nothing of this is for good. When the call ends Raft finds that it is deposed and
 // goes on as a follower.
 
-// diskWatch is what the watch of the disk has found.
+// diskWatch watches this node's disk, and moves leadership away when it hangs, fails or fills up.
 type diskWatch struct {
+	*env
+	state     StateReader
+	transport Caller
+	device    Disk
+	failed    <-chan error
+	group     *groupcommit.Group
+	cluster   *clusterView
+	reports   *reports
+	raft      interface{ shutdownRaft() error }
+	gate      interface{ hasResultOf(onceKey string) bool }
+	handover  interface {
+		sendTimeoutNow(id string) error
+		transferCandidates() []string
+		transferLeadership(ctx context.Context, to string) error
+	}
+
+	diskFailure atomic.Bool // the disk is what failed
+
 	now atomic.Pointer[command.Disk]
 	// unfit is why this node must not lead because of its disk, nil while it may.
 	unfit atomic.Pointer[error]
@@ -71,38 +89,37 @@ const (
 	transferPatience = 2 * time.Second
 )
 
-// Disk is how the node's disk does.
-func (n *Node) Disk() command.Disk {
+// Disk implements [Node.Disk].
+func (dm *diskWatch) Disk() command.Disk {
 	d := command.Disk{State: command.DiskOK}
-	if n.parts.Disk != nil {
-		d = n.parts.Disk.Look()
+	if dm.device != nil {
+		d = dm.device.Look()
 	}
 	switch {
-	case n.Failure() != nil && n.diskFailure.Load():
+	case dm.Failure() != nil && dm.diskFailure.Load():
 		d.State = command.DiskFailed
-	case d.State == command.DiskOK && n.disk.unsteady.Load():
+	case d.State == command.DiskOK && dm.unsteady.Load():
 		d.State = command.DiskUnsteady
 	}
 	return d
 }
 
-// Muted reports whether this node must not be heard as a leader: its Raft believes
-// that it leads, and cannot do anything about it.
-func (n *Node) Muted() bool { return n.disk.mute.Load() }
+// Muted implements [Node.Muted].
+func (dm *diskWatch) Muted() bool { return dm.mute.Load() }
 
 // watchDisk looks at the disk until the node stops.
-func (n *Node) watchDisk() {
+func (dm *diskWatch) watchDisk() {
 	var w diskHistory
-	retry.Every(n.ctx, diskPeriod, func() { n.judgeDisk(&w, n.Disk(), time.Now()) })
+	retry.Every(dm.ctx, diskPeriod, func() { dm.judgeDisk(&w, dm.Disk(), time.Now()) })
 }
 
 // awaitDiskFailure handles the errors of the storage layer until the node stops.
-func (n *Node) awaitDiskFailure() {
+func (dm *diskWatch) awaitDiskFailure() {
 	for {
 		select {
-		case err := <-n.parts.Failed:
-			n.diskFailed(err)
-		case <-n.ctx.Done():
+		case err := <-dm.failed:
+			dm.diskFailed(err)
+		case <-dm.ctx.Done():
 			return
 		}
 	}
@@ -120,66 +137,66 @@ type diskHistory struct {
 }
 
 // judgeDisk draws the consequences of how the disk does.
-func (n *Node) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
-	if n.isLeader() {
-		n.disk.led.Store(&leading{n.raft.CurrentTerm(), now})
-		n.disk.lastQuorumFull.Store(n.quorumIsFull())
-		n.disk.lastQuorumFree.Store(n.quorumFree(d))
+func (dm *diskWatch) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
+	if dm.cluster.isLeader() {
+		dm.led.Store(&leading{dm.cluster.CurrentTerm(), now})
+		dm.lastQuorumFull.Store(dm.quorumIsFull())
+		dm.lastQuorumFree.Store(dm.quorumFree(d))
 	} else {
-		n.disk.lastQuorumFull.Store(false)
-		n.disk.lastQuorumFree.Store(d.Free)
+		dm.lastQuorumFull.Store(false)
+		dm.lastQuorumFree.Store(d.Free)
 	}
-	before := n.disk.now.Swap(&d)
+	before := dm.now.Swap(&d)
 	if before == nil || before.State != d.State {
-		n.notify()
+		dm.cluster.notify()
 	}
 	stalled := d.State == command.DiskStalled
 	switch {
 	case stalled && !w.stalled:
-		n.diskHangs(w, d, now)
+		dm.diskHangs(w, d, now)
 	case !stalled && w.stalled:
-		n.diskRecovered(w, now)
+		dm.diskRecovered(w, now)
 	}
 	w.stalled = stalled
 	if d.State.Down() {
-		n.muteLeader()
+		dm.muteLeader()
 		// Whoever hears that this node is unfit holds an election, so the voter chosen here
 		// is told before.
-		if term := n.raft.CurrentTerm(); n.isLeader() && w.passed != term {
+		if term := dm.cluster.CurrentTerm(); dm.cluster.isLeader() && w.passed != term {
 			w.passed = term
-			n.forceTransfer()
+			dm.forceTransfer()
 		}
-		if n.disk.unfit.Load() == nil {
+		if dm.unfit.Load() == nil {
 			why := error(command.ErrNotLeader.With("its disk is %s: to %s takes %v by now", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
-			n.disk.unfit.Store(&why)
+			dm.unfit.Store(&why)
 		}
 		if now.Sub(w.sought) > seekPeriod {
 			w.sought = now
-			n.loop(n.findLeader)
+			dm.loop(dm.findLeader)
 		}
 		return
 	}
-	n.disk.mute.Store(false)
-	n.setLeaderHint(nil)
-	n.disk.unfit.Store(nil)
-	n.disk.unsteady.Store(now.Before(w.until))
+	dm.mute.Store(false)
+	dm.cluster.setLeaderHint(nil)
+	dm.unfit.Store(nil)
+	dm.unsteady.Store(now.Before(w.until))
 	rest := transferPause
 	if d.State == command.DiskFull {
 		rest = fullPause
 	}
-	if n.isLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
-		if to := n.betterDiskVoter(d); to != "" {
+	if dm.cluster.isLeader() && now.Sub(w.tried) > rest && !d.State.Well() {
+		if to := dm.betterDiskVoter(d); to != "" {
 			w.tried = now
-			n.transferForDisk(to, d)
+			dm.transferForDisk(to, d)
 		}
 	}
 }
 
 // diskHangs is what follows when a call hangs.
-func (n *Node) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
+func (dm *diskWatch) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
 	w.setProbation(now)
-	n.log.Error("the disk hangs", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
-	n.group.RefusePending()
+	dm.log.Error("the disk hangs", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
+	dm.group.RefusePending()
 }
 
 // setProbation sets how long the disk must have answered, after it hung at a moment, before
@@ -193,53 +210,53 @@ func (w *diskHistory) setProbation(now time.Time) {
 }
 
 // diskRecovered is what follows when the call that hung has ended.
-func (n *Node) diskRecovered(w *diskHistory, now time.Time) {
-	n.disk.unsteady.Store(true)
+func (dm *diskWatch) diskRecovered(w *diskHistory, now time.Time) {
+	dm.unsteady.Store(true)
 	w.until = now.Add(w.probation)
-	n.log.Warn("the disk answers again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "well again in", w.probation)
-	n.notify()
+	dm.log.Warn("the disk answers again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "well again in", w.probation)
+	dm.cluster.notify()
 }
 
 // muteLeader keeps this node from being heard as a leader while its disk is down,
 // unless no other voter is better off: then it is no worse a leader than they are.
-func (n *Node) muteLeader() {
-	n.disk.mute.Store(n.isLeader() && n.replaceable())
+func (dm *diskWatch) muteLeader() {
+	dm.mute.Store(dm.cluster.isLeader() && dm.replaceable())
 }
 
 // replaceable reports whether there is another voter that is not known to be unable
 // to lead.
-func (n *Node) replaceable() bool {
-	others, _ := n.voters()
+func (dm *diskWatch) replaceable() bool {
+	others, _ := dm.cluster.voters()
 	return slices.ContainsFunc(others, func(id string) bool {
-		r, ok := n.reports.get(id)
+		r, ok := dm.reports.get(id)
 		return !ok || !r.Disk.Down()
 	})
 }
 
 // forceTransfer makes another voter stand for election at once, without this node's Raft,
 // which cannot do it any more, if this node leads. It returns when a voter was told.
-func (n *Node) forceTransfer() {
-	led := n.disk.led.Load()
+func (dm *diskWatch) forceTransfer() {
+	led := dm.led.Load()
 	// Raft gives leadership up by itself when an append fails.
-	if led == nil || time.Since(led.at) > ledMemory || n.raft.CurrentTerm() != led.term || !n.replaceable() {
+	if led == nil || time.Since(led.at) > ledMemory || dm.cluster.CurrentTerm() != led.term || !dm.replaceable() {
 		return
 	}
-	n.disk.mute.Store(true)
-	others := n.transferCandidates()
+	dm.mute.Store(true)
+	others := dm.handover.transferCandidates()
 	told := make(chan struct{})
-	n.loop(func() {
+	dm.loop(func() {
 		for i, id := range others {
-			err := n.sendTimeoutNow(id)
+			err := dm.handover.sendTimeoutNow(id)
 			if i == 0 {
 				close(told)
 			}
 			if err != nil {
-				n.log.Warn("another voter does not take over", "id", id, "error", err)
+				dm.log.Warn("another voter does not take over", "id", id, "error", err)
 				continue
 			}
-			n.log.Warn("leadership is passed on", "to", id)
+			dm.log.Warn("leadership is passed on", "to", id)
 			for began := time.Now(); time.Since(began) < standPatience; {
-				if n.findLeader(); n.hasLeaderHint() || pause(n.ctx) != nil {
+				if dm.findLeader(); dm.cluster.hasLeaderHint() || pause(dm.ctx) != nil {
 					return
 				}
 			}
@@ -258,36 +275,36 @@ func (n *Node) forceTransfer() {
 const seekPeriod = 250 * time.Millisecond
 
 // findLeader asks the other voters who leads.
-func (n *Node) findLeader() {
-	others, _ := n.voters()
-	ctx, cancel := context.WithTimeout(n.ctx, seekPeriod)
+func (dm *diskWatch) findLeader() {
+	others, _ := dm.cluster.voters()
+	ctx, cancel := context.WithTimeout(dm.ctx, seekPeriod)
 	defer cancel()
 	answers := fanOut(others, func(id string) (p pong) {
-		if b, err := n.parts.Transport.Call(ctx, id, methodPing, nil); err == nil {
+		if b, err := dm.transport.Call(ctx, id, methodPing, nil); err == nil {
 			_ = json.Unmarshal(b, &p) // an unreadable response names no leader
 		}
 		return p
 	})
 	var found following
 	for range others {
-		if p := <-answers; p.Leader != "" && p.Leader != n.id && p.Term > found.term {
+		if p := <-answers; p.Leader != "" && p.Leader != dm.id && p.Term > found.term {
 			found = following{p.Leader, p.Term}
 		}
 	}
-	if n.raft.CurrentTerm() > found.term || !n.Disk().State.Down() {
+	if dm.cluster.CurrentTerm() > found.term || !dm.Disk().State.Down() {
 		return // what this node's own Raft knows is newer, or it can be asked again
 	}
-	n.setLeaderHint(&found)
+	dm.cluster.setLeaderHint(&found)
 }
 
 // betterDiskVoter is a voter that should lead in place of this node, whose disk is d: one that
 // is level and said so just now, with a disk that is clearly better. It is empty when
 // there is none.
-func (n *Node) betterDiskVoter(d command.Disk) string {
-	for _, id := range n.transferCandidates() {
-		r, ok := n.reports.get(id)
+func (dm *diskWatch) betterDiskVoter(d command.Disk) string {
+	for _, id := range dm.handover.transferCandidates() {
+		r, ok := dm.reports.get(id)
 		// Writes are held while the target catches up. Only a full disk is worth that.
-		if !ok || !n.level(id) || r.trails && d.State != command.DiskFull {
+		if !ok || !dm.reports.level(id) || r.trails && d.State != command.DiskFull {
 			continue
 		}
 		latency := time.Duration(r.DiskLatencyMS) * time.Millisecond
@@ -311,80 +328,80 @@ func (n *Node) betterDiskVoter(d command.Disk) string {
 
 // anyBetterDisk reports whether another voter is to lead since it has the space that this leader
 // lacks, whose disk is d. A new leader has not heard from everyone yet, and waits for that.
-func (n *Node) anyBetterDisk(d command.Disk) bool {
-	if n.betterDiskVoter(d) != "" {
+func (dm *diskWatch) anyBetterDisk(d command.Disk) bool {
+	if dm.betterDiskVoter(d) != "" {
 		return true
 	}
-	leads := n.tenure()
-	if leads != nil && n.cfg.Clock.Steady()-leads.since > reportGrace {
+	leads := dm.cluster.tenure()
+	if leads != nil && dm.cfg.Clock.Steady()-leads.since > reportGrace {
 		return false
 	}
-	others, _ := n.voters()
+	others, _ := dm.cluster.voters()
 	return slices.ContainsFunc(others, func(id string) bool {
-		_, heard := n.reports.get(id)
+		_, heard := dm.reports.get(id)
 		return !heard
 	})
 }
 
 // transferForDisk hands leadership to a voter whose disk is better.
-func (n *Node) transferForDisk(to string, d command.Disk) {
-	if !n.disk.handing.CompareAndSwap(false, true) {
+func (dm *diskWatch) transferForDisk(to string, d command.Disk) {
+	if !dm.handing.CompareAndSwap(false, true) {
 		return
 	}
-	n.log.Warn("leadership goes to a voter whose disk is better", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
-	n.loop(func() {
-		defer n.disk.handing.Store(false)
-		ctx, cancel := context.WithTimeout(n.ctx, transferPatience)
+	dm.log.Warn("leadership goes to a voter whose disk is better", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
+	dm.loop(func() {
+		defer dm.handing.Store(false)
+		ctx, cancel := context.WithTimeout(dm.ctx, transferPatience)
 		defer cancel()
-		if err := n.transferLeadership(ctx, to); err != nil {
-			n.log.Warn("leadership was not handed over", "to", to, "error", err)
+		if err := dm.handover.transferLeadership(ctx, to); err != nil {
+			dm.log.Warn("leadership was not handed over", "to", to, "error", err)
 		}
 	})
 }
 
 // diskRefuses says why this leader's disk keeps it from proposing a write, nil when
 // it does not.
-func (n *Node) diskRefuses(w groupcommit.Write) error {
-	if n.parts.Disk == nil {
+func (dm *diskWatch) diskRefuses(w groupcommit.Write) error {
+	if dm.device == nil {
 		return nil
 	}
-	switch d := n.parts.Disk.Look(); {
+	switch d := dm.device.Look(); {
 	case d.State.Down():
 		return command.ErrNotLeader.With("its disk is %s", d.State)
-	case !w.Adds || d.State != command.DiskFull && !n.disk.lastQuorumFull.Load() || n.hasResultOf(w.Once):
+	case !w.Adds || d.State != command.DiskFull && !dm.lastQuorumFull.Load() || dm.gate.hasResultOf(w.Once):
 		return nil
 	case d.State != command.DiskFull:
 		return command.ErrDiskFull.With("too few voters have more free space than the %d MiB kept for votes, deletes and the state (--disk-reserve)", d.Reserve>>20)
-	case n.disk.handing.Load(), n.anyBetterDisk(d):
+	case dm.handing.Load(), dm.anyBetterDisk(d):
 		return command.ErrNotLeader.With("its disk is full")
 	default:
 		return command.ErrDiskFull.With("%s has %d MiB left, and keeps %d MiB for votes, deletes and the state (--disk-reserve); puts resume at %d to %d MiB",
-			n.cfg.Self.Name, d.Free>>20, d.Reserve>>20, d.Reserve*9/8>>20, d.Reserve*11/8>>20)
+			dm.cfg.Self.Name, d.Free>>20, d.Reserve>>20, d.Reserve*9/8>>20, d.Reserve*11/8>>20)
 	}
 }
 
 // diskFailed ends this node's part in Raft because its disk failed. Stale reads go on.
-func (n *Node) diskFailed(err error) {
-	n.diskFailure.Store(true)
-	n.Fail(err, false)
-	n.group.RefusePending()
-	n.forceTransfer()
-	if err := n.shutdownRaft(); err != nil {
-		n.log.Warn("Raft has not ended", "error", err)
+func (dm *diskWatch) diskFailed(err error) {
+	dm.diskFailure.Store(true)
+	dm.Fail(err, false)
+	dm.group.RefusePending()
+	dm.forceTransfer()
+	if err := dm.raft.shutdownRaft(); err != nil {
+		dm.log.Warn("Raft has not ended", "error", err)
 	}
 }
 
 // raftStuck reports why Raft cannot be waited for: its disk hangs.
-func (n *Node) raftStuck() error {
-	if d := n.Disk(); d.State.Down() && d.Stalled > time.Second {
+func (dm *diskWatch) raftStuck() error {
+	if d := dm.Disk(); d.State.Down() && d.Stalled > time.Second {
 		return fmt.Errorf("its disk hangs: to %s takes %v by now", d.Call, d.Stalled.Round(time.Millisecond))
 	}
 	return nil
 }
 
 // diskProblem returns why this node must not lead because of its disk, or nil.
-func (n *Node) diskProblem() error {
-	if why := n.disk.unfit.Load(); why != nil {
+func (dm *diskWatch) diskProblem() error {
+	if why := dm.unfit.Load(); why != nil {
 		return *why
 	}
 	return nil
@@ -399,12 +416,12 @@ const (
 
 // probeDisk says how the disk does, after a write to it: one that nobody has written to since
 // it failed still seems well.
-func (n *Node) probeDisk() command.DiskState {
-	if n.parts.Disk == nil || n.Disk().State.Down() {
-		return n.Disk().State
+func (dm *diskWatch) probeDisk() command.DiskState {
+	if dm.device == nil || dm.Disk().State.Down() {
+		return dm.Disk().State
 	}
 	done := make(chan error, 1)
-	go func() { done <- n.parts.Disk.Probe() }() // ends with the disk's answer
+	go func() { done <- dm.device.Probe() }() // ends with the disk's answer
 	select {
 	case err := <-done:
 		switch {

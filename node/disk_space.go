@@ -12,14 +12,14 @@ import (
 
 // quorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
 // data would use up that voter's reserve, and then not even a delete could be committed.
-func (n *Node) quorumIsFull() bool {
-	others, self := n.voters()
-	full, roomy, leads := 0, self, n.tenure()
+func (dm *diskWatch) quorumIsFull() bool {
+	others, self := dm.cluster.voters()
+	full, roomy, leads := 0, self, dm.cluster.tenure()
 	for _, id := range others {
-		switch r, ok := n.recentReport(id); {
+		switch r, ok := dm.reports.recentReport(id); {
 		case ok && r.Disk == command.DiskFull:
 			full++
-		case ok && !r.Disk.Down(), !ok && (leads == nil || n.cfg.Clock.Steady()-leads.since < reportLife):
+		case ok && !r.Disk.Down(), !ok && (leads == nil || dm.cfg.Clock.Steady()-leads.since < reportLife):
 			roomy++ // a new leader has not heard from every voter yet
 		}
 	}
@@ -27,15 +27,15 @@ func (n *Node) quorumIsFull() bool {
 }
 
 // quorumFree is the number of bytes that are free on this leader's disk d and on a majority of the voters.
-func (n *Node) quorumFree(d command.Disk) uint64 {
-	others, self := n.voters()
+func (dm *diskWatch) quorumFree(d command.Disk) uint64 {
+	others, self := dm.cluster.voters()
 	needed := (len(others)+self)/2 + 1 - self
 	if needed <= 0 || needed > len(others) {
 		return d.Free
 	}
 	var free []uint64
 	for _, id := range others {
-		if r, ok := n.recentReport(id); ok && (r.FreeMiB > 0 || r.Disk == command.DiskFull) {
+		if r, ok := dm.reports.recentReport(id); ok && (r.FreeMiB > 0 || r.Disk == command.DiskFull) {
 			free = append(free, r.FreeMiB<<20)
 		} else {
 			free = append(free, math.MaxUint64)
@@ -52,10 +52,10 @@ func isOutOfSpace(r Report, reserve uint64) bool {
 
 // copyRescues reports whether a member is out of space, and a full state transfer without history fits into
 // what it has left. The transfer replaces its state file and its log, and so frees their space.
-func (n *Node) copyRescues(r Report) bool {
-	return isOutOfSpace(r, n.Disk().Reserve) && r.Revision < n.parts.State.Revision() && 2*n.parts.State.DataBytes() < r.FreeMiB<<20
+func (dm *diskWatch) copyRescues(r Report) bool {
+	return isOutOfSpace(r, dm.Disk().Reserve) && r.Revision < dm.state.Revision() && 2*dm.state.DataBytes() < r.FreeMiB<<20
 }
 
 // usableFree returns the bytes that are free on this node's disk and, if it leads, on a majority of
 // the voters.
-func (n *Node) usableFree() uint64 { return min(n.Disk().Free, n.disk.lastQuorumFree.Load()) }
+func (dm *diskWatch) usableFree() uint64 { return min(dm.Disk().Free, dm.lastQuorumFree.Load()) }

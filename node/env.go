@@ -2,28 +2,50 @@ package node
 
 import (
 	"context"
+	"sync"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-func (n *Node) loop(fn func()) { n.loops.Go(fn) }
+// env is the environment that all components of a node share: the configuration, the logger, the
+// node's lifetime, and the ways to end it.
+type env struct {
+	cfg     Config
+	id      string
+	log     hclog.Logger
+	ctx     context.Context // ends with the node
+	cancel  context.CancelFunc
+	loops   sync.WaitGroup
+	failMu  sync.Mutex
+	failure error      // guarded by failMu
+	fatal   chan error // the failure that ends the process
+}
+
+func newEnv(cfg Config) *env {
+	e := &env{cfg: cfg, id: cfg.Self.ID, log: cfg.Log, fatal: make(chan error, 1)}
+	e.ctx, e.cancel = context.WithCancel(context.Background())
+	return e
+}
+
+func (e *env) loop(fn func()) { e.loops.Go(fn) }
 
 // beat is how often the leader is pinged, the unit of all patience here.
-func (n *Node) beat() time.Duration { return n.cfg.Heartbeat / beatsPerHeartbeat }
+func (e *env) beat() time.Duration { return e.cfg.Heartbeat / beatsPerHeartbeat }
 
-// Fail records why this node can no longer take part; fatal asks the process to
-// end. Without fatal the node goes on serving stale reads.
-func (n *Node) Fail(err error, fatal bool) {
-	n.failMu.Lock()
-	if n.failure == nil {
-		n.failure = err
-		n.log.Error("this node takes part no longer", "error", err)
+// Fail implements [Node.Fail].
+func (e *env) Fail(err error, fatal bool) {
+	e.failMu.Lock()
+	if e.failure == nil {
+		e.failure = err
+		e.log.Error("this node takes part no longer", "error", err)
 	}
-	n.failMu.Unlock()
+	e.failMu.Unlock()
 	if fatal {
 		select {
-		case n.fatal <- err:
+		case e.fatal <- err:
 		default:
 		}
 	}
@@ -42,24 +64,24 @@ func (r *Restart) Error() string { return r.Reason }
 // Unwrap gives the cause.
 func (r *Restart) Unwrap() error { return r.Err }
 
-// Restart ends the node for the sake of another start.
-func (n *Node) Restart(reason string) { n.restart(&Restart{Reason: reason}) }
+// Restart implements [Node.Restart].
+func (e *env) Restart(reason string) { e.restart(&Restart{Reason: reason}) }
 
-func (n *Node) restart(why *Restart) {
+func (e *env) restart(why *Restart) {
 	select {
-	case n.fatal <- why:
+	case e.fatal <- why:
 	default: // it is ending already
 	}
 }
 
-// Fatal delivers the error that ends this run: for good, or *Restart.
-func (n *Node) Fatal() <-chan error { return n.fatal }
+// Fatal implements [Node.Fatal].
+func (e *env) Fatal() <-chan error { return e.fatal }
 
-// Failure is why this node takes part no longer, nil while it does.
-func (n *Node) Failure() error {
-	n.failMu.Lock()
-	defer n.failMu.Unlock()
-	return n.failure
+// Failure implements [Node.Failure].
+func (e *env) Failure() error {
+	e.failMu.Lock()
+	defer e.failMu.Unlock()
+	return e.failure
 }
 
 // housekeepingPeriod is the interval of background work that is not urgent.

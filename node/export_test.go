@@ -11,7 +11,7 @@ import (
 )
 
 // Raft lets tests do to Raft what no caller of a node can.
-func (n *Node) Raft() *raft.Raft { return n.raft }
+func (n *Node) Raft() *raft.Raft { return n.raft.Raft }
 
 // The calls that tests spoil.
 const (
@@ -29,16 +29,16 @@ const (
 
 // GiveVote and TakeVote do what autopilot would, had it decided so.
 func (n *Node) GiveVote(ctx context.Context, id string) error {
-	return n.pilot.Load().giveVote(ctx, id)
+	return n.health.pilot.Load().giveVote(ctx, id)
 }
 func (n *Node) TakeVote(ctx context.Context, id string) error {
-	return n.pilot.Load().takeVote(ctx, id)
+	return n.health.pilot.Load().takeVote(ctx, id)
 }
 
 // ReportLate records a report of a member as one that came in while this node did not
 // lead; Reported is whether there is one.
 func (n *Node) ReportLate(id string) {
-	n.reports.record(id, Report{}, equal, n.cfg.Clock.Steady()-time.Minute, 0)
+	n.reports.record(id, Report{}, equal, n.env.cfg.Clock.Steady()-time.Minute, 0)
 }
 
 func (n *Node) Reported(id string) bool {
@@ -47,7 +47,7 @@ func (n *Node) Reported(id string) bool {
 }
 
 // Pilots reports whether this node leads, and autopilot looks after the members.
-func (n *Node) Pilots() bool { return n.pilot.Load() != nil }
+func (n *Node) Pilots() bool { return n.health.pilot.Load() != nil }
 
 // LeaderView is what voters tell each other of a term.
 type LeaderView = leaderView
@@ -69,10 +69,10 @@ const WriteWait = writeWait
 // BetterDiskVoter is whom a leader with a disk would hand over to, if all other voters had twice
 // reported a good disk and the lack of so many entries.
 func (n *Node) BetterDiskVoter(d command.Disk, lacking uint64) string {
-	others, _ := n.voters()
+	others, _ := n.cluster.voters()
 	last := n.raft.LastIndex()
 	for _, id := range slices.Concat(others, others) {
-		n.reports.record(id, Report{LastIndex: last - lacking, Disk: command.DiskOK}, equal, n.cfg.Clock.Steady(), last)
+		n.reports.record(id, Report{LastIndex: last - lacking, Disk: command.DiskOK}, equal, n.env.cfg.Clock.Steady(), last)
 	}
-	return n.betterDiskVoter(d)
+	return n.disk.betterDiskVoter(d)
 }

@@ -27,12 +27,12 @@ type stagedWatch struct {
 }
 
 // dropAbandonedRestore drops the pieces of a restore that has made no progress for too long.
-func (n *Node) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
+func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
 	if now-w.looked < stagedPeriod {
 		return nil
 	}
 	w.looked = now
-	id, pieces, err := n.parts.State.StagedRestore()
+	id, pieces, err := cp.state.StagedRestore()
 	if err != nil {
 		return err
 	}
@@ -40,15 +40,15 @@ func (n *Node) dropAbandonedRestore(w *stagedWatch, now time.Duration) error {
 		w.id, w.pieces, w.changed = id, pieces, now
 	}
 	life := stagedLife + time.Duration(pieces)*buildPiece
-	if n.Disk().State == command.DiskFull || n.quorumIsFull() {
+	if cp.disk.Disk().State == command.DiskFull || cp.disk.quorumIsFull() {
 		life = stagedLifeFull
 	}
 	if id == "" || now-w.changed < life {
 		return nil
 	}
-	if err := n.submitOwn(&command.Stage{ID: id}); err != nil {
+	if err := cp.gate.submitOwn(&command.Stage{ID: id}); err != nil {
 		return err
 	}
-	n.log.Warn("dropped the uploaded pieces of a restore that did not finish", "pieces", pieces, "idle", (now - w.changed).Round(time.Second))
+	cp.log.Warn("dropped the uploaded pieces of a restore that did not finish", "pieces", pieces, "idle", (now - w.changed).Round(time.Second))
 	return nil
 }

@@ -20,42 +20,65 @@ const (
 	compactionAgeParts = 16
 )
 
+// compactor runs on the leader, and drops history that is too old or whose space is needed.
+type compactor struct {
+	*env
+	state interface {
+		CompactionState
+		StateReader
+	}
+	group    *groupcommit.Group
+	deletes  *deleteBudget
+	cluster  *clusterView
+	reports  *reports
+	guard    interface{ View() (command.View, error) }
+	gate     interface{ submitOwn(c command.Command) error }
+	journals interface {
+		lateJournals(revision uint64) (late []string, copied bool)
+	}
+	disk interface {
+		Disk() command.Disk
+		copyRescues(r Report) bool
+		quorumIsFull() bool
+	}
+}
+
 // compaction moves the compaction point as Config.History asks for, while this
 // node leads.
-func (n *Node) compaction() {
-	moved, told := n.cfg.Clock.Steady(), ""
-	retry.Every(n.ctx, compactionInterval, func() {
-		if n.tenure() == nil {
-			moved = n.cfg.Clock.Steady() // it does not lead
+func (cp *compactor) compaction() {
+	moved, told := cp.cfg.Clock.Steady(), ""
+	retry.Every(cp.ctx, compactionInterval, func() {
+		if cp.cluster.tenure() == nil {
+			moved = cp.cfg.Clock.Steady() // it does not lead
 			return
 		}
-		due := n.cfg.Clock.Steady()-moved >= n.cfg.History.Age/compactionAgeParts
-		did, err := n.compact(due)
+		due := cp.cfg.Clock.Steady()-moved >= cp.cfg.History.Age/compactionAgeParts
+		did, err := cp.compact(due)
 		switch {
 		case err == nil:
 			told = ""
 		case errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), errors.Is(err, command.ErrStopping):
 		case err.Error() != told:
 			told = err.Error()
-			n.log.Warn("history is not compacted", "error", err)
+			cp.log.Warn("history is not compacted", "error", err)
 		}
 		if did {
-			moved = n.cfg.Clock.Steady()
+			moved = cp.cfg.Clock.Steady()
 		}
 	})
 }
 
 // compact proposes the compaction point that the retention gives, when that
 // forgets enough of the kept revisions or, with due, anything at all.
-func (n *Node) compact(due bool) (did bool, err error) {
-	start, err := n.parts.State.HistoryStart(n.cfg.History)
+func (cp *compactor) compact(due bool) (did bool, err error) {
+	start, err := cp.state.HistoryStart(cp.cfg.History)
 	if err != nil {
 		return false, err
 	}
-	oldest, newest := n.parts.State.OldestRevision(), n.parts.State.Revision()
+	oldest, newest := cp.state.OldestRevision(), cp.state.Revision()
 	if start <= oldest || !due && (start-oldest)*compactionParts < newest-oldest {
 		return false, nil
 	}
-	_, err = n.group.Submit(n.ctx, groupcommit.Write{Encoded: command.Append(nil, &command.Compact{Revision: start})})
+	_, err = cp.group.Submit(cp.ctx, groupcommit.Write{Encoded: command.Append(nil, &command.Compact{Revision: start})})
 	return err == nil, err
 }

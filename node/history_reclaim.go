@@ -25,37 +25,37 @@ const (
 )
 
 // reclaimLoop frees space that only the leader can free, until the node stops.
-func (n *Node) reclaimLoop() {
+func (cp *compactor) reclaimLoop() {
 	var staged stagedWatch
 	var dropped uint64 // the compaction point after the last step
-	since, reported := n.cfg.Clock.Steady(), ""
-	retry.Every(n.ctx, reclaimPeriod, func() {
-		now := n.cfg.Clock.Steady()
-		if n.tenure() == nil { // it does not lead
+	since, reported := cp.cfg.Clock.Steady(), ""
+	retry.Every(cp.ctx, reclaimPeriod, func() {
+		now := cp.cfg.Clock.Steady()
+		if cp.cluster.tenure() == nil { // it does not lead
 			since, staged = now, stagedWatch{}
 			return
 		}
-		err := n.dropAbandonedRestore(&staged, now)
-		switch want, least := n.spaceWanted(); {
+		err := cp.dropAbandonedRestore(&staged, now)
+		switch want, least := cp.spaceWanted(); {
 		case want == 0:
 			since = now
-			n.deletes.nextRound()
-		case n.parts.State.Compacting() && n.parts.State.OldestRevision() == dropped:
+			cp.deletes.nextRound()
+		case cp.state.Compacting() && cp.state.OldestRevision() == dropped:
 			since = now
-		case err == nil && (now-since >= reclaimSettle || n.deletes.isExhausted()):
-			before := n.parts.State.OldestRevision()
-			if err = n.giveUpHistory(want, least); n.parts.State.OldestRevision() > before {
-				dropped = n.parts.State.OldestRevision()
+		case err == nil && (now-since >= reclaimSettle || cp.deletes.isExhausted()):
+			before := cp.state.OldestRevision()
+			if err = cp.giveUpHistory(want, least); cp.state.OldestRevision() > before {
+				dropped = cp.state.OldestRevision()
 			} else if err == nil {
-				n.deletes.nextRound()
+				cp.deletes.nextRound()
 			}
-			since = n.cfg.Clock.Steady()
+			since = cp.cfg.Clock.Steady()
 		}
 		switch {
-		case err == nil, errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), n.ctx.Err() != nil:
+		case err == nil, errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), cp.ctx.Err() != nil:
 		case err.Error() != reported:
 			reported = err.Error()
-			n.log.Warn("cannot free disk space", "error", err)
+			cp.log.Warn("cannot free disk space", "error", err)
 		}
 	})
 }
@@ -63,8 +63,8 @@ func (n *Node) reclaimLoop() {
 // spaceWanted returns how many bytes of history to give up for the voters whose disks are full or within
 // half a reserve of it, 0 if there are none, and the least that is worth giving up. While puts are
 // accepted, that is as much as makes a difference to one of those voters.
-func (n *Node) spaceWanted() (want, least uint64) {
-	d := n.Disk()
+func (cp *compactor) spaceWanted() (want, least uint64) {
+	d := cp.disk.Disk()
 	least = math.MaxUint64
 	consider := func(state command.DiskState, free uint64) {
 		if state == command.DiskFull || free > 0 && free < d.Reserve+d.Reserve/2 { // 0: it does not say
@@ -74,59 +74,59 @@ func (n *Node) spaceWanted() (want, least uint64) {
 		}
 	}
 	consider(d.State, d.Free)
-	others, _ := n.voters()
+	others, _ := cp.cluster.voters()
 	for _, id := range others {
-		switch r, ok := n.recentReport(id); {
+		switch r, ok := cp.reports.recentReport(id); {
 		case !ok:
-		case n.copyRescues(r.Report):
+		case cp.disk.copyRescues(r.Report):
 			want, least = math.MaxUint64, d.Reserve/reclaimLeastShare
 		case !isOutOfSpace(r.Report, d.Reserve): // or it could not apply the compaction
 			consider(r.Disk, r.FreeMiB<<20)
 		}
 	}
-	if d.State == command.DiskFull || n.quorumIsFull() {
+	if d.State == command.DiskFull || cp.disk.quorumIsFull() {
 		least = d.Reserve / reclaimLeastShare
 	}
 	return want, least
 }
 
 // giveUpHistory moves the compaction point to free about want bytes, unless it would free fewer than least.
-func (n *Node) giveUpHistory(want, least uint64) error {
-	start, bytes, err := n.parts.State.HistoryStartToFree(want)
+func (cp *compactor) giveUpHistory(want, least uint64) error {
+	start, bytes, err := cp.state.HistoryStartToFree(want)
 	if err != nil || bytes == 0 || bytes < least {
 		return err
 	}
-	if start > n.parts.State.Revision() {
-		if err := n.stepRevision(); err != nil {
+	if start > cp.state.Revision() {
+		if err := cp.stepRevision(); err != nil {
 			return err
 		}
 	}
-	if start = min(start, n.parts.State.Revision()); start <= n.parts.State.OldestRevision() {
+	if start = min(start, cp.state.Revision()); start <= cp.state.OldestRevision() {
 		return nil
 	}
-	late, copied := n.lateJournals(start)
-	if want, _ := n.spaceWanted(); want == 0 {
+	late, copied := cp.journals.lateJournals(start)
+	if want, _ := cp.spaceWanted(); want == 0 {
 		return nil // space was freed meanwhile
 	}
-	oldest := n.parts.State.OldestRevision()
-	first, _ := n.parts.State.Moment(max(oldest, 1)) // only for the alert
-	if err := n.submitOwn(&command.Compact{Revision: start}); err != nil {
+	oldest := cp.state.OldestRevision()
+	first, _ := cp.state.Moment(max(oldest, 1)) // only for the alert
+	if err := cp.gate.submitOwn(&command.Compact{Revision: start}); err != nil {
 		return err
 	}
-	n.log.Warn("a voter's disk is full or nearly full: dropped history ahead of its retention to free the space of deleted and replaced values",
+	cp.log.Warn("a voter's disk is full or nearly full: dropped history ahead of its retention to free the space of deleted and replaced values",
 		"oldest-revision-was", oldest, "oldest-revision", start, "mib", bytes>>20)
 	if len(late) > 0 {
-		n.log.Error("journals may not have copied the dropped history; each that has not will start a new timeline", "journals", late)
+		cp.log.Error("journals may not have copied the dropped history; each that has not will start a new timeline", "journals", late)
 	}
 	if copied {
 		return nil
 	}
-	return n.recordHistoryLoss(first, start)
+	return cp.recordHistoryLoss(first, start)
 }
 
 // recordHistoryLoss raises the alert for history that was dropped before its retention had ended, and that no journal has.
-func (n *Node) recordHistoryLoss(first command.Moment, start uint64) error {
-	v, err := n.View()
+func (cp *compactor) recordHistoryLoss(first command.Moment, start uint64) error {
+	v, err := cp.guard.View()
 	if err != nil {
 		return err
 	}
@@ -135,25 +135,25 @@ func (n *Node) recordHistoryLoss(first command.Moment, start uint64) error {
 	if err != nil {
 		return err
 	}
-	kept, _ := n.parts.State.Moment(start)
+	kept, _ := cp.state.Moment(start)
 	lost := command.Interval{
 		Source: command.SourceHistory, Until: kept.Time,
 		First: command.Moment{Revision: first.Revision, Time: first.Time}, Last: command.Moment{Revision: start - 1, Time: kept.Time},
 	}
-	record.AddLosses(command.Coverage{lost}, n.cfg.Clock.Wall())
-	return n.submitOwn(record.Put(command.SettingHistoryCoverage, revision))
+	record.AddLosses(command.Coverage{lost}, cp.cfg.Clock.Wall())
+	return cp.gate.submitOwn(record.Put(command.SettingHistoryCoverage, revision))
 }
 
 // stepRevision makes a new revision without changing a key. The newest revision is always kept whole, and the
 // records of a large delete can take as much space as the keys did. Staging and dropping one byte does that
 // with commands that every release knows.
-func (n *Node) stepRevision() error {
+func (cp *compactor) stepRevision() error {
 	const id = "reclaim"
-	if staged, _, err := n.parts.State.StagedRestore(); err != nil || staged != "" {
+	if staged, _, err := cp.state.StagedRestore(); err != nil || staged != "" {
 		return err // a first piece would drop those of the restore in progress
 	}
-	if err := n.submitOwn(&command.Stage{ID: id, Data: []byte{0}}); err != nil {
+	if err := cp.gate.submitOwn(&command.Stage{ID: id, Data: []byte{0}}); err != nil {
 		return err
 	}
-	return n.submitOwn(&command.Stage{ID: id})
+	return cp.gate.submitOwn(&command.Stage{ID: id})
 }

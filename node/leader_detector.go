@@ -39,8 +39,21 @@ const (
 	graceBeats = 2
 )
 
-// failureDetector is what a node knows of whether its present term has a leader.
+// failureDetector detects a failed leader sooner than Raft's timers would, and starts an election.
 type failureDetector struct {
+	*env
+	transport interface {
+		Caller
+		LinkMonitor
+		RaftControl
+	}
+	cluster  *clusterView
+	watchdog interface{ losesRequests() bool }
+	handover interface {
+		MayLead() bool
+		Unfit() error
+	}
+
 	wake chan struct{} // holds one: there is something to look at
 
 	mu              sync.Mutex // guards what follows
@@ -63,8 +76,7 @@ type failureDetector struct {
 }
 
 // detectFailures watches the leader, and acts when there is none.
-func (n *Node) detectFailures() {
-	v := &n.detector
+func (fd *failureDetector) detectFailures() {
 	type subject struct {
 		term   uint64
 		leader string
@@ -74,87 +86,84 @@ func (n *Node) detectFailures() {
 	defer func() { unwatch() }()
 	counted := time.Now()
 	for {
-		changed := n.changes()
+		changed := fd.cluster.changes()
 		var now subject
-		if now.term, now.leader = n.observeTerm(); !n.isVoter() {
+		if now.term, now.leader = fd.observeTerm(); !fd.cluster.isVoter() {
 			now.leader = "" // and nobody to watch
 		}
 		if now != watched {
 			unwatch()
-			watched, unwatch = now, n.watchLeader(now.term, now.leader)
+			watched, unwatch = now, fd.watchLeader(now.term, now.leader)
 		}
-		pause := n.beat()
-		if settled := n.KnowsLeader() && (n.isVoter() || n.Learner()); n.checkLeader() && settled {
-			pause = n.cfg.Heartbeat // a notice may have been missed
+		pause := fd.beat()
+		if settled := fd.cluster.KnowsLeader() && (fd.cluster.isVoter() || fd.cluster.Learner()); fd.checkLeader() && settled {
+			pause = fd.cfg.Heartbeat // a notice may have been missed
 		}
 		select {
 		case <-changed:
-		case <-v.wake:
+		case <-fd.wake:
 		case <-time.After(pause):
-		case <-n.ctx.Done():
+		case <-fd.ctx.Done():
 			return
 		}
-		if time.Since(counted) >= n.beat() {
+		if time.Since(counted) >= fd.beat() {
 			counted = time.Now()
-			n.countLeaderlessBeat()
+			fd.countLeaderlessBeat()
 		}
 	}
 }
 
 // observeTerm takes in Raft's term and leader, and returns the term and who was seen to
 // lead it, "" if that is nobody or this node itself.
-func (n *Node) observeTerm() (term uint64, leader string) {
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	term, known := n.raftTerm() // with mu held, so that no older one is noted after it
-	if term != v.term {
-		v.pace.next(time.Now(), n.beat())
-		v.term, v.leader, v.liveness, v.leaderlessBeats = term, "", peerproto.Pulse{}, 0
-		v.findings, v.askedAt, v.asks = nil, time.Time{}, 0
+func (fd *failureDetector) observeTerm() (term uint64, leader string) {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	term, known := fd.cluster.raftTerm() // with mu held, so that no older one is noted after it
+	if term != fd.term {
+		fd.pace.next(time.Now(), fd.beat())
+		fd.term, fd.leader, fd.liveness, fd.leaderlessBeats = term, "", peerproto.Pulse{}, 0
+		fd.findings, fd.askedAt, fd.asks = nil, time.Time{}, 0
 	}
 	if known != "" {
-		v.leaderlessBeats, v.metLeader = 0, true
-		if v.leader != known {
-			v.leader, v.leaderSince, v.liveness, v.linkFault = known, time.Now(), peerproto.Pulse{}, ""
-			v.changes++
+		fd.leaderlessBeats, fd.metLeader = 0, true
+		if fd.leader != known {
+			fd.leader, fd.leaderSince, fd.liveness, fd.linkFault = known, time.Now(), peerproto.Pulse{}, ""
+			fd.changes++
 		}
 	}
-	if v.leader == n.id {
-		return v.term, ""
+	if fd.leader == fd.id {
+		return fd.term, ""
 	}
-	return v.term, v.leader
+	return fd.term, fd.leader
 }
 
 // countLeaderlessBeat counts a beat without a leader.
-func (n *Node) countLeaderlessBeat() {
-	_, known := n.raftTerm()
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (fd *failureDetector) countLeaderlessBeat() {
+	_, known := fd.cluster.raftTerm()
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
 	if known == "" {
-		v.leaderlessBeats++
+		fd.leaderlessBeats++
 	}
 }
 
 // watchLeader watches the leader of a term, if there is one to watch, until the
 // function it returns is called.
-func (n *Node) watchLeader(term uint64, leader string) (stop func()) {
+func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func()) {
 	if leader == "" {
 		return func() {}
 	}
-	v := &n.detector
-	ctx, cancel := context.WithCancel(n.ctx)
-	n.loop(func() {
-		n.parts.Transport.Watch(ctx, leader, n.beat(), func(p peerproto.Pulse) {
-			v.mu.Lock()
-			current := v.term == term && v.leader == leader
+	ctx, cancel := context.WithCancel(fd.ctx)
+	fd.loop(func() {
+		fd.transport.Watch(ctx, leader, fd.beat(), func(p peerproto.Pulse) {
+			fd.mu.Lock()
+			current := fd.term == term && fd.leader == leader
 			if current {
-				v.liveness = p
+				fd.liveness = p
 			}
-			v.mu.Unlock()
+			fd.mu.Unlock()
 			if current {
-				n.wakeDetector()
+				fd.wakeDetector()
 			}
 		})
 	})
@@ -162,143 +171,139 @@ func (n *Node) watchLeader(term uint64, leader string) (stop func()) {
 }
 
 // wakeDetector makes the detector look soon.
-func (n *Node) wakeDetector() {
+func (fd *failureDetector) wakeDetector() {
 	select {
-	case n.detector.wake <- struct{}{}:
+	case fd.wake <- struct{}{}:
 	default:
 	}
 }
 
 // assessLeader says what this node finds of its present term, and why it finds that nobody
 // leads it, if so. A node without a vote, or with a Raft that ended, finds nothing.
-func (n *Node) assessLeader() (f leaderView, why string) {
-	f.Term, _ = n.observeTerm()
-	if state := n.raft.State(); !n.isVoter() || state != raft.Follower && state != raft.Candidate {
+func (fd *failureDetector) assessLeader() (f leaderView, why string) {
+	f.Term, _ = fd.observeTerm()
+	if state := fd.cluster.State(); !fd.cluster.isVoter() || state != raft.Follower && state != raft.Candidate {
 		return f, ""
 	}
-	v := &n.detector
-	v.mu.Lock()
-	if v.term == f.Term {
-		why = n.whyLeaderless()
+	fd.mu.Lock()
+	if fd.term == f.Term {
+		why = fd.whyLeaderless()
 	}
-	stood := v.lastStood >= f.Term
-	v.mu.Unlock()
+	stood := fd.lastStood >= f.Term
+	fd.mu.Unlock()
 	if why == "" {
 		return f, ""
 	}
-	f.Leaderless, f.Priority, f.Isolated = true, n.cfg.LeaderPriority, n.links().Isolated(n.id) || n.watchdog.losesRequests()
-	f.Eligible = !stood && n.MayLead() && n.raft.State() == raft.Follower
-	f.LastTerm, f.LastIndex = n.lastEntry()
+	f.Leaderless, f.Priority, f.Isolated = true, fd.cfg.LeaderPriority, fd.cluster.links().Isolated(fd.id) || fd.watchdog.losesRequests()
+	f.Eligible = !stood && fd.handover.MayLead() && fd.cluster.State() == raft.Follower
+	f.LastTerm, f.LastIndex = fd.cluster.lastEntry()
 	return f, why
 }
 
 // whyLeaderless says why nobody leads the present term; empty when somebody may.
 // Called with detector.mu held.
-func (n *Node) whyLeaderless() string {
-	v := &n.detector
+func (fd *failureDetector) whyLeaderless() string {
 	patience := graceBeats
-	if !v.metLeader {
+	if !fd.metLeader {
 		patience = silentBeats
 	}
-	switch p := v.liveness; {
-	case v.leader == n.id:
-	case v.leader != "" && p.Refused:
+	switch p := fd.liveness; {
+	case fd.leader == fd.id:
+	case fd.leader != "" && p.Refused:
 		return "the leader's connection is lost, and its port refuses new ones"
-	case v.leader != "" && p.Replaced:
+	case fd.leader != "" && p.Replaced:
 		return "the leader's process was replaced by another"
-	case v.leader != "" && p.Missed >= silentBeats:
+	case fd.leader != "" && p.Missed >= silentBeats:
 		return "the leader is silent"
-	case v.leader != "" && p.Said.Unfit != "":
+	case fd.leader != "" && p.Said.Unfit != "":
 		return "the leader must not lead: " + p.Said.Unfit
-	case v.leader != "" && p.Said.Term == v.term && !p.Said.Leads:
+	case fd.leader != "" && p.Said.Term == fd.term && !p.Said.Leads:
 		return "the leader has stepped down"
-	case v.leader != "" && v.linkFault != "":
-		return v.linkFault
-	case v.leaderlessBeats >= patience:
+	case fd.leader != "" && fd.linkFault != "":
+		return fd.linkFault
+	case fd.leaderlessBeats >= patience:
 		return "no leader is known"
 	}
 	return ""
 }
 
 // checkLeader acts if the present term is found leaderless. calm: it is not.
-func (n *Node) checkLeader() (calm bool) {
-	mine, why := n.assessLeader()
+func (fd *failureDetector) checkLeader() (calm bool) {
+	mine, why := fd.assessLeader()
 	if why == "" {
-		n.stopPolling()
+		fd.stopPolling()
 		return true
 	}
-	if !n.mayPoll() {
+	if !fd.mayPoll() {
 		return false
 	}
-	others, need := n.otherVoters()
-	found, later := n.pollVoters(mine, others, need)
+	others, need := fd.otherVoters()
+	found, later := fd.pollVoters(mine, others, need)
 	if countLeaderless(found) < need {
-		n.enterTerm(mine, later)
+		fd.enterTerm(mine, later)
 		return false
 	}
-	n.resetPolling()
-	if chooseCandidate(found) == n.id && n.electionAllowed() && !n.forceElection(mine, why, others, need) {
-		n.releaseTerm(mine.Term)
+	fd.resetPolling()
+	if chooseCandidate(found) == fd.id && fd.electionAllowed() && !fd.forceElection(mine, why, others, need) {
+		fd.releaseTerm(mine.Term)
 	}
 	return false
 }
 
 // enterTerm has this voter follow another one, which finds a later term leaderless, into
 // that: only voters of one term can agree on who is to lead next.
-func (n *Node) enterTerm(mine leaderView, later pollAnswer) {
+func (fd *failureDetector) enterTerm(mine leaderView, later pollAnswer) {
 	if later.Term <= mine.Term {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, silentBeats*n.beat())
+	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
-	if err := n.parts.Transport.InjectTerm(ctx, later.id, later.Term); err != nil {
-		n.log.Warn("Raft did not enter a later term", "term", later.Term, "error", err)
+	if err := fd.transport.InjectTerm(ctx, later.id, later.Term); err != nil {
+		fd.log.Warn("Raft did not enter a later term", "term", later.Term, "error", err)
 		return
 	}
-	n.resetPolling()
+	fd.resetPolling()
 }
 
 // resetPolling notes that a majority finds the term leaderless: somebody is to stand, and if
 // that fails it is tried again soon.
-func (n *Node) resetPolling() {
-	n.detector.mu.Lock()
-	defer n.detector.mu.Unlock()
-	n.detector.asks = 0
+func (fd *failureDetector) resetPolling() {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	fd.asks = 0
 }
 
 // otherVoters lists the voters to ask, and how many voters, with this one, are a
 // majority of all. The leader that is found dead is not asked, but counts.
-func (n *Node) otherVoters() (others []string, need int) {
-	others, self := n.voters()
+func (fd *failureDetector) otherVoters() (others []string, need int) {
+	others, self := fd.cluster.voters()
 	need = (len(others)+self)/2 + 1
-	n.detector.mu.Lock()
-	defer n.detector.mu.Unlock()
-	return slices.DeleteFunc(others, func(id string) bool { return id == n.detector.leader }), need
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	return slices.DeleteFunc(others, func(id string) bool { return id == fd.leader }), need
 }
 
 // stopPolling notes that there is nothing to ask, so that the next time there is it is
 // asked at once.
-func (n *Node) stopPolling() {
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.findings, v.hasNews, v.askedAt, v.asks = nil, false, time.Time{}, 0
+func (fd *failureDetector) stopPolling() {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	fd.findings, fd.hasNews, fd.askedAt, fd.asks = nil, false, time.Time{}, 0
 }
 
 // mayPoll reports whether the other voters are to be asked now, and notes it: at once
 // when there is something new, and else less and less often.
-func (n *Node) mayPoll() bool {
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	pause := min(graceBeats*n.beat()<<min(v.asks, 10), n.cfg.Heartbeat)
-	if !v.hasNews && !v.askedAt.IsZero() && time.Since(v.askedAt) < pause {
+func (fd *failureDetector) mayPoll() bool {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	pause := min(graceBeats*fd.beat()<<min(fd.asks, 10), fd.cfg.Heartbeat)
+	if !fd.hasNews && !fd.askedAt.IsZero() && time.Since(fd.askedAt) < pause {
 		return false
 	}
-	if !v.hasNews {
-		v.asks++
+	if !fd.hasNews {
+		fd.asks++
 	}
-	v.askedAt, v.hasNews = time.Now(), false
+	fd.askedAt, fd.hasNews = time.Now(), false
 	return true
 }
 
@@ -313,14 +318,14 @@ type pollAnswer struct {
 // and this one find of the same term, and the latest finding of a later term without a
 // leader. It waits for all, but once a majority finds the term leaderless no longer than
 // half a beat.
-func (n *Node) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollAnswer) {
-	ctx, cancel := context.WithTimeout(n.ctx, silentBeats*n.beat())
+func (fd *failureDetector) pollVoters(mine leaderView, others []string, need int) (found map[string]leaderView, later pollAnswer) {
+	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
 	answers := fanOut(others, func(id string) pollAnswer {
-		view, err := askMember[leaderView](ctx, n.parts.Transport, id, methodAssessLeader, mine)
+		view, err := askMember[leaderView](ctx, fd.transport, id, methodAssessLeader, mine)
 		return pollAnswer{id, view, err}
 	})
-	found = map[string]leaderView{n.id: mine}
+	found = map[string]leaderView{fd.id: mine}
 	var enough <-chan time.Time
 	for range others {
 		select {
@@ -338,7 +343,7 @@ func (n *Node) pollVoters(mine leaderView, others []string, need int) (found map
 			return found, later
 		}
 		if enough == nil && countLeaderless(found) >= need {
-			enough = time.After(n.beat() / 2)
+			enough = time.After(fd.beat() / 2)
 		}
 	}
 	return found, later
@@ -346,57 +351,55 @@ func (n *Node) pollVoters(mine leaderView, others []string, need int) (found map
 
 // answerAssessLeader serves methodAssessLeader: it takes in what another voter finds, and says what
 // this one does. What it hears makes it ask, if it finds the same.
-func (n *Node) answerAssessLeader(from string, theirs leaderView) (leaderView, error) {
-	if err := n.checkVoter(from); err != nil {
+func (fd *failureDetector) answerAssessLeader(from string, theirs leaderView) (leaderView, error) {
+	if err := fd.checkVoter(from); err != nil {
 		return leaderView{}, err
 	}
-	mine, _ := n.assessLeader()
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	mine, _ := fd.assessLeader()
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
 	// Also that of a later term, which this one may enter then.
-	if known := v.findings[from]; theirs.Leaderless && theirs.Term >= v.term && (!known.Leaderless || known.Term < theirs.Term) {
-		v.hasNews = true
-		n.wakeDetector()
+	if known := fd.findings[from]; theirs.Leaderless && theirs.Term >= fd.term && (!known.Leaderless || known.Term < theirs.Term) {
+		fd.hasNews = true
+		fd.wakeDetector()
 	}
-	if v.findings == nil {
-		v.findings = map[string]leaderView{}
+	if fd.findings == nil {
+		fd.findings = map[string]leaderView{}
 	}
-	v.findings[from] = theirs
+	fd.findings[from] = theirs
 	return mine, nil
 }
 
 // checkVoter reports as an error that a node is no voter.
-func (n *Node) checkVoter(id string) error {
-	if !n.IsVoter(id) {
+func (fd *failureDetector) checkVoter(id string) error {
+	if !fd.cluster.IsVoter(id) {
 		return errors.New("only voters may ask that, and " + id + " is none")
 	}
 	return nil
 }
 
-// Condition is what this node tells those who watch it.
-func (n *Node) Condition() peerproto.Condition {
-	c := peerproto.Condition{Term: n.raft.CurrentTerm()}
-	c.Leads = n.isLeader() // after the term: who leads it says so
-	if err := n.Unfit(); err != nil {
+// Condition implements [Node.Condition].
+func (fd *failureDetector) Condition() peerproto.Condition {
+	c := peerproto.Condition{Term: fd.cluster.CurrentTerm()}
+	c.Leads = fd.cluster.isLeader() // after the term: who leads it says so
+	if err := fd.handover.Unfit(); err != nil {
 		c.Unfit = cmp.Or(err.Error(), "no reason given")
 	}
 	return c
 }
 
 // judgeLeaderLinks tells the failure detector whether the leader's links speak against it.
-func (n *Node) judgeLeaderLinks(links linkmap.Map) {
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	was := v.linkFault
-	v.linkFault = ""
-	if v.leader != "" && v.leader != n.id {
-		if fault, against := links.AgainstLeader(n.id, v.leader, v.leaderSince); against {
-			v.linkFault = fault.Describe(n.nameOf).Problem
+func (fd *failureDetector) judgeLeaderLinks(links linkmap.Map) {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	was := fd.linkFault
+	fd.linkFault = ""
+	if fd.leader != "" && fd.leader != fd.id {
+		if fault, against := links.AgainstLeader(fd.id, fd.leader, fd.leaderSince); against {
+			fd.linkFault = fault.Describe(fd.cluster.nameOf).Problem
 		}
 	}
-	if (was == "") != (v.linkFault == "") {
-		n.wakeDetector()
+	if (was == "") != (fd.linkFault == "") {
+		fd.wakeDetector()
 	}
 }

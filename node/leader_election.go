@@ -93,23 +93,23 @@ func countLeaderless(voters map[string]leaderView) (count int) {
 }
 
 // electionAllowed reports whether an election may be forced, so far as those before it matter.
-func (n *Node) electionAllowed() bool {
-	n.detector.mu.Lock()
-	defer n.detector.mu.Unlock()
-	return n.detector.pace.allows(time.Now(), n.beat())
+func (fd *failureDetector) electionAllowed() bool {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	return fd.pace.allows(time.Now(), fd.beat())
 }
 
 // forceElection has the other voters leave the term to this one, and if a majority does
 // tells Raft to stand for election: once in a term, and only while all that was
 // found still holds. It is false when Raft was not told.
-func (n *Node) forceElection(mine leaderView, why string, others []string, need int) bool {
-	if !n.reserveTerm(n.id, mine) {
+func (fd *failureDetector) forceElection(mine leaderView, why string, others []string, need int) bool {
+	if !fd.reserveTerm(fd.id, mine) {
 		return false // this one has left it to another
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, silentBeats*n.beat())
+	ctx, cancel := context.WithTimeout(fd.ctx, silentBeats*fd.beat())
 	defer cancel()
 	answers := fanOut(others, func(id string) bool {
-		answer, err := n.parts.Transport.Call(ctx, id, methodReserveTerm, mustEncode(mine))
+		answer, err := fd.transport.Call(ctx, id, methodReserveTerm, mustEncode(mine))
 		return err == nil && len(answer) == 1 && answer[0] == 1
 	})
 	yielded := 1
@@ -121,30 +121,29 @@ func (n *Node) forceElection(mine leaderView, why string, others []string, need 
 			yielded++
 		}
 	}
-	now, _ := n.assessLeader()
+	now, _ := fd.assessLeader()
 	if now.Term != mine.Term || !now.Leaderless || !now.Eligible {
 		return false
 	}
-	v := &n.detector
-	v.mu.Lock()
-	v.lastStood = mine.Term
-	v.forced++
-	v.mu.Unlock()
-	n.log.Warn("nobody leads: standing for election", "term", mine.Term, "because", why, "voters", yielded)
-	if err := n.parts.Transport.InjectTimeoutNow(ctx); err != nil {
-		n.log.Warn("Raft did not stand for election", "error", err)
+	fd.mu.Lock()
+	fd.lastStood = mine.Term
+	fd.forced++
+	fd.mu.Unlock()
+	fd.log.Warn("nobody leads: standing for election", "term", mine.Term, "because", why, "voters", yielded)
+	if err := fd.transport.InjectTimeoutNow(ctx); err != nil {
+		fd.log.Warn("Raft did not stand for election", "error", err)
 	}
 	return true
 }
 
 // answerReserveTerm serves methodReserveTerm: whether this voter leaves the term to another one.
 // It does if it finds the term leaderless too, and its Raft would vote for the other.
-func (n *Node) answerReserveTerm(from string, theirs leaderView) ([]byte, error) {
-	if err := n.checkVoter(from); err != nil {
+func (fd *failureDetector) answerReserveTerm(from string, theirs leaderView) ([]byte, error) {
+	if err := fd.checkVoter(from); err != nil {
 		return nil, err
 	}
-	mine, _ := n.assessLeader()
-	if mine.Term == theirs.Term && mine.Leaderless && compareLogs(mine, theirs) <= 0 && n.reserveTerm(from, theirs) {
+	mine, _ := fd.assessLeader()
+	if mine.Term == theirs.Term && mine.Leaderless && compareLogs(mine, theirs) <= 0 && fd.reserveTerm(from, theirs) {
 		return []byte{1}, nil
 	}
 	return []byte{0}, nil
@@ -153,43 +152,39 @@ func (n *Node) answerReserveTerm(from string, theirs leaderView) ([]byte, error)
 // reserveTerm promises a term to a voter, for as long as an answer is waited for. It is
 // false when the term is another's. So no two voters are told to stand in one term,
 // of which neither might win.
-func (n *Node) reserveTerm(id string, f leaderView) bool {
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (fd *failureDetector) reserveTerm(id string, f leaderView) bool {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
 	now := time.Now()
-	if v.term != f.Term || v.reservation.term == f.Term && v.reservation.to != id && now.Before(v.reservation.until) {
+	if fd.term != f.Term || fd.reservation.term == f.Term && fd.reservation.to != id && now.Before(fd.reservation.until) {
 		return false
 	}
-	v.reservation = termReservation{term: f.Term, to: id, until: now.Add(silentBeats * n.beat())}
+	fd.reservation = termReservation{term: f.Term, to: id, until: now.Add(silentBeats * fd.beat())}
 	return true
 }
 
-// MayStand reports whether this node may be told to stand for election now; then it leaves
-// the term to nobody else. The transport asks before each TimeoutNow, and drops it if not:
-// Raft itself would make even a learner a candidate, and a leader or candidate begin anew.
-func (n *Node) MayStand() bool {
-	if !n.MayLead() || n.raft.State() != raft.Follower {
+// MayStand implements [Node.MayStand].
+func (fd *failureDetector) MayStand() bool {
+	if !fd.handover.MayLead() || fd.cluster.State() != raft.Follower {
 		return false
 	}
-	term, _ := n.observeTerm()
-	return n.reserveTerm(n.id, leaderView{Term: term})
+	term, _ := fd.observeTerm()
+	return fd.reserveTerm(fd.id, leaderView{Term: term})
 }
 
 // releaseTerm takes back that this node wanted a term for itself: another one may have a
 // log that has grown longer meanwhile, and needs its word.
-func (n *Node) releaseTerm(term uint64) {
-	v := &n.detector
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.reservation.term == term && v.reservation.to == n.id {
-		v.reservation = termReservation{}
+func (fd *failureDetector) releaseTerm(term uint64) {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	if fd.reservation.term == term && fd.reservation.to == fd.id {
+		fd.reservation = termReservation{}
 	}
 }
 
 // elections counts the leaders seen, and the elections this node has forced.
-func (n *Node) elections() (changes, forced uint64) {
-	n.detector.mu.Lock()
-	defer n.detector.mu.Unlock()
-	return n.detector.changes, n.detector.forced
+func (fd *failureDetector) elections() (changes, forced uint64) {
+	fd.mu.Lock()
+	defer fd.mu.Unlock()
+	return fd.changes, fd.forced
 }

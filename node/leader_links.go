@@ -47,27 +47,48 @@ type linkTransfer struct {
 	last  time.Time
 }
 
+// linkWatcher probes the links to other nodes, and moves leadership away from faulty ones.
+type linkWatcher struct {
+	*env
+	transport interface {
+		Caller
+		LinkMonitor
+	}
+	cluster  *clusterView
+	pauser   interface{ Paused() bool }
+	detector interface{ judgeLeaderLinks(links linkmap.Map) }
+	handover interface {
+		fitVoters() []transferCandidate
+		inTransfer() bool
+		transferLeadership(ctx context.Context, to string) error
+	}
+	availability interface {
+		inTrouble(now time.Time) bool
+		updateAvailability(links linkmap.Map, now time.Time)
+	}
+}
+
 // watchLinks keeps the probes and this node's availability up to date until the node stops.
-func (n *Node) watchLinks() {
-	tick := time.NewTicker(n.cfg.Heartbeat / linkChecks)
+func (lw *linkWatcher) watchLinks() {
+	tick := time.NewTicker(lw.cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
-	defer n.parts.Transport.MonitorLinks(nil, nil, n.cfg.Heartbeat)
+	defer lw.transport.MonitorLinks(nil, nil, lw.cfg.Heartbeat)
 	w := linkWatch{transfers: map[string]linkTransfer{}, failedLeaders: map[[2]string]time.Time{}, logged: map[[2]string]bool{}}
 	for {
-		now, links := time.Now(), n.links()
-		n.updateRoundTrip(&w)
-		n.chooseLinks(&w, links, now)
-		w.noteLeaderFaults(links, n.leaderID(), now)
-		if n.isLeader() {
-			n.transferForLinks(&w, links, now)
+		now, links := time.Now(), lw.cluster.links()
+		lw.updateRoundTrip(&w)
+		lw.chooseLinks(&w, links, now)
+		w.noteLeaderFaults(links, lw.cluster.leaderID(), now)
+		if lw.cluster.isLeader() {
+			lw.transferForLinks(&w, links, now)
 		} else {
-			n.judgeLeaderLinks(links)
+			lw.detector.judgeLeaderLinks(links)
 		}
-		n.logLinks(&w, links, now)
-		n.updateAvailability(links, now)
+		lw.logLinks(&w, links, now)
+		lw.availability.updateAvailability(links, now)
 		select {
 		case <-tick.C:
-		case <-n.ctx.Done():
+		case <-lw.ctx.Done():
 			return
 		}
 	}
@@ -83,19 +104,19 @@ func (w *linkWatch) noteLeaderFaults(links linkmap.Map, leader string, now time.
 }
 
 // chooseLinks tells the transport which links to probe.
-func (n *Node) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+func (lw *linkWatcher) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	var voters, others []string
-	switch leader := n.leaderID(); {
-	case n.Failure() != nil || n.Paused():
-	case slices.Contains(links.Voters, n.id):
-		voters, _ = n.voters()
+	switch leader := lw.cluster.leaderID(); {
+	case lw.Failure() != nil || lw.pauser.Paused():
+	case slices.Contains(links.Voters, lw.id):
+		voters, _ = lw.cluster.voters()
 	default:
-		if n.inTrouble(now) || len(links.Faulty(n.id)) > 0 {
-			w.probeUntil = now.Add(n.remoteTimeout(2*n.cfg.Wait, 12)) // long enough for two failures
+		if lw.availability.inTrouble(now) || len(links.Faulty(lw.id)) > 0 {
+			w.probeUntil = now.Add(lw.cluster.remoteTimeout(2*lw.cfg.Wait, 12)) // long enough for two failures
 		}
-		if n.inTrouble(now) && n.RoundTrip() > n.cfg.Heartbeat/linkChecks && now.After(w.nextConnect) {
-			w.nextConnect = now.Add(n.remoteTimeout(n.cfg.Wait, 4))
-			n.connectToVoters(links.Voters)
+		if lw.availability.inTrouble(now) && lw.cluster.RoundTrip() > lw.cfg.Heartbeat/linkChecks && now.After(w.nextConnect) {
+			w.nextConnect = now.Add(lw.cluster.remoteTimeout(lw.cfg.Wait, 4))
+			lw.connectToVoters(links.Voters)
 		}
 		if others = links.Voters; leader != "" {
 			others = []string{leader}
@@ -104,16 +125,16 @@ func (n *Node) chooseLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 			others = nil
 		}
 	}
-	n.parts.Transport.MonitorLinks(voters, others, n.cfg.Heartbeat)
+	lw.transport.MonitorLinks(voters, others, lw.cfg.Heartbeat)
 }
 
 // transferForLinks transfers leadership to a voter with better links, if there is one.
-func (n *Node) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
-	if links.Reach(n.id) == len(links.Voters) || now.Before(w.nextTransfer) || n.inTransfer() {
+func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+	if links.Reach(lw.id) == len(links.Voters) || now.Before(w.nextTransfer) || lw.handover.inTransfer() {
 		return
 	}
 	var candidates []string
-	for _, v := range n.fitVoters() {
+	for _, v := range lw.handover.fitVoters() {
 		if v.well {
 			candidates = append(candidates, v.id)
 		}
@@ -124,38 +145,38 @@ func (n *Node) transferForLinks(w *linkWatch, links linkmap.Map, now time.Time) 
 		}
 	}
 	stable := func(candidate, voter string) time.Duration {
-		current, _ := links.Fault(n.id, voter)
+		current, _ := links.Fault(lw.id, voter)
 		if _, failed := w.failedLeaders[[2]string{candidate, voter}]; failed && current.State.LosesLargeMessages() {
 			return linkTransferMemory
 		}
-		return 2 * n.cfg.Heartbeat << w.transfers[voter].count
+		return 2 * lw.cfg.Heartbeat << w.transfers[voter].count
 	}
-	to, gained, fault := links.BetterLeader(n.id, candidates, n.cfg.Heartbeat/linkChecks, stable, now)
+	to, gained, fault := links.BetterLeader(lw.id, candidates, lw.cfg.Heartbeat/linkChecks, stable, now)
 	if to == "" {
 		return
 	}
 	w.transfers[gained] = linkTransfer{w.transfers[gained].count + 1, now}
-	w.nextTransfer = now.Add(n.cfg.Heartbeat)
-	n.log.Warn("transferring leadership to a voter with better links", "to", n.nameOf(to), "because", fault.Describe(n.nameOf).Problem)
-	n.loop(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, transferPatience)
+	w.nextTransfer = now.Add(lw.cfg.Heartbeat)
+	lw.log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.nameOf(to), "because", fault.Describe(lw.cluster.nameOf).Problem)
+	lw.loop(func() {
+		ctx, cancel := context.WithTimeout(lw.ctx, transferPatience)
 		defer cancel()
-		if err := n.transferLeadership(ctx, to); err != nil {
-			n.log.Warn("leadership was not transferred", "to", n.nameOf(to), "error", err)
+		if err := lw.handover.transferLeadership(ctx, to); err != nil {
+			lw.log.Warn("leadership was not transferred", "to", lw.cluster.nameOf(to), "error", err)
 		}
 	})
 }
 
 // logLinks logs each faulty link of this node once, and again when it works.
-func (n *Node) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
+func (lw *linkWatcher) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 	current := map[[2]string]bool{}
-	for _, p := range links.Faulty(n.id) {
+	for _, p := range links.Faulty(lw.id) {
 		ends := [2]string{min(p.From, p.To), max(p.From, p.To)}
 		current[ends] = true
-		if !w.logged[ends] && now.Sub(p.Since) > linkLogDelay*n.cfg.Heartbeat {
+		if !w.logged[ends] && now.Sub(p.Since) > linkLogDelay*lw.cfg.Heartbeat {
 			w.logged[ends] = true
-			l := p.Describe(n.nameOf)
-			n.log.Warn("a link is faulty", "from", l.From, "to", l.To, "problem", l.Problem)
+			l := p.Describe(lw.cluster.nameOf)
+			lw.log.Warn("a link is faulty", "from", l.From, "to", l.To, "problem", l.Problem)
 		}
 	}
 	for ends := range w.logged {
@@ -164,28 +185,28 @@ func (n *Node) logLinks(w *linkWatch, links linkmap.Map, now time.Time) {
 		}
 		delete(w.logged, ends)
 		if len(links.Between(ends[0], ends[1])) > 0 { // otherwise it is just not probed any more
-			n.log.Info("a link works again", "between", n.nameOf(ends[0]), "and", n.nameOf(ends[1]))
+			lw.log.Info("a link works again", "between", lw.cluster.nameOf(ends[0]), "and", lw.cluster.nameOf(ends[1]))
 		}
 	}
 }
 
 // updateRoundTrip takes the round trip to the last known leader, or the longest if there is none. The
 // others may have been measured only once, and while they were starting.
-func (n *Node) updateRoundTrip(w *linkWatch) {
-	w.lastLeader = cmp.Or(n.leaderID(), w.lastLeader)
-	if !n.cfg.Home {
-		n.setRoundTrip(cmp.Or(n.parts.Transport.RoundTrip(w.lastLeader), n.parts.Transport.RoundTrip("")))
+func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
+	w.lastLeader = cmp.Or(lw.cluster.leaderID(), w.lastLeader)
+	if !lw.cfg.Home {
+		lw.cluster.setRoundTrip(cmp.Or(lw.transport.RoundTrip(w.lastLeader), lw.transport.RoundTrip("")))
 	}
 }
 
 // connectToVoters connects to all voters in the background. Any of them may be about to lead, and
 // connecting only then would cost several round trips more.
-func (n *Node) connectToVoters(voters []string) {
+func (lw *linkWatcher) connectToVoters(voters []string) {
 	for _, id := range voters {
-		n.loop(func() {
-			ctx, cancel := context.WithTimeout(n.ctx, n.remoteTimeout(n.cfg.RoundTimeout, 4))
+		lw.loop(func() {
+			ctx, cancel := context.WithTimeout(lw.ctx, lw.cluster.remoteTimeout(lw.cfg.RoundTimeout, 4))
 			defer cancel()
-			_, _ = n.parts.Transport.Call(ctx, id, methodTerm, nil) // only the connection is wanted
+			_, _ = lw.transport.Call(ctx, id, methodTerm, nil) // only the connection is wanted
 		})
 	}
 }

@@ -65,15 +65,15 @@ func (p *preference) pick(now time.Duration, better map[string]int) (id string) 
 
 // prefer hands leadership to a voter of a higher priority that has been fit to lead
 // for long enough. It never waits.
-func (n *Node) prefer() {
-	p := &n.preference
-	now := n.cfg.Clock.Steady()
+func (ld *leaderLoop) prefer() {
+	p := &ld.preference
+	now := ld.cfg.Clock.Steady()
 	select {
 	case err := <-p.done:
 		p.done = nil
 		if err != nil {
-			n.log.Info("the preferred leader did not take over", "error", err)
-			p.failed(n.cfg.LeaderHoldOff)
+			ld.log.Info("the preferred leader did not take over", "error", err)
+			p.failed(ld.cfg.LeaderHoldOff)
 		}
 	default:
 		if p.done != nil {
@@ -81,8 +81,8 @@ func (n *Node) prefer() {
 		}
 	}
 	better := map[string]int{}
-	for _, v := range n.fitVoters() {
-		if v.priority > n.cfg.LeaderPriority && v.well {
+	for _, v := range ld.handover.fitVoters() {
+		if v.priority > ld.cfg.LeaderPriority && v.well {
 			better[v.id] = v.priority
 		}
 	}
@@ -90,12 +90,12 @@ func (n *Node) prefer() {
 	if id == "" {
 		return
 	}
-	n.log.Info("handing over to the preferred leader", "id", id, "priority", better[id])
+	ld.log.Info("handing over to the preferred leader", "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
-	n.loop(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, transferLimit)
+	ld.loop(func() {
+		ctx, cancel := context.WithTimeout(ld.ctx, transferLimit)
 		defer cancel()
-		done <- n.transferLeadership(ctx, id)
+		done <- ld.handover.transferLeadership(ctx, id)
 	})
 }

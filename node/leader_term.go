@@ -1,41 +1,75 @@
 package node
 
 import (
+	"context"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
+
+// leaderLoop starts the leader's work when this node is elected, and stops it when the term ends.
+type leaderLoop struct {
+	*env
+	state     StateReader
+	fsm       FSM
+	transport RaftControl
+	group     *groupcommit.Group
+	timers    *sessiontimer.Timers
+	cluster   *clusterView
+	reports   *reports
+	verifier  interface{ trustOwnContents() }
+	reads     interface{ dropProof() }
+	raft      interface {
+		LeaderCh() <-chan bool
+		apply(entry []byte) raft.ApplyFuture
+		wait(f raft.Future) error
+	}
+	handover interface {
+		fitVoters() []transferCandidate
+		transferLeadership(ctx context.Context, to string) error
+	}
+	health interface {
+		beginPilot(term uint64)
+		endPilot()
+	}
+
+	preference preference
+}
 
 // leadership follows Raft's state. Raft's notifications can be missed or come
 // late, so each one only makes it look at the truth, and so does a ticker.
-func (n *Node) leadership() {
+func (ld *leaderLoop) leadership() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	var term uint64 // in which this node leads; 0: it does not
 	for {
 		now := uint64(0)
-		if n.isLeader() {
-			now = n.raft.CurrentTerm()
+		if ld.cluster.isLeader() {
+			now = ld.cluster.CurrentTerm()
 		}
 		if now != term {
 			if term != 0 {
-				n.endLeading()
+				ld.endLeading()
 			}
-			if now != 0 && !n.beginLeading(now) {
+			if now != 0 && !ld.beginLeading(now) {
 				now = 0 // lost it again; look once more
 			}
 			term = now
-			n.notify()
+			ld.cluster.notify()
 		}
 		if term != 0 {
-			n.prefer()
+			ld.prefer()
 		}
 		select {
-		case <-n.raft.LeaderCh():
+		case <-ld.raft.LeaderCh():
 		case <-tick.C:
-		case <-n.ctx.Done():
+		case <-ld.ctx.Done():
 			if term != 0 {
-				n.endLeading()
+				ld.endLeading()
 			}
 			return
 		}
@@ -44,38 +78,38 @@ func (n *Node) leadership() {
 
 // beginLeading lets writes in behind the term's first command and waits until
 // that is applied. It returns false when leadership was lost meanwhile.
-func (n *Node) beginLeading(term uint64) bool {
-	n.parts.Transport.SetLeading(true)
-	n.reports.clear() // one that came in as a former term ended would show who is there as dead
-	n.trustOwnContents()
+func (ld *leaderLoop) beginLeading(term uint64) bool {
+	ld.transport.SetLeading(true)
+	ld.reports.clear() // one that came in as a former term ended would show who is there as dead
+	ld.verifier.trustOwnContents()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
-	stamp, wall := n.stamp()
+	stamp, wall := ld.cluster.stamp()
 	command.SetTime(entry, stamp, wall)
 	command.SetTerm(entry, term)
-	f := n.apply(entry)
-	n.group.Lead(term)
-	n.notify()
-	if err := n.wait(f); err != nil || n.parts.FSM.Term() != term {
-		n.group.NoteRefusal()
-		n.endLeading()
+	f := ld.raft.apply(entry)
+	ld.group.Lead(term)
+	ld.cluster.notify()
+	if err := ld.raft.wait(f); err != nil || ld.fsm.Term() != term {
+		ld.group.NoteRefusal()
+		ld.endLeading()
 		return false
 	}
-	base, _ := n.parts.State.Stamp()
-	n.setTenure(&clusterTime{base: base, since: n.cfg.Clock.Steady(), steady: n.cfg.Clock.Steady})
-	n.timers.Begin(term)
-	n.beginPilot(term)
-	n.preference.begin(n.cfg.Clock.Steady(), n.cfg.LeaderHoldOff)
-	n.log.Info("leading", "term", term)
+	base, _ := ld.state.Stamp()
+	ld.cluster.setTenure(&clusterTime{base: base, since: ld.cfg.Clock.Steady(), steady: ld.cfg.Clock.Steady})
+	ld.timers.Begin(term)
+	ld.health.beginPilot(term)
+	ld.preference.begin(ld.cfg.Clock.Steady(), ld.cfg.LeaderHoldOff)
+	ld.log.Info("leading", "term", term)
 	return true
 }
 
-func (n *Node) endLeading() {
-	n.group.End()
-	n.timers.End()
-	n.endPilot()
-	n.setTenure(nil)
-	n.dropProof()
-	n.parts.Transport.SetLeading(false)
-	n.reports.clear()
-	n.log.Info("no longer leading")
+func (ld *leaderLoop) endLeading() {
+	ld.group.End()
+	ld.timers.End()
+	ld.health.endPilot()
+	ld.cluster.setTenure(nil)
+	ld.reads.dropProof()
+	ld.transport.SetLeading(false)
+	ld.reports.clear()
+	ld.log.Info("no longer leading")
 }

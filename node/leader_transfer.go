@@ -7,57 +7,85 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
 // transferLimit bounds a transfer that was asked for: a voter that does not take over
 // in this time is not asked again.
 const transferLimit = 3 * time.Second
 
-// TransferLeader hands leadership to a voter, given by id or name, or, when none
-// is given, to the one that suits best. It returns when that voter leads.
-// Writes that arrive meanwhile wait, and go to the new leader.
-//
-// Errors: command.ErrNoTarget, the member cannot lead, is not level or did not take
-// over; command.ErrNoLeader.
-func (n *Node) TransferLeader(ctx context.Context, to string) error {
-	_, err := n.atLeader(ctx, methodTransfer, []byte(to), n.answerTransfer)
+// handover transfers leadership, and decides which voters are eligible to lead.
+type handover struct {
+	*env
+	transport interface {
+		LinkMonitor
+		RaftControl
+	}
+	group    *groupcommit.Group
+	cluster  *clusterView
+	reports  *reports
+	raft     interface{ running() bool }
+	router   *router
+	guard    interface{ awaitsRepair() bool }
+	verifier interface{ contentsTrusted() bool }
+	watchdog interface{ isApplyStalled() bool }
+	health   interface {
+		judgeHealth() (command.Health, error)
+	}
+	fence interface{ fencedOff() error }
+	disk  interface {
+		Disk() command.Disk
+		diskProblem() error
+		raftStuck() error
+	}
+
+	// transferring holds one: who hands leadership over.
+	transferring  chan struct{}
+	leaving       atomic.Bool // set by Leave
+	transferCount atomic.Uint64
+}
+
+// TransferLeader implements [Node.TransferLeader].
+func (ho *handover) TransferLeader(ctx context.Context, to string) error {
+	_, err := ho.router.atLeader(ctx, methodTransfer, []byte(to), ho.answerTransfer)
 	return err
 }
 
-func (n *Node) answerTransfer(ctx context.Context, to []byte) ([]byte, error) {
-	if !n.isLeader() {
+func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, error) {
+	if !ho.cluster.isLeader() {
 		return nil, command.ErrNotLeader
 	}
-	target, err := n.transferTarget(ctx, string(to))
+	target, err := ho.transferTarget(ctx, string(to))
 	if err != nil {
 		return nil, err
 	}
-	if target == n.id {
+	if target == ho.id {
 		return nil, nil // it leads already
 	}
-	if others, _ := n.voters(); len(others) == 0 {
+	if others, _ := ho.cluster.voters(); len(others) == 0 {
 		return nil, command.ErrNoTarget.With("there is no other voter")
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
-	return nil, n.transferLeadership(ctx, target)
+	return nil, ho.transferLeadership(ctx, target)
 }
 
 // transferTarget finds the voter meant by an id or a name; empty means any. What
 // could not take over at once is refused here: Raft itself would depose the leader
 // for a learner, or for a member that lacks entries.
-func (n *Node) transferTarget(ctx context.Context, to string) (id string, err error) {
+func (ho *handover) transferTarget(ctx context.Context, to string) (id string, err error) {
 	if to == "" {
 		return "", nil
 	}
 	// A new leader has heard from nobody yet.
 	for deadline := time.Now().Add(2 * reportGrace); ; {
-		h, err := n.judgeHealth()
+		h, err := ho.health.judgeHealth()
 		if err != nil {
 			return "", err
 		}
@@ -68,7 +96,7 @@ func (n *Node) transferTarget(ctx context.Context, to string) (id string, err er
 		switch m := h.Members[i]; {
 		case !m.Voter:
 			return "", command.ErrNoTarget.With("%s is not a voter", m.Name)
-		case m.Disk == command.DiskFull && n.Disk().State != command.DiskFull:
+		case m.Disk == command.DiskFull && ho.disk.Disk().State != command.DiskFull:
 			// It would refuse writes, and hand back.
 			return "", command.ErrNoTarget.With("the disk of %s is full", m.Name)
 		case m.Healthy:
@@ -82,21 +110,19 @@ func (n *Node) transferTarget(ctx context.Context, to string) (id string, err er
 	}
 }
 
-// StepDown hands leadership to another voter, if this node leads, and returns when
-// there is a new leader. Writes that are under way are finished first, and those
-// that arrive meanwhile wait and go to the new leader: none fails.
-func (n *Node) StepDown(ctx context.Context) error {
-	if !n.isLeader() {
+// StepDown implements [Node.StepDown].
+func (ho *handover) StepDown(ctx context.Context) error {
+	if !ho.cluster.isLeader() {
 		return nil
 	}
-	if others, _ := n.voters(); len(others) == 0 {
+	if others, _ := ho.cluster.voters(); len(others) == 0 {
 		return nil // nobody to hand over to
 	}
-	if err := n.raftStuck(); err != nil {
+	if err := ho.disk.raftStuck(); err != nil {
 		return err
 	}
-	for n.isLeader() {
-		if err := n.transferLeadership(ctx, ""); !errors.Is(err, command.ErrNotLeader) {
+	for ho.cluster.isLeader() {
+		if err := ho.transferLeadership(ctx, ""); !errors.Is(err, command.ErrNotLeader) {
 			return err
 		}
 	}
@@ -111,29 +137,29 @@ func (n *Node) StepDown(ctx context.Context) error {
 //
 // Errors: command.ErrNotLeader, this node leads no longer, and not by what it did
 // here; command.ErrNoTarget, nobody took over.
-func (n *Node) transferLeadership(ctx context.Context, to string) error {
+func (ho *handover) transferLeadership(ctx context.Context, to string) error {
 	select {
-	case n.transferring <- struct{}{}: // one at a time: the next would let writes in again
-		defer func() { <-n.transferring }()
+	case ho.transferring <- struct{}{}: // one at a time: the next would let writes in again
+		defer func() { <-ho.transferring }()
 	case <-ctx.Done():
 		return command.ErrNoTarget.With("another transfer is under way")
-	case <-n.ctx.Done():
+	case <-ho.ctx.Done():
 		return command.ErrStopping
 	}
 	declined := map[string]bool{}
-	for n.isLeader() {
+	for ho.cluster.isLeader() {
 		target := to
 		if target == "" {
-			target = n.bestCandidate(declined)
+			target = ho.bestCandidate(declined)
 		}
 		if target == "" {
 			return command.ErrNoTarget.With("there is no other voter")
 		}
-		err := n.transferTo(ctx, target)
+		err := ho.transferTo(ctx, target)
 		if err == nil {
-			return n.awaitLeader(ctx, to)
+			return ho.awaitLeader(ctx, to)
 		}
-		n.log.Info("leadership was not taken over, it is tried again", "by", target, "error", err)
+		ho.log.Info("leadership was not taken over, it is tried again", "by", target, "error", err)
 		declined[target] = true
 		if pause(ctx) != nil {
 			return command.ErrNoTarget.With("%s did not take over: %v", target, err)
@@ -144,30 +170,30 @@ func (n *Node) transferLeadership(ctx context.Context, to string) error {
 
 // transferTo tries once to give leadership to a voter. Unless it returns nil this node goes on
 // as it was.
-func (n *Node) transferTo(ctx context.Context, target string) error {
-	err := n.awaitLog(ctx, target) // before writes are held for it
+func (ho *handover) transferTo(ctx context.Context, target string) error {
+	err := ho.awaitLog(ctx, target) // before writes are held for it
 	if err == nil {
-		err = n.finishWrites(ctx)
+		err = ho.finishWrites(ctx)
 	}
 	if err == nil {
-		err = n.electInstead(ctx, target)
+		err = ho.electInstead(ctx, target)
 	}
-	if err == nil || !n.isLeader() {
-		n.transferCount.Add(1)
+	if err == nil || !ho.cluster.isLeader() {
+		ho.transferCount.Add(1)
 		return nil
 	}
-	n.group.Unlock()
+	ho.group.Unlock()
 	return err
 }
 
 // finishWrites keeps writes out and returns when none is under way, or when the applier
 // is stalled or waits for damage to be mended: then they are as good as their entries, which the next
 // leader applies.
-func (n *Node) finishWrites(ctx context.Context) error {
-	idle := n.group.Lock()
+func (ho *handover) finishWrites(ctx context.Context) error {
+	idle := ho.group.Lock()
 	for {
-		changed := n.changes()
-		if idle == nil || n.awaitsRepair() || n.watchdog.isApplyStalled() {
+		changed := ho.cluster.changes()
+		if idle == nil || ho.guard.awaitsRepair() || ho.watchdog.isApplyStalled() {
 			return nil
 		}
 		select {
@@ -188,18 +214,18 @@ func (n *Node) finishWrites(ctx context.Context) error {
 // The library's own transfer is of no use here. To a voter that does not answer, a second
 // one never ends, and until it does every write is refused, also in later terms
 // (hashicorp/raft issue 696).
-func (n *Node) electInstead(ctx context.Context, target string) error {
-	if err := n.awaitLog(ctx, target); err != nil {
+func (ho *handover) electInstead(ctx context.Context, target string) error {
+	if err := ho.awaitLog(ctx, target); err != nil {
 		return err
 	}
-	if err := n.sendTimeoutNow(target); err != nil {
+	if err := ho.sendTimeoutNow(target); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, ho.cfg.Heartbeat)
 	defer cancel()
 	for {
-		changed := n.changes()
-		if !n.isLeader() {
+		changed := ho.cluster.changes()
+		if !ho.cluster.isLeader() {
 			return nil
 		}
 		select {
@@ -212,10 +238,10 @@ func (n *Node) electInstead(ctx context.Context, target string) error {
 }
 
 // awaitLog returns when a voter has answered that it holds the log as it is now.
-func (n *Node) awaitLog(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
+func (ho *handover) awaitLog(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, ho.cfg.Heartbeat)
 	defer cancel()
-	if err := n.parts.Transport.AwaitReplicated(ctx, id, n.raft.CurrentTerm(), n.raft.LastIndex()); err != nil {
+	if err := ho.transport.AwaitReplicated(ctx, id, ho.cluster.CurrentTerm(), ho.cluster.LastIndex()); err != nil {
 		return command.ErrPeer.With("it lacks entries: %v", err)
 	}
 	return nil
@@ -224,12 +250,12 @@ func (n *Node) awaitLog(ctx context.Context, id string) error {
 // awaitLeader returns when it is known who leads after a transfer, and whether it is
 // the voter that was meant; "" means any but this one. Errors: command.ErrNotLeader,
 // it is not; command.ErrNoLeader.
-func (n *Node) awaitLeader(ctx context.Context, want string) error {
+func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 	for {
-		changed := n.changes()
-		switch id := n.leaderID(); {
-		case id == "", id == n.id && !n.isLeader(): // not yet, or still the old news
-		case id == want, want == "" && id != n.id:
+		changed := ho.cluster.changes()
+		switch id := ho.cluster.leaderID(); {
+		case id == "", id == ho.id && !ho.cluster.isLeader(): // not yet, or still the old news
+		case id == want, want == "" && id != ho.id:
 			return nil
 		default:
 			return command.ErrNotLeader.With("%s has won the election, not %s", id, cmp.Or(want, "another voter"))
@@ -247,12 +273,12 @@ func (n *Node) awaitLeader(ctx context.Context, want string) error {
 // disk is well, if there is one, with the highest priority, then the most complete
 // one. When none is known to be fit it is the one that is best off. Those that have declined
 // come last. "" when there is no other voter.
-func (n *Node) bestCandidate(declined map[string]bool) string {
-	fit := n.fitVoters()
+func (ho *handover) bestCandidate(declined map[string]bool) string {
+	fit := ho.fitVoters()
 	if len(fit) == 0 {
 		// Where this node's contents are wrong, all others differ: then any of them.
-		others, _ := n.voters()
-		others = append(n.transferCandidates(), others...)
+		others, _ := ho.cluster.voters()
+		others = append(ho.transferCandidates(), others...)
 		slices.SortStableFunc(others, func(a, b string) int { return lastIf(declined[a], declined[b]) })
 		return append(others, "")[0]
 	}
@@ -284,18 +310,18 @@ type transferCandidate struct {
 // fitVoters are the other voters that could take over at once, as this leader knows
 // them: they reported just now, hold nearly all of the log, and can write to it. Their
 // contents are not known to be wrong, and their links are no worse than this node's.
-func (n *Node) fitVoters() []transferCandidate {
-	h, err := n.judgeHealth()
+func (ho *handover) fitVoters() []transferCandidate {
+	h, err := ho.health.judgeHealth()
 	if err != nil {
 		return nil
 	}
 	var fit []transferCandidate
-	links := n.links()
+	links := ho.cluster.links()
 	for _, m := range h.Members {
-		if links.Reach(m.ID) < links.Reach(n.id) {
+		if links.Reach(m.ID) < links.Reach(ho.id) {
 			continue
 		}
-		if r, reported := n.reports.get(m.ID); reported && m.Voter && m.Healthy && r.differs == 0 && !r.Disk.Down() && m.ID != n.id {
+		if r, reported := ho.reports.get(m.ID); reported && m.Voter && m.Healthy && r.differs == 0 && !r.Disk.Down() && m.ID != ho.id {
 			fit = append(fit, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, well: r.Disk.Well()})
 		}
 	}
@@ -303,47 +329,44 @@ func (n *Node) fitVoters() []transferCandidate {
 }
 
 // inTransfer reports whether a leadership transfer is in progress.
-func (n *Node) inTransfer() bool { return len(n.transferring) > 0 }
+func (ho *handover) inTransfer() bool { return len(ho.transferring) > 0 }
 
-// Unfit is why this node must not lead, though Raft might elect it: nil while it may.
-// A leader that becomes unfit is to be replaced at once, also when it cannot hand
-// over by itself any more.
-func (n *Node) Unfit() error {
-	if err := n.fencedOff(); err != nil {
+// Unfit implements [Node.Unfit].
+func (ho *handover) Unfit() error {
+	if err := ho.fence.fencedOff(); err != nil {
 		return err
 	}
-	if err := n.Failure(); err != nil {
+	if err := ho.Failure(); err != nil {
 		return err
 	}
-	return n.diskProblem()
+	return ho.disk.diskProblem()
 }
 
-// MayLead reports whether this node is a voter in its latest configuration, fit to
-// lead, with contents that are not known to be wrong, and not about to stop.
-func (n *Node) MayLead() bool {
-	if !n.running() || n.leaving.Load() || !n.contentsTrusted() || n.Unfit() != nil {
+// MayLead implements [Node.MayLead].
+func (ho *handover) MayLead() bool {
+	if !ho.raft.running() || ho.leaving.Load() || !ho.verifier.contentsTrusted() || ho.Unfit() != nil {
 		return false
 	}
-	return n.isVoter()
+	return ho.cluster.isVoter()
 }
 
 // transferCandidates lists the other voters, those first that are best off to lead. Those whose
 // disk is down are left out.
-func (n *Node) transferCandidates() []string {
-	others, _ := n.voters()
+func (ho *handover) transferCandidates() []string {
+	others, _ := ho.cluster.voters()
 	others = slices.DeleteFunc(others, func(id string) bool {
-		r, ok := n.reports.get(id)
+		r, ok := ho.reports.get(id)
 		return ok && (r.Disk.Down() || r.differs != 0)
 	})
-	slices.SortStableFunc(others, func(a, b string) int { return n.lacks(a) - n.lacks(b) })
+	slices.SortStableFunc(others, func(a, b string) int { return ho.lacks(a) - ho.lacks(b) })
 	return others
 }
 
 // lacks ranks a voter: 0 is as well off as can be known.
-func (n *Node) lacks(id string) int {
-	r, ok := n.reports.get(id)
+func (ho *handover) lacks(id string) int {
+	r, ok := ho.reports.get(id)
 	rank := 0
-	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < n.raft.LastIndex(), !n.level(id), !ok} {
+	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < ho.cluster.LastIndex(), !ho.reports.level(id), !ok} {
 		rank *= 2
 		if bad {
 			rank++
@@ -353,14 +376,14 @@ func (n *Node) lacks(id string) int {
 }
 
 // sendTimeoutNow has a voter stand for election.
-func (n *Node) sendTimeoutNow(id string) error {
+func (ho *handover) sendTimeoutNow(id string) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: []byte(n.id),
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ho.id), Addr: []byte(ho.id),
 	}}
 	done := make(chan error, 1)
 	go func() { // ends with the transport's own limit
 		var resp raft.TimeoutNowResponse
-		done <- n.parts.Transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), req, &resp)
+		done <- ho.transport.TimeoutNow(raft.ServerID(id), raft.ServerAddress(id), req, &resp)
 	}()
 	select {
 	case err := <-done:
@@ -371,14 +394,20 @@ func (n *Node) sendTimeoutNow(id string) error {
 }
 
 // yieldLeadership hands leadership over, if this node leads and another voter can.
-func (n *Node) yieldLeadership(ctx context.Context) error {
-	if !n.isLeader() {
+func (ho *handover) yieldLeadership(ctx context.Context) error {
+	if !ho.cluster.isLeader() {
 		return nil
 	}
 	bounded, cancel := context.WithTimeout(ctx, healHandOver)
 	defer cancel()
-	if err := n.StepDown(bounded); err != nil {
+	if err := ho.StepDown(bounded); err != nil {
 		return fmt.Errorf("hand leadership over: %w", err)
 	}
 	return nil
+}
+
+// Leave implements [Node.Leave].
+func (ho *handover) Leave(ctx context.Context) error {
+	ho.leaving.Store(true)
+	return ho.StepDown(ctx)
 }

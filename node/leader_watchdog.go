@@ -14,6 +14,8 @@ import (
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
 // The watchdog looks at what the leader's Raft achieves, not at what it believes. A member
@@ -43,8 +45,33 @@ const watchdogMaxPause = 5 * time.Minute
 
 const yieldAgain = time.Hour
 
-// watchdog is what the leader remembers of those who stand still.
+// watchdog runs on the leader, and acts when replication, commits or the state machine stall
+// although the members respond.
 type watchdog struct {
+	*env
+	state     StateReader
+	transport interface {
+		Caller
+		LinkMonitor
+		RaftControl
+	}
+	group     *groupcommit.Group
+	raftLog   *asynclog.Log
+	cluster   *clusterView
+	reports   *reports
+	transfers interface {
+		takeMissing(ctx context.Context, from string) error
+	}
+	disk         interface{ Disk() command.Disk }
+	availability interface{ results(now time.Time) results }
+	handover     interface {
+		StepDown(ctx context.Context) error
+		fitVoters() []transferCandidate
+		sendTimeoutNow(id string) error
+		transferCandidates() []string
+		transferLeadership(ctx context.Context, to string) error
+	}
+
 	steps atomic.Uint64 // that were taken
 	// applyStalled is set while leadership is transferred because this node applies nothing.
 	applyStalled atomic.Bool
@@ -67,37 +94,37 @@ type stall struct {
 
 // watchReplication looks after the members' progress, and the leader's own, until the node
 // stops.
-func (n *Node) watchReplication() {
-	retry.Every(n.ctx, n.cfg.Heartbeat/4, func() {
-		if term := n.raft.CurrentTerm(); n.isLeader() && !n.Disk().State.Down() {
-			n.judgeProgress(term)
+func (wd *watchdog) watchReplication() {
+	retry.Every(wd.ctx, wd.cfg.Heartbeat/4, func() {
+		if term := wd.cluster.CurrentTerm(); wd.cluster.isLeader() && !wd.disk.Disk().State.Down() {
+			wd.judgeProgress(term)
 		} else {
-			n.watchdog.forget()
+			wd.forget()
 		}
 	})
 }
 
-func (w *watchdog) forget() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.stalls = nil
+func (wd *watchdog) forget() {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	wd.stalls = nil
 }
 
 // judgeProgress looks at all members once, as the leader of a term. While the leader itself
 // commits nothing that comes first: what is done for members moves what it is judged by.
-func (n *Node) judgeProgress(term uint64) {
-	now, commit, last := time.Now(), n.raft.CommitIndex(), n.raft.LastIndex()
+func (wd *watchdog) judgeProgress(term uint64) {
+	now, commit, last := time.Now(), wd.cluster.CommitIndex(), wd.cluster.LastIndex()
 	answering, voters, moving, losing := 1, 1, false, false
 	var behind []member
-	links := n.links()
-	for _, s := range n.servers() {
+	links := wd.cluster.links()
+	for _, s := range wd.cluster.servers() {
 		id := string(s.ID)
-		if id == n.id {
+		if id == wd.id {
 			continue
 		}
-		_, faulty := links.Fault(n.id, id) // no restart would repair that
-		answers := n.answersWell(id, now) && !faulty
-		r := n.parts.Transport.Replication(id)
+		_, faulty := links.Fault(wd.id, id) // no restart would repair that
+		answers := wd.answersWell(id, now) && !faulty
+		r := wd.transport.Replication(id)
 		if r.Term != term {
 			r.Index = 0
 		}
@@ -116,19 +143,19 @@ func (n *Node) judgeProgress(term uint64) {
 		}
 		behind = append(behind, member{id, r.Index, answers && r.Index < last && !moves})
 	}
-	losing = losing && n.results(now).stalled > leaderPatience*n.cfg.Heartbeat && !n.raftLog.IsWriting(commit+1)
-	n.watchdog.observe(lossStall, term, commit, losing && n.lostMajority(term, commit), now, 0, n.yieldForLoss)
-	moving = moving || n.raftLog.IsWriting(commit+1) // who watches the disk knows what is too long
-	stands := answering > voters/2 && !moving && (commit < last || n.group.FailedWithin(n.cfg.Heartbeat))
-	n.watchdog.observe(n.id, term, commit, stands, now, leaderPatience*n.cfg.Heartbeat, n.renewLeader)
-	applied, _ := n.parts.State.Applied()
-	overtaken := applied < commit && n.voterAhead(applied) != ""
-	n.watchdog.observe(applyStall, term, applied, overtaken, now, leaderPatience*n.cfg.Heartbeat, n.transferForApply)
-	if n.watchdog.withoutProgress(n.id) > n.cfg.Heartbeat {
+	losing = losing && wd.availability.results(now).stalled > leaderPatience*wd.cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
+	wd.observe(lossStall, term, commit, losing && wd.lostMajority(term, commit), now, 0, wd.yieldForLoss)
+	moving = moving || wd.raftLog.IsWriting(commit+1) // who watches the disk knows what is too long
+	stands := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.cfg.Heartbeat))
+	wd.observe(wd.id, term, commit, stands, now, leaderPatience*wd.cfg.Heartbeat, wd.renewLeader)
+	applied, _ := wd.state.Applied()
+	overtaken := applied < commit && wd.voterAhead(applied) != ""
+	wd.observe(applyStall, term, applied, overtaken, now, leaderPatience*wd.cfg.Heartbeat, wd.transferForApply)
+	if wd.withoutProgress(wd.id) > wd.cfg.Heartbeat {
 		return
 	}
 	for _, m := range behind {
-		n.watchdog.observe(m.id, term, m.index, m.stands, now, n.patience()+4*n.parts.Transport.RoundTrip(m.id), n.unblockMember)
+		wd.observe(m.id, term, m.index, m.stands, now, wd.patience()+4*wd.transport.RoundTrip(m.id), wd.unblockMember)
 	}
 }
 
@@ -141,12 +168,12 @@ const lossMemory = time.Minute
 
 // lostMajority reports whether requests are lost on their way to so many voters that the others
 // are no majority.
-func (n *Node) lostMajority(term, commit uint64) bool {
-	links := n.links()
+func (wd *watchdog) lostMajority(term, commit uint64) bool {
+	links := wd.cluster.links()
 	lost := 0
 	for _, id := range links.Voters {
-		r := n.parts.Transport.Replication(id)
-		if _, faulty := links.Fault(n.id, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
+		r := wd.transport.Replication(id)
+		if _, faulty := links.Fault(wd.id, id); faulty || r.Failure != "" && (r.Term != term || r.Index <= commit) {
 			lost++
 		}
 	}
@@ -154,36 +181,36 @@ func (n *Node) lostMajority(term, commit uint64) bool {
 }
 
 // yieldForLoss tells the voter with the longest log to stand for election.
-func (n *Node) yieldForLoss(string, int) {
-	candidates := n.transferCandidates()
+func (wd *watchdog) yieldForLoss(string, int) {
+	candidates := wd.handover.transferCandidates()
 	slices.SortStableFunc(candidates, func(a, b string) int {
-		return cmp.Compare(n.parts.Transport.Replication(b).Index, n.parts.Transport.Replication(a).Index)
+		return cmp.Compare(wd.transport.Replication(b).Index, wd.transport.Replication(a).Index)
 	})
-	links := n.links()
+	links := wd.cluster.links()
 	for _, id := range candidates {
 		if links.Isolated(id) {
 			continue
 		}
-		n.log.Warn("another voter is to lead, because replication from this node fails", "to", n.nameOf(id), "error", n.parts.Transport.Replication(id).Failure)
+		wd.log.Warn("another voter is to lead, because replication from this node fails", "to", wd.cluster.nameOf(id), "error", wd.transport.Replication(id).Failure)
 		now := time.Now()
-		n.watchdog.lostAt.Store(&now)
-		if n.sendTimeoutNow(id) == nil {
+		wd.lostAt.Store(&now)
+		if wd.handover.sendTimeoutNow(id) == nil {
 			break
 		}
 	}
-	retry.Sleep(n.ctx, n.cfg.Heartbeat) // the election takes a moment
+	retry.Sleep(wd.ctx, wd.cfg.Heartbeat) // the election takes a moment
 }
 
 // losesRequests reports whether this node has lately given up leadership for lost requests.
-func (w *watchdog) losesRequests() bool {
-	at := w.lostAt.Load()
+func (wd *watchdog) losesRequests() bool {
+	at := wd.lostAt.Load()
 	return at != nil && time.Since(*at) < lossMemory
 }
 
 // voterAhead returns a voter that could lead and has applied more than the given index, if any.
-func (n *Node) voterAhead(applied uint64) string {
-	for _, v := range n.fitVoters() {
-		if r, ok := n.reports.get(v.id); ok && r.Applied > applied {
+func (wd *watchdog) voterAhead(applied uint64) string {
+	for _, v := range wd.handover.fitVoters() {
+		if r, ok := wd.reports.get(v.id); ok && r.Applied > applied {
 			return v.id
 		}
 	}
@@ -191,19 +218,19 @@ func (n *Node) voterAhead(applied uint64) string {
 }
 
 // transferForApply transfers leadership because this node's state machine is stalled.
-func (n *Node) transferForApply(string, int) {
-	applied, _ := n.parts.State.Applied()
-	to := n.voterAhead(applied)
+func (wd *watchdog) transferForApply(string, int) {
+	applied, _ := wd.state.Applied()
+	to := wd.voterAhead(applied)
 	if to == "" {
 		return
 	}
-	n.log.Warn("transferring leadership because this node does not apply committed entries", "to", n.nameOf(to), "applied", applied)
-	n.watchdog.applyStalled.Store(true)
-	defer n.watchdog.applyStalled.Store(false)
-	ctx, cancel := context.WithTimeout(n.ctx, transferPatience)
+	wd.log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.nameOf(to), "applied", applied)
+	wd.applyStalled.Store(true)
+	defer wd.applyStalled.Store(false)
+	ctx, cancel := context.WithTimeout(wd.ctx, transferPatience)
 	defer cancel()
-	if err := n.transferLeadership(ctx, to); err != nil {
-		n.log.Warn("leadership was not transferred", "to", n.nameOf(to), "error", err)
+	if err := wd.handover.transferLeadership(ctx, to); err != nil {
+		wd.log.Warn("leadership was not transferred", "to", wd.cluster.nameOf(to), "error", err)
 	}
 }
 
@@ -214,38 +241,38 @@ type member struct {
 	stands bool
 }
 
-func (n *Node) patience() time.Duration { return watchdogPatience * n.cfg.Heartbeat }
+func (wd *watchdog) patience() time.Duration { return watchdogPatience * wd.cfg.Heartbeat }
 
 // answersWell reports whether a member was heard just now, and could take entries.
-func (n *Node) answersWell(id string, now time.Time) bool {
-	link := n.parts.Transport.Link(id)
-	r, ok := n.reports.get(id)
-	return now.Sub(link.LastContact) < n.cfg.Heartbeat+n.parts.Transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
+func (wd *watchdog) answersWell(id string, now time.Time) bool {
+	link := wd.transport.Link(id)
+	r, ok := wd.reports.get(id)
+	return now.Sub(link.LastContact) < wd.cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
 }
 
 // observe takes in where somebody stands, and whether that is to be further. When it has been
 // nowhere else for patience, the next step is taken.
-func (w *watchdog) observe(id string, term, index uint64, stands bool, now time.Time, patience time.Duration, step func(id string, step int)) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	s := w.stalls[id]
+func (wd *watchdog) observe(id string, term, index uint64, stands bool, now time.Time, patience time.Duration, step func(id string, step int)) {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	s := wd.stalls[id]
 	switch {
 	case s != nil && s.busy:
 	case !stands:
-		delete(w.stalls, id)
+		delete(wd.stalls, id)
 	case s == nil || s.term != term || s.index != index:
-		if w.stalls == nil {
-			w.stalls = map[string]*stall{}
+		if wd.stalls == nil {
+			wd.stalls = map[string]*stall{}
 		}
-		w.stalls[id] = &stall{term: term, index: index, since: now, next: now.Add(patience)}
+		wd.stalls[id] = &stall{term: term, index: index, since: now, next: now.Add(patience)}
 	case now.After(s.next):
 		s.busy = true
 		s.steps++
-		w.steps.Add(1)
+		wd.steps.Add(1)
 		go func() {
 			step(id, s.steps)
-			w.mu.Lock()
-			defer w.mu.Unlock()
+			wd.mu.Lock()
+			defer wd.mu.Unlock()
 			s.busy = false
 			s.next = time.Now().Add(min(patience<<max(s.steps-3, 0), watchdogMaxPause))
 		}()
@@ -253,43 +280,43 @@ func (w *watchdog) observe(id string, term, index uint64, stands bool, now time.
 }
 
 // withoutProgress is for how long a member has come no further though it answers.
-func (w *watchdog) withoutProgress(id string) time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if s := w.stalls[id]; s != nil {
+func (wd *watchdog) withoutProgress(id string) time.Duration {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	if s := wd.stalls[id]; s != nil {
 		return time.Since(s.since)
 	}
 	return 0
 }
 
 // stalled is that time, 0 when it is not long.
-func (n *Node) stalled(id string) time.Duration {
-	if t := n.watchdog.withoutProgress(id); t > n.patience()+4*n.parts.Transport.RoundTrip(id) {
+func (wd *watchdog) stalled(id string) time.Duration {
+	if t := wd.withoutProgress(id); t > wd.patience()+4*wd.transport.RoundTrip(id) {
 		return t
 	}
 	return 0
 }
 
 // unblockMember takes a step for a member that answers and comes no further.
-func (n *Node) unblockMember(id string, step int) {
-	log := n.log.With("member", id, "for", n.stalled(id).Round(time.Millisecond))
+func (wd *watchdog) unblockMember(id string, step int) {
+	log := wd.log.With("member", id, "for", wd.stalled(id).Round(time.Millisecond))
 	var err error
 	switch step {
 	case 1:
 		log.Warn("a member answers but comes no further: its connections are made anew")
-		n.parts.Transport.CloseStreamsTo(id)
+		wd.transport.CloseStreamsTo(id)
 	case 2:
 		log.Warn("a member answers but comes no further: it is to start anew")
-		_, err = n.parts.Transport.Call(n.ctx, id, methodStartAnew, nil)
+		_, err = wd.transport.Call(wd.ctx, id, methodStartAnew, nil)
 	default:
-		if !n.watchdog.mayYield(id) {
-			n.parts.Transport.CloseStreamsTo(id)
+		if !wd.mayYield(id) {
+			wd.transport.CloseStreamsTo(id)
 			return
 		}
 		log.Warn("a member answers but comes no further: another voter is to lead")
-		ctx, cancel := context.WithTimeout(n.ctx, n.patience())
+		ctx, cancel := context.WithTimeout(wd.ctx, wd.patience())
 		defer cancel()
-		err = n.StepDown(ctx)
+		err = wd.handover.StepDown(ctx)
 	}
 	if err != nil {
 		log.Warn("that was of no use", "error", err)
@@ -297,59 +324,59 @@ func (n *Node) unblockMember(id string, step int) {
 }
 
 // mayYield reports whether leadership may be given up for a member, and notes that it is.
-func (w *watchdog) mayYield(id string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if at, before := w.yielded[id]; before && time.Since(at) < yieldAgain {
+func (wd *watchdog) mayYield(id string) bool {
+	wd.mu.Lock()
+	defer wd.mu.Unlock()
+	if at, before := wd.yielded[id]; before && time.Since(at) < yieldAgain {
 		return false
 	}
-	if w.yielded == nil {
-		w.yielded = map[string]time.Time{}
+	if wd.yielded == nil {
+		wd.yielded = map[string]time.Time{}
 	}
-	w.yielded[id] = time.Now()
+	wd.yielded[id] = time.Now()
 	return true
 }
 
 // renewLeader takes a step for this node, which leads and commits nothing.
-func (n *Node) renewLeader(_ string, step int) {
-	others, _ := n.voters()
+func (wd *watchdog) renewLeader(_ string, step int) {
+	others, _ := wd.cluster.voters()
 	if step == 1 {
-		n.log.Error("nothing is committed though a majority answers: connections are made anew")
+		wd.log.Error("nothing is committed though a majority answers: connections are made anew")
 		for _, id := range others {
-			n.parts.Transport.CloseStreamsTo(id)
+			wd.transport.CloseStreamsTo(id)
 		}
 		return
 	}
-	n.log.Error("nothing is committed though a majority answers: another voter is to lead, and this node starts anew")
-	for _, id := range n.transferCandidates() {
-		if n.sendTimeoutNow(id) == nil && pause(n.ctx) == nil && !n.isLeader() {
+	wd.log.Error("nothing is committed though a majority answers: another voter is to lead, and this node starts anew")
+	for _, id := range wd.handover.transferCandidates() {
+		if wd.handover.sendTimeoutNow(id) == nil && pause(wd.ctx) == nil && !wd.cluster.isLeader() {
 			break
 		}
 	}
-	n.Restart("it led and committed nothing")
+	wd.Restart("it led and committed nothing")
 }
 
 // answerStartAnew serves methodStartAnew: the leader's log does not reach this member. It
 // takes a copy of what it lacks, and is started again with that.
-func (n *Node) answerStartAnew(ctx context.Context, from string) error {
-	if from != n.leaderID() {
+func (wd *watchdog) answerStartAnew(ctx context.Context, from string) error {
+	if from != wd.cluster.leaderID() {
 		return errors.New("only the leader may ask that")
 	}
 	ctx, end := context.WithCancel(ctx)
 	defer end()
-	defer context.AfterFunc(n.ctx, end)()
-	if err := n.takeMissing(ctx, from); err != nil {
+	defer context.AfterFunc(wd.ctx, end)()
+	if err := wd.transfers.takeMissing(ctx, from); err != nil {
 		return fmt.Errorf("take a copy before the start: %w", err)
 	}
-	n.Restart("the leader's log did not reach it")
+	wd.Restart("the leader's log did not reach it")
 	return nil
 }
 
 // isApplyStalled reports whether leadership is being transferred because this node applies nothing.
-func (w *watchdog) isApplyStalled() bool { return w.applyStalled.Load() }
+func (wd *watchdog) isApplyStalled() bool { return wd.applyStalled.Load() }
 
 // prune forgets the nodes for which gone returns true.
-func (w *watchdog) prune(gone func(id string) bool) {
-	pruneMap(&w.mu, &w.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
-	pruneMap(&w.mu, &w.yielded, gone)
+func (wd *watchdog) prune(gone func(id string) bool) {
+	pruneMap(&wd.mu, &wd.stalls, func(id string) bool { return id != applyStall && id != lossStall && gone(id) })
+	pruneMap(&wd.mu, &wd.yielded, gone)
 }

@@ -14,12 +14,26 @@ import (
 // entry is what names an entry of the log in all copies of it.
 type entry struct{ index, term uint64 }
 
+// localLog keeps the Raft log consistent with the state while Raft is not running, and reports
+// where both end.
+type localLog struct {
+	*env
+	state interface {
+		SpaceState
+		StateReader
+	}
+	fsm       FSM
+	logs      Logs
+	logStore  raft.LogStore
+	snapshots raft.SnapshotStore
+}
+
 // logEnds are the entries that the state is known to end with: the last one it saw, and that
 // of the snapshot, which may be one it never saw.
-func (n *Node) logEnds() ([]entry, error) {
-	index, term := n.parts.State.Applied()
+func (ll *localLog) logEnds() ([]entry, error) {
+	index, term := ll.state.Applied()
 	all := []entry{{index, term}}
-	snapshots, err := n.parts.Snapshots.List()
+	snapshots, err := ll.snapshots.List()
 	if err != nil {
 		return nil, fmt.Errorf("read the state's index: %w", err)
 	}
@@ -29,21 +43,19 @@ func (n *Node) logEnds() ([]entry, error) {
 	return all, nil
 }
 
-// HoldsEntry reports whether the state is known to end with an entry, and the log begins
-// behind it. So what follows it leaves no gap. Where the log has another one there, those
-// before it may be others too: it is to be replaced from where it differs.
-func (n *Node) HoldsEntry(index, term uint64) bool {
-	_, last, err := n.parts.Logs.Bounds()
-	if err != nil || index == 0 || last < index || !errors.Is(n.parts.Log.GetLog(index, new(raft.Log)), raft.ErrLogNotFound) {
+// HoldsEntry implements [Node.HoldsEntry].
+func (ll *localLog) HoldsEntry(index, term uint64) bool {
+	_, last, err := ll.logs.Bounds()
+	if err != nil || index == 0 || last < index || !errors.Is(ll.logStore.GetLog(index, new(raft.Log)), raft.ErrLogNotFound) {
 		return false
 	}
-	ends, err := n.logEnds()
+	ends, err := ll.logEnds()
 	return err == nil && slices.Contains(ends, entry{index, term})
 }
 
 // logEnd is the last entry that the state stands for.
-func (n *Node) logEnd() (entry, error) {
-	ends, err := n.logEnds()
+func (ll *localLog) logEnd() (entry, error) {
+	ends, err := ll.logEnds()
 	if err != nil {
 		return entry{}, err
 	}
@@ -51,19 +63,19 @@ func (n *Node) logEnd() (entry, error) {
 }
 
 // lastHeldIndex is the index of that entry.
-func (n *Node) lastHeldIndex() (uint64, error) {
-	end, err := n.logEnd()
+func (ll *localLog) lastHeldIndex() (uint64, error) {
+	end, err := ll.logEnd()
 	return end.index, err
 }
 
 // lastHeld is the index and the term of the last entry that this node holds, in its
 // log or in what its state stands for.
-func (n *Node) lastHeld() (index, term uint64, err error) {
-	end, err := n.logEnd()
+func (ll *localLog) lastHeld() (index, term uint64, err error) {
+	end, err := ll.logEnd()
 	if err != nil {
 		return 0, 0, err
 	}
-	_, last, err := n.parts.Logs.Bounds()
+	_, last, err := ll.logs.Bounds()
 	if err != nil {
 		return 0, 0, fmt.Errorf("read the log's bounds: %w", err)
 	}
@@ -71,7 +83,7 @@ func (n *Node) lastHeld() (index, term uint64, err error) {
 		return end.index, end.term, nil
 	}
 	var l raft.Log
-	if err := n.parts.Log.GetLog(last, &l); err != nil {
+	if err := ll.logStore.GetLog(last, &l); err != nil {
 		return 0, 0, err
 	}
 	return last, l.Term, nil
@@ -79,35 +91,35 @@ func (n *Node) lastHeld() (index, term uint64, err error) {
 
 // dropStaleLog drops a log that ends below the state, or has another entry where the
 // state ends.
-func (n *Node) dropStaleLog() error {
-	end, err := n.logEnd()
+func (ll *localLog) dropStaleLog() error {
+	end, err := ll.logEnd()
 	if err != nil {
 		return err
 	}
-	_, last, err := n.parts.Logs.Bounds()
+	_, last, err := ll.logs.Bounds()
 	if err != nil || last == 0 {
 		return err
 	}
 	if last >= end.index {
-		if term, there := n.parts.Logs.EntryTerm(end.index); !there || term == end.term {
+		if term, there := ll.logs.EntryTerm(end.index); !there || term == end.term {
 			return nil // it fits, begins behind that entry, or is damaged where nobody needs it
 		}
 	}
-	n.log.Info("dropping a log that the state has left behind", "log-last", last, "state", end.index)
-	return n.parts.Logs.Reset()
+	ll.log.Info("dropping a log that the state has left behind", "log-last", last, "state", end.index)
+	return ll.logs.Reset()
 }
 
 // flushLimit bounds a flush of the state.
 const flushLimit = time.Minute
 
 // dropLog drops the whole log, once what was applied of it is durable in the state.
-func (n *Node) dropLog(ctx context.Context) error {
+func (ll *localLog) dropLog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushLimit)
 	defer cancel()
-	if err := n.parts.State.Flush(ctx); err != nil {
+	if err := ll.state.Flush(ctx); err != nil {
 		return fmt.Errorf("make the state durable: %w", err)
 	}
-	if err := n.parts.Logs.Reset(); err != nil {
+	if err := ll.logs.Reset(); err != nil {
 		return fmt.Errorf("drop the log: %w", err)
 	}
 	return nil
@@ -121,12 +133,12 @@ const (
 
 // applyLog applies what the state lacks up to an index from the node's own log,
 // around Raft.
-func (n *Node) applyLog(to uint64) error {
-	from, err := n.lastHeldIndex()
+func (ll *localLog) applyLog(to uint64) error {
+	from, err := ll.lastHeldIndex()
 	if err != nil {
 		return err
 	}
-	return Replay(n.parts.Log, n.parts.FSM, from, to)
+	return Replay(ll.logStore, ll.fsm, from, to)
 }
 
 // Replay applies the entries of a log behind one index and up to another. There is no
@@ -170,14 +182,14 @@ type tailPage struct {
 
 const tailBytes = 1 << 20 // of one page
 
-func (n *Node) answerTail(t committedTail) (page tailPage, err error) {
-	if page.First, page.Last, err = n.parts.Logs.Bounds(); err != nil || t.From < page.First {
+func (ll *localLog) answerTail(t committedTail) (page tailPage, err error) {
+	if page.First, page.Last, err = ll.logs.Bounds(); err != nil || t.From < page.First {
 		return page, err
 	}
 	size := 0
 	for i := t.From; i <= page.Last && size < tailBytes; i++ {
 		l := new(raft.Log)
-		if err := n.parts.Log.GetLog(i, l); err != nil {
+		if err := ll.logStore.GetLog(i, l); err != nil {
 			return page, err
 		}
 		page.Entries = append(page.Entries, l)

@@ -3,10 +3,14 @@ package node
 import (
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
 // The log is kept behind a snapshot for members that were away: what was written
@@ -22,9 +26,30 @@ const (
 	farEnough = 0.6
 )
 
+// logKeeper decides how much of the Raft log is kept, and trims the rest.
+type logKeeper struct {
+	*env
+	logs      Logs
+	snapshots raft.SnapshotStore
+	raftLog   *asynclog.Log
+	cluster   *clusterView
+	disk      interface{ Disk() command.Disk }
+	raft      interface {
+		ReloadConfig(rc raft.ReloadableConfig) error
+		ReloadableConfig() raft.ReloadableConfig
+	}
+
+	// retention is when the log was how long.
+	retention retention
+	logHolds  atomic.Int64 // repairs that need more of the log kept: see holdLog
+	offers    atomic.Int64 // copies that members take by order of this node
+	budget    sync.Mutex   // held while Raft is told the log's budget
+	trimming  sync.Mutex   // held by trimLog, and by swapState to keep it out
+}
+
 // logLimit is LogRetention in entries.
-func (n *Node) logLimit() uint64 {
-	return max(n.cfg.LogRetention/max(n.parts.Logs.EntryBytes(), 1), leastTrailing)
+func (lk *logKeeper) logLimit() uint64 {
+	return max(lk.cfg.LogRetention/max(lk.logs.EntryBytes(), 1), leastTrailing)
 }
 
 // retention remembers when the log was how long.
@@ -122,62 +147,62 @@ func (r *retention) place(now time.Duration, held, last, first uint64, progress 
 
 // extendLog doubles the log's limit while a member receives a state transfer, until release is
 // called. budgetLoop then restores the limit.
-func (n *Node) extendLog() (release func()) {
-	n.offers.Add(1)
-	n.setLogBudget()
-	return func() { n.offers.Add(-1) }
+func (lk *logKeeper) extendLog() (release func()) {
+	lk.offers.Add(1)
+	lk.setLogBudget()
+	return func() { lk.offers.Add(-1) }
 }
 
 // blockTrimming keeps trimLog from deleting entries until release is called.
-func (n *Node) blockTrimming() (release func()) {
-	n.trimming.Lock()
-	return n.trimming.Unlock
+func (lk *logKeeper) blockTrimming() (release func()) {
+	lk.trimming.Lock()
+	return lk.trimming.Unlock
 }
 
 // logPlace describes how close a member is to falling behind the log. See retention.place.
-func (n *Node) logPlace(held, last, first uint64, progress float64) command.LogPlace {
-	return n.retention.place(n.cfg.Clock.Steady(), held, last, first, progress, n.logLimit())
+func (lk *logKeeper) logPlace(held, last, first uint64, progress float64) command.LogPlace {
+	return lk.retention.place(lk.cfg.Clock.Steady(), held, last, first, progress, lk.logLimit())
 }
 
 // logBudget turns the retention into Raft's two counts of entries. trimLog enforces the limit in bytes.
-func (n *Node) logBudget() (threshold, trailing uint64) {
-	if n.logHolds.Load() > 0 {
+func (lk *logKeeper) logBudget() (threshold, trailing uint64) {
+	if lk.logHolds.Load() > 0 {
 		return 1 << 20, 1 << 40 // only trimLog trims, which swapState can keep out
 	}
-	trailing = n.logLimit()
-	if n.offers.Load() > 0 {
+	trailing = lk.logLimit()
+	if lk.offers.Load() > 0 {
 		trailing *= 2 // a member will need what follows its copy
-	} else if entries, ok := n.retention.within(n.cfg.Clock.Steady(), n.lastIndex()); ok {
+	} else if entries, ok := lk.retention.within(lk.cfg.Clock.Steady(), lk.cluster.lastIndex()); ok {
 		trailing = max(min(trailing, entries), leastTrailing)
 	}
 	return min(max(trailing/4, 64), 8192), trailing
 }
 
-func (n *Node) setLogBudget() {
-	n.budget.Lock()
-	defer n.budget.Unlock()
-	rc := n.raft.ReloadableConfig()
-	threshold, trailing := n.logBudget()
+func (lk *logKeeper) setLogBudget() {
+	lk.budget.Lock()
+	defer lk.budget.Unlock()
+	rc := lk.raft.ReloadableConfig()
+	threshold, trailing := lk.logBudget()
 	if rc.SnapshotThreshold == threshold && rc.TrailingLogs == trailing {
 		return
 	}
 	rc.SnapshotThreshold, rc.TrailingLogs = threshold, trailing
-	if err := n.raft.ReloadConfig(rc); err != nil {
-		n.log.Warn("log budget not set", "error", err)
+	if err := lk.raft.ReloadConfig(rc); err != nil {
+		lk.log.Warn("log budget not set", "error", err)
 	}
 }
 
 // budgetLoop keeps Raft's limits on the log's length up to date, until the node stops.
-func (n *Node) budgetLoop() {
-	retry.Every(n.ctx, housekeepingPeriod, func() {
-		n.retention.note(n.cfg.Clock.Steady(), n.lastIndex())
-		n.setLogBudget()
+func (lk *logKeeper) budgetLoop() {
+	retry.Every(lk.ctx, housekeepingPeriod, func() {
+		lk.retention.note(lk.cfg.Clock.Steady(), lk.cluster.lastIndex())
+		lk.setLogBudget()
 	})
 }
 
 // holdLog keeps more of the log until the returned function is called: see logByteLimit.
-func (n *Node) holdLog() (release func()) {
-	n.logHolds.Add(1)
-	n.setLogBudget()
-	return func() { n.logHolds.Add(-1) } // housekeeping sets the budget back
+func (lk *logKeeper) holdLog() (release func()) {
+	lk.logHolds.Add(1)
+	lk.setLogBudget()
+	return func() { lk.logHolds.Add(-1) } // housekeeping sets the budget back
 }

@@ -37,20 +37,20 @@ type logTrimmer struct {
 }
 
 // trimLoop keeps the log within its limit in bytes until the node stops.
-func (n *Node) trimLoop() {
+func (lk *logKeeper) trimLoop() {
 	var t logTrimmer
-	retry.Every(n.ctx, trimPeriod, func() {
-		d := n.Disk()
-		if d.State.Down() || n.Failure() != nil {
+	retry.Every(lk.ctx, trimPeriod, func() {
+		d := lk.disk.Disk()
+		if d.State.Down() || lk.Failure() != nil {
 			return
 		}
-		err := n.trimLog(&t, d)
+		err := lk.trimLog(&t, d)
 		if err == nil && isLow(d) {
-			err = n.parts.Logs.ReleaseSpace()
+			err = lk.logs.ReleaseSpace()
 		}
 		if err != nil && !errors.Is(err, command.ErrStopping) && err.Error() != t.reported {
 			t.reported = err.Error()
-			n.log.Warn("cannot free the space of old Raft log entries", "error", err)
+			lk.log.Warn("cannot free the space of old Raft log entries", "error", err)
 		}
 	})
 }
@@ -59,53 +59,53 @@ func (n *Node) trimLoop() {
 func isLow(d command.Disk) bool { return d.State == command.DiskFull || d.Free < 2*d.Reserve }
 
 // logByteLimit is how many bytes of the log to keep on a disk that has space.
-func (n *Node) logByteLimit(last uint64) uint64 {
-	least := n.parts.Logs.Bytes(last-min(last, leastTrailing), last)
-	limit := max(n.cfg.LogRetention, min(least, leastTrailingBytes))
-	if n.logHolds.Load() > 0 || n.offers.Load() > 0 {
+func (lk *logKeeper) logByteLimit(last uint64) uint64 {
+	least := lk.logs.Bytes(last-min(last, leastTrailing), last)
+	limit := max(lk.cfg.LogRetention, min(least, leastTrailingBytes))
+	if lk.logHolds.Load() > 0 || lk.offers.Load() > 0 {
 		limit = 2 * max(limit, leastTrailingBytes) // the entries after a state transfer will be needed
 	}
 	return limit
 }
 
 // trimLog deletes the oldest entries if the log exceeds its limit.
-func (n *Node) trimLog(t *logTrimmer, d command.Disk) error {
-	n.trimming.Lock()
-	defer n.trimming.Unlock()
-	first, last, err := n.parts.Logs.Bounds()
+func (lk *logKeeper) trimLog(t *logTrimmer, d command.Disk) error {
+	lk.trimming.Lock()
+	defer lk.trimming.Unlock()
+	first, last, err := lk.logs.Bounds()
 	if err != nil || last == 0 {
 		return err
 	}
 	if t.recent = append(t.recent, last); len(t.recent) > int(fullLogAge/trimPeriod)+1 {
 		t.recent = t.recent[1:]
 	}
-	full, limit := d.State == command.DiskFull, n.logByteLimit(last)
+	full, limit := d.State == command.DiskFull, lk.logByteLimit(last)
 	wanted := limit
 	if full {
 		limit = min(limit, d.Reserve/fullLogShare)
 	} else if isLow(d) {
 		limit = min(limit, d.Reserve/lowLogShare)
 	}
-	if !full && n.parts.Logs.Bytes(first-1, last) <= limit+limit/trimSlack {
+	if !full && lk.logs.Bytes(first-1, last) <= limit+limit/trimSlack {
 		return nil
 	}
-	keep := first + uint64(sort.Search(int(last-first), func(i int) bool { return n.parts.Logs.Bytes(first+uint64(i)-1, last) <= limit }))
+	keep := first + uint64(sort.Search(int(last-first), func(i int) bool { return lk.logs.Bytes(first+uint64(i)-1, last) <= limit }))
 	if full && len(t.recent) > int(fullLogAge/trimPeriod) {
 		keep = max(keep, t.recent[0])
 	}
 	// Raft still reads the entries that it has not applied, and names the last entry of the state
 	// to a member that took a state transfer.
-	snapshots, err := n.parts.Snapshots.List()
+	snapshots, err := lk.snapshots.List()
 	if err != nil || len(snapshots) == 0 {
 		return err
 	}
-	if keep = min(keep, last, snapshots[0].Index, n.raft.AppliedIndex()); keep <= first {
+	if keep = min(keep, last, snapshots[0].Index, lk.cluster.AppliedIndex()); keep <= first {
 		return nil
 	}
 	if (full || limit < wanted) && time.Since(t.warned) > trimWarnPeriod {
 		t.warned = time.Now()
-		n.log.Warn("the disk is low on space: keeping less of the Raft log than --log-retention, so absent members will catch up by state transfer",
-			"mib", n.parts.Logs.Bytes(first-1, keep-1)>>20)
+		lk.log.Warn("the disk is low on space: keeping less of the Raft log than --log-retention, so absent members will catch up by state transfer",
+			"mib", lk.logs.Bytes(first-1, keep-1)>>20)
 	}
-	return n.raftLog.DeleteRange(first, keep-1)
+	return lk.raftLog.DeleteRange(first, keep-1)
 }

@@ -19,35 +19,65 @@ type joined struct {
 	RefusedBy *command.Member `json:"refused_by,omitempty"`
 }
 
+// roster runs on the leader, and adds and removes members, one at a time.
+type roster struct {
+	*env
+	state     StateReader
+	logs      Logs
+	transport Caller
+	cluster   *clusterView
+	reports   *reports
+	reads     interface {
+		askTerm(ctx context.Context, id string, term uint64) error
+	}
+	writes interface {
+		Propose(ctx context.Context, c command.Command) (command.Result, error)
+	}
+	handover interface {
+		transferLeadership(ctx context.Context, to string) error
+	}
+	health interface {
+		judgeHealth() (command.Health, error)
+	}
+	raft interface {
+		AddNonvoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
+		RemoveServer(id raft.ServerID, prevIndex uint64, timeout time.Duration) raft.IndexFuture
+		wait(f raft.Future) error
+	}
+	router *router
+
+	joining chan struct{} // holds one: who may change the members
+}
+
 // handleJoin lets a member in, or updates its entry. Served by the leader; any
 // other node passes the request on to it.
-func (n *Node) handleJoin(ctx context.Context, j join) (joined, error) {
-	if !n.isLeader() {
-		leader := n.leaderID()
+func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
+	if !ro.cluster.isLeader() {
+		leader := ro.cluster.leaderID()
 		if leader == "" || j.Hops > 0 {
 			return joined{}, command.ErrNoLeader
 		}
 		j.Hops++
-		answer, err := askMember[joined](ctx, n.parts.Transport, leader, methodJoin, j)
+		answer, err := askMember[joined](ctx, ro.transport, leader, methodJoin, j)
 		if errors.As(err, new(interface{ OfPeer() bool })) {
 			// That is between this node and the leader. Who asks would take it for its own refusal, and end.
 			return joined{}, command.ErrNoLeader.With("%v", err)
 		}
 		return answer, err
 	}
-	unlock, err := n.lockMembers(ctx)
+	unlock, err := ro.lockMembers(ctx)
 	if err != nil {
 		return joined{}, err
 	}
 	defer unlock()
-	cluster, members, err := n.clusterTable()
+	cluster, members, err := ro.cluster.clusterTable()
 	if err != nil {
 		return joined{}, err
 	}
 	if cluster.ID == "" {
 		return joined{}, command.ErrNoLeader.With("the cluster is only just being formed")
 	}
-	former, err := n.admit(ctx, j, cluster, members)
+	former, err := ro.admit(ctx, j, cluster, members)
 	if err != nil {
 		return joined{}, err
 	}
@@ -55,31 +85,31 @@ func (n *Node) handleJoin(ctx context.Context, j join) (joined, error) {
 	if j.Check {
 		return answer, nil
 	}
-	if n.parts.Logs.Peers()[j.Member.ID].WentBack != "" {
-		answer.RefusedBy = &n.cfg.Self
+	if ro.logs.Peers()[j.Member.ID].WentBack != "" {
+		answer.RefusedBy = &ro.cfg.Self
 		return answer, nil
 	}
-	return answer, n.add(ctx, j.Member, former)
+	return answer, ro.add(ctx, j.Member, former)
 }
 
 // lockMembers waits for its turn to change the members: one at a time, since each
 // looks at them before. unlock gives the turn back.
-func (n *Node) lockMembers(ctx context.Context) (unlock func(), err error) {
+func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 	select {
-	case n.joining <- struct{}{}:
-		return func() { <-n.joining }, nil
+	case ro.joining <- struct{}{}:
+		return func() { <-ro.joining }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-n.ctx.Done():
+	case <-ro.ctx.Done():
 		return nil, command.ErrStopping
 	}
 }
 
 // admit decides whether m may be a member. former is the dead member of the
 // same name that m replaces, empty if there is none.
-func (n *Node) admit(ctx context.Context, j join, cluster command.Cluster, members []command.Member) (former string, err error) {
+func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, members []command.Member) (former string, err error) {
 	m := j.Member
-	switch barred, err := n.barred(m.ID); {
+	switch barred, err := ro.cluster.barred(m.ID); {
 	case err != nil:
 		return "", err
 	case barred:
@@ -91,7 +121,7 @@ func (n *Node) admit(ctx context.Context, j join, cluster command.Cluster, membe
 	if m.Role.MayVote() && m.Site != cluster.HomeSite {
 		return "", command.ErrNotHome.With("%s is at site %s, home is %s", m.Name, m.Site, cluster.HomeSite)
 	}
-	if err := n.checkLevel(m, members); err != nil {
+	if err := ro.checkLevel(m, members); err != nil {
 		return "", err
 	}
 	for _, old := range members {
@@ -101,11 +131,11 @@ func (n *Node) admit(ctx context.Context, j join, cluster command.Cluster, membe
 		if old.Name != m.Name || old.ID == m.ID && old.RaftAddr == m.RaftAddr {
 			continue
 		}
-		short, cancel := context.WithTimeout(ctx, time.Second+4*n.parts.Transport.RoundTrip(old.ID))
-		there, err := ask[pong](short, n.parts.Transport, old.RaftAddr, methodPing, nil)
+		short, cancel := context.WithTimeout(ctx, time.Second+4*ro.transport.RoundTrip(old.ID))
+		there, err := ask[pong](short, ro.transport, old.RaftAddr, methodPing, nil)
 		cancel()
 		alive := err == nil && there.ID == old.ID && there.Incarnation != j.Incarnation
-		if old.ID == n.id || alive {
+		if old.ID == ro.id || alive {
 			return "", command.ErrNameInUse.With("%s runs at %s", old.Name, old.RaftAddr)
 		}
 		if old.ID != m.ID {
@@ -117,10 +147,10 @@ func (n *Node) admit(ctx context.Context, j join, cluster command.Cluster, membe
 
 // checkLevel refuses a node that knows fewer commands than the members do. A member may go back to
 // an earlier version for as long as the cluster has written nothing that needs a later one.
-func (n *Node) checkLevel(m command.Member, members []command.Member) error {
-	needed := n.parts.State.Level()
+func (ro *roster) checkLevel(m command.Member, members []command.Member) error {
+	needed := ro.state.Level()
 	if m.Level < needed && slices.ContainsFunc(members, func(old command.Member) bool { return old.ID == m.ID }) {
-		used, err := n.parts.State.LevelUsed()
+		used, err := ro.state.LevelUsed()
 		if err != nil {
 			return err
 		}
@@ -135,36 +165,36 @@ func (n *Node) checkLevel(m command.Member, members []command.Member) error {
 // add puts m into the members table and the Raft configuration, in place of
 // former, whose identity never votes again. A new member never votes at once, and who
 // asks to vote no longer may for a moment: autopilot gives and takes votes.
-func (n *Node) add(ctx context.Context, m command.Member, former string) error {
+func (ro *roster) add(ctx context.Context, m command.Member, former string) error {
 	if former != "" {
-		if err := n.canSpare(ctx, former); err != nil {
+		if err := ro.canSpare(ctx, former); err != nil {
 			return err
 		}
-		n.log.Info("replacing a member that is gone", "name", m.Name, "former", former, "now", m.ID)
-		if _, err := n.Propose(ctx, &command.MemberRemove{ID: former, Barred: true}); err != nil {
+		ro.log.Info("replacing a member that is gone", "name", m.Name, "former", former, "now", m.ID)
+		if _, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: former, Barred: true}); err != nil {
 			return err
 		}
-		if err := n.removeSelf(ctx); err != nil {
+		if err := ro.removeSelf(ctx); err != nil {
 			return err
 		}
 	}
-	_, members, err := n.clusterTable()
+	_, members, err := ro.cluster.clusterTable()
 	if err != nil {
 		return err
 	}
 	if !slices.Contains(members, m) {
-		if err := n.setMember(ctx, m); err != nil {
+		if err := ro.setMember(ctx, m); err != nil {
 			return err
 		}
 	}
-	if _, ok := n.server(m.ID); ok {
+	if _, ok := ro.cluster.server(m.ID); ok {
 		return nil
 	}
-	return raftError(n.wait(n.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, n.cfg.Wait)))
+	return raftError(ro.raft.wait(ro.raft.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, ro.cfg.Wait)))
 }
 
 // answerJoin serves methodJoin. A node with a learner's certificate may only ask for itself.
-func (n *Node) answerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (ro *roster) answerJoin(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	return answerWith(ctx, req, func(ctx context.Context, j join) (joined, error) {
 		if m := j.Member; from.MayOnlyLearn && (m.ID != from.ID || m.Name != from.Name || m.Site != from.Site || m.Role != command.RoleLearner) {
 			if m.ID == from.ID && m.Role != command.RoleLearner {
@@ -172,13 +202,13 @@ func (n *Node) answerJoin(ctx context.Context, from command.Hello, req []byte) (
 			}
 			return joined{}, command.ErrWrongCertificate.With("%s cannot ask for %s, a %s at site %s, to be let in: ask a voter", from.Name, m.Name, m.Role, m.Site)
 		}
-		return n.handleJoin(ctx, j)
+		return ro.handleJoin(ctx, j)
 	})
 }
 
 // setMember puts a member into the members table. Errors: those of Propose;
 // command.ErrRemoved.
-func (n *Node) setMember(ctx context.Context, m command.Member) error {
-	res, err := n.Propose(ctx, &command.MemberSet{Member: m})
+func (ro *roster) setMember(ctx context.Context, m command.Member) error {
+	res, err := ro.writes.Propose(ctx, &command.MemberSet{Member: m})
 	return cmp.Or(err, res.Err)
 }

@@ -28,7 +28,7 @@ const pilotInterval = 100 * time.Millisecond
 
 // pilot is autopilot in one term, and what it knows of the members.
 type pilot struct {
-	n     *Node
+	hm    *healthMonitor
 	term  uint64
 	began time.Duration // steady clock
 	auto  *autopilot.Autopilot
@@ -40,32 +40,32 @@ type pilot struct {
 	was map[raft.ServerID]bool
 }
 
-func (n *Node) beginPilot(term uint64) {
-	p := &pilot{n: n, term: term, began: n.cfg.Clock.Steady()}
-	p.ctx, p.end = context.WithCancel(n.ctx)
+func (hm *healthMonitor) beginPilot(term uint64) {
+	p := &pilot{hm: hm, term: term, began: hm.cfg.Clock.Steady()}
+	p.ctx, p.end = context.WithCancel(hm.ctx)
 	// What it does is logged where it is done.
-	p.auto = autopilot.New(&pilotRaft{Raft: n.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
+	p.auto = autopilot.New(&pilotRaft{Raft: hm.raft, p: p}, p, autopilot.WithPromoter(promoter.Promoter{}),
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
-	n.pilot.Store(p)
-	n.loop(func() {
+	hm.pilot.Store(p)
+	hm.loop(func() {
 		<-p.ctx.Done()
 		<-p.auto.Stop()
 	})
 }
 
 // endPilot does not wait: a change of the members that is under way ends by itself.
-func (n *Node) endPilot() {
-	if p := n.pilot.Swap(nil); p != nil {
+func (hm *healthMonitor) endPilot() {
+	if p := hm.pilot.Swap(nil); p != nil {
 		p.end()
 	}
 }
 
 // AutopilotConfig implements autopilot.ApplicationIntegration.
 func (p *pilot) AutopilotConfig() *autopilot.Config {
-	pilot, err := p.n.autopilot()
+	pilot, err := p.hm.autopilot()
 	if err != nil {
-		p.n.log.Debug("the setting of autopilot is not known", "error", err)
+		p.hm.log.Debug("the setting of autopilot is not known", "error", err)
 		return nil
 	}
 	return &autopilot.Config{
@@ -80,14 +80,14 @@ func (p *pilot) AutopilotConfig() *autopilot.Config {
 
 // KnownServers implements autopilot.ApplicationIntegration: the members table.
 func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
-	cluster, members, err := p.n.clusterTable()
-	pilot, err2 := p.n.autopilot()
+	cluster, members, err := p.hm.cluster.clusterTable()
+	pilot, err2 := p.hm.autopilot()
 	if err := errors.Join(err, err2); err != nil {
-		p.n.log.Debug("the members are not known", "error", err)
+		p.hm.log.Debug("the members are not known", "error", err)
 		return nil
 	}
-	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.n.lastTerm()
-	links := p.n.links()
+	known, term := make(map[raft.ServerID]*autopilot.Server, len(members)), p.hm.cluster.lastTerm()
+	links := p.hm.cluster.links()
 	for _, m := range members {
 		st := p.memberHealth(m, term, &pilot, links)
 		st.Home = m.Site == cluster.HomeSite
@@ -99,7 +99,7 @@ func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Autopilot) *autopilot.Server {
 	srv := &autopilot.Server{
 		ID: raft.ServerID(m.ID), Name: m.Name, Address: raft.ServerAddress(m.ID), Version: m.Version,
-		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.n.id, Ext: st,
+		NodeStatus: autopilot.NodeAlive, NodeType: promoter.NodeLearner, IsLeader: m.ID == p.hm.id, Ext: st,
 	}
 	switch m.Role {
 	case command.RoleVoter:
@@ -107,9 +107,9 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 	case command.RoleSpare:
 		srv.NodeType = promoter.NodeSpare
 	}
-	r, heard := p.n.reports.get(m.ID)
+	r, heard := p.hm.reports.get(m.ID)
 	switch {
-	case srv.IsLeader && p.n.Unfit() != nil, st.IsDead(pilot):
+	case srv.IsLeader && p.hm.handover.Unfit() != nil, st.IsDead(pilot):
 		srv.NodeStatus = autopilot.NodeFailed
 	case st.Degraded, !srv.IsLeader && (!heard || r.Disk.Down()): // it is there, and not healthy
 		srv.NodeStatus = autopilot.NodeUnknown
@@ -122,33 +122,33 @@ func (p *pilot) server(m command.Member, st promoter.Health, pilot *command.Auto
 // term is that of the leader's last entry.
 func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autopilot, links linkmap.Map) promoter.Health {
 	st := promoter.Health{Role: m.Role, CaughtUp: true}
-	if m.ID == p.n.id {
-		if err := p.n.Unfit(); err != nil {
+	if m.ID == p.hm.id {
+		if err := p.hm.handover.Unfit(); err != nil {
 			st.Reason = err.Error()
-		} else if problem := p.n.problem(links, time.Now()); problem.kind == problemNoCommits || problem.kind == problemLink {
+		} else if problem := p.hm.availability.problem(links, time.Now()); problem.kind == problemNoCommits || problem.kind == problemLink {
 			st.Reason, st.Degraded = problem.text, true
 		}
 		return st
 	}
-	if p.n.parts.Transport.Link(m.ID).Paused {
+	if p.hm.transport.Link(m.ID).Paused {
 		st.CaughtUp, st.Reason = false, "it is paused" // and meant to be silent
 		return st
 	}
-	r, heard := p.n.reports.get(m.ID)
+	r, heard := p.hm.reports.get(m.ID)
 	if !heard {
-		st.Silent, st.CaughtUp, st.Reason = p.n.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
+		st.Silent, st.CaughtUp, st.Reason = p.hm.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
 		return st
 	}
-	st.Silent, st.CaughtUp, st.Disk = p.n.overdue(m.ID, r), p.n.level(m.ID), r.Disk
-	switch fault, faulty := links.Fault(p.n.id, m.ID); {
+	st.Silent, st.CaughtUp, st.Disk = p.hm.overdue(m.ID, r), p.hm.reports.level(m.ID), r.Disk
+	switch fault, faulty := links.Fault(p.hm.id, m.ID); {
 	case faulty && fault.State.LosesLargeMessages():
-		st.Reason, st.Degraded = fault.Describe(p.n.nameOf).Problem, true
+		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
 	case st.Silent > reportGrace+pilot.LastContactThreshold:
-		st.Reason = fmt.Sprintf("its last report came %v ago", (p.n.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
+		st.Reason = fmt.Sprintf("its last report came %v ago", (p.hm.cfg.Clock.Steady() - r.at).Round(100*time.Millisecond))
 	case r.Degraded != "":
 		st.Reason, st.Degraded = r.Degraded, true
 	case faulty:
-		st.Reason, st.Degraded = fault.Describe(p.n.nameOf).Problem, true
+		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
 	case r.LastTerm != term:
 		st.Reason = fmt.Sprintf("its log ends in term %d, the leader's in %d", r.LastTerm, term)
 	case r.Disk.Down():
@@ -161,19 +161,19 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 
 // overdue returns the age of a member's report, less the round trip by which its reports are
 // further apart.
-func (n *Node) overdue(id string, r reported) time.Duration {
-	return max(n.cfg.Clock.Steady()-r.at-n.parts.Transport.RoundTrip(id), 0)
+func (hm *healthMonitor) overdue(id string, r reported) time.Duration {
+	return max(hm.cfg.Clock.Steady()-r.at-hm.transport.RoundTrip(id), 0)
 }
 
 // FetchServerStats implements autopilot.ApplicationIntegration: the members' reports.
 func (p *pilot) FetchServerStats(_ context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
-	last := p.n.raft.LastIndex()
+	last := p.hm.cluster.LastIndex()
 	stats := make(map[raft.ServerID]*autopilot.ServerStats, len(servers))
 	for id := range servers {
-		if string(id) == p.n.id {
-			stats[id] = &autopilot.ServerStats{LastTerm: p.n.lastTerm(), LastIndex: last}
-		} else if r, ok := p.n.reports.get(string(id)); ok {
-			silent := p.n.overdue(string(id), r)
+		if string(id) == p.hm.id {
+			stats[id] = &autopilot.ServerStats{LastTerm: p.hm.cluster.lastTerm(), LastIndex: last}
+		} else if r, ok := p.hm.reports.get(string(id)); ok {
+			silent := p.hm.overdue(string(id), r)
 			stats[id] = &autopilot.ServerStats{
 				LastContact: max(silent-reportGrace, 0), LastTerm: r.LastTerm, LastIndex: last - min(r.lacks(), last),
 			}
@@ -203,12 +203,12 @@ func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 	if !p.removing.CompareAndSwap(false, true) {
 		return
 	}
-	p.n.loop(func() {
+	p.hm.loop(func() {
 		defer p.removing.Store(false)
-		ctx, cancel := context.WithTimeout(p.ctx, p.n.cfg.Wait)
+		ctx, cancel := context.WithTimeout(p.ctx, p.hm.cfg.Wait)
 		defer cancel()
 		if err := p.removeDead(ctx, string(srv.ID)); err != nil {
-			p.n.log.Warn("a dead member could not be removed", "name", srv.Name, "id", srv.ID, "error", err)
+			p.hm.log.Warn("a dead member could not be removed", "name", srv.Name, "id", srv.ID, "error", err)
 		}
 	})
 }
@@ -216,7 +216,7 @@ func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 // pilotRaft is Raft as autopilot may use it: it changes the members only through
 // reconfigure, and hands leadership over as an operator does.
 type pilotRaft struct {
-	*raft.Raft
+	autopilot.Raft
 	p    *pilot
 	told string // the last failure that was logged
 }
@@ -233,7 +233,7 @@ func (r *pilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raf
 
 // LeadershipTransferToServer implements autopilot.Raft.
 func (r *pilotRaft) LeadershipTransferToServer(id raft.ServerID, _ raft.ServerAddress) raft.Future {
-	return r.do("hand leadership to", id, func(ctx context.Context) error { return r.p.n.transferLeadership(ctx, string(id)) })
+	return r.do("hand leadership to", id, func(ctx context.Context) error { return r.p.hm.handover.transferLeadership(ctx, string(id)) })
 }
 
 // AddNonvoter implements autopilot.Raft. Members enter by asking: see handleJoin.
@@ -249,7 +249,7 @@ func (r *pilotRaft) RemoveServer(raft.ServerID, uint64, time.Duration) raft.Inde
 var errNotAutopilots = errors.New("autopilot neither adds nor removes servers of the configuration by itself")
 
 func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) error) raft.IndexFuture {
-	ctx, cancel := context.WithTimeout(r.p.ctx, r.p.n.cfg.Wait)
+	ctx, cancel := context.WithTimeout(r.p.ctx, r.p.hm.cfg.Wait)
 	defer cancel()
 	err := fn(ctx)
 	switch {
@@ -258,7 +258,7 @@ func (r *pilotRaft) do(what string, id raft.ServerID, fn func(context.Context) e
 	case r.p.ctx.Err() != nil, errors.Is(err, errOutdated), errors.Is(err, command.ErrNotLeader):
 	case r.told != err.Error(): // it is tried again in no time
 		r.told = err.Error()
-		r.p.n.log.Warn("autopilot could not "+what+" a member", "id", id, "error", err)
+		r.p.hm.log.Warn("autopilot could not "+what+" a member", "id", id, "error", err)
 	}
 	return done{err}
 }

@@ -24,7 +24,7 @@ type inquiry struct {
 
 // DataKept asks the members at the addresses of cfg.Join whether a majority of the voters has
 // the cluster's data without this node, and can write. Nil: so one of them says.
-func DataKept(ctx context.Context, cfg Config, t Transport) error {
+func DataKept(ctx context.Context, cfg Config, t Caller) error {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, keptLimit+keptPatience))
 	defer cancel()
 	answers := fanOut(cfg.Join, func(addr string) error {
@@ -51,14 +51,14 @@ func DataKept(ctx context.Context, cfg Config, t Transport) error {
 }
 
 // answerPing says who this node is, and what the inquiry asks.
-func (n *Node) answerPing(ctx context.Context, q inquiry) pong {
-	term, leader := n.raftTerm()
-	p := pong{ID: n.id, Incarnation: n.cfg.Incarnation, Leader: leader, Term: term}
+func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
+	term, leader := pe.cluster.raftTerm()
+	p := pong{ID: pe.id, Incarnation: pe.cfg.Incarnation, Leader: leader, Term: term}
 	if q.Disk {
-		p.Disk = n.probeDisk()
+		p.Disk = pe.disk.probeDisk()
 	}
 	if q.Without != "" {
-		kept := n.keptWithout(ctx, q.Without)
+		kept := pe.keptWithout(ctx, q.Without)
 		p.Kept = &kept
 	}
 	return p
@@ -66,19 +66,19 @@ func (n *Node) answerPing(ctx context.Context, q inquiry) pong {
 
 // keptWithout reports whether a majority of the voters has its data and can write, without
 // one of a name.
-func (n *Node) keptWithout(ctx context.Context, name string) bool {
+func (pe *peers) keptWithout(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(ctx, keptLimit)
 	defer cancel()
-	_, members, err := n.clusterTable()
+	_, members, err := pe.cluster.clusterTable()
 	if err != nil {
 		return false
 	}
-	asked := n.allVoters()
+	asked := pe.cluster.allVoters()
 	voters := len(asked)
 	asked = slices.DeleteFunc(asked, func(id string) bool {
 		return slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Name == name })
 	})
-	answers := fanOut(asked, func(id string) bool { return n.keeps(ctx, id) })
+	answers := fanOut(asked, func(id string) bool { return pe.keeps(ctx, id) })
 	kept := 0
 	for range asked {
 		select {
@@ -94,10 +94,10 @@ func (n *Node) keptWithout(ctx context.Context, name string) bool {
 }
 
 // keeps reports whether a voter has its data and can write.
-func (n *Node) keeps(ctx context.Context, id string) bool {
-	if id == n.id {
-		return !n.probeDisk().Down()
+func (pe *peers) keeps(ctx context.Context, id string) bool {
+	if id == pe.id {
+		return !pe.disk.probeDisk().Down()
 	}
-	p, err := askMember[pong](ctx, n.parts.Transport, id, methodPing, inquiry{Disk: true})
+	p, err := askMember[pong](ctx, pe.transport, id, methodPing, inquiry{Disk: true})
 	return err == nil && !p.Disk.Down() && (p.Disk != "" || p.Leader != "") // empty: by an older build
 }

@@ -45,12 +45,12 @@ type promise struct {
 }
 
 // self is this node as a candidate.
-func (n *Node) self() candidate {
-	id, epoch := n.parts.Identity.Cluster()
-	c := candidate{Member: n.cfg.Self, ClusterID: id}
-	if (id == "" || epoch == promisedEpoch) && n.raft.LastIndex() == 0 {
-		c.Expect = n.cfg.BootstrapExpect
-		c.Met = n.firstVoters.list()
+func (jn *joiner) self() candidate {
+	id, epoch := jn.identity.Cluster()
+	c := candidate{Member: jn.cfg.Self, ClusterID: id}
+	if (id == "" || epoch == promisedEpoch) && jn.cluster.LastIndex() == 0 {
+		c.Expect = jn.cfg.BootstrapExpect
+		c.Met = jn.firstVoters.list()
 	}
 	return c
 }
@@ -90,28 +90,28 @@ func (b *addressBook) list() []string {
 }
 
 // hello answers a candidate with this node's own standing.
-func (n *Node) hello(c candidate) candidate {
-	n.parts.Transport.Learn(c.Member.ID, c.Member.RaftAddr)
+func (jn *joiner) hello(c candidate) candidate {
+	jn.transport.Learn(c.Member.ID, c.Member.RaftAddr)
 	if c.Expect > 0 {
-		n.firstVoters.add(c.Member.RaftAddr)
+		jn.firstVoters.add(c.Member.RaftAddr)
 	}
-	return n.self()
+	return jn.self()
 }
 
 // initCluster gives a newly formed cluster its identity, or this leader its entry.
-func (n *Node) initCluster(ctx context.Context) error {
-	n.forming.Lock()
-	c := n.forming.init
-	n.forming.Unlock()
+func (jn *joiner) initCluster(ctx context.Context) error {
+	jn.forming.Lock()
+	c := jn.forming.init
+	jn.forming.Unlock()
 	if c == nil {
-		id, epoch := n.parts.Identity.Cluster()
-		c = &command.Init{Cluster: command.Cluster{ID: id, Datacenter: n.cfg.Datacenter, HomeSite: n.cfg.Self.Site, Epoch: max(epoch, 1)}}
+		id, epoch := jn.identity.Cluster()
+		c = &command.Init{Cluster: command.Cluster{ID: id, Datacenter: jn.cfg.Datacenter, HomeSite: jn.cfg.Self.Site, Epoch: max(epoch, 1)}}
 	}
 	// Changes nothing if the cluster has its identity already.
-	if _, err := n.Propose(ctx, c); err != nil {
+	if _, err := jn.writes.Propose(ctx, c); err != nil {
 		return err
 	}
-	return n.setMember(ctx, n.cfg.Self)
+	return jn.roster.setMember(ctx, jn.cfg.Self)
 }
 
 // greetTimeout is how long one address of Config.Join may keep the others waiting. The attempt to
@@ -119,60 +119,60 @@ func (n *Node) initCluster(ctx context.Context) error {
 const greetTimeout = 2 * time.Second
 
 // greet introduces this node to the node at addr, and returns that node's standing.
-func greet(ctx context.Context, t Transport, addr string, me candidate) (candidate, error) {
+func greet(ctx context.Context, t Caller, addr string, me candidate) (candidate, error) {
 	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, greetTimeout))
 	defer cancel()
 	return ask[candidate](ctx, t, addr, methodHello, me)
 }
 
 // discover finds a cluster to join, or forms one with the other candidates.
-func (n *Node) discover(ctx context.Context) error {
-	candidates := map[string]command.Member{n.id: n.cfg.Self}
-	promised, _ := n.parts.Identity.Cluster() // what this node or a candidate has promised to belong to
-	var problems []string                     // why who is at the addresses given is no help
-	me := n.self()
-	for i, addr := range slices.Concat(n.cfg.Join, me.Met) {
-		given := i < len(n.cfg.Join)
-		if addr == n.cfg.Self.RaftAddr || !given && slices.Contains(n.cfg.Join, addr) {
+func (jn *joiner) discover(ctx context.Context) error {
+	candidates := map[string]command.Member{jn.id: jn.cfg.Self}
+	promised, _ := jn.identity.Cluster() // what this node or a candidate has promised to belong to
+	var problems []string                // why who is at the addresses given is no help
+	me := jn.self()
+	for i, addr := range slices.Concat(jn.cfg.Join, me.Met) {
+		given := i < len(jn.cfg.Join)
+		if addr == jn.cfg.Self.RaftAddr || !given && slices.Contains(jn.cfg.Join, addr) {
 			continue
 		}
-		they, err := greet(ctx, n.parts.Transport, addr, me)
+		they, err := greet(ctx, jn.transport, addr, me)
 		if err != nil {
 			if permanent(err) {
 				return err
 			}
 			if !given {
-				n.firstVoters.remove(addr) // it introduces itself again when it is back
+				jn.firstVoters.remove(addr) // it introduces itself again when it is back
 				continue
 			}
 			problems = append(problems, err.Error())
 			continue
 		}
-		if they.Member.ID == n.id {
+		if they.Member.ID == jn.id {
 			continue
 		}
-		n.parts.Transport.Learn(they.Member.ID, they.Member.RaftAddr)
+		jn.transport.Learn(they.Member.ID, they.Member.RaftAddr)
 		switch {
 		case they.formed():
-			if err := n.joinAt(ctx, addr); err == nil || permanent(err) {
+			if err := jn.joinAt(ctx, addr); err == nil || permanent(err) {
 				return err
 			} else {
 				problems = append(problems, err.Error())
 			}
-		case they.Member.Name == n.cfg.Self.Name:
+		case they.Member.Name == jn.cfg.Self.Name:
 			return command.ErrNameInUse.With("%s runs at %s", they.Member.Name, addr)
 		case they.ClusterID != "" && promised != "" && they.ClusterID != promised:
 			problems = append(problems, fmt.Sprintf("%s has promised to belong to cluster %s, another of the first voters to %s; empty the data directory of one of them", they.Member.Name, they.ClusterID, promised))
-		case n.cfg.BootstrapExpect == 0:
+		case jn.cfg.BootstrapExpect == 0:
 			problems = append(problems, fmt.Sprintf("%s is in no cluster yet", they.Member.Name))
 		case they.Expect == 0:
 			problems = append(problems, fmt.Sprintf("%s was started without --bootstrap-expect", they.Member.Name))
-		case they.Expect != n.cfg.BootstrapExpect:
-			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d", they.Member.Name, they.Expect, n.cfg.BootstrapExpect))
-		case they.Member.Site != n.cfg.Self.Site:
-			problems = append(problems, fmt.Sprintf("%s is at site %s, this node at %s", they.Member.Name, they.Member.Site, n.cfg.Self.Site))
+		case they.Expect != jn.cfg.BootstrapExpect:
+			problems = append(problems, fmt.Sprintf("%s was started with --bootstrap-expect %d, this node with %d", they.Member.Name, they.Expect, jn.cfg.BootstrapExpect))
+		case they.Member.Site != jn.cfg.Self.Site:
+			problems = append(problems, fmt.Sprintf("%s is at site %s, this node at %s", they.Member.Name, they.Member.Site, jn.cfg.Self.Site))
 		default:
-			n.firstVoters.add(they.Met...)
+			jn.firstVoters.add(they.Met...)
 			if other, ok := sameName(candidates, they.Member); ok {
 				problems = append(problems, fmt.Sprintf("two first voters are called %s, at %s and %s; give one another --node", other.Name, other.RaftAddr, they.Member.RaftAddr))
 				delete(candidates, other.ID)
@@ -184,17 +184,17 @@ func (n *Node) discover(ctx context.Context) error {
 			}
 		}
 	}
-	if n.self().Expect > 0 && len(candidates) == n.cfg.BootstrapExpect {
-		return n.formCluster(ctx, promised, candidates)
+	if jn.self().Expect > 0 && len(candidates) == jn.cfg.BootstrapExpect {
+		return jn.formCluster(ctx, promised, candidates)
 	}
 	about := "no cluster found yet"
-	if n.cfg.BootstrapExpect > 0 {
+	if jn.cfg.BootstrapExpect > 0 {
 		var names []string
 		for _, m := range candidates {
 			names = append(names, m.Name)
 		}
 		slices.Sort(names)
-		about = fmt.Sprintf("%d of %d first voters have met: %s", len(candidates), n.cfg.BootstrapExpect, strings.Join(names, ", "))
+		about = fmt.Sprintf("%d of %d first voters have met: %s", len(candidates), jn.cfg.BootstrapExpect, strings.Join(names, ", "))
 	}
 	return errors.New(strings.Join(append([]string{about}, problems...), "; "))
 }
@@ -215,17 +215,17 @@ func sameName(among map[string]command.Member, m command.Member) (command.Member
 // so two groups of candidates cannot both form one with the same member; and what
 // a former that failed half-way has begun is gone on with: id is the cluster that
 // any of them has promised to, empty when none has.
-func (n *Node) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
+func (jn *joiner) formCluster(ctx context.Context, id string, candidates map[string]command.Member) error {
 	members := slices.SortedFunc(maps.Values(candidates), func(a, b command.Member) int { return strings.Compare(a.ID, b.ID) })
-	if members[0].ID != n.id {
+	if members[0].ID != jn.id {
 		return fmt.Errorf("waiting for %s to form the cluster", members[0].Name)
 	}
-	n.forming.Lock()
-	defer n.forming.Unlock()
+	jn.forming.Lock()
+	defer jn.forming.Unlock()
 	if id == "" {
 		id = newClusterID()
 	}
-	if err := n.parts.Identity.SetCluster(id, promisedEpoch); err != nil {
+	if err := jn.identity.SetCluster(id, promisedEpoch); err != nil {
 		return err
 	}
 	p := promise{ClusterID: id, Members: members}
@@ -233,41 +233,41 @@ func (n *Node) formCluster(ctx context.Context, id string, candidates map[string
 	var servers []raft.Server
 	for _, m := range members {
 		servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.ID)})
-		if m.ID == n.id {
+		if m.ID == jn.id {
 			continue
 		}
-		if _, err := n.parts.Transport.Call(ctx, m.ID, methodPromise, req); err != nil {
+		if _, err := jn.transport.Call(ctx, m.ID, methodPromise, req); err != nil {
 			return fmt.Errorf("%s did not promise to belong to the cluster: %v", m.Name, err) // not %w: it is never permanent
 		}
 	}
-	n.forming.init = &command.Init{
-		Cluster: command.Cluster{ID: p.ClusterID, Datacenter: n.cfg.Datacenter, HomeSite: n.cfg.Self.Site, Epoch: 1},
+	jn.forming.init = &command.Init{
+		Cluster: command.Cluster{ID: p.ClusterID, Datacenter: jn.cfg.Datacenter, HomeSite: jn.cfg.Self.Site, Epoch: 1},
 		Members: members,
 	}
-	n.log.Info("forming a cluster", "cluster", p.ClusterID, "voters", len(servers))
-	if err := n.wait(n.raft.BootstrapCluster(raft.Configuration{Servers: servers})); err != nil {
+	jn.log.Info("forming a cluster", "cluster", p.ClusterID, "voters", len(servers))
+	if err := jn.raft.wait(jn.raft.BootstrapCluster(raft.Configuration{Servers: servers})); err != nil {
 		return fmt.Errorf("form a cluster: %w", err)
 	}
-	n.electFirstLeader(ctx)
+	jn.electFirstLeader(ctx)
 	return nil
 }
 
 // accept makes this node a first voter of the cluster, durably. It may be asked
 // for the same promise again, and never gives another one.
-func (n *Node) accept(p promise) error {
-	n.forming.Lock()
-	defer n.forming.Unlock()
-	if n.forming.init != nil || n.raft.LastIndex() > 0 || n.raft.GetConfiguration().Index() > 0 {
-		id, _ := n.parts.Identity.Cluster()
-		return command.ErrWrongCluster.With("%s belongs to cluster %s", n.cfg.Self.Name, id)
+func (jn *joiner) accept(p promise) error {
+	jn.forming.Lock()
+	defer jn.forming.Unlock()
+	if jn.forming.init != nil || jn.cluster.LastIndex() > 0 || jn.cluster.GetConfiguration().Index() > 0 {
+		id, _ := jn.identity.Cluster()
+		return command.ErrWrongCluster.With("%s belongs to cluster %s", jn.cfg.Self.Name, id)
 	}
-	if !slices.ContainsFunc(p.Members, func(m command.Member) bool { return m.ID == n.id }) {
-		return command.ErrWrongIdentity.With("%s was not meant", n.cfg.Self.Name)
+	if !slices.ContainsFunc(p.Members, func(m command.Member) bool { return m.ID == jn.id }) {
+		return command.ErrWrongIdentity.With("%s was not meant", jn.cfg.Self.Name)
 	}
 	for _, m := range p.Members {
-		n.parts.Transport.Learn(m.ID, m.RaftAddr)
+		jn.transport.Learn(m.ID, m.RaftAddr)
 	}
-	return n.parts.Identity.SetCluster(p.ClusterID, promisedEpoch)
+	return jn.identity.SetCluster(p.ClusterID, promisedEpoch)
 }
 
 func newClusterID() string {
@@ -278,8 +278,8 @@ func newClusterID() string {
 
 // electFirstLeader makes the node that has formed a cluster its first leader: nobody
 // else has the configuration yet, and there is nothing to wait for.
-func (n *Node) electFirstLeader(ctx context.Context) {
-	if err := n.parts.Transport.InjectTimeoutNow(ctx); err != nil {
-		n.log.Debug("the first election is left to Raft's timers", "error", err)
+func (jn *joiner) electFirstLeader(ctx context.Context) {
+	if err := jn.transport.InjectTimeoutNow(ctx); err != nil {
+		jn.log.Debug("the first election is left to Raft's timers", "error", err)
 	}
 }

@@ -6,39 +6,75 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
+	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 	"github.com/holdfast-db/holdfast/node/internal/promoter"
 )
 
-// Health is how the leader sees the cluster. Errors: command.ErrNoLeader.
-func (n *Node) Health(ctx context.Context) (command.Health, error) {
+// healthMonitor runs autopilot while this node leads, and reports the health of the members.
+type healthMonitor struct {
+	*env
+	state     StateReader
+	transport LinkMonitor
+	cluster   *clusterView
+	reports   *reports
+	router    *router
+	disk      interface{ Disk() command.Disk }
+	writes    interface {
+		Propose(ctx context.Context, c command.Command) (command.Result, error)
+	}
+	availability interface {
+		problem(links linkmap.Map, now time.Time) problem
+	}
+	raft interface {
+		autopilot.Raft
+		wait(f raft.Future) error
+	}
+	handover interface {
+		Unfit() error
+		transferLeadership(ctx context.Context, to string) error
+	}
+	roster interface {
+		canSpare(ctx context.Context, id string) error
+		lockMembers(ctx context.Context) (unlock func(), err error)
+		majorityAnswers(ctx context.Context, with, without string) error
+		removeSelf(ctx context.Context) error
+	}
+
+	pilot atomic.Pointer[pilot] // nil while not leading
+}
+
+// Health implements [Node.Health].
+func (hm *healthMonitor) Health(ctx context.Context) (command.Health, error) {
 	var h command.Health
-	answer, err := n.atLeader(ctx, methodHealth, nil, n.answerHealth)
+	answer, err := hm.router.atLeader(ctx, methodHealth, nil, hm.answerHealth)
 	if err != nil {
 		return h, err
 	}
 	return h, json.Unmarshal(answer, &h)
 }
 
-// LocalHealth is the configuration as this node has it, without what only the
-// leader knows: it answers also when there is no leader.
-func (n *Node) LocalHealth() (command.Health, error) {
-	_, members, err := n.clusterTable()
+// LocalHealth implements [Node.LocalHealth].
+func (hm *healthMonitor) LocalHealth() (command.Health, error) {
+	_, members, err := hm.cluster.clusterTable()
 	if err != nil {
 		return command.Health{}, err
 	}
-	h := command.Health{Leader: n.leaderID()}
-	_, h.Configuration = n.parts.State.Configuration() // Raft's own future has no index
-	for _, s := range n.servers() {
+	h := command.Health{Leader: hm.cluster.leaderID()}
+	_, h.Configuration = hm.state.Configuration() // Raft's own future has no index
+	for _, s := range hm.cluster.servers() {
 		m := command.MemberHealth{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Leader: string(s.ID) == h.Leader, LastContact: -1}
 		if i := slices.IndexFunc(members, func(x command.Member) bool { return x.ID == m.ID }); i >= 0 {
 			m.Name, m.Site, m.Address, m.Version, m.Role = members[i].Name, members[i].Site, members[i].RaftAddr, members[i].Version, members[i].Role
 		}
-		if m.ID == n.id {
-			m.LastIndex = n.raft.LastIndex()
+		if m.ID == hm.id {
+			m.LastIndex = hm.cluster.LastIndex()
 		}
 		h.Members = append(h.Members, m)
 	}
@@ -48,8 +84,8 @@ func (n *Node) LocalHealth() (command.Health, error) {
 	return h, nil
 }
 
-func (n *Node) answerHealth(context.Context, []byte) ([]byte, error) {
-	h, err := n.judgeHealth()
+func (hm *healthMonitor) answerHealth(context.Context, []byte) ([]byte, error) {
+	h, err := hm.judgeHealth()
 	if err != nil {
 		return nil, err
 	}
@@ -58,33 +94,33 @@ func (n *Node) answerHealth(context.Context, []byte) ([]byte, error) {
 
 // judgeHealth is what autopilot has come to, with what the members reported last. On
 // the leader.
-func (n *Node) judgeHealth() (command.Health, error) {
-	p := n.pilot.Load()
-	if p == nil || !n.isLeader() {
+func (hm *healthMonitor) judgeHealth() (command.Health, error) {
+	p := hm.pilot.Load()
+	if p == nil || !hm.cluster.isLeader() {
 		return command.Health{}, command.ErrNotLeader
 	}
-	h, err := n.LocalHealth()
+	h, err := hm.LocalHealth()
 	if err != nil {
 		return h, err
 	}
 	state := p.auto.GetState()
-	h.Healthy, h.FailureTolerance, h.Leader = state.Healthy, state.FailureTolerance, n.id
-	if !n.links().SurvivesWithout(n.id) {
+	h.Healthy, h.FailureTolerance, h.Leader = state.Healthy, state.FailureTolerance, hm.id
+	if !hm.cluster.links().SurvivesWithout(hm.id) {
 		h.FailureTolerance = 0
 	}
 	for i := range h.Members {
 		m := &h.Members[i]
-		if m.ID == n.id {
-			m.Leader, m.LastContact, m.LastTerm, m.LastIndex = true, 0, n.lastTerm(), n.raft.LastIndex()
-			m.Disk = n.Disk().State
-		} else if r, ok := n.reports.get(m.ID); ok {
-			m.LastContact, m.LastTerm, m.LastIndex = n.cfg.Clock.Steady()-r.at, r.LastTerm, r.LastIndex
-			m.Disk, m.RoundTrip = r.Disk, n.parts.Transport.RoundTrip(m.ID)
+		if m.ID == hm.id {
+			m.Leader, m.LastContact, m.LastTerm, m.LastIndex = true, 0, hm.cluster.lastTerm(), hm.cluster.LastIndex()
+			m.Disk = hm.disk.Disk().State
+		} else if r, ok := hm.reports.get(m.ID); ok {
+			m.LastContact, m.LastTerm, m.LastIndex = hm.cfg.Clock.Steady()-r.at, r.LastTerm, r.LastIndex
+			m.Disk, m.RoundTrip = r.Disk, hm.transport.RoundTrip(m.ID)
 		}
 		s, ok := state.Servers[raft.ServerID(m.ID)]
 		if !ok {
 			// It is newer than what autopilot looked at last.
-			h.Healthy, m.StableSince, m.UnhealthyBecause = false, n.cfg.Clock.Wall(), "it has only just become a member"
+			h.Healthy, m.StableSince, m.UnhealthyBecause = false, hm.cfg.Clock.Wall(), "it has only just become a member"
 			continue
 		}
 		m.Healthy, m.StableSince = s.Health.Healthy, s.Health.StableSince
@@ -97,8 +133,8 @@ func (n *Node) judgeHealth() (command.Health, error) {
 }
 
 // autopilot is the cluster's setting.
-func (n *Node) autopilot() (command.Autopilot, error) {
-	view, err := n.parts.State.View()
+func (hm *healthMonitor) autopilot() (command.Autopilot, error) {
+	view, err := hm.state.View()
 	if err != nil {
 		return command.Autopilot{}, err
 	}

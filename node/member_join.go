@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
@@ -23,32 +27,65 @@ type join struct {
 	Hops int `json:"hops"`
 }
 
+// joiner forms a new cluster or joins an existing one, and keeps this node's entry in the members
+// table up to date.
+type joiner struct {
+	*env
+	state     StateReader
+	identity  Identity
+	transport interface {
+		Caller
+		RaftControl
+	}
+	cluster *clusterView
+	pauser  interface{ Paused() bool }
+	writes  interface {
+		Propose(ctx context.Context, c command.Command) (command.Result, error)
+	}
+	fence interface{ fencedOff() error }
+	raft  interface {
+		BootstrapCluster(configuration raft.Configuration) raft.Future
+		wait(f raft.Future) error
+	}
+	roster interface {
+		goOnRemoving()
+		setMember(ctx context.Context, m command.Member) error
+	}
+
+	outside atomic.Pointer[string] // why this node is no member yet; nil when it is one
+	forming struct {               // guards the forming of a cluster by this node
+		sync.Mutex
+		init *command.Init // set once all have promised
+	}
+	firstVoters addressBook
+}
+
 // membership makes this node a member and keeps what the members table says of
 // it true. It tries for ever, unless the cluster refuses for good: then the
 // node ends.
-func (n *Node) membership() {
+func (jn *joiner) membership() {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
 	pause, told := 50*time.Millisecond, ""
 	for {
-		done, err := n.enterCluster()
+		done, err := jn.enterCluster()
 		switch {
 		case err != nil && permanent(err):
-			n.Fail(err, true)
+			jn.Fail(err, true)
 			return
 		case err != nil:
 			text := err.Error()
 			if text != told {
-				n.log.Info("not a member yet", "because", text)
+				jn.log.Info("not a member yet", "because", text)
 				told = text
 			}
-			n.outside.Store(&text)
+			jn.outside.Store(&text)
 			pause = backoff.Next()
 		case done:
-			n.outside.Store(nil)
+			jn.outside.Store(nil)
 			pause, backoff.Min = 2*time.Second, backoff.Max // a member retries no faster than that
-			n.goOnRemoving()
+			jn.roster.goOnRemoving()
 		}
-		if !retry.Sleep(n.ctx, pause) {
+		if !retry.Sleep(jn.ctx, pause) {
 			return
 		}
 	}
@@ -68,44 +105,44 @@ func permanent(err error) bool {
 
 // enterCluster takes the next step towards membership. done: the node is a member and
 // the members table is right about it.
-func (n *Node) enterCluster() (done bool, err error) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.remoteTimeout(n.cfg.Wait, 8))
+func (jn *joiner) enterCluster() (done bool, err error) {
+	ctx, cancel := context.WithTimeout(jn.ctx, jn.cluster.remoteTimeout(jn.cfg.Wait, 8))
 	defer cancel()
-	if n.isKnownMember() {
-		return true, n.recheckMembership(ctx)
+	if jn.isKnownMember() {
+		return true, jn.recheckMembership(ctx)
 	}
-	if n.fencedOff() != nil {
-		return false, n.fencedOff()
+	if jn.fence.fencedOff() != nil {
+		return false, jn.fence.fencedOff()
 	}
-	if cluster, _ := n.parts.Identity.Cluster(); cluster != "" && n.raft.LastIndex() > 0 {
-		if n.Paused() {
+	if cluster, _ := jn.identity.Cluster(); cluster != "" && jn.cluster.LastIndex() > 0 {
+		if jn.pauser.Paused() {
 			return true, nil // what others know of it is put right when it is resumed
 		}
 		// A member whose entry is missing or out of date: the leader will put
 		// it right.
-		if n.leaderID() == n.id {
-			return false, n.initCluster(ctx)
+		if jn.cluster.leaderID() == jn.id {
+			return false, jn.initCluster(ctx)
 		}
-		return false, n.announce(ctx)
+		return false, jn.announce(ctx)
 	}
-	return false, n.discover(ctx)
+	return false, jn.discover(ctx)
 }
 
 // identityLoop keeps the identity's epoch that of the cluster. It is a loop of its own:
 // until a voter has the epoch of a cluster that has come to be, no leadership round
 // counts it, and the way into the cluster may take long.
-func (n *Node) identityLoop() {
+func (jn *joiner) identityLoop() {
 	for {
-		changed, unwatch := n.parts.State.Watch(command.Target{Kind: command.TargetMembers})
+		changed, unwatch := jn.state.Watch(command.Target{Kind: command.TargetMembers})
 		var again <-chan time.Time
-		if err := n.recordIdentity(); err != nil {
-			n.log.Warn("the cluster's epoch is not recorded yet", "error", err)
+		if err := jn.recordIdentity(); err != nil {
+			jn.log.Warn("the cluster's epoch is not recorded yet", "error", err)
 			again = time.After(time.Second)
 		}
 		select {
 		case <-changed:
 		case <-again:
-		case <-n.ctx.Done():
+		case <-jn.ctx.Done():
 			unwatch()
 			return
 		}
@@ -115,29 +152,29 @@ func (n *Node) identityLoop() {
 
 // recordIdentity makes a promise final once the cluster exists, and follows its
 // epoch.
-func (n *Node) recordIdentity() error {
-	cluster, _, err := n.clusterTable()
+func (jn *joiner) recordIdentity() error {
+	cluster, _, err := jn.cluster.clusterTable()
 	if err != nil {
 		return err
 	}
-	id, epoch := n.parts.Identity.Cluster()
+	id, epoch := jn.identity.Cluster()
 	if cluster.ID == "" || cluster.ID != id || epoch >= cluster.Epoch {
 		return nil
 	}
-	return n.parts.Identity.SetCluster(id, cluster.Epoch)
+	return jn.identity.SetCluster(id, cluster.Epoch)
 }
 
 // isKnownMember reports whether the members table has this node as it is, and the Raft
 // configuration has it at all. A table of an earlier epoch says nothing.
-func (n *Node) isKnownMember() bool {
-	cluster, members, err := n.clusterTable()
-	if err != nil || !slices.Contains(members, n.cfg.Self) {
+func (jn *joiner) isKnownMember() bool {
+	cluster, members, err := jn.cluster.clusterTable()
+	if err != nil || !slices.Contains(members, jn.cfg.Self) {
 		return false
 	}
-	if _, epoch := n.parts.Identity.Cluster(); cluster.Epoch < epoch {
+	if _, epoch := jn.identity.Cluster(); cluster.Epoch < epoch {
 		return false
 	}
-	_, ok := n.server(n.id)
+	_, ok := jn.cluster.server(jn.id)
 	return ok
 }
 
@@ -148,15 +185,15 @@ func (c *Config) entry() join {
 
 // announce sends the member's entry to the leader, by the way the node knows
 // it or by the addresses of Config.Join.
-func (n *Node) announce(ctx context.Context) error {
-	if leader := n.leaderID(); leader != "" {
-		_, err := n.parts.Transport.Call(ctx, leader, methodJoin, mustEncode(n.cfg.entry()))
+func (jn *joiner) announce(ctx context.Context) error {
+	if leader := jn.cluster.leaderID(); leader != "" {
+		_, err := jn.transport.Call(ctx, leader, methodJoin, mustEncode(jn.cfg.entry()))
 		return err
 	}
 	var err error = command.ErrNoLeader
-	for _, addr := range n.knownAddresses() {
-		short, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, time.Second)) // it may be at a home that is no more
-		_, err = n.askToJoin(short, addr)
+	for _, addr := range jn.knownAddresses() {
+		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second)) // it may be at a home that is no more
+		_, err = jn.askToJoin(short, addr)
 		cancel()
 		if err == nil || permanent(err) {
 			return err
@@ -168,14 +205,14 @@ func (n *Node) announce(ctx context.Context) error {
 // recheckMembership asks to be let in again when no leader has been heard for long: a member
 // that was away may have been removed meanwhile, and nobody sends it the log that
 // says so. Who still is a member changes nothing by asking. Errors: command.ErrRemoved.
-func (n *Node) recheckMembership(ctx context.Context) error {
+func (jn *joiner) recheckMembership(ctx context.Context) error {
 	// After a start whoever is a member is heard at once, unless it is paused.
-	if since, heard := n.LastContact(); n.Paused() || since < time.Second || heard && since < n.remoteTimeout(command.SilentAfter, 2) {
+	if since, heard := jn.cluster.LastContact(); jn.pauser.Paused() || since < time.Second || heard && since < jn.cluster.remoteTimeout(command.SilentAfter, 2) {
 		return nil
 	}
-	for _, addr := range n.knownAddresses() {
-		short, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, time.Second))
-		_, err := n.askToJoin(short, addr)
+	for _, addr := range jn.knownAddresses() {
+		short, cancel := context.WithTimeout(ctx, anySiteTimeout(jn.transport, time.Second))
+		_, err := jn.askToJoin(short, addr)
 		cancel()
 		// What else is said may be by a stranger that has the address now.
 		if err == nil || errors.Is(err, command.ErrRemoved) {
@@ -188,16 +225,16 @@ func (n *Node) recheckMembership(ctx context.Context) error {
 // knownAddresses are the addresses at which to look for the cluster: those the node was
 // given, and those of the members it knows, since all of the first may be at a home
 // that is no more.
-func (n *Node) knownAddresses() []string {
-	addrs := slices.Clone(n.cfg.Join)
-	if _, members, err := n.clusterTable(); err == nil {
+func (jn *joiner) knownAddresses() []string {
+	addrs := slices.Clone(jn.cfg.Join)
+	if _, members, err := jn.cluster.clusterTable(); err == nil {
 		for _, m := range members {
 			if !slices.Contains(addrs, m.RaftAddr) {
 				addrs = append(addrs, m.RaftAddr)
 			}
 		}
 	}
-	return slices.DeleteFunc(addrs, func(addr string) bool { return addr == n.cfg.Self.RaftAddr })
+	return slices.DeleteFunc(addrs, func(addr string) bool { return addr == jn.cfg.Self.RaftAddr })
 }
 
 // askToJoin sends the member's entry to the leader by way of the node at addr.
@@ -205,36 +242,36 @@ func (n *Node) knownAddresses() []string {
 // A node hears that its disk went back only when it connects to who knows that (Refused). The node at addr may not know
 // it, and the connection may be that of Preflight, which nobody has judged. Nor does pingVoters get as far with a
 // learner's certificate, or reach voters that the disk does not know. So the leader says when it is to be called.
-func (n *Node) askToJoin(ctx context.Context, addr string) (joined, error) {
-	answer, err := ask[joined](ctx, n.parts.Transport, addr, methodJoin, n.cfg.entry())
+func (jn *joiner) askToJoin(ctx context.Context, addr string) (joined, error) {
+	answer, err := ask[joined](ctx, jn.transport, addr, methodJoin, jn.cfg.entry())
 	if by := answer.RefusedBy; err == nil && by != nil {
 		// By its address first, which an old disk may not have.
-		if _, err = n.parts.Transport.CallAddr(ctx, by.RaftAddr, methodTerm, nil); err == nil {
-			_, err = n.parts.Transport.Call(ctx, by.ID, methodTerm, nil)
+		if _, err = jn.transport.CallAddr(ctx, by.RaftAddr, methodTerm, nil); err == nil {
+			_, err = jn.transport.Call(ctx, by.ID, methodTerm, nil)
 		}
 	}
 	return answer, err
 }
 
 // joinAt enters the cluster that the node at addr belongs to.
-func (n *Node) joinAt(ctx context.Context, addr string) error {
-	answer, err := n.askToJoin(ctx, addr)
+func (jn *joiner) joinAt(ctx context.Context, addr string) error {
+	answer, err := jn.askToJoin(ctx, addr)
 	if err != nil {
 		return err
 	}
-	cluster, _ := n.parts.Identity.Cluster()
-	if err := n.parts.Identity.SetCluster(answer.ClusterID, answer.Epoch); err != nil {
+	cluster, _ := jn.identity.Cluster()
+	if err := jn.identity.SetCluster(answer.ClusterID, answer.Epoch); err != nil {
 		return err
 	}
 	if cluster == "" {
-		n.log.Info("joined the cluster", "cluster", answer.ClusterID)
+		jn.log.Info("joined the cluster", "cluster", answer.ClusterID)
 	}
 	return nil
 }
 
 // whyOutside returns why this node is not a member yet, or "" if it is one.
-func (n *Node) whyOutside() string {
-	if why := n.outside.Load(); why != nil {
+func (jn *joiner) whyOutside() string {
+	if why := jn.outside.Load(); why != nil {
 		return *why
 	}
 	return ""

@@ -19,43 +19,63 @@ type admissionChange struct {
 	Revoke  string                   `json:"revoke,omitempty"`
 }
 
-// LockOut removes a host or all hosts of a site from the cluster, and invalidates their certificates and join tokens.
-// It can be repeated after any error.
-//
-// Errors: command.ErrNoTarget if no member matches or the cluster needs the voter for its majority;
-// command.ErrCommandLevel if a member would ignore the lockout.
-func (n *Node) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
-	return n.askAdmission(ctx, admissionChange{LockOut: &r})
+// lockouts locks hosts and sites out of the cluster, and keeps the records of join tokens.
+type lockouts struct {
+	*env
+	state   StateReader
+	cluster *clusterView
+	router  *router
+	writes  interface {
+		Propose(ctx context.Context, c command.Command) (command.Result, error)
+	}
+	handover interface {
+		transferLeadership(ctx context.Context, to string) error
+	}
+	health interface {
+		judgeHealth() (command.Health, error)
+	}
+	peers interface {
+		certificateOf(id string) (onlyLearns any, seen bool)
+	}
+	roster interface {
+		canSpare(ctx context.Context, id string) error
+		lockMembers(ctx context.Context) (unlock func(), err error)
+		removeSelf(ctx context.Context) error
+	}
 }
 
-// LiftLockout deletes the lockout with the given name. The members that it removed stay removed.
-func (n *Node) LiftLockout(ctx context.Context, name string) error {
-	_, err := n.askAdmission(ctx, admissionChange{Lift: name})
+// LockOut implements [Node.LockOut].
+func (lo *lockouts) LockOut(ctx context.Context, r command.LockoutRequest) (command.LockoutResult, error) {
+	return lo.askAdmission(ctx, admissionChange{LockOut: &r})
+}
+
+// LiftLockout implements [Node.LiftLockout].
+func (lo *lockouts) LiftLockout(ctx context.Context, name string) error {
+	_, err := lo.askAdmission(ctx, admissionChange{Lift: name})
 	return err
 }
 
-// RecordJoinToken registers a join token, revokes it if t.Revoked is set, or uses it up if t.UsedBy is set. A revocation
-// or a use is never undone. Using a token that is revoked or used up fails with command.ErrWrongCertificate.
-func (n *Node) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
-	_, err := n.askAdmission(ctx, admissionChange{Token: &t})
+// RecordJoinToken implements [Node.RecordJoinToken].
+func (lo *lockouts) RecordJoinToken(ctx context.Context, t command.JoinTokenRecord) error {
+	_, err := lo.askAdmission(ctx, admissionChange{Token: &t})
 	return err
 }
 
-// RevokeJoinToken revokes a join token that the cluster has a record of.
-func (n *Node) RevokeJoinToken(ctx context.Context, id string) error {
-	_, err := n.askAdmission(ctx, admissionChange{Revoke: id})
+// RevokeJoinToken implements [Node.RevokeJoinToken].
+func (lo *lockouts) RevokeJoinToken(ctx context.Context, id string) error {
+	_, err := lo.askAdmission(ctx, admissionChange{Revoke: id})
 	return err
 }
 
 // askAdmission sends a change to the leader.
-func (n *Node) askAdmission(ctx context.Context, c admissionChange) (command.LockoutResult, error) {
-	leader := n.leaderID()
-	for _, m := range n.parts.State.Members() {
+func (lo *lockouts) askAdmission(ctx context.Context, c admissionChange) (command.LockoutResult, error) {
+	leader := lo.cluster.leaderID()
+	for _, m := range lo.state.Members() {
 		if m.ID == leader && m.Level < command.LevelSites { // it would report an unknown method
 			return command.LockoutResult{}, errIgnoresLockouts(m)
 		}
 	}
-	return askLeader(ctx, n.atLeader, methodAdmission, c, n.changeAdmission)
+	return askLeader(ctx, lo.router.atLeader, methodAdmission, c, lo.changeAdmission)
 }
 
 func errIgnoresLockouts(m command.Member) error {
@@ -63,26 +83,26 @@ func errIgnoresLockouts(m command.Member) error {
 }
 
 // answerAdmission serves methodAdmission, which only voters and spares may send.
-func (n *Node) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (lo *lockouts) answerAdmission(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	mayVote := func(m command.Member) bool { return m.ID == from.ID && m.Role.MayVote() }
-	if from.MayOnlyLearn || !slices.ContainsFunc(n.parts.State.Members(), mayVote) {
+	if from.MayOnlyLearn || !slices.ContainsFunc(lo.state.Members(), mayVote) {
 		return nil, command.ErrNoTarget.With("%s is a learner: send requests about lockouts and join tokens to a voter", from.Name)
 	}
-	return answerWith(ctx, req, n.changeAdmission)
+	return answerWith(ctx, req, lo.changeAdmission)
 }
 
 // changeAdmission runs on the leader. It holds the membership lock, so no node joins between a lockout and its removals,
 // and each change sees the one before.
-func (n *Node) changeAdmission(ctx context.Context, c admissionChange) (result command.LockoutResult, err error) {
-	unlock, err := n.lockMembers(ctx)
+func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (result command.LockoutResult, err error) {
+	unlock, err := lo.roster.lockMembers(ctx)
 	if err != nil {
 		return result, err
 	}
 	defer unlock()
-	if _, err := n.judgeHealth(); err != nil { // fails on any node but the leader
+	if _, err := lo.health.judgeHealth(); err != nil { // fails on any node but the leader
 		return result, err
 	}
-	view, err := n.parts.State.View()
+	view, err := lo.state.View()
 	if err != nil {
 		return result, err
 	}
@@ -95,28 +115,28 @@ func (n *Node) changeAdmission(ctx context.Context, c admissionChange) (result c
 	}
 	switch {
 	case c.LockOut != nil:
-		return n.lockOut(ctx, *c.LockOut, lockouts, string(tls))
+		return lo.lockOut(ctx, *c.LockOut, lockouts, string(tls))
 	case c.Token != nil:
-		return result, n.storeJoinToken(ctx, *c.Token, tokens)
+		return result, lo.storeJoinToken(ctx, *c.Token, tokens)
 	case c.Revoke != "":
 		if !slices.ContainsFunc(tokens, func(t command.JoinTokenRecord) bool { return t.ID == c.Revoke }) {
 			return result, command.ErrNoTarget.With("the cluster has no record of join token %q: revoke it by its full text", c.Revoke)
 		}
-		return result, n.storeJoinToken(ctx, command.JoinTokenRecord{ID: c.Revoke, Revoked: true}, tokens)
+		return result, lo.storeJoinToken(ctx, command.JoinTokenRecord{ID: c.Revoke, Revoked: true}, tokens)
 	case !slices.ContainsFunc(lockouts, func(l command.Lockout) bool { return l.Name() == c.Lift }):
 		return result, command.ErrNoTarget.With("there is no lockout named %q", c.Lift)
 	}
-	return result, n.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + c.Lift, Delete: true})
+	return result, lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + c.Lift, Delete: true})
 }
 
-func (n *Node) changeSettings(ctx context.Context, changes ...command.SettingChange) error {
-	res, err := n.Propose(ctx, &command.SettingsChange{Changes: changes})
+func (lo *lockouts) changeSettings(ctx context.Context, changes ...command.SettingChange) error {
+	res, err := lo.writes.Propose(ctx, &command.SettingsChange{Changes: changes})
 	return cmp.Or(err, res.Err)
 }
 
 // requireLevelSites fails if a member, other than those with the excepted IDs, would ignore lockouts and revocations.
-func (n *Node) requireLevelSites(except []string) error {
-	for _, m := range n.parts.State.Members() {
+func (lo *lockouts) requireLevelSites(except []string) error {
+	for _, m := range lo.state.Members() {
 		if m.Level < command.LevelSites && !slices.Contains(except, m.ID) {
 			return errIgnoresLockouts(m)
 		}
@@ -124,43 +144,43 @@ func (n *Node) requireLevelSites(except []string) error {
 	return nil
 }
 
-func (n *Node) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, tlsSetting string) (command.LockoutResult, error) {
+func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earlier []command.Lockout, tlsSetting string) (command.LockoutResult, error) {
 	var result command.LockoutResult
-	cluster, members, err := n.clusterTable()
+	cluster, members, err := lo.cluster.clusterTable()
 	if err != nil {
 		return result, err
 	}
-	l, targets, err := planLockout(r, cluster.HomeSite, members, earlier, n.cfg.Clock.Wall())
+	l, targets, err := planLockout(r, cluster.HomeSite, members, earlier, lo.cfg.Clock.Wall())
 	if err != nil {
 		return result, err
 	}
-	if err := n.requireLevelSites(l.Removed); err != nil {
+	if err := lo.requireLevelSites(l.Removed); err != nil {
 		return result, err
 	}
 	for _, m := range targets {
-		if err := n.canSpare(ctx, m.ID); err != nil {
+		if err := lo.roster.canSpare(ctx, m.ID); err != nil {
 			return result, err
 		}
-		if m.ID == n.id {
-			return result, cmp.Or(n.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the next leader continues
+		if m.ID == lo.id {
+			return result, cmp.Or(lo.handover.transferLeadership(ctx, ""), error(command.ErrNotLeader)) // the next leader continues
 		}
 	}
 	result.Lockout = l
-	result.Gaps, result.Warnings = n.lockoutLimits(l, targets, cluster, tlsSetting)
+	result.Gaps, result.Warnings = lo.lockoutLimits(l, targets, cluster, tlsSetting)
 	value, err := json.Marshal(l)
 	if err != nil {
 		return result, err
 	}
-	if err := n.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + l.Name(), Value: value}); err != nil {
+	if err := lo.changeSettings(ctx, command.SettingChange{Name: command.SettingsOfLockouts + l.Name(), Value: value}); err != nil {
 		return result, err
 	}
-	n.log.Warn("locked out", "name", l.Name(), "members", l.Removed)
+	lo.log.Warn("locked out", "name", l.Name(), "members", l.Removed)
 	for _, m := range targets {
-		if _, err := n.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true}); err != nil {
+		if _, err := lo.writes.Propose(ctx, &command.MemberRemove{ID: m.ID, Barred: true}); err != nil {
 			return result, err
 		}
 	}
-	return result, n.removeSelf(ctx)
+	return result, lo.roster.removeSelf(ctx)
 }
 
 // planLockout returns the lockout for a request, and the members to remove.
@@ -205,18 +225,18 @@ func planLockout(r command.LockoutRequest, home string, members []command.Member
 }
 
 // lockoutLimits explains what a lockout cannot achieve.
-func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
+func (lo *lockouts) lockoutLimits(l command.Lockout, targets []command.Member, cluster command.Cluster, tlsSetting string) (gaps, warnings []string) {
 	tlsRequired := tlsSetting == command.TLSRequired
 	switch {
 	case tlsRequired:
-	case n.cfg.MayVote != nil && tlsSetting != command.TLSOptional: // MayVote is set if this node has TLS
+	case lo.cfg.MayVote != nil && tlsSetting != command.TLSOptional: // MayVote is set if this node has TLS
 		gaps = append(gaps, "TLS between nodes is not required yet. It becomes required a few seconds after all members have connected with TLS. "+
 			"Repeat the lockout when 'holdfast operator tls' shows that it is. Until then, block the host's address with --allow-nodes or a firewall.")
 	default:
 		gaps = append(gaps, "The cluster does not require TLS between nodes, so the host can join again under any name. "+
 			"Block its address with --allow-nodes or a firewall, and enable TLS on all nodes.")
 	}
-	if !n.cfg.OwnCA {
+	if !lo.cfg.OwnCA {
 		if tlsRequired {
 			warnings = append(warnings, "Certificates that become valid after the lockout are accepted. Revoke the host's access to your CA.")
 		}
@@ -231,7 +251,7 @@ func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, cluste
 			"If you have done so since the host was lost, or it never had the secret, no further action is needed.", l.Name(), replaceSecret))
 	}
 	for _, m := range targets {
-		switch onlyLearns, seen := n.certificateOf(m.ID); {
+		switch onlyLearns, seen := lo.peers.certificateOf(m.ID); {
 		case onlyLearns == (oldSecret{}):
 			warnings = append(warnings, fmt.Sprintf("%s has not connected since the cluster secret was replaced. If the host was given the new secret, replace it again.", m.Name))
 		case m.Role.MayVote() || onlyLearns == false:
@@ -243,7 +263,7 @@ func (n *Node) lockoutLimits(l command.Lockout, targets []command.Member, cluste
 	if unknown {
 		warnings = append(warnings, "The leader cannot tell whether the host held the cluster secret. If it did, it can issue itself new certificates. "+replaceSecret)
 	}
-	if len(l.Kept) > 0 && l.Site != n.cfg.Self.Site { // the home site cannot be locked out
+	if len(l.Kept) > 0 && l.Site != lo.cfg.Self.Site { // the home site cannot be locked out
 		warnings = append(warnings, "If the host's join token was reusable and still valid after the theft, it may have been used to impersonate "+
 			"the site's other members. In that case, lock out the whole site.")
 	}
@@ -259,8 +279,8 @@ const expiredTokenRetention = 24 * time.Hour
 const revokedTokenRetention = 30*24*time.Hour + expiredTokenRetention
 
 // storeJoinToken merges t into the token's record, and deletes the records of tokens that have long expired.
-func (n *Node) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord) error {
-	if err := n.requireLevelSites(nil); err != nil {
+func (lo *lockouts) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, tokens []command.JoinTokenRecord) error {
+	if err := lo.requireLevelSites(nil); err != nil {
 		return err
 	}
 	var changes []command.SettingChange
@@ -273,7 +293,7 @@ func (n *Node) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, to
 		}
 		if old.ID == t.ID {
 			record = old
-		} else if n.cfg.Clock.Wall().Sub(old.Expires) > retention {
+		} else if lo.cfg.Clock.Wall().Sub(old.Expires) > retention {
 			changes = append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + old.ID, Delete: true})
 		}
 	}
@@ -288,7 +308,7 @@ func (n *Node) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, to
 	}
 	if t.Revoked && !record.Revoked {
 		record.Revoked = true
-		for _, m := range n.parts.State.Members() {
+		for _, m := range lo.state.Members() {
 			if m.Site == record.Site {
 				record.Kept = append(record.Kept, m.ID)
 			}
@@ -301,5 +321,5 @@ func (n *Node) storeJoinToken(ctx context.Context, t command.JoinTokenRecord, to
 	if err != nil {
 		return err
 	}
-	return n.changeSettings(ctx, append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + t.ID, Value: value})...)
+	return lo.changeSettings(ctx, append(changes, command.SettingChange{Name: command.SettingsOfJoinTokens + t.ID, Value: value})...)
 }

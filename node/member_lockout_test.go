@@ -8,9 +8,9 @@ import (
 )
 
 func TestLockoutLimits_DoesNotAskAClusterWithTLSToEnableIt(t *testing.T) {
-	n := &Node{cfg: Config{MayVote: func() error { return nil }}}
+	lo := lockouts{env: testEnv(Config{MayVote: func() error { return nil }})}
 	for setting, want := range map[string]string{"": "not required yet", command.TLSMoving: "not required yet", command.TLSOptional: "enable TLS"} {
-		if gaps, _ := n.lockoutLimits(command.Lockout{}, nil, command.Cluster{}, setting); len(gaps) != 1 || !strings.Contains(gaps[0], want) {
+		if gaps, _ := lo.lockoutLimits(command.Lockout{}, nil, command.Cluster{}, setting); len(gaps) != 1 || !strings.Contains(gaps[0], want) {
 			t.Errorf("with the setting %q: %q", setting, gaps)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // this node, before anything of it is on disk. It returns only errors that no
 // waiting will cure (command.Permanent); a cluster that cannot be reached is
 // none of them.
-func Preflight(ctx context.Context, cfg Config, clusterID string, t Transport) error {
+func Preflight(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	if err := cfg.validate(); err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func Preflight(ctx context.Context, cfg Config, clusterID string, t Transport) e
 }
 
 // preflightOne asks one address. welcome: the leader would have this node.
-func preflightOne(ctx context.Context, t Transport, addr string, me candidate, check join) (welcome bool, err error) {
+func preflightOne(ctx context.Context, t Caller, addr string, me candidate, check join) (welcome bool, err error) {
 	if addr == me.Member.RaftAddr {
 		return false, nil
 	}
@@ -67,7 +67,7 @@ const findCopyLimit = 10 * time.Second
 
 // FindCopy looks for a member of the cluster at the addresses of cfg.Join, of
 // which a node without a state could take a copy. Nil: there is one.
-func FindCopy(ctx context.Context, cfg Config, clusterID string, t Transport) error {
+func FindCopy(ctx context.Context, cfg Config, clusterID string, t Caller) error {
 	began := time.Now()
 	me := candidate{Member: cfg.Self, ClusterID: clusterID}
 	problem := errors.New("no address of another member is given")

@@ -11,22 +11,22 @@ import (
 
 // canSpare returns command.ErrNoTarget when a member is a voter without which no
 // majority of the voters would answer.
-func (n *Node) canSpare(ctx context.Context, id string) error {
-	if !n.IsVoter(id) {
+func (ro *roster) canSpare(ctx context.Context, id string) error {
+	if !ro.cluster.IsVoter(id) {
 		return nil
 	}
-	return n.majorityAnswers(ctx, "", id)
+	return ro.majorityAnswers(ctx, "", id)
 }
 
 // majorityAnswers returns nil when most of the voters, with one more or without one of them,
 // are there now and follow this leader. One whose disk has failed may answer, but acknowledges
 // nothing. Errors: command.ErrNoTarget; command.ErrNotLeader, a voter that would be needed is in
 // a later term, so this node is about to be deposed.
-func (n *Node) majorityAnswers(ctx context.Context, with, without string) error {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.RoundTimeout)
+func (ro *roster) majorityAnswers(ctx context.Context, with, without string) error {
+	ctx, cancel := context.WithTimeout(ctx, ro.cfg.RoundTimeout)
 	defer cancel()
-	others, self := n.voters()
-	if without == n.id {
+	others, self := ro.cluster.voters()
+	if without == ro.id {
 		self = 0
 	}
 	others = slices.DeleteFunc(others, func(other string) bool { return other == without })
@@ -35,11 +35,11 @@ func (n *Node) majorityAnswers(ctx context.Context, with, without string) error 
 	}
 	voters, answer := len(others)+self, self
 	others = slices.DeleteFunc(others, func(other string) bool {
-		r, ok := n.reports.get(other)
+		r, ok := ro.reports.get(other)
 		return ok && r.Disk == command.DiskFailed
 	})
-	term := n.raft.CurrentTerm()
-	answers := fanOut(others, func(id string) error { return n.followsInto(ctx, id, term) })
+	term := ro.cluster.CurrentTerm()
+	answers := fanOut(others, func(id string) error { return ro.followsInto(ctx, id, term) })
 	later := false
 	for i := 0; i < len(others) && answer < voters/2+1; i++ {
 		if err := <-answers; err == nil {
@@ -64,10 +64,10 @@ func (n *Node) majorityAnswers(ctx context.Context, with, without string) error 
 // before it, or right after a cut has healed: a voter that was not needed to elect it
 // hears of the term a moment later, and one that was cut off answers a moment later.
 // Only a later term is final.
-func (n *Node) followsInto(ctx context.Context, id string, term uint64) error {
+func (ro *roster) followsInto(ctx context.Context, id string, term uint64) error {
 	for {
-		err := n.askTerm(ctx, id, term)
-		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, n.beat()) {
+		err := ro.reads.askTerm(ctx, id, term)
+		if err == nil || errors.Is(err, errNewerTerm) || !retry.Sleep(ctx, ro.beat()) {
 			return err
 		}
 	}

@@ -20,28 +20,28 @@ var errOutdated = errors.New("the configuration has changed meanwhile")
 // the index of the configuration, so that a change of another leader wins; nil: there is
 // nothing to change.
 func (p *pilot) reconfigure(ctx context.Context, change func(index uint64) (raft.Future, error)) error {
-	unlock, err := p.n.lockMembers(ctx)
+	unlock, err := p.hm.roster.lockMembers(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if !p.n.leads(p.term) {
+	if !p.hm.cluster.leads(p.term) {
 		return command.ErrNotLeader
 	}
 	if !p.upToDate() {
 		return errOutdated
 	}
-	_, index := p.n.parts.State.Configuration() // Raft's own future has no index
+	_, index := p.hm.state.Configuration() // Raft's own future has no index
 	f, err := change(index)
 	if err != nil || f == nil {
 		return err
 	}
-	return raftError(p.n.wait(f))
+	return raftError(p.hm.raft.wait(f))
 }
 
 // upToDate reports whether autopilot has seen who votes now.
 func (p *pilot) upToDate() bool {
-	voters, self := p.n.voters()
+	voters, self := p.hm.cluster.voters()
 	seen := p.auto.GetState().Voters
 	return len(seen) == len(voters)+self && !slices.ContainsFunc(voters, func(id string) bool { return !slices.Contains(seen, raft.ServerID(id)) })
 }
@@ -51,7 +51,7 @@ func (p *pilot) upToDate() bool {
 // have caught up are made voters here.
 func (p *pilot) giveVote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
-		s, ok := p.n.server(id)
+		s, ok := p.hm.cluster.server(id)
 		if ok && s.Suffrage == raft.Voter {
 			return nil, nil
 		}
@@ -59,18 +59,18 @@ func (p *pilot) giveVote(ctx context.Context, id string) error {
 		if err != nil || !ok {
 			return nil, err
 		}
-		if err := p.n.majorityAnswers(ctx, id, ""); err != nil {
+		if err := p.hm.roster.majorityAnswers(ctx, id, ""); err != nil {
 			return nil, err
 		}
-		p.n.log.Info("member has caught up and becomes a voter", "name", name, "id", id)
-		return p.n.raft.AddVoter(s.ID, s.Address, index, p.n.cfg.Wait), nil
+		p.hm.log.Info("member has caught up and becomes a voter", "name", name, "id", id)
+		return p.hm.raft.AddVoter(s.ID, s.Address, index, p.hm.cfg.Wait), nil
 	})
 }
 
 // eligible returns the name of a member that may be made a voter now, and
 // command.ErrNoTarget when it may not.
 func (p *pilot) eligible(id string) (name string, err error) {
-	cluster, members, err := p.n.clusterTable()
+	cluster, members, err := p.hm.cluster.clusterTable()
 	if err != nil {
 		return "", err
 	}
@@ -80,7 +80,7 @@ func (p *pilot) eligible(id string) (name string, err error) {
 		return "", command.ErrNoTarget.With("%s is not a member", id)
 	case !members[i].Role.MayVote(), members[i].Site != cluster.HomeSite:
 		return "", command.ErrNoTarget.With("%s is a %s at site %s and never votes", members[i].Name, members[i].Role, members[i].Site)
-	case !p.n.level(id):
+	case !p.hm.reports.level(id):
 		return "", command.ErrNoTarget.With("%s is not level", members[i].Name)
 	}
 	return members[i].Name, nil
@@ -89,49 +89,49 @@ func (p *pilot) eligible(id string) (name string, err error) {
 // takeVote makes a voter a non-voter. It stays a member, and can vote again.
 func (p *pilot) takeVote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
-		if !p.n.IsVoter(id) {
+		if !p.hm.cluster.IsVoter(id) {
 			return nil, nil
 		}
-		if id == p.n.id {
+		if id == p.hm.id {
 			return nil, command.ErrNoTarget.With("%s leads", id)
 		}
-		if err := p.n.canSpare(ctx, id); err != nil {
+		if err := p.hm.roster.canSpare(ctx, id); err != nil {
 			return nil, err
 		}
-		p.n.log.Info("member votes no longer", "id", id)
-		return p.n.raft.DemoteVoter(raft.ServerID(id), index, p.n.cfg.Wait), nil
+		p.hm.log.Info("member votes no longer", "id", id)
+		return p.hm.raft.DemoteVoter(raft.ServerID(id), index, p.hm.cfg.Wait), nil
 	})
 }
 
 // removeDead removes a member that has been dead for as long as the setting of autopilot
 // says. It is not barred: should it come back, it enters by itself.
 func (p *pilot) removeDead(ctx context.Context, id string) error {
-	unlock, err := p.n.lockMembers(ctx)
+	unlock, err := p.hm.roster.lockMembers(ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	pilot, err := p.n.autopilot()
+	pilot, err := p.hm.autopilot()
 	if err != nil {
 		return err
 	}
 	srv, known := p.KnownServers()[raft.ServerID(id)]
-	others, left := p.n.voters()
+	others, left := p.hm.cluster.voters()
 	for _, other := range others {
 		if other != id {
 			left++
 		}
 	}
-	if !known || !p.n.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
+	if !known || !p.hm.cluster.leads(p.term) || !promoter.Removable(&pilot, srv, left) {
 		return nil // it has come back, or something else has changed
 	}
-	if err := p.n.canSpare(ctx, id); err != nil {
+	if err := p.hm.roster.canSpare(ctx, id); err != nil {
 		return err
 	}
 	st, _ := promoter.HealthOf(srv)
-	p.n.log.Info("removing a member that has been dead for long", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
-	if _, err := p.n.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
+	p.hm.log.Info("removing a member that has been dead for long", "name", srv.Name, "id", id, "silent", st.Silent.Round(time.Second))
+	if _, err := p.hm.writes.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
 		return err
 	}
-	return p.n.removeSelf(ctx)
+	return p.hm.roster.removeSelf(ctx)
 }

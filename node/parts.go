@@ -40,109 +40,139 @@ type Disk interface {
 	Probe() error
 }
 
-// State is the store as the node sees it.
+// State is the node's store. Each component depends only on the interfaces below that it uses.
 type State interface {
+	StateReader
+	CompactionState
+	SpaceState
+	TransferState
+	RestoreState
+	// Certify records that the state was known to be current at the given wall clock time.
+	Certify(wall time.Time)
+	// BeginEpoch starts a new epoch in this state. The change is atomic, and durable on return.
+	BeginEpoch(ctx context.Context, e command.EpochStart) error
+}
+
+// StateReader reads the state and waits for it to change.
+type StateReader interface {
 	View() (command.View, error)
-	// Applied is the index and term of the last command or configuration that
-	// views contain.
+	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
+	// Archive writes a snapshot file of the state. It passes the file's revision to begin.
+	Archive(ctx context.Context, begin func(revision uint64) io.Writer) error
+
+	// Applied returns the index and term of the last command or configuration that views contain.
 	Applied() (index, term uint64)
 	Revision() uint64
-	// WaitApplied returns when Applied has reached index.
+	// Marker returns the highest index that was passed to the state machine before the process last
+	// exited.
+	Marker() (index uint64, clean bool)
+	// Stamp returns the cluster time of the last applied entry.
+	Stamp() (command.Stamp, time.Time)
+	// LastCertified returns the time of the last call of Certify.
+	LastCertified() time.Time
+
+	// WaitApplied blocks until Applied has reached index.
 	WaitApplied(ctx context.Context, index uint64) error
 	WaitRevision(ctx context.Context, revision uint64) error
-	// Watch's channel is closed at the first change of t after the call; stop
-	// must be called once.
+	// Watch returns a channel that is closed at the first change of t after the call. The caller
+	// must call stop once.
 	Watch(t command.Target) (changed <-chan struct{}, stop func())
-	// SettingsChanged goes up whenever one of the cluster's settings may have changed.
+	// SettingsChanged returns a counter that increases whenever a cluster setting may have changed.
 	SettingsChanged() uint64
-	// Level is the lowest command level among the members.
-	Level() uint32
-	// Members lists them, ordered by id.
+
+	// Members returns the members, ordered by ID.
 	Members() []command.Member
-	// LevelUsed is the command level that the state's contents need.
-	LevelUsed() (uint32, error)
-	// Marker is the highest index the state machine was handed before the
-	// process last ended.
-	Marker() (index uint64, clean bool)
-	// Configuration is the last Raft configuration that was applied, and the index of
-	// its entry.
+	// Configuration returns the last applied Raft configuration and the index of its entry.
 	Configuration() (raft.Configuration, uint64)
-	// Stamp is the cluster time of the last applied entry.
-	Stamp() (command.Stamp, time.Time)
-	Certify(wall time.Time)
-	LastCertified() time.Time
-	// CopyRequest is what this state asks another one for: all it lacks, or
-	// with full everything. After a copy that broke off it asks for the rest.
-	CopyRequest(full bool) []byte
-	// LeapRequest asks for what it lacks only if that is much, and a delta; nil when
-	// a copy is not what it lacks.
-	LeapRequest() []byte
-	// RoomForCopy is command.ErrDiskFull while no copy is to be asked for, since the last did not fit.
-	RoomForCopy() error
-	// WriteCopy answers a request: with what changed since the asker's revision
-	// where history still has it, with the damaged ranges it named, else with
-	// everything. A writer that has a method CopyKind(kind string) is told of which
-	// kind it is.
-	WriteCopy(ctx context.Context, request []byte, w io.Writer) error
-	// ReceiveCopy takes in the answer. A delta or a range is in place when it
-	// returns; a full copy is staged until Raft's restore, or SwapCopy.
-	ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error)
-	// Backfilled reports whether the state has all of history that is kept. Backfill
-	// fetches what a copy has left out of it; one that broke off is taken up again.
-	// HistoryFrom is from which revision on it has all until then, 0 when Backfilled.
+	// Level returns the lowest command level among the members.
+	Level() uint32
+	// LevelUsed returns the command level that the state's contents require.
+	LevelUsed() (uint32, error)
+	// Forks returns, in order, where each epoch after the first one began.
+	Forks() []command.Fork
+
+	// OldestRevision returns the compaction point.
+	OldestRevision() uint64
+	// Compacting reports whether the file still has records from before the compaction point.
+	Compacting() bool
+	// LineageAt returns the lineage at a revision that is still in history.
+	LineageAt(revision uint64) (command.Lineage, error)
+	// Moment identifies the state at a revision that is still in history.
+	Moment(revision uint64) (command.Moment, error)
+	// Backfilled reports whether the state has all retained history. Until it does, HistoryFrom
+	// returns the revision at which its history starts, and afterwards 0.
 	Backfilled() bool
 	HistoryFrom() uint64
-	Backfill(ctx context.Context, open func(ctx context.Context, request []byte) (io.ReadCloser, error)) error
-	// SwapCopy puts a staged copy in place; with force also one that holds less
-	// than the state, which is known to be wrong.
-	SwapCopy(force bool) error
-	// LineageAt is the lineage at a kept revision.
-	LineageAt(revision uint64) (command.Lineage, error)
-	// Moment names the state at a kept revision.
-	Moment(revision uint64) (command.Moment, error)
-	// OldestRevision is the compaction point, and HistoryStart where it would be
-	// by a retention.
-	OldestRevision() uint64
-	HistoryStart(keep command.Retention) (revision uint64, err error)
-	// HistoryStartToFree is a compaction point that frees about want bytes, and how many it does free.
-	// Compacting reports whether the file still has records from before the compaction point to drop.
-	HistoryStartToFree(want uint64) (revision, bytes uint64, err error)
-	Compacting() bool
-	// SpaceToDelete estimates the disk space that it takes to record the deletion of all keys under the prefixes.
-	SpaceToDelete(prefixes []string) (bytes uint64, err error)
-	// SpaceToEndSession is the same for the end of a session.
-	SpaceToEndSession(id string) (bytes uint64, err error)
-	// ReusableBytes is the size of the free pages that the state file can use without taking disk space.
-	ReusableBytes() uint64
-	// StagedCopy is the Raft index that the staged full copy stands for, 0 if there is none.
-	StagedCopy() (index uint64)
-	// StagedRestore names the archive whose pieces are in the state; id is empty if there are none.
-	StagedRestore() (id string, pieces uint64, err error)
-	// DeltaBytes is about what a delta takes for a state that ends with a revision of this
-	// lineage; ok is false where none would be sent.
-	DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error)
-	// DataBytes is the size of the live keys and values.
+
+	// DataBytes returns the size of the live keys and values.
 	DataBytes() uint64
-	// Damaged lists what was found bad; DamageFound is signalled by each find.
+	// Damaged returns the corruption that has been found. DamageFound is signaled at each new finding.
 	Damaged() []command.Damage
 	DamageFound() <-chan struct{}
-	Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error
-	// Archive writes an archive of the state at the revision it tells begin.
-	Archive(ctx context.Context, begin func(revision uint64) io.Writer) error
-	// SpoolRestore takes in an archive that is to be restored. Once it is verified and ready
-	// has returned, it puts the present sessions and locks in the place of those in it, and
-	// calls use with it and with them.
-	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error
-	// BuildRestore builds the state of a restore whose pieces are there, ahead of its
-	// entry. With the error of the context the work goes on.
-	BuildRestore(ctx context.Context, c *command.Restore) error
-	// Forks are where the epochs of the cluster behind the first began, in order.
-	Forks() []command.Fork
-	// BeginEpoch begins an epoch in this state, durably on return and in one step.
-	BeginEpoch(ctx context.Context, e command.EpochStart) error
-	// Flush makes what was applied durable in the state.
+}
+
+// CompactionState finds the data that the leader can drop.
+type CompactionState interface {
+	// HistoryStart returns the compaction point that a retention policy calls for.
+	HistoryStart(keep command.Retention) (revision uint64, err error)
+	// HistoryStartToFree returns a compaction point that frees about want bytes, and the number of
+	// bytes that it does free.
+	HistoryStartToFree(want uint64) (revision, bytes uint64, err error)
+	// StagedRestore returns the restore whose chunks are in the state. id is empty if there is none.
+	StagedRestore() (id string, pieces uint64, err error)
+}
+
+// SpaceState estimates the disk space that writes need.
+type SpaceState interface {
+	// SpaceToDelete estimates the space needed to record the deletion of all keys under the prefixes.
+	SpaceToDelete(prefixes []string) (bytes uint64, err error)
+	// SpaceToEndSession estimates the space needed to record the end of a session.
+	SpaceToEndSession(id string) (bytes uint64, err error)
+	// ReusableBytes returns the size of the free pages that the state file can use without growing.
+	ReusableBytes() uint64
+	// Flush makes all applied entries durable in the state file.
 	Flush(ctx context.Context) error
-	// Restored is the id and the revision of the last restore.
+}
+
+// TransferState sends and receives state transfers.
+type TransferState interface {
+	// CopyRequest returns a request for the data that this state lacks, or for all data if full is
+	// set. After an interrupted transfer, it requests the remainder.
+	CopyRequest(full bool) []byte
+	// LeapRequest returns a request that the sender serves only if this state is far behind and a
+	// delta can catch it up. It returns nil if no such request applies.
+	LeapRequest() []byte
+	// RoomForCopy returns command.ErrDiskFull while no transfer should be requested, because the last
+	// one did not fit on the disk.
+	RoomForCopy() error
+	// DeltaBytes estimates the size of a delta for a state that ends at the given revision and
+	// lineage. ok is false if no delta could be sent.
+	DeltaBytes(revision uint64, lineage command.Lineage) (bytes uint64, ok bool, err error)
+	// WriteCopy serves a request. It sends the changes since the requester's revision if history still
+	// has them, or the corrupt ranges that the request names, and otherwise everything. If w has a
+	// method CopyKind(kind string), WriteCopy calls it with the kind that it chose.
+	WriteCopy(ctx context.Context, request []byte, w io.Writer) error
+	// ReceiveCopy reads a transfer. A delta or a range is installed when it returns. A full transfer
+	// is staged until Raft restores a snapshot or SwapCopy is called.
+	ReceiveCopy(ctx context.Context, r io.Reader) (command.CatchUp, error)
+	// StagedCopy returns the Raft index of the staged full transfer, or 0 if there is none.
+	StagedCopy() (index uint64)
+	// SwapCopy installs the staged transfer. With force it does so even if the transfer is older than
+	// the current state, which the caller knows to be wrong.
+	SwapCopy(force bool) error
+	// Backfill fetches the history that a transfer left out. It resumes an interrupted backfill.
+	Backfill(ctx context.Context, open func(ctx context.Context, request []byte) (io.ReadCloser, error)) error
+}
+
+// RestoreState restores snapshot files.
+type RestoreState interface {
+	// SpoolRestore reads and verifies a snapshot file, and then calls ready. It replaces the file's
+	// sessions and locks with the current ones, and passes the result and those locks to use.
+	SpoolRestore(ctx context.Context, r io.Reader, ready func() error, use func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error) error
+	// BuildRestore builds the restored state from the staged chunks, before the restore's log entry
+	// is applied. If it returns the context's error, the work continues in the background.
+	BuildRestore(ctx context.Context, c *command.Restore) error
+	// Restored returns the ID and the revision of the last restore.
 	Restored() (id string, revision uint64)
 }
 
@@ -200,57 +230,86 @@ type Identity interface {
 	EnterEpoch(epoch uint64, seed bool) error
 }
 
-// Transport is the node port.
+// Transport connects the node to the other nodes. Each component depends only on the interfaces
+// below that it uses.
 type Transport interface {
 	raft.Transport
 	raft.WithPreVote
-	// Call sends a request to a member; CallAddr to whoever listens there. An
-	// error is command.ErrOutcomeUnknown when the request may have arrived.
+	Caller
+	CopyFetcher
+	LinkMonitor
+	RaftControl
+}
+
+// Caller sends requests to other nodes, and manages the connections that carry them.
+type Caller interface {
+	// Call sends a request to the member with the given ID, and CallAddr to any node at an address.
+	// They return command.ErrOutcomeUnknown if the request may have arrived.
 	Call(ctx context.Context, to string, method uint8, req []byte) ([]byte, error)
 	CallAddr(ctx context.Context, addr string, method uint8, req []byte) ([]byte, error)
-	// Identify asks who answers at an address now.
-	Identify(ctx context.Context, addr string) (command.Hello, error)
-	// Ask is Call for a question that may be put twice, which it is when a connection is stuck.
+	// Ask is like Call, for a request that is safe to repeat. It repeats it if a connection is stuck.
 	Ask(ctx context.Context, to string, method uint8, req []byte) ([]byte, error)
-	FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error)
-	FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error)
+	// RoundTrip returns the round-trip time to a member at another site, or 0 within a site. With an
+	// empty id it returns the longest one to any member.
+	RoundTrip(id string) time.Duration
+	// Identify returns the handshake of the node that is at an address now.
+	Identify(ctx context.Context, addr string) (command.Hello, error)
+	// Announce connects to a member and disconnects again, so that the member resumes sending to
+	// this node.
+	Announce(ctx context.Context, id string) error
+	// Hurry sends a learner the entries that are being batched for it, without further delay.
+	Hurry(id string)
+	// Learn records a node's address.
 	Learn(id, addr string)
-	SetLeading(leading bool)
-	InjectCommit(leaderID string, term, index, indexTerm uint64)
-	// HoldAnswers has until called before an answer that this node or a peer has entries
-	// is passed on: it returns when this node's disk has them, or false when the answer is
-	// to be dropped.
-	HoldAnswers(until func(index uint64, gone <-chan struct{}) bool)
-	// ReadEntriesFrom lets the transport add entries to the requests for distant members.
-	ReadEntriesFrom(log raft.LogStore)
-	// InjectTimeoutNow tells the local Raft to stand for election at once.
-	InjectTimeoutNow(ctx context.Context) error
-	// InjectTerm has the local Raft enter a later term that another voter is in.
-	InjectTerm(ctx context.Context, voter string, term uint64) error
-	// Watch calls tell with what is known of the life of a member's process whenever
-	// that changes, until ctx ends. It pings every beat; tell must not block.
-	Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Pulse))
 	Disconnect(id string)
 	// Prune forgets the nodes that are not members and have been silent since the previous call.
 	Prune(isMember func(id string) bool)
-	// Link tells what is known of the way to a member; Announce connects to one and hangs
-	// up, so that it goes on with what it holds for this node.
+}
+
+// CopyFetcher opens the stream of a state transfer from a member, or from the node at an address.
+type CopyFetcher interface {
+	FetchCopy(ctx context.Context, to string, req []byte) (io.ReadCloser, error)
+	FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.ReadCloser, error)
+}
+
+// LinkMonitor reports on the links to other nodes and on the replication over them.
+type LinkMonitor interface {
+	// Link returns the state of the link to a member.
 	Link(id string) command.Link
-	// RoundTrip returns the round trip to a member at another site, or with an empty id the longest
-	// to any. It is 0 within a site.
+	// RoundTrip is the same as in Caller.
 	RoundTrip(id string) time.Duration
+	// Watch pings a member once per beat until ctx is done, and calls tell whenever the member's
+	// liveness changes. tell must not block.
+	Watch(ctx context.Context, id string, beat time.Duration, tell func(peerproto.Pulse))
 	// MonitorLinks sets the members whose links are probed, and LinkProbes returns the results.
 	MonitorLinks(voters, others []string, period time.Duration)
 	LinkProbes() []peerproto.LinkProbe
-	// Hurry sends a learner at once what gathers for it.
-	Hurry(id string)
-	Announce(ctx context.Context, id string) error
-	// Replication tells how far a member has come with the log of this node, as the leader;
-	// AwaitReplicated returns when it holds the log of a term up to index.
+	// Replication returns how much of this leader's log a member has acknowledged.
 	Replication(id string) peerproto.Replication
+	// AwaitReplicated blocks until a member has acknowledged the log of a term up to index.
 	AwaitReplicated(ctx context.Context, id string, term, index uint64) error
-	// CloseStreams fails Raft's requests under way, and CloseStreamsTo those between this
-	// node and one member.
+}
+
+// RaftControl influences the messages that hashicorp/raft sends and receives.
+type RaftControl interface {
+	// SetLeading tells the transport whether this node leads.
+	SetLeading(leading bool)
+	// TimeoutNow tells another voter to start an election.
+	TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error
+	// InjectTimeoutNow tells the local Raft instance to start an election.
+	InjectTimeoutNow(ctx context.Context) error
+	// InjectTerm makes the local Raft instance enter the later term of another voter.
+	InjectTerm(ctx context.Context, voter string, term uint64) error
+	// InjectCommit tells the local Raft instance that the leader has committed an index.
+	InjectCommit(leaderID string, term, index, indexTerm uint64)
+	// HoldAnswers makes the transport call until before it passes on any acknowledgement of entries,
+	// from this node or from a peer. until blocks until this node's disk has the entries, and returns
+	// false if the acknowledgement must be dropped.
+	HoldAnswers(until func(index uint64, gone <-chan struct{}) bool)
+	// ReadEntriesFrom lets the transport add entries from log to the requests for distant members.
+	ReadEntriesFrom(log raft.LogStore)
+	// CloseStreams fails all Raft requests in flight, and CloseStreamsTo those between this node and
+	// one member.
 	CloseStreams()
 	CloseStreamsTo(id string)
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"reflect"
 	"slices"
 	"sync"
@@ -14,61 +13,36 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
-// maxAppendEntries is how many entries go into one message at most. The transport
-// bounds its bytes, but only after Raft has read so many from the log, however
-// large they are: so many of command.MaxEntry are what the log keeps for the next
-// message (store.Logs), and more would be read again and again.
-const maxAppendEntries = 64
+// raftRunner owns the hashicorp/raft instance: it waits for its futures and shuts it down.
+type raftRunner struct {
+	*env
+	*raft.Raft // nil until Node.startRaft has run
+	transport  RaftControl
+	raftLog    *asynclog.Log
+	cluster    *clusterView
+	disk       interface{ raftStuck() error }
 
-func (n *Node) startRaft() error {
-	rc := raft.DefaultConfig()
-	rc.LocalID = raft.ServerID(n.id)
-	rc.HeartbeatTimeout = n.cfg.Heartbeat
-	rc.ElectionTimeout = n.cfg.Heartbeat
-	// A leader that is cut off is replaced before Raft's timers would; until it notices,
-	// it takes writes whose outcome stays unknown.
-	rc.LeaderLeaseTimeout = n.cfg.Heartbeat / 2
-	rc.CommitTimeout = n.cfg.CommitInterval
-	rc.MaxAppendEntries = maxAppendEntries
-	rc.SnapshotInterval = 10 * time.Second
-	rc.SnapshotThreshold, rc.TrailingLogs = n.logBudget()
-	rc.NoSnapshotRestoreOnStart = true // the state file is the snapshot
-	rc.ShutdownOnRemove = false
-	rc.NoLegacyTelemetry = true
-	rc.Logger = n.cfg.RaftLog
-	// Without Close: a node that leaves Raft because its disk failed goes on
-	// talking to its peers, and the library would close what it did not open.
-	n.raftLog = asynclog.New(n.parts.Log, n.parts.Logs.Room)
-	n.parts.Transport.HoldAnswers(n.raftLog.WaitDurable)
-	n.parts.Transport.ReadEntriesFrom(n.raftLog)
-	r, err := raft.NewRaft(rc, stateMachine{n.parts.FSM, n}, n.raftLog, n.parts.Stable,
-		snapshots{n.parts.Snapshots, n}, struct{ Transport }{n.parts.Transport})
-	if err != nil {
-		return fmt.Errorf("start raft: %w", err)
-	}
-	n.raft = r
-	go n.raftLog.Run()
-	return nil
+	ended chan struct{} // closed when Raft has ended
 }
 
 // running reports whether Raft has been started.
-func (n *Node) running() bool { return n.raft != nil }
+func (rr *raftRunner) running() bool { return rr.Raft != nil }
 
 // observeLeader calls fn after each change of leader, until the node stops.
-func (n *Node) observeLeader(fn func()) {
+func (rr *raftRunner) observeLeader(fn func()) {
 	changes := make(chan raft.Observation, 16)
 	o := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})
-	n.raft.RegisterObserver(o)
-	n.loop(func() {
-		defer n.raft.DeregisterObserver(o)
+	rr.RegisterObserver(o)
+	rr.loop(func() {
+		defer rr.DeregisterObserver(o)
 		for {
 			select {
 			case <-changes:
 				fn()
-			case <-n.ctx.Done():
+			case <-rr.ctx.Done():
 				return
 			}
 		}
@@ -76,22 +50,22 @@ func (n *Node) observeLeader(fn func()) {
 }
 
 // apply hands an entry to Raft, with its checksum.
-func (n *Node) apply(entry []byte) raft.ApplyFuture {
-	f := n.raft.ApplyLog(raft.Log{Data: entry, Extensions: command.Seal(entry)}, 0)
-	endWith(f, n.ended)
+func (rr *raftRunner) apply(entry []byte) raft.ApplyFuture {
+	f := rr.ApplyLog(raft.Log{Data: entry, Extensions: command.Seal(entry)}, 0)
+	endWith(f, rr.ended)
 	return f
 }
 
 // wait returns the result of a future, or raft.ErrRaftShutdown if the node stops first.
 // hashicorp/raft never completes some futures when it shuts down.
-func (n *Node) wait(f raft.Future) error {
-	endWith(f, n.ended)
+func (rr *raftRunner) wait(f raft.Future) error {
+	endWith(f, rr.ended)
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	select {
 	case err := <-done:
 		return err
-	case <-n.ctx.Done():
+	case <-rr.ctx.Done():
 		return raft.ErrRaftShutdown
 	}
 }
@@ -99,9 +73,9 @@ func (n *Node) wait(f raft.Future) error {
 // mayWriteLater reports whether entries are committed by the answers of others only: this
 // node leads, and is not the only voter. It is asked on Raft's main loop, where neither
 // changes meanwhile.
-func (n *Node) mayWriteLater() bool {
-	return n.isLeader() && slices.ContainsFunc(n.servers(),
-		func(s raft.Server) bool { return s.Suffrage == raft.Voter && string(s.ID) != n.id })
+func (rr *raftRunner) mayWriteLater() bool {
+	return rr.cluster.isLeader() && slices.ContainsFunc(rr.cluster.servers(),
+		func(s raft.Server) bool { return s.Suffrage == raft.Voter && string(s.ID) != rr.id })
 }
 
 // raftError turns Raft's words for lost leadership into ours.
@@ -119,35 +93,35 @@ func raftError(err error) error {
 // abandonAfter is how long the end of Raft is waited for when its disk hangs.
 const abandonAfter = 2 * time.Second
 
-func (n *Node) shutdownRaft() error {
-	f := n.raft.Shutdown()
-	n.raftLog.Stop()
+func (rr *raftRunner) shutdownRaft() error {
+	f := rr.Shutdown()
+	rr.raftLog.Stop()
 	// A replication call held for an absent peer would keep Raft from ending;
 	// the leadership loop may just be about to hold them.
 	done := make(chan error, 1)
 	go func() {
 		err := f.Error()
-		<-n.raftLog.Done()
+		<-rr.raftLog.Done()
 		done <- err
 	}()
 	for began := time.Now(); ; {
-		n.parts.Transport.SetLeading(false)
-		n.parts.Transport.CloseStreams()
+		rr.transport.SetLeading(false)
+		rr.transport.CloseStreams()
 		select {
 		case err := <-done:
 			return err
 		case <-time.After(10 * time.Millisecond):
 		}
-		if err := n.raftStuck(); err != nil && time.Since(began) > abandonAfter {
+		if err := rr.disk.raftStuck(); err != nil && time.Since(began) > abandonAfter {
 			return err
 		}
 	}
 }
 
 // stopRaft shuts Raft down for the last time, and completes the futures that it leaves behind.
-func (n *Node) stopRaft() error {
-	defer close(n.ended)
-	return n.shutdownRaft()
+func (rr *raftRunner) stopRaft() error {
+	defer close(rr.ended)
+	return rr.shutdownRaft()
 }
 
 // endWith has a future of Raft end with Raft. The library gives its futures a channel for that,

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -28,36 +29,64 @@ type leadershipProof struct {
 	allAsked Instant
 }
 
+// reader obtains the index that a read must wait for, and waits until this node has applied it.
+type reader struct {
+	*env
+	state     StateReader
+	fsm       FSM
+	identity  Identity
+	transport interface {
+		Caller
+		RaftControl
+	}
+	cluster  *clusterView
+	verifier interface {
+		checkWithLeader(ctx context.Context, leader string) error
+	}
+	fence interface {
+		checkAhead(applied uint64, p ReadIndex) error
+	}
+	router *router
+
+	indexRequests atomic.Uint64
+	roundCount    atomic.Uint64
+	rounds        flight[leadershipProof]
+	lastProof     atomic.Pointer[leadershipProof] // nil while not leading
+	readAsks      flight[ReadIndex]
+	leaseAsks     flight[ReadIndex]
+	indexWait     atomic.Pointer[indexWait] // the last that reach has begun, until it ends
+}
+
 // proveLeadership returns the outcome of a round that began after it was called,
 // or, with lease, of one that began at most Config.Lease ago. It fails with
 // command.ErrNotLeader when leadership is not or no longer given.
-func (n *Node) proveLeadership(ctx context.Context, lease bool) (leadershipProof, error) {
+func (rd *reader) proveLeadership(ctx context.Context, lease bool) (leadershipProof, error) {
 	if lease {
-		if c := n.lastProof.Load(); c != nil && c.term == n.raft.CurrentTerm() && c.began.Age(Now(n.cfg.Clock)) <= n.cfg.Lease {
+		if c := rd.lastProof.Load(); c != nil && c.term == rd.cluster.CurrentTerm() && c.began.Age(Now(rd.cfg.Clock)) <= rd.cfg.Lease {
 			return *c, nil
 		}
 	}
-	return n.rounds.do(ctx, n.confirmRound)
+	return rd.rounds.do(ctx, rd.confirmRound)
 }
 
 // confirmRound runs one round.
-func (n *Node) confirmRound() (leadershipProof, error) {
-	c := leadershipProof{began: Now(n.cfg.Clock), term: n.parts.FSM.Term()}
-	if !n.leads(c.term) {
+func (rd *reader) confirmRound() (leadershipProof, error) {
+	c := leadershipProof{began: Now(rd.cfg.Clock), term: rd.fsm.Term()}
+	if !rd.cluster.leads(c.term) {
 		return c, command.ErrNotLeader
 	}
-	n.roundCount.Add(1)
-	voters, self := n.voters()
+	rd.roundCount.Add(1)
+	voters, self := rd.cluster.voters()
 	need := (len(voters)+self)/2 + 1 - self
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.RoundTimeout)
+	ctx, cancel := context.WithTimeout(rd.ctx, rd.cfg.RoundTimeout)
 	defer cancel()
-	if err := n.gatherTerms(ctx, &c, voters, need); err != nil {
+	if err := rd.gatherTerms(ctx, &c, voters, need); err != nil {
 		return c, err
 	}
-	if !n.leads(c.term) {
+	if !rd.cluster.leads(c.term) {
 		return c, command.ErrNotLeader
 	}
-	n.lastProof.Store(&c)
+	rd.lastProof.Store(&c)
 	return c, nil
 }
 
@@ -74,7 +103,7 @@ const (
 )
 
 // gatherTerms returns once so many of the voters have confirmed the term of c.
-func (n *Node) gatherTerms(ctx context.Context, c *leadershipProof, voters []string, need int) error {
+func (rd *reader) gatherTerms(ctx context.Context, c *leadershipProof, voters []string, need int) error {
 	type answer struct {
 		from string
 		err  error
@@ -82,10 +111,10 @@ func (n *Node) gatherTerms(ctx context.Context, c *leadershipProof, voters []str
 	answers := make(chan answer, len(voters))
 	ask := func(id string) {
 		term := c.term
-		go func() { answers <- answer{id, n.askTerm(ctx, id, term)} }()
+		go func() { answers <- answer{id, rd.askTerm(ctx, id, term)} }()
 	}
 	var unasked []string
-	last := n.lastProof.Load()
+	last := rd.lastProof.Load()
 	for _, id := range voters {
 		if last != nil && last.allAsked.Age(c.began) < askAllEvery && slices.Contains(last.by, id) {
 			c.allAsked = last.allAsked
@@ -130,12 +159,12 @@ func (n *Node) gatherTerms(ctx context.Context, c *leadershipProof, voters []str
 
 // askTerm asks one voter for its term. It returns nil when the voter is the one
 // meant, of this cluster and epoch, and in the same term.
-func (n *Node) askTerm(ctx context.Context, id string, term uint64) error {
-	answer, err := n.parts.Transport.Ask(ctx, id, methodTerm, nil)
+func (rd *reader) askTerm(ctx context.Context, id string, term uint64) error {
+	answer, err := rd.transport.Ask(ctx, id, methodTerm, nil)
 	if err != nil {
 		return err
 	}
-	cluster, epoch := n.parts.Identity.Cluster()
+	cluster, epoch := rd.identity.Cluster()
 	theirs, rest, err := decodeTerm(answer)
 	switch {
 	case err != nil:
@@ -150,10 +179,10 @@ func (n *Node) askTerm(ctx context.Context, id string, term uint64) error {
 	return nil
 }
 
-func (n *Node) answerTerm() []byte {
-	cluster, epoch := n.parts.Identity.Cluster()
-	b := binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm())
-	return append(b, termAnswerTail(cluster, epoch, n.id)...)
+func (rd *reader) answerTerm() []byte {
+	cluster, epoch := rd.identity.Cluster()
+	b := binary.BigEndian.AppendUint64(nil, rd.cluster.CurrentTerm())
+	return append(b, termAnswerTail(cluster, epoch, rd.id)...)
 }
 
 func termAnswerTail(cluster string, epoch uint64, id string) string {
@@ -178,23 +207,17 @@ type ReadIndex struct {
 	AsOf Instant
 }
 
-// ReadIndex asks the leader for the index that a read must wait for. Without
-// lease the leader confirms its leadership after the request arrived, so the
-// read is linearizable; with lease it may ride on a round that began up to
-// Config.Lease ago. Concurrent callers on one node share one request.
-//
-// It waits for a leader for as long as Config.Wait; command.ErrNoLeader after
-// that.
-func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
+// ReadIndex implements [Node.ReadIndex].
+func (rd *reader) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	var p ReadIndex
-	err := n.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
+	err := rd.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
 		switch {
-		case leader == n.id:
-			p, err = n.localIndex(ctx, lease)
+		case leader == rd.id:
+			p, err = rd.localIndex(ctx, lease)
 		case lease:
-			p, err = n.leaseAsks.do(ctx, func() (ReadIndex, error) { return n.remoteReadIndex(methodLeaseIndex) })
+			p, err = rd.leaseAsks.do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodLeaseIndex) })
 		default:
-			p, err = n.readAsks.do(ctx, func() (ReadIndex, error) { return n.remoteReadIndex(methodReadIndex) })
+			p, err = rd.readAsks.do(ctx, func() (ReadIndex, error) { return rd.remoteReadIndex(methodReadIndex) })
 		}
 		return askAgain(err)
 	})
@@ -202,10 +225,10 @@ func (n *Node) ReadIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 }
 
 // localIndex is ReadIndex on the leader.
-func (n *Node) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
-	p := ReadIndex{Leader: n.id, AsOf: Now(n.cfg.Clock)}
-	term := n.parts.FSM.Term()
-	if !n.leads(term) {
+func (rd *reader) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
+	p := ReadIndex{Leader: rd.id, AsOf: Now(rd.cfg.Clock)}
+	term := rd.fsm.Term()
+	if !rd.cluster.leads(term) {
 		return ReadIndex{}, command.ErrNotLeader.With("the term's first entry is not applied yet")
 	}
 	// The commit index, not what is applied here: a follower may have applied a
@@ -216,8 +239,8 @@ func (n *Node) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 	// It is the index of an entry that the state machine sees, and of this
 	// term: the term's first command has been applied, and behind it come only
 	// commands and configurations. Nothing in Holdfast calls raft.Barrier.
-	p.Index = n.raft.CommitIndex()
-	c, err := n.proveLeadership(ctx, lease)
+	p.Index = rd.cluster.CommitIndex()
+	c, err := rd.proveLeadership(ctx, lease)
 	if err != nil {
 		return ReadIndex{}, err
 	}
@@ -232,24 +255,24 @@ func (n *Node) localIndex(ctx context.Context, lease bool) (ReadIndex, error) {
 }
 
 // remoteReadIndex asks for all callers who share it, and so is detached from each.
-func (n *Node) remoteReadIndex(method uint8) (ReadIndex, error) {
-	n.indexRequests.Add(1)
-	p, _, err := n.remoteIndex(n.ctx, method, nil)
+func (rd *reader) remoteReadIndex(method uint8) (ReadIndex, error) {
+	rd.indexRequests.Add(1)
+	p, _, err := rd.remoteIndex(rd.ctx, method, nil)
 	return p, err
 }
 
 // remoteIndex is one request to the leader; rest is what the answer says beyond
 // the point.
-func (n *Node) remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
-	ctx, cancel := context.WithTimeout(parent, n.remoteTimeout(n.cfg.RoundTimeout, 2))
+func (rd *reader) remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error) {
+	ctx, cancel := context.WithTimeout(parent, rd.cluster.remoteTimeout(rd.cfg.RoundTimeout, 2))
 	defer cancel()
-	leader := n.leaderID()
-	if leader == "" || leader == n.id {
+	leader := rd.cluster.leaderID()
+	if leader == "" || leader == rd.id {
 		return ReadIndex{}, nil, command.ErrNotLeader
 	}
-	had, _ := n.parts.State.Applied()
-	sent := Now(n.cfg.Clock)
-	answer, err := n.callLeader(ctx, leader, method, req)
+	had, _ := rd.state.Applied()
+	sent := Now(rd.cfg.Clock)
+	answer, err := rd.router.callLeader(ctx, leader, method, req)
 	if err != nil {
 		return ReadIndex{}, nil, err
 	}
@@ -259,10 +282,10 @@ func (n *Node) remoteIndex(parent context.Context, method uint8, req []byte) (p 
 	}
 	if had > p.Index {
 		if method == methodReadIndex {
-			return ReadIndex{}, nil, n.checkAhead(had, p)
+			return ReadIndex{}, nil, rd.fence.checkAhead(had, p)
 		}
 		// With lease, one may answer that another has just replaced.
-		p, _, err = n.remoteIndex(parent, methodReadIndex, nil)
+		p, _, err = rd.remoteIndex(parent, methodReadIndex, nil)
 		return p, rest, err
 	}
 	p.Leader = leader
@@ -274,16 +297,16 @@ func (n *Node) remoteIndex(parent context.Context, method uint8, req []byte) (p 
 
 // answerIndex serves methodReadIndex and methodLeaseIndex on the leader. Who asks waits
 // for what it lacks up to there.
-func (n *Node) answerIndex(ctx context.Context, from string, lease bool) ([]byte, error) {
-	n.parts.Transport.Hurry(from)
-	arrived := Now(n.cfg.Clock)
-	p, err := n.localIndex(ctx, lease)
+func (rd *reader) answerIndex(ctx context.Context, from string, lease bool) ([]byte, error) {
+	rd.transport.Hurry(from)
+	arrived := Now(rd.cfg.Clock)
+	p, err := rd.localIndex(ctx, lease)
 	if err != nil {
 		return nil, err
 	}
 	age := max(arrived.Steady-p.AsOf.Steady, 0)
 	if age > 0 {
-		age = p.AsOf.Age(Now(n.cfg.Clock))
+		age = p.AsOf.Age(Now(rd.cfg.Clock))
 	}
 	b := make([]byte, 0, 24)
 	for _, v := range []uint64{p.Index, p.LeaderTerm, uint64(age)} {
@@ -301,4 +324,4 @@ func decodeReadIndex(b []byte) (p ReadIndex, age time.Duration, rest []byte, err
 }
 
 // dropProof ends the read lease when this node stops leading.
-func (n *Node) dropProof() { n.lastProof.Store(nil) }
+func (rd *reader) dropProof() { rd.lastProof.Store(nil) }

@@ -7,20 +7,23 @@ import (
 	"io"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfast-db/holdfast/command"
 	"github.com/holdfast-db/holdfast/internal/util/retry"
+	"github.com/holdfast-db/holdfast/node/internal/asynclog"
 )
 
 // stateMachine is the state machine as Raft drives it: it holds still while the state
 // is exchanged, and waits for what is damaged to be mended.
 type stateMachine struct {
 	FSM
-	node *Node
+	guard *stateGuard
 }
 
 func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
@@ -28,25 +31,25 @@ func (m stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l
 // ApplyBatch applies entries. Raft hands each over once, so when a record that a
 // decision needs is damaged they wait here until the node has had it mended.
 func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
-	if !m.node.raftLog.WaitDurable(l[len(l)-1].Index, nil) {
+	if !m.guard.raftLog.WaitDurable(l[len(l)-1].Index, nil) {
 		return slices.Repeat([]any{error(command.ErrStopping)}, len(l))
 	}
-	if tracer := m.node.cfg.Tracer; tracer != nil {
-		defer m.node.traces.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
+	if tracer := m.guard.cfg.Tracer; tracer != nil {
+		defer m.guard.tracer.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
 	}
-	defer m.node.awaitsMend.Store(false)
+	defer m.guard.awaitsMend.Store(false)
 	backoff := retry.Backoff{Min: mendPause, Max: mendMaxPause}
 	for {
-		m.node.stateMu.RLock()
+		m.guard.stateMu.RLock()
 		responses := m.FSM.ApplyBatch(l)
-		m.node.stateMu.RUnlock()
-		if err, bad := responses[0].(error); !bad || !errors.Is(err, command.ErrDamaged) || m.node.Failure() != nil {
+		m.guard.stateMu.RUnlock()
+		if err, bad := responses[0].(error); !bad || !errors.Is(err, command.ErrDamaged) || m.guard.Failure() != nil {
 			return responses
 		}
-		if !m.node.awaitsMend.Swap(true) {
-			m.node.notify()
+		if !m.guard.awaitsMend.Swap(true) {
+			m.guard.cluster.notify()
 		}
-		if !backoff.Wait(m.node.ctx) {
+		if !backoff.Wait(m.guard.ctx) {
 			return responses
 		}
 	}
@@ -59,15 +62,14 @@ const (
 )
 
 func (m stateMachine) Restore(r io.ReadCloser) error {
-	m.node.stateMu.RLock()
-	defer m.node.stateMu.RUnlock()
+	m.guard.stateMu.RLock()
+	defer m.guard.stateMu.RUnlock()
 	err := m.FSM.Restore(r)
-	index, _ := m.node.parts.State.Applied()
-	m.node.stateJumped(index)
-	if err == nil && m.node.cutsLog.Load() {
+	m.guard.stateReplaced()
+	if err == nil && m.guard.cutsLog.Load() {
 		// Raft drops its log, but goes on taking the last entry of it for its end, and
 		// refuses all that follows the copy.
-		m.node.Restart("a copy has taken the place of entries that were never committed")
+		m.guard.Restart("a copy has taken the place of entries that were never committed")
 	}
 	return err
 }
@@ -76,7 +78,7 @@ func (m stateMachine) Restore(r io.ReadCloser) error {
 // holds, and must not say it of a state that is being exchanged.
 type snapshots struct {
 	raft.SnapshotStore
-	node *Node
+	guard *stateGuard
 }
 
 func (s snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
@@ -84,12 +86,12 @@ func (s snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Con
 	if err != nil {
 		return nil, err
 	}
-	return snapshotSink{sink, s.node, index}, nil
+	return snapshotSink{sink, s.guard, index}, nil
 }
 
 type snapshotSink struct {
 	raft.SnapshotSink
-	node  *Node
+	guard *stateGuard
 	index uint64
 }
 
@@ -98,68 +100,90 @@ type snapshotSink struct {
 // log back to that, and drop entries that this node has acknowledged since. The transport tells
 // the leader that all of it is here.
 func (s snapshotSink) Write(b []byte) (int, error) {
-	if committed := s.node.raft.CommitIndex(); s.index <= committed {
+	if committed := s.guard.cluster.CommitIndex(); s.index <= committed {
 		return 0, fmt.Errorf("%w: the copy ends with entry %d, and %d is committed here", raft.ErrNothingNewToSnapshot, s.index, committed)
 	}
-	s.node.cutsLog.Store(s.node.raft.LastIndex() > s.index)
+	s.guard.cutsLog.Store(s.guard.cluster.LastIndex() > s.index)
 	return s.SnapshotSink.Write(b)
 }
 
 func (s snapshotSink) Close() error {
-	s.node.stateMu.RLock()
-	defer s.node.stateMu.RUnlock()
+	s.guard.stateMu.RLock()
+	defer s.guard.stateMu.RUnlock()
 	return s.SnapshotSink.Close()
 }
 
+// stateGuard controls access to the state. It keeps Raft and readers out while the state is
+// replaced, and rejects reads while the state is known to be wrong.
+type stateGuard struct {
+	*env
+	state    StateReader
+	raftLog  *asynclog.Log
+	cluster  *clusterView
+	verifier interface{ Diverged() uint64 }
+	tracer   interface {
+		applied(tracer trace.Tracer, first, last uint64, began time.Time)
+	}
+	fence interface{ fencedOff() error }
+	// stateJumped is called when the state has reached index without applying each entry.
+	stateJumped func(index uint64)
+
+	// stateMu is held while the state is exchanged under Raft, and shared by who
+	// hands it entries, opens a view or says what it holds.
+	stateMu stateLock
+	// cutsLog: the copy that the leader sends ends before this node's log does.
+	cutsLog atomic.Bool
+	// awaitsMend: entries wait until what they need of the state is mended.
+	awaitsMend atomic.Bool
+}
+
 // lockState keeps Raft and readers away from the state until unlock is called.
-func (n *Node) lockState() (unlock func()) {
-	n.stateMu.Lock()
-	return n.stateMu.Unlock
+func (sg *stateGuard) lockState() (unlock func()) {
+	sg.stateMu.Lock()
+	return sg.stateMu.Unlock
 }
 
 // shareState keeps callers of lockState out until unlock is called.
-func (n *Node) shareState() (unlock func()) {
-	n.stateMu.RLock()
-	return n.stateMu.RUnlock
+func (sg *stateGuard) shareState() (unlock func()) {
+	sg.stateMu.RLock()
+	return sg.stateMu.RUnlock
 }
 
 // awaitsRepair reports whether the state machine is waiting for a corrupt record to be repaired.
-func (n *Node) awaitsRepair() bool { return n.awaitsMend.Load() }
+func (sg *stateGuard) awaitsRepair() bool { return sg.awaitsMend.Load() }
 
-// View opens the state as it is now. While it differs from the leader's it is
-// not to be read: command.ErrDiverged.
-func (n *Node) View() (command.View, error) {
-	n.stateMu.RLock()
-	defer n.stateMu.RUnlock()
-	if err := n.contentsError(); err != nil {
+// View implements [Node.View].
+func (sg *stateGuard) View() (command.View, error) {
+	sg.stateMu.RLock()
+	defer sg.stateMu.RUnlock()
+	if err := sg.contentsError(); err != nil {
 		return nil, err
 	}
-	return n.parts.State.View()
+	return sg.state.View()
 }
 
-// Export calls fn for every record under prefix exactly at revision; 0 is the newest.
-func (n *Node) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	if err := n.contentsError(); err != nil {
+// Export implements [Node.Export].
+func (sg *stateGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
+	if err := sg.contentsError(); err != nil {
 		return err
 	}
-	return n.parts.State.Export(ctx, prefix, revision, fn)
+	return sg.state.Export(ctx, prefix, revision, fn)
 }
 
-// Archive writes an archive of this node's state, at the revision it tells begin.
-// Errors: command.ErrDiverged; those of the store's Archive.
-func (n *Node) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	if err := n.contentsError(); err != nil {
+// Archive implements [Node.Archive].
+func (sg *stateGuard) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
+	if err := sg.contentsError(); err != nil {
 		return err
 	}
-	return n.parts.State.Archive(ctx, begin)
+	return sg.state.Archive(ctx, begin)
 }
 
 // contentsError is why this node's contents must not be read, nil when they may.
-func (n *Node) contentsError() error {
-	if err := n.fencedOff(); errors.Is(err, command.ErrAhead) {
+func (sg *stateGuard) contentsError() error {
+	if err := sg.fence.fencedOff(); errors.Is(err, command.ErrAhead) {
 		return err
 	}
-	if at := n.Diverged(); at != 0 {
+	if at := sg.verifier.Diverged(); at != 0 {
 		return command.ErrDiverged.With("from revision %d on", at)
 	}
 	return nil
@@ -179,3 +203,10 @@ func (l stateLock) RLock() { _ = l.shares.Acquire(context.Background(), 1) }
 func (l stateLock) RUnlock() { l.shares.Release(1) }
 
 func newStateLock() stateLock { return stateLock{semaphore.NewWeighted(math.MaxInt64)} }
+
+// stateReplaced reports that a state transfer has been installed, and returns the state's new index.
+func (sg *stateGuard) stateReplaced() (index uint64) {
+	index, _ = sg.state.Applied()
+	sg.stateJumped(index)
+	return index
+}

@@ -40,72 +40,89 @@ type divergence struct {
 	located bool // first has been narrowed down; used by the healing loop only
 }
 
+// verifier compares the state of the members with the leader's.
+type verifier struct {
+	*env
+	state     StateReader
+	transport Caller
+	cluster   *clusterView
+	reports   *reports
+	repairer  interface{ requestRepair() }
+	shortcuts interface{ seekShortcut(id string, r Report) }
+	disk      interface{ copyRescues(r Report) bool }
+
+	// diverged is what is known of a difference to the leader's contents, nil
+	// while there is none.
+	diverged atomic.Pointer[divergence]
+	// voterStarts counts the starts of voters that this node has met, from 1 on, and
+	// vouched is what it was when the contents were last seen to be the leader's: see vouch.
+	voterStarts, vouched atomic.Uint64
+}
+
 // checkWithLeader returns once the leader was seen to hold the same contents as this copy. The disks of
 // the voters may have been put back while they were down, and have come further since than
 // this copy is: its log goes on from theirs then, but not its state. So one comparison is due
 // after each start of a voter, and of this node, before it answers for the present. Voters
 // judge each other's disks themselves (Check).
-func (n *Node) checkWithLeader(ctx context.Context, leader string) error {
-	starts := n.voterStarts.Load()
-	if n.vouched.Load() == starts || leader == n.id {
+func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
+	starts := vf.voterStarts.Load()
+	if vf.vouched.Load() == starts || leader == vf.id {
 		return nil
 	}
-	if n.isVoter() {
-		n.vouched.Store(starts)
+	if vf.cluster.isVoter() {
+		vf.vouched.Store(starts)
 		return nil
 	}
 	for {
-		view, err := n.parts.State.View()
+		view, err := vf.state.View()
 		if err != nil {
 			return err
 		}
 		revision, lineage := view.Revision(), view.Lineage()
 		view.Close()
-		theirs, err := n.parts.Transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
+		theirs, err := vf.transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
 		switch {
 		case err == nil && len(theirs) == len(lineage) && command.Lineage(theirs) != lineage:
 			return command.ErrDiverged.With("at revision %d", revision) // the next probe settles who is right
 		case err == nil, errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
-			n.vouched.Store(starts)
+			vf.vouched.Store(starts)
 			return nil
 		}
 		// The leader may still be applying what it has committed, or another one leads.
 		if err := pause(ctx); err != nil {
 			return err
 		}
-		leader = cmp.Or(n.leaderID(), leader)
+		leader = cmp.Or(vf.cluster.leaderID(), leader)
 	}
 }
 
 // contentsTrusted reports whether nothing is settled against this node's contents.
-func (n *Node) contentsTrusted() bool {
-	d := n.diverged.Load()
+func (vf *verifier) contentsTrusted() bool {
+	d := vf.diverged.Load()
 	return d == nil || !d.settled.Load()
 }
 
-// Diverged is the first revision at which this node's contents are known to
-// differ from the leader's, 0 while they are not. Until a copy has replaced them,
-// View and Export refuse.
-func (n *Node) Diverged() uint64 {
-	if d := n.diverged.Load(); d != nil {
+// Diverged implements [Node.Diverged].
+func (vf *verifier) Diverged() uint64 {
+	if d := vf.diverged.Load(); d != nil {
 		return d.first.Load()
 	}
 	return 0
 }
 
 // judge records a member's report, on the leader, and compares its contents.
-func (n *Node) judge(id string, r Report, applied uint64) verdict {
-	v := n.compare(r)
-	from := n.reports.record(id, r, v, n.cfg.Clock.Steady(), applied).differs
-	if v == equal || n.copyRescues(r) {
-		n.seekShortcut(id, r)
+func (vf *verifier) judge(id string, r Report, applied uint64) verdict {
+	v := vf.compare(r)
+	from := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied).differs
+	if v == equal || vf.disk.copyRescues(r) {
+		vf.shortcuts.seekShortcut(id, r)
 	}
 	if v != differs {
 		return v
 	}
-	same, different, all := n.compareWithVoters(from)
+	same, different, all := vf.compareWithVoters(from)
 	if 2*different > all {
-		n.requestRepair()
+		vf.repairer.requestRepair()
 	}
 	if 2*same <= all {
 		return disputed
@@ -114,8 +131,8 @@ func (n *Node) judge(id string, r Report, applied uint64) verdict {
 }
 
 // compare says whether what a member reports is what this node has, or had.
-func (n *Node) compare(r Report) verdict {
-	view, err := n.parts.State.View()
+func (vf *verifier) compare(r Report) verdict {
+	view, err := vf.state.View()
 	if err != nil {
 		return unknown
 	}
@@ -124,7 +141,7 @@ func (n *Node) compare(r Report) verdict {
 	if r.Applied <= index && r.Revision > revision || r.Applied >= index && r.Revision < revision {
 		return differs // the same entries make the same revisions
 	}
-	switch own, err := n.parts.State.LineageAt(r.Revision); {
+	switch own, err := vf.state.LineageAt(r.Revision); {
 	case err != nil:
 		return unknown
 	case own == r.Lineage:
@@ -135,11 +152,11 @@ func (n *Node) compare(r Report) verdict {
 
 // compareWithVoters counts the voters that have this leader's contents at a revision, itself
 // included, and those of which it is known that theirs differ at any.
-func (n *Node) compareWithVoters(revision uint64) (same, different, all int) {
-	others, self := n.voters()
+func (vf *verifier) compareWithVoters(revision uint64) (same, different, all int) {
+	others, self := vf.cluster.voters()
 	same = self
 	for _, id := range others {
-		switch r, _ := n.reports.get(id); {
+		switch r, _ := vf.reports.get(id); {
 		case r.differs != 0:
 			different++
 		case r.equal >= revision && r.equal != 0:
@@ -151,48 +168,48 @@ func (n *Node) compareWithVoters(revision uint64) (same, different, all int) {
 
 // outvoted reports whether this node leads with contents that most voters do not
 // have.
-func (n *Node) outvoted() bool {
-	if !n.isLeader() {
+func (vf *verifier) outvoted() bool {
+	if !vf.cluster.isLeader() {
 		return false
 	}
-	_, different, all := n.compareWithVoters(0)
+	_, different, all := vf.compareWithVoters(0)
 	return 2*different > all
 }
 
 // judged takes in the leader's verdict on a report of this node.
-func (n *Node) judged(r Report, v verdict) {
+func (vf *verifier) judged(r Report, v verdict) {
 	switch v {
 	case equal:
-		n.diverged.Store(nil)
+		vf.diverged.Store(nil)
 		return
 	case differs, disputed:
 	default:
 		return
 	}
-	own, err := n.parts.State.LineageAt(r.Revision)
+	own, err := vf.state.LineageAt(r.Revision)
 	if err == nil && own != r.Lineage || errors.Is(err, command.ErrRevisionNotReached) {
 		return // the contents have been replaced since
 	}
-	if n.isLeader() {
+	if vf.cluster.isLeader() {
 		return // elected since: whoever asks it next finds out who is right
 	}
-	d := n.diverged.Load()
+	d := vf.diverged.Load()
 	if d == nil {
 		d = &divergence{}
 		d.first.Store(max(r.Revision, 1))
-		n.diverged.Store(d)
-		n.log.Error("contents differ from the leader's: no read is answered until they are replaced", "revision", r.Revision)
+		vf.diverged.Store(d)
+		vf.log.Error("contents differ from the leader's: no read is answered until they are replaced", "revision", r.Revision)
 	}
 	d.settled.Store(v == differs)
-	n.requestRepair()
+	vf.repairer.requestRepair()
 }
 
 // answerLineage serves methodLineage.
-func (n *Node) answerLineage(req []byte) ([]byte, error) {
+func (vf *verifier) answerLineage(req []byte) ([]byte, error) {
 	if len(req) != 8 {
 		return nil, errors.New("lineage request is cut off")
 	}
-	l, err := n.parts.State.LineageAt(binary.BigEndian.Uint64(req))
+	l, err := vf.state.LineageAt(binary.BigEndian.Uint64(req))
 	return l[:], err
 }
 
@@ -200,11 +217,11 @@ func (n *Node) answerLineage(req []byte) ([]byte, error) {
 // there on, so it takes few questions. What either side has compacted, or still
 // fetches, counts as equal: then it is the first revision at which the difference can be
 // shown.
-func (n *Node) findFirst(ctx context.Context, d *divergence, leader string) error {
-	low, high := n.parts.State.OldestRevision(), d.first.Load()
+func (vf *verifier) findFirst(ctx context.Context, d *divergence, leader string) error {
+	low, high := vf.state.OldestRevision(), d.first.Load()
 	for low < high {
 		mid := low + (high-low)/2
-		same, err := n.sameAt(ctx, leader, mid)
+		same, err := vf.sameAt(ctx, leader, mid)
 		switch {
 		case err != nil:
 			return err
@@ -218,14 +235,14 @@ func (n *Node) findFirst(ctx context.Context, d *divergence, leader string) erro
 	return nil
 }
 
-func (n *Node) sameAt(ctx context.Context, leader string, revision uint64) (bool, error) {
-	own, err := n.parts.State.LineageAt(revision)
+func (vf *verifier) sameAt(ctx context.Context, leader string, revision uint64) (bool, error) {
+	own, err := vf.state.LineageAt(revision)
 	if errors.Is(err, command.ErrCompacted) || errors.Is(err, command.ErrHistoryAway) {
 		return true, nil
 	} else if err != nil {
 		return false, err
 	}
-	theirs, err := n.parts.Transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
+	theirs, err := vf.transport.Call(ctx, leader, methodLineage, binary.BigEndian.AppendUint64(nil, revision))
 	switch {
 	case errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
 		return true, nil
@@ -242,17 +259,17 @@ func (n *Node) sameAt(ctx context.Context, leader string, revision uint64) (bool
 
 // trustOwnContents is called when this node becomes the leader. It clears a dispute that the voters
 // have not decided, because the others are now compared with this node.
-func (n *Node) trustOwnContents() {
-	if n.contentsTrusted() {
-		n.diverged.Store(nil)
+func (vf *verifier) trustOwnContents() {
+	if vf.contentsTrusted() {
+		vf.diverged.Store(nil)
 	}
 }
 
 // currentDivergence returns the known difference from the leader's state, or nil.
-func (n *Node) currentDivergence() *divergence { return n.diverged.Load() }
+func (vf *verifier) currentDivergence() *divergence { return vf.diverged.Load() }
 
 // clearDivergence records that d is resolved, unless a newer divergence has replaced it.
-func (n *Node) clearDivergence(d *divergence) { n.diverged.CompareAndSwap(d, nil) }
+func (vf *verifier) clearDivergence(d *divergence) { vf.diverged.CompareAndSwap(d, nil) }
 
 // voterStarted makes checkWithLeader compare the state again.
-func (n *Node) voterStarted() { n.voterStarts.Add(1) }
+func (vf *verifier) voterStarted() { vf.voterStarts.Add(1) }

@@ -35,36 +35,27 @@ const (
 	buildLook = time.Second
 )
 
-// Restore puts what an archive holds in the place of the cluster's keys and settings, on
-// all nodes, and returns the revision at which it did. Sessions, and the keys they hold,
-// stay as they are, and nobody holds any other key. All of the archive is verified here
-// first; then it travels through the log in pieces, of which the members build the new state
-// beside the present one; and a last entry puts it in place everywhere at once. When it
-// returns, the leader has done so, and this node unless its disk is full.
-//
-// Errors, after which nothing has changed: command.ErrArchive, also when another
-// restore came in between; command.ErrNoLeader; command.ErrDataFull; that of the
-// context, or of archive. With command.ErrOutcomeUnknown it may have happened.
-func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
-	ended := n.restoring.begin()
-	defer n.restoring.end(ended)
-	err = n.parts.State.SpoolRestore(ctx, archive, func() error { return n.upToDate(ctx) }, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
+// Restore implements [Node.Restore].
+func (rs *restoring) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
+	ended := rs.begin()
+	defer rs.end(ended)
+	err = rs.state.SpoolRestore(ctx, archive, func() error { return rs.upToDate(ctx) }, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
 		c := command.Restore{ID: rand.Text()}
 		var staged uint64
-		if c.Pieces, staged, err = n.stage(ctx, c.ID, archive); err == nil {
+		if c.Pieces, staged, err = rs.stage(ctx, c.ID, archive); err == nil {
 			c.SHA256 = sum()
-			err = n.buildEverywhere(ctx, &building{Restore: c, Staged: staged})
+			err = rs.buildEverywhere(ctx, &building{Restore: c, Staged: staged})
 		}
 		if err == nil {
-			n.flushJournals(ctx, staged)
-			revision, err = n.swapArchive(ctx, &c)
+			rs.journals.flushJournals(ctx, staged)
+			revision, err = rs.swapArchive(ctx, &c)
 		}
 		if err == nil {
-			n.log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)
-			err = n.endAgain(ctx, ended, &held)
+			rs.log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)
+			err = rs.endAgain(ctx, ended, &held)
 		}
 		if err != nil {
-			n.unstage(ctx, c.ID)
+			rs.unstage(ctx, c.ID)
 		}
 		return err
 	})
@@ -72,13 +63,13 @@ func (n *Node) Restore(ctx context.Context, archive io.Reader) (revision uint64,
 }
 
 // upToDate returns when this node has applied all that was acknowledged.
-func (n *Node) upToDate(ctx context.Context) error {
+func (rs *restoring) upToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, restorePatience, command.ErrBehind)
 	defer cancel()
 	for {
-		p, err := n.ReadIndex(ctx, false)
+		p, err := rs.reads.ReadIndex(ctx, false)
 		if err == nil {
-			err = n.Await(ctx, p)
+			err = rs.reads.Await(ctx, p)
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -91,7 +82,7 @@ func (n *Node) upToDate(ctx context.Context) error {
 
 // stage puts an archive aside on all nodes. It returns the number of its pieces, and the
 // revision at which all are there.
-func (n *Node) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
+func (rs *restoring) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var under sync.WaitGroup
@@ -113,7 +104,7 @@ func (n *Node) stage(ctx context.Context, id string, archive io.Reader) (pieces,
 		piece := &command.Stage{ID: id, Piece: pieces, Data: data[:size]}
 		pieces++
 		under.Go(func() {
-			res, err := n.proposeUntilDecided(ctx, piece)
+			res, err := rs.proposeUntilDecided(ctx, piece)
 			if err != nil {
 				cancel(err)
 			}
@@ -142,18 +133,18 @@ type building struct {
 // applies nothing more until somebody frees some, so a majority must have built it where
 // any voter is short of space, and one of them lead. Errors: command.ErrDiskFull; those of
 // TransferLeader; that of the context.
-func (n *Node) buildEverywhere(ctx context.Context, b *building) error {
+func (rs *restoring) buildEverywhere(ctx context.Context, b *building) error {
 	req := mustEncode(b)
 	due := time.Duration(b.Restore.Pieces) * buildPiece
 	silence := min(due, buildSilence)
-	inTime, cancel := context.WithTimeout(ctx, n.cfg.BuildPatience+due)
+	inTime, cancel := context.WithTimeout(ctx, rs.cfg.BuildPatience+due)
 	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
+	defer context.AfterFunc(rs.ctx, cancel)()
 	var voters, others sync.WaitGroup
 	var all int
 	var mu sync.Mutex
 	var built, short []string // of the voters; guarded by mu
-	for _, s := range n.servers() {
+	for _, s := range rs.cluster.servers() {
 		group := &others
 		votes := s.Suffrage == raft.Voter
 		if votes {
@@ -161,7 +152,7 @@ func (n *Node) buildEverywhere(ctx context.Context, b *building) error {
 			all++
 		}
 		group.Go(func() {
-			err := n.awaitBuilt(inTime, string(s.ID), req, silence)
+			err := rs.awaitBuilt(inTime, string(s.ID), req, silence)
 			mu.Lock()
 			switch {
 			case votes && err == nil:
@@ -171,7 +162,7 @@ func (n *Node) buildEverywhere(ctx context.Context, b *building) error {
 			}
 			mu.Unlock()
 			if err != nil && !errors.Is(inTime.Err(), context.Canceled) {
-				n.log.Info("a member has not built the restored state ahead", "member", s.ID, "error", err)
+				rs.log.Info("a member has not built the restored state ahead", "member", s.ID, "error", err)
 			}
 		})
 	}
@@ -184,19 +175,19 @@ func (n *Node) buildEverywhere(ctx context.Context, b *building) error {
 	if len(short) > 0 && len(built) <= all/2 {
 		return command.ErrDiskFull.With("%d of %d voters have the space to restore the archive", len(built), all)
 	}
-	if slices.Contains(short, n.leaderID()) {
-		return n.TransferLeader(ctx, built[0]) // or all writes would wait for that one's space
+	if slices.Contains(short, rs.cluster.leaderID()) {
+		return rs.handover.TransferLeader(ctx, built[0]) // or all writes would wait for that one's space
 	}
 	return nil
 }
 
 // awaitBuilt returns when a member has built what req asks for, or why it does not. One
 // that starts again meanwhile begins anew.
-func (n *Node) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
+func (rs *restoring) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
 	heard := time.Now()
 	for {
 		short, cancel := context.WithDeadline(ctx, heard.Add(buildLook+silence))
-		answer, err := n.callOn(short, id, methodBuild, req, n.answerBuild)
+		answer, err := rs.router.callOn(short, id, methodBuild, req, rs.answerBuild)
 		cancel()
 		if err == nil {
 			if len(answer) == 1 && answer[0] == 1 {
@@ -205,7 +196,7 @@ func (n *Node) awaitBuilt(ctx context.Context, id string, req []byte, silence ti
 			heard = time.Now()
 			continue
 		}
-		away := id != n.id && (errors.Is(err, command.ErrOutcomeUnknown) || tryElsewhere(err))
+		away := id != rs.id && (errors.Is(err, command.ErrOutcomeUnknown) || tryElsewhere(err))
 		if !away || time.Since(heard) >= silence || pause(ctx) != nil {
 			return err
 		}
@@ -213,16 +204,16 @@ func (n *Node) awaitBuilt(ctx context.Context, id string, req []byte, silence ti
 }
 
 // answerBuild serves methodBuild. What it begins goes on behind the answer.
-func (n *Node) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
+func (rs *restoring) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
 	return serve(req, func(b building) ([]byte, error) {
-		if n.Disk().State == command.DiskFull {
+		if rs.disk.Disk().State == command.DiskFull {
 			return nil, command.ErrDiskFull // there is no room to build, and perhaps none for the pieces
 		}
 		ctx, cancel := context.WithTimeout(ctx, buildLook)
 		defer cancel()
-		err := n.parts.State.WaitRevision(ctx, b.Staged)
+		err := rs.state.WaitRevision(ctx, b.Staged)
 		if err == nil {
-			err = n.parts.State.BuildRestore(ctx, &b.Restore)
+			err = rs.state.BuildRestore(ctx, &b.Restore)
 		}
 		switch {
 		case err == nil:
@@ -237,25 +228,25 @@ func (n *Node) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
 
 // unstage drops the pieces of an archive that is not restored. Where it fails, the
 // next restore does it.
-func (n *Node) unstage(ctx context.Context, id string) {
-	if _, err := n.Propose(context.WithoutCancel(ctx), &command.Stage{ID: id}); err != nil {
-		n.log.Debug("pieces of an archive are left until the next restore", "error", err)
+func (rs *restoring) unstage(ctx context.Context, id string) {
+	if _, err := rs.writes.Propose(context.WithoutCancel(ctx), &command.Stage{ID: id}); err != nil {
+		rs.log.Debug("pieces of an archive are left until the next restore", "error", err)
 	}
 }
 
 // swapArchive has the staged archive put in place. What came of an earlier try of it, the
 // state tells.
-func (n *Node) swapArchive(ctx context.Context, c *command.Restore) (revision uint64, err error) {
-	res, err := n.proposeUntilDecided(ctx, c)
+func (rs *restoring) swapArchive(ctx context.Context, c *command.Restore) (revision uint64, err error) {
+	res, err := rs.proposeUntilDecided(ctx, c)
 	if err != nil && !errors.Is(err, command.ErrArchive) {
 		return 0, err
 	}
-	if here, werr := n.awaitRestored(ctx, res.Revision); werr != nil {
+	if here, werr := rs.awaitRestored(ctx, res.Revision); werr != nil {
 		return 0, command.ErrOutcomeUnknown.With("%v", werr)
 	} else if !here {
 		return res.Revision, err
 	}
-	if id, at := n.parts.State.Restored(); id == c.ID {
+	if id, at := rs.state.Restored(); id == c.ID {
 		return at, nil
 	}
 	if err == nil {
@@ -266,17 +257,17 @@ func (n *Node) swapArchive(ctx context.Context, c *command.Restore) (revision ui
 
 // awaitRestored waits until this node has what the cluster has restored, unless its disk is
 // full: it may have no space for that until somebody frees some. here: it has it.
-func (n *Node) awaitRestored(ctx context.Context, revision uint64) (here bool, err error) {
+func (rs *restoring) awaitRestored(ctx context.Context, revision uint64) (here bool, err error) {
 	for {
 		short, cancel := context.WithTimeout(ctx, buildLook)
-		err := n.parts.State.WaitRevision(short, revision)
+		err := rs.state.WaitRevision(short, revision)
 		cancel()
 		switch {
 		case err == nil:
 			return true, nil
 		case ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded):
 			return false, err
-		case n.Disk().State == command.DiskFull:
+		case rs.disk.Disk().State == command.DiskFull:
 			return false, nil
 		}
 	}
@@ -284,11 +275,11 @@ func (n *Node) awaitRestored(ctx context.Context, revision uint64) (here bool, e
 
 // proposeUntilDecided proposes a command that may be carried out twice until its outcome is
 // known, and returns its result with the state machine's refusal as the error.
-func (n *Node) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
+func (rs *restoring) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
 	end := time.Now().Add(restorePatience)
 	var unknown error // of a try that may yet come true
 	for {
-		res, err := n.Propose(ctx, c)
+		res, err := rs.writes.Propose(ctx, c)
 		if err == nil {
 			return res, res.Err
 		}

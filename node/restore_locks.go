@@ -37,45 +37,67 @@ type endings struct {
 	trees    map[string]uint64 // deleted, by prefix
 }
 
-// restoring holds the endings of all restores under way here.
+// restoring restores snapshot files into the cluster.
 type restoring struct {
+	*env
+	state interface {
+		RestoreState
+		StateReader
+	}
+	cluster *clusterView
+	router  *router
+	disk    interface{ Disk() command.Disk }
+	writes  interface {
+		Propose(ctx context.Context, c command.Command) (command.Result, error)
+	}
+	handover interface {
+		TransferLeader(ctx context.Context, to string) error
+	}
+	journals interface {
+		flushJournals(ctx context.Context, revision uint64)
+	}
+	reads interface {
+		Await(ctx context.Context, p ReadIndex) error
+		ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
+	}
+
 	mu   sync.Mutex
 	open []*endings // guarded by mu, with what they hold
 }
 
 // begin notes what ends from now on, until end is called.
-func (r *restoring) begin() *endings {
+func (rs *restoring) begin() *endings {
 	e := &endings{
 		sessions: map[string]uint64{}, keys: map[string]uint64{}, trees: map[string]uint64{},
 		marks: map[string][]byte{}, marked: map[string]bool{}, taken: map[string]bool{},
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.open = append(r.open, e)
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.open = append(rs.open, e)
 	return e
 }
 
-func (r *restoring) end(e *endings) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.open = slices.DeleteFunc(r.open, func(o *endings) bool { return o == e })
+func (rs *restoring) end(e *endings) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.open = slices.DeleteFunc(rs.open, func(o *endings) bool { return o == e })
 }
 
 // observe is told of every entry of commands that is applied; see fsm.Observe.
-func (r *restoring) observe(index uint64, e *command.Entry, results []command.Result) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, o := range r.open {
+func (rs *restoring) observe(index uint64, e *command.Entry, results []command.Result) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for _, o := range rs.open {
 		o.observe(index, e, results)
 	}
 }
 
 // jumped notes that the state came to hold the entries up to index without having applied
 // each.
-func (r *restoring) jumped(index uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, o := range r.open {
+func (rs *restoring) jumped(index uint64) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for _, o := range rs.open {
 		o.unknown = index
 		o.seen.Notify()
 	}
@@ -128,20 +150,20 @@ func (o *endings) observeLocks(c command.Command) {
 }
 
 // mark says which value a key gets before its lock is ended.
-func (r *restoring) mark(o *endings, key string, value []byte) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (rs *restoring) mark(o *endings, key string, value []byte) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
 	o.marks[key] = value
 }
 
 // takenBefore reports whether a lock was taken between the restore and its mark, once this node has seen that. It is taken
 // for that when the node may have missed it.
-func (r *restoring) takenBefore(ctx context.Context, o *endings, key string, applied uint64) (bool, error) {
+func (rs *restoring) takenBefore(ctx context.Context, o *endings, key string, applied uint64) (bool, error) {
 	for {
 		seen := o.seen.Wait()
-		r.mu.Lock()
+		rs.mu.Lock()
 		marked, taken, missed := o.marked[key], o.taken[key], o.unknown > applied
-		r.mu.Unlock()
+		rs.mu.Unlock()
 		if marked || missed {
 			return taken || missed, nil
 		}
@@ -154,9 +176,9 @@ func (r *restoring) takenBefore(ctx context.Context, o *endings, key string, app
 }
 
 // ended lists which of the locks and sessions have ended since they were looked at.
-func (r *restoring) ended(o *endings, held *command.Held) (keys, sessions []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (rs *restoring) ended(o *endings, held *command.Held) (keys, sessions []string) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
 	if o.unknown > held.Applied { // any may have ended
 		return nil, held.Sessions
 	}
@@ -180,14 +202,14 @@ func (r *restoring) ended(o *endings, held *command.Held) (keys, sessions []stri
 }
 
 // endAgain ends what has ended while a restore was on its way.
-func (n *Node) endAgain(ctx context.Context, o *endings, held *command.Held) error {
-	keys, sessions := n.restoring.ended(o, held)
+func (rs *restoring) endAgain(ctx context.Context, o *endings, held *command.Held) error {
+	keys, sessions := rs.ended(o, held)
 	var all error
 	for _, key := range keys {
-		all = cmp.Or(all, n.endLockAgain(ctx, o, held, key))
+		all = cmp.Or(all, rs.endLockAgain(ctx, o, held, key))
 	}
 	for _, id := range sessions {
-		_, err := n.proposeUntilDecided(ctx, &command.SessionDestroy{ID: id})
+		_, err := rs.proposeUntilDecided(ctx, &command.SessionDestroy{ID: id})
 		all = cmp.Or(all, err)
 	}
 	if all != nil {
@@ -197,15 +219,15 @@ func (n *Node) endAgain(ctx context.Context, o *endings, held *command.Held) err
 }
 
 // endLockAgain gives a lock back that had been given back before the restore, unless it was taken since.
-func (n *Node) endLockAgain(ctx context.Context, o *endings, held *command.Held, key string) error {
+func (rs *restoring) endLockAgain(ctx context.Context, o *endings, held *command.Held, key string) error {
 	was := held.Keys[key]
-	now, err := n.record(key)
+	now, err := rs.record(key)
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {
 		return err // it has another holder, or was taken with another value
 	}
 	// change writes the key if it is as it was at a revision, and returns its next one; 0 when it is not.
 	change := func(at uint64, verb command.Verb, value []byte) (uint64, error) {
-		res, err := n.proposeUntilDecided(ctx, &command.Txn{Ops: []command.TxnOp{
+		res, err := rs.proposeUntilDecided(ctx, &command.Txn{Ops: []command.TxnOp{
 			{Verb: command.VerbCheckIndex, Key: key, Index: at},
 			{Verb: verb, Key: key, Value: value, Flags: was.Flags, Session: was.Session},
 		}})
@@ -215,12 +237,12 @@ func (n *Node) endLockAgain(ctx context.Context, o *endings, held *command.Held,
 		return res.Revision, nil
 	}
 	mark := append(slices.Clone(was.Value), '\n')
-	n.restoring.mark(o, key, mark)
+	rs.mark(o, key, mark)
 	at, err := change(now.ModifyRevision, command.VerbLock, mark)
 	if err != nil || at == 0 {
 		return err
 	}
-	taken, err := n.restoring.takenBefore(ctx, o, key, held.Applied)
+	taken, err := rs.takenBefore(ctx, o, key, held.Applied)
 	if err != nil {
 		return err
 	}
@@ -233,8 +255,8 @@ func (n *Node) endLockAgain(ctx context.Context, o *endings, held *command.Held,
 }
 
 // record is a key as this node's state has it; without it, the zero value.
-func (n *Node) record(key string) (command.Record, error) {
-	view, err := n.parts.State.View()
+func (rs *restoring) record(key string) (command.Record, error) {
+	view, err := rs.state.View()
 	if err != nil {
 		return command.Record{}, err
 	}

@@ -8,29 +8,45 @@ import (
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/util/deadline"
 )
+
+// router sends requests to the leader, and repeats them while there is none. Components hold it
+// as a concrete type, because a closure passed through an interface would be allocated for every
+// read and write.
+type router struct {
+	*env
+	transport    Caller
+	cluster      *clusterView
+	pauser       interface{ Paused() bool }
+	fence        interface{ fencedOff() error }
+	availability interface{ currentProblem() problem }
+
+	leaderCtx leaderContext
+	deadlines deadline.Source
+}
 
 // withLeader runs do against the leader, and again when it turns out that
 // nothing was done because there is another one, or none yet. It gives up after
 // Config.Wait, and at once while this copy is paused.
-func (n *Node) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
-	return n.withLeaderFor(ctx, 0, do)
+func (rt *router) withLeader(ctx context.Context, do func(ctx context.Context, leader string) error) error {
+	return rt.withLeaderFor(ctx, 0, do)
 }
 
 // withLeaderFor is withLeader for a request that takes some more round trips from a remote site.
-func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx context.Context, leader string) error) error {
-	ctx, cancel := n.deadlines.WithTimeoutCause(ctx, n.remoteTimeout(n.cfg.Wait, 3+moreTrips), command.ErrNoLeader)
+func (rt *router) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx context.Context, leader string) error) error {
+	ctx, cancel := rt.deadlines.WithTimeoutCause(ctx, rt.cluster.remoteTimeout(rt.cfg.Wait, 3+moreTrips), command.ErrNoLeader)
 	defer cancel()
 	var last error
 	for {
-		changed := n.changes()
-		if err := n.fencedOff(); err != nil {
+		changed := rt.cluster.changes()
+		if err := rt.fence.fencedOff(); err != nil {
 			return err
 		}
-		if n.Paused() {
+		if rt.pauser.Paused() {
 			return command.ErrPaused
 		}
-		if leader := n.leaderID(); leader != "" {
+		if leader := rt.cluster.leaderID(); leader != "" {
 			last = do(ctx, leader)
 			if last == nil || !tryElsewhere(last) {
 				return last
@@ -41,7 +57,7 @@ func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx con
 		case <-time.After(retryInterval):
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), command.ErrNoLeader) {
-				if p := n.currentProblem(); p.kind != noProblem {
+				if p := rt.availability.currentProblem(); p.kind != noProblem {
 					return command.ErrNoLeader.With("%s", p.text)
 				}
 				if last != nil && !errors.Is(last, command.ErrNotLeader) {
@@ -50,7 +66,7 @@ func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx con
 				return command.ErrNoLeader
 			}
 			return ctx.Err()
-		case <-n.ctx.Done():
+		case <-rt.ctx.Done():
 			return command.ErrStopping
 		}
 	}
@@ -58,9 +74,9 @@ func (n *Node) withLeaderFor(ctx context.Context, moreTrips int, do func(ctx con
 
 // atLeader runs do on the leader: here, or there as a call. Nothing happened when
 // it fails with an error that tryElsewhere accepts.
-func (n *Node) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
-	err = n.withLeader(ctx, func(ctx context.Context, leader string) error {
-		answer, err = n.callOn(ctx, leader, method, req, do)
+func (rt *router) atLeader(ctx context.Context, method uint8, req []byte, do handler) (answer []byte, err error) {
+	err = rt.withLeader(ctx, func(ctx context.Context, leader string) error {
+		answer, err = rt.callOn(ctx, leader, method, req, do)
 		if isQuery(method) && errors.Is(err, command.ErrOutcomeUnknown) {
 			return askAgain(err)
 		}
@@ -70,11 +86,11 @@ func (n *Node) atLeader(ctx context.Context, method uint8, req []byte, do handle
 }
 
 // callOn runs do on a node: here, or there as a call.
-func (n *Node) callOn(ctx context.Context, id string, method uint8, req []byte, do handler) ([]byte, error) {
-	if id == n.id {
+func (rt *router) callOn(ctx context.Context, id string, method uint8, req []byte, do handler) ([]byte, error) {
+	if id == rt.id {
 		return do(ctx, req)
 	}
-	return n.callMember(ctx, id, method, req)
+	return rt.callMember(ctx, id, method, req)
 }
 
 // isQuery reports whether a call of atLeader changes nothing, and so may be made again when its answer is lost.
@@ -133,12 +149,12 @@ func (r *leaderContext) of(leader string) context.Context {
 
 // callLeader asks the leader. It fails with command.ErrNotLeader when another one is
 // known before it has answered, so that request must be one that may be made twice.
-func (n *Node) callLeader(ctx context.Context, leader string, method uint8, req []byte) ([]byte, error) {
+func (rt *router) callLeader(ctx context.Context, leader string, method uint8, req []byte) ([]byte, error) {
 	short, cancel := context.WithCancel(ctx)
 	defer cancel()
-	leading := n.leaderCtx.of(leader)
+	leading := rt.leaderCtx.of(leader)
 	defer context.AfterFunc(leading, cancel)()
-	answer, err := n.parts.Transport.Call(short, leader, method, req)
+	answer, err := rt.transport.Call(short, leader, method, req)
 	if err != nil && leading.Err() != nil && ctx.Err() == nil {
 		return nil, command.ErrNotLeader.With("%s leads no longer", leader)
 	}
@@ -146,17 +162,17 @@ func (n *Node) callLeader(ctx context.Context, leader string, method uint8, req 
 }
 
 // followLeader cancels the calls of callLeader that wait for any other leader.
-func (n *Node) followLeader(leader string) { n.leaderCtx.of(leader) }
+func (rt *router) followLeader(leader string) { rt.leaderCtx.of(leader) }
 
 // askLeaderBriefly asks the leader once, decodes its response into answer, and reports whether that
 // succeeded. It does not ask if this node is the leader or is paused.
-func (n *Node) askLeaderBriefly(ctx context.Context, method uint8, answer any) bool {
-	leader := n.leaderID()
-	if leader == "" || leader == n.id || n.Paused() {
+func (rt *router) askLeaderBriefly(ctx context.Context, method uint8, answer any) bool {
+	leader := rt.cluster.leaderID()
+	if leader == "" || leader == rt.id || rt.pauser.Paused() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.remoteTimeout(2*surveyTimeout, 2)) // the leader may ask others in turn
+	ctx, cancel := context.WithTimeout(ctx, rt.cluster.remoteTimeout(2*surveyTimeout, 2)) // the leader may ask others in turn
 	defer cancel()
-	b, err := n.parts.Transport.Call(ctx, leader, method, mustEncode(nil))
+	b, err := rt.transport.Call(ctx, leader, method, mustEncode(nil))
 	return err == nil && json.Unmarshal(b, answer) == nil
 }

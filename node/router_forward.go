@@ -24,14 +24,14 @@ const (
 var onBehalf = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAdmission, methodAckJournal}
 
 // callMember calls another member. If the context has a client's proof and the method takes one, the call carries it.
-func (n *Node) callMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
+func (rt *router) callMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
 	proof := command.ProofOf(ctx)
 	if proof == nil || !slices.Contains(onBehalf, method) {
-		return n.parts.Transport.Call(ctx, id, method, req)
+		return rt.transport.Call(ctx, id, method, req)
 	}
-	if m, _ := n.member(id); m.Level < command.LevelSites {
+	if m, _ := rt.cluster.member(id); m.Level < command.LevelSites {
 		// This copy may be too far behind to know that the member was upgraded. Only an upgraded one rejects a call.
-		if answer, err := n.parts.Transport.Call(ctx, id, method, req); !errors.Is(err, command.ErrForbidden) {
+		if answer, err := rt.transport.Call(ctx, id, method, req); !errors.Is(err, command.ErrForbidden) {
 			return answer, err
 		}
 	}
@@ -47,7 +47,7 @@ func (n *Node) callMember(ctx context.Context, id string, method uint8, req []by
 	}
 	wrapped := append(make([]byte, 0, 2+binary.MaxVarintLen64+len(proof.Secret)+len(req)), method, flags)
 	wrapped = append(binary.AppendUvarint(wrapped, uint64(len(proof.Secret))), proof.Secret...)
-	return n.parts.Transport.Call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
+	return rt.transport.Call(ctx, id, methodOnBehalf, bytesutil.AppendLarge(wrapped, req))
 }
 
 // unwrapCall decodes methodOnBehalf. The context that it returns has the proof.

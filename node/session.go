@@ -9,12 +9,35 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/sessiontimer"
 )
 
+// sessions renews and expires sessions, and tracks the clients that wait for locks.
+type sessions struct {
+	*env
+	state     StateReader
+	fsm       FSM
+	transport interface {
+		Caller
+		LinkMonitor
+	}
+	cluster *clusterView
+	guard   interface{ View() (command.View, error) }
+	reads   interface {
+		proveLeadership(ctx context.Context, lease bool) (leadershipProof, error)
+	}
+	gate interface {
+		expireSession(term uint64, id string) error
+	}
+	router *router
+
+	timers      *sessiontimer.Timers
+	lockWaiters waiters
+}
+
 // newSessionTimers are the timers of a node's sessions.
-func (n *Node) newSessionTimers() *sessiontimer.Timers {
+func (ss *sessions) newSessionTimers() *sessiontimer.Timers {
 	return sessiontimer.New(sessiontimer.Config{
-		Now: n.cfg.Clock.Steady,
+		Now: ss.cfg.Clock.Steady,
 		Sessions: func(fn func(command.Session) bool) error {
-			view, err := n.parts.State.View()
+			view, err := ss.state.View()
 			if err != nil {
 				return err
 			}
@@ -22,7 +45,7 @@ func (n *Node) newSessionTimers() *sessiontimer.Timers {
 			return view.Sessions(fn)
 		},
 		Gone: func(id string) bool {
-			view, err := n.parts.State.View() // not of the node, which waits for the state machine to hold still
+			view, err := ss.state.View() // not of the node, which waits for the state machine to hold still
 			if err != nil {
 				return false
 			}
@@ -31,23 +54,19 @@ func (n *Node) newSessionTimers() *sessiontimer.Timers {
 			return errors.Is(err, command.ErrSessionNotFound)
 		},
 		// Never through another leader: its timers say something else.
-		Destroy: n.expireSession,
+		Destroy: ss.gate.expireSession,
 	})
 }
 
-// RenewSession starts a session's time anew, on whichever node leads, and returns
-// the session: it will not expire before its TTL is over. Renewing writes nothing.
-// One that never expires is only looked up.
-//
-// Errors: command.ErrSessionNotFound, it has ended; command.ErrNoLeader.
-func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, error) {
+// RenewSession implements [Node.RenewSession].
+func (ss *sessions) RenewSession(ctx context.Context, id string) (command.Session, error) {
 	var session command.Session
-	err := n.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
-		if leader == n.id {
-			session, err = n.renew(ctx, id)
+	err := ss.router.withLeader(ctx, func(ctx context.Context, leader string) (err error) {
+		if leader == ss.id {
+			session, err = ss.renew(ctx, id)
 			return err
 		}
-		answer, err := n.callMember(ctx, leader, methodRenew, []byte(id))
+		answer, err := ss.router.callMember(ctx, leader, methodRenew, []byte(id))
 		if err == nil {
 			session, err = decodeSession(answer)
 		}
@@ -57,18 +76,18 @@ func (n *Node) RenewSession(ctx context.Context, id string) (command.Session, er
 }
 
 // renew is RenewSession on the leader.
-func (n *Node) renew(ctx context.Context, id string) (command.Session, error) {
+func (ss *sessions) renew(ctx context.Context, id string) (command.Session, error) {
 	for {
-		term := n.parts.FSM.Term()
-		if !n.leads(term) {
+		term := ss.fsm.Term()
+		if !ss.cluster.leads(term) {
 			return command.Session{}, command.ErrNotLeader
 		}
-		session, missing := n.session(id)
+		session, missing := ss.session(id)
 		if missing != nil && !errors.Is(missing, command.ErrSessionNotFound) {
 			return command.Session{}, missing
 		}
 		if missing == nil {
-			closing, err := n.timers.Restart(id, session.Lifetime())
+			closing, err := ss.timers.Restart(id, session.Lifetime())
 			if err != nil {
 				return command.Session{}, err
 			}
@@ -86,7 +105,7 @@ func (n *Node) renew(ctx context.Context, id string) (command.Session, error) {
 		// time after that moment; and that what was looked up above was the newest
 		// state. The other way round the timer could run out after the round, and
 		// the session end, though the answer says that it lives on.
-		c, err := n.proveLeadership(ctx, false)
+		c, err := ss.reads.proveLeadership(ctx, false)
 		if err == nil && c.term != term {
 			err = command.ErrNotLeader
 		}
@@ -98,8 +117,8 @@ func (n *Node) renew(ctx context.Context, id string) (command.Session, error) {
 }
 
 // session looks a session up.
-func (n *Node) session(id string) (command.Session, error) {
-	view, err := n.View()
+func (ss *sessions) session(id string) (command.Session, error) {
+	view, err := ss.guard.View()
 	if errors.Is(err, command.ErrDiverged) {
 		err = command.ErrNotLeader.With("%v", err) // it will hand over
 	}
@@ -116,8 +135,8 @@ type renewed struct {
 	CreateRevision uint64          `json:"create_revision"`
 }
 
-func (n *Node) answerRenew(ctx context.Context, id []byte) ([]byte, error) {
-	s, err := n.renew(ctx, string(id))
+func (ss *sessions) answerRenew(ctx context.Context, id []byte) ([]byte, error) {
+	s, err := ss.renew(ctx, string(id))
 	if err != nil {
 		return nil, err
 	}
@@ -134,4 +153,4 @@ func decodeSession(b []byte) (command.Session, error) {
 }
 
 // expiryLoop expires sessions while this node leads, until the node stops.
-func (n *Node) expiryLoop() { n.timers.Run(n.ctx.Done()) }
+func (ss *sessions) expiryLoop() { ss.timers.Run(ss.ctx.Done()) }

@@ -81,18 +81,17 @@ func (ws *waiters) list(now time.Duration) command.Waiters {
 	return found
 }
 
-// NoteWaiter counts a client as waiting for the lock of a key until done is called, and for linger after that.
-func (n *Node) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
-	w.Node = n.cfg.Self.Name
-	return n.lockWaiters.note(lockWaiter{key, w}, n.cfg.Clock.Steady)
+// NoteWaiter implements [Node.NoteWaiter].
+func (ss *sessions) NoteWaiter(key string, w command.Waiter) (done func(linger time.Duration)) {
+	w.Node = ss.cfg.Self.Name
+	return ss.lockWaiters.note(lockWaiter{key, w}, ss.cfg.Clock.Steady)
 }
 
-// Waiters lists who waits for locks at any node. The leader gathers them, since far sites need not
-// reach each other; without it a node knows its own.
-func (n *Node) Waiters(ctx context.Context) command.Waiters {
+// Waiters implements [Node.Waiters].
+func (ss *sessions) Waiters(ctx context.Context) command.Waiters {
 	var all command.Waiters
-	if !n.askLeaderBriefly(ctx, methodAllWaiters, &all) {
-		all = n.gatherWaiters(ctx)
+	if !ss.router.askLeaderBriefly(ctx, methodAllWaiters, &all) {
+		all = ss.gatherWaiters(ctx)
 	}
 	for _, of := range all.ByKey {
 		slices.SortFunc(of, func(a, b command.Waiter) int {
@@ -103,22 +102,22 @@ func (n *Node) Waiters(ctx context.Context) command.Waiters {
 }
 
 // gatherWaiters lists this node's waiters, and on the leader those of all members that are not paused.
-func (n *Node) gatherWaiters(ctx context.Context) command.Waiters {
-	all := n.lockWaiters.list(n.cfg.Clock.Steady())
-	if n.leaderID() != n.id {
+func (ss *sessions) gatherWaiters(ctx context.Context) command.Waiters {
+	all := ss.lockWaiters.list(ss.cfg.Clock.Steady())
+	if ss.cluster.leaderID() != ss.id {
 		all.Partial = true
 		return all
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+n.parts.Transport.RoundTrip(""))
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout+ss.transport.RoundTrip(""))
 	defer cancel()
-	servers := n.servers()
+	servers := ss.cluster.servers()
 	answers := make([]command.Waiters, len(servers))
 	var asking sync.WaitGroup
 	for i, s := range servers {
-		if id := string(s.ID); id != n.id && !n.parts.Transport.Link(id).Paused {
+		if id := string(s.ID); id != ss.id && !ss.transport.Link(id).Paused {
 			asking.Go(func() {
 				var err error
-				if answers[i], err = askMember[command.Waiters](ctx, n.parts.Transport, id, methodWaiters, nil); err != nil {
+				if answers[i], err = askMember[command.Waiters](ctx, ss.transport, id, methodWaiters, nil); err != nil {
 					answers[i].Partial = true
 				}
 			})

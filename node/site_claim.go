@@ -34,54 +34,54 @@ type claimed struct {
 }
 
 // answerClaim gives an epoch to a seed. Errors: command.ErrPlanChanged, another one has it.
-func (n *Node) answerClaim(c claim) error {
-	n.claimed.mu.Lock()
-	defer n.claimed.mu.Unlock()
-	held, now := n.claimed.by, n.cfg.Clock.Steady()
+func (pm *promotion) answerClaim(c claim) error {
+	pm.claimed.mu.Lock()
+	defer pm.claimed.mu.Unlock()
+	held, now := pm.claimed.by, pm.cfg.Clock.Steady()
 	switch mine := held.Seed == c.Seed; {
 	case c.Release && mine:
-		n.claimed.until = 0
+		pm.claimed.until = 0
 	case c.Release:
-	case !mine && now < n.claimed.until && c.Epoch <= held.Epoch:
+	case !mine && now < pm.claimed.until && c.Epoch <= held.Epoch:
 		return command.ErrPlanChanged.With("site %s is being made home by another order", held.Site)
 	default:
-		n.claimed.by, n.claimed.until = c, now+claimFor
+		pm.claimed.by, pm.claimed.until = c, now+claimFor
 	}
 	return nil
 }
 
 // claimEpoch gets the epoch of an order for this node. Who does not answer, or is of an older
 // build, is not waited for.
-func (n *Node) claimEpoch(p command.Promotion) error {
-	c := claim{Epoch: p.Epoch, Seed: n.id, Site: n.cfg.Self.Site}
-	err := n.answerClaim(c)
+func (pm *promotion) claimEpoch(p command.Promotion) error {
+	c := claim{Epoch: p.Epoch, Seed: pm.id, Site: pm.cfg.Self.Site}
+	err := pm.answerClaim(c)
 	if err == nil {
-		err = n.sendClaim(c)
+		err = pm.sendClaim(c)
 	}
 	if err != nil {
-		n.releaseEpoch(p)
+		pm.releaseEpoch(p)
 	}
 	return err
 }
 
 // releaseEpoch gives back what claimEpoch got.
-func (n *Node) releaseEpoch(p command.Promotion) {
-	c := claim{Epoch: p.Epoch, Seed: n.id, Release: true}
-	_ = n.answerClaim(c) // gives back what there is
-	_ = n.sendClaim(c)   // so do others, or it ends by itself
+func (pm *promotion) releaseEpoch(p command.Promotion) {
+	c := claim{Epoch: p.Epoch, Seed: pm.id, Release: true}
+	_ = pm.answerClaim(c) // gives back what there is
+	_ = pm.sendClaim(c)   // so do others, or it ends by itself
 }
 
 // sendClaim asks all other members at once.
-func (n *Node) sendClaim(c claim) error {
-	ctx, cancel := context.WithTimeout(n.ctx, anySiteTimeout(n.parts.Transport, reachLimit))
+func (pm *promotion) sendClaim(c claim) error {
+	ctx, cancel := context.WithTimeout(pm.ctx, anySiteTimeout(pm.transport, reachLimit))
 	defer cancel()
-	_, members, err := n.clusterTable()
+	_, members, err := pm.cluster.clusterTable()
 	if err != nil {
 		return err
 	}
 	answers := fanOut(members, func(m command.Member) (err error) {
-		if m.ID != n.id {
-			_, err = n.parts.Transport.Call(ctx, m.ID, methodClaim, mustEncode(c))
+		if m.ID != pm.id {
+			_, err = pm.transport.Call(ctx, m.ID, methodClaim, mustEncode(c))
 		}
 		return err
 	})

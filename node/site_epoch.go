@@ -27,77 +27,77 @@ const levelLimit = time.Minute
 
 // enterEpoch takes the node into the epoch that it was ordered, or has learned, to enter. It
 // is a step of New: the log has been applied up to the commit marker.
-func (n *Node) enterEpoch(ctx context.Context) error {
-	switch p := n.parts.Identity.Promotion(); {
+func (pm *promotion) enterEpoch(ctx context.Context) error {
+	switch p := pm.identity.Promotion(); {
 	case p == nil:
-		return n.followEpoch(ctx)
+		return pm.fence.followEpoch(ctx)
 	case !p.Sealed:
-		if err := n.catchUpWith(ctx, *p); err != nil {
-			n.log.Error("the promotion is given up: this node could not get what goes furthest", "from", p.Source, "error", err)
-			return n.parts.Identity.SetPromotion(nil)
+		if err := pm.catchUpWith(ctx, *p); err != nil {
+			pm.log.Error("the promotion is given up: this node could not get what goes furthest", "from", p.Source, "error", err)
+			return pm.identity.SetPromotion(nil)
 		}
-		if err := n.sealPromotion(*p); err != nil {
+		if err := pm.sealPromotion(*p); err != nil {
 			return err
 		}
 		return &Restart{Reason: "it has all that the new home is to go on with"}
 	default:
-		return n.becomeHome(ctx, *p)
+		return pm.becomeHome(ctx, *p)
 	}
 }
 
 // sealPromotion makes a promotion one that is completed, whatever happens. The log ends where
 // it says.
-func (n *Node) sealPromotion(p command.Promotion) error {
-	p.Sealed, p.Committed = true, n.parts.State.Revision()
-	return n.parts.Identity.SetPromotion(&p)
+func (pm *promotion) sealPromotion(p command.Promotion) error {
+	p.Sealed, p.Committed = true, pm.state.Revision()
+	return pm.identity.SetPromotion(&p)
 }
 
 // becomeHome begins the epoch here. After a crash at any point it does the rest. A seed
 // that was away when it was to begin, and meets a home that began meanwhile, gives up.
-func (n *Node) becomeHome(ctx context.Context, p command.Promotion) error {
-	if cluster, members, err := n.clusterTable(); err != nil {
+func (pm *promotion) becomeHome(ctx context.Context, p command.Promotion) error {
+	if cluster, members, err := pm.cluster.clusterTable(); err != nil {
 		return err
 	} else if cluster.Epoch < p.Epoch {
-		if n.isSuperseded(ctx, members) {
-			n.log.Error("the promotion is given up: another site has become home meanwhile", "epoch", p.Epoch)
-			if err := n.parts.Identity.SetPromotion(nil); err != nil {
+		if pm.isSuperseded(ctx, members) {
+			pm.log.Error("the promotion is given up: another site has become home meanwhile", "epoch", p.Epoch)
+			if err := pm.identity.SetPromotion(nil); err != nil {
 				return err
 			}
 			return &Restart{Reason: "another site has become home meanwhile"}
 		}
-		if err := n.beginEpoch(ctx, p); err != nil {
+		if err := pm.beginEpoch(ctx, p); err != nil {
 			return fmt.Errorf("begin epoch %d: %w", p.Epoch, err)
 		}
 	}
-	if err := n.dropStaleLog(); err != nil {
+	if err := pm.localLog.dropStaleLog(); err != nil {
 		return err
 	}
-	_, term, err := n.lastHeld()
+	_, term, err := pm.localLog.lastHeld()
 	if err != nil {
 		return err
 	}
 	// No vote was given above it, and none will be below.
-	if voted, err := n.parts.Stable.GetUint64(stableTerm); err != nil || voted < term {
-		if err := n.parts.Stable.SetUint64(stableTerm, term); err != nil {
+	if voted, err := pm.stable.GetUint64(stableTerm); err != nil || voted < term {
+		if err := pm.stable.SetUint64(stableTerm, term); err != nil {
 			return err
 		}
 	}
-	if err := n.parts.Identity.EnterEpoch(p.Epoch, true); err != nil {
+	if err := pm.identity.EnterEpoch(p.Epoch, true); err != nil {
 		return err
 	}
-	n.log.Warn("this node is the seed of a new home", "site", n.cfg.Self.Site, "epoch", p.Epoch, "revision", n.parts.State.Revision())
+	pm.log.Warn("this node is the seed of a new home", "site", pm.cfg.Self.Site, "epoch", p.Epoch, "revision", pm.state.Revision())
 	return nil
 }
 
 // isSuperseded reports whether a member that can be reached lives in a later epoch.
-func (n *Node) isSuperseded(ctx context.Context, members []command.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, reachLimit))
+func (pm *promotion) isSuperseded(ctx context.Context, members []command.Member) bool {
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachLimit))
 	defer cancel()
 	later := fanOut(members, func(m command.Member) bool {
-		if m.ID == n.id {
+		if m.ID == pm.id {
 			return false
 		}
-		_, err := n.parts.Transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
+		_, err := pm.transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
 		var refusal interface{ OfPeer() bool }
 		refused := errors.As(err, &refusal) && !refusal.OfPeer()
 		var unconfirmed *command.UnconfirmedError
@@ -119,51 +119,51 @@ var stableTerm = []byte("CurrentTerm")
 
 // beginEpoch applies all of the log, also what is not known to be committed, since it
 // may have been acknowledged, and begins the epoch behind it.
-func (n *Node) beginEpoch(ctx context.Context, p command.Promotion) error {
-	index, term, err := n.lastHeld()
+func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error {
+	index, term, err := pm.localLog.lastHeld()
 	if err != nil {
 		return err
 	}
-	if err := n.applyLog(index); err != nil {
+	if err := pm.localLog.applyLog(index); err != nil {
 		return err
 	}
 	highest := term
-	if voted, err := n.parts.Stable.GetUint64(stableTerm); err == nil {
+	if voted, err := pm.stable.GetUint64(stableTerm); err == nil {
 		highest = max(highest, voted)
 	}
 	ctx, cancel := context.WithTimeout(ctx, flushLimit)
 	defer cancel()
-	return n.parts.State.BeginEpoch(ctx, command.EpochStart{
+	return pm.state.BeginEpoch(ctx, command.EpochStart{
 		Fork: command.Fork{
-			Epoch: p.Epoch, Site: n.cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: n.cfg.Clock.Wall().UTC(),
+			Epoch: p.Epoch, Site: pm.cfg.Self.Site, Index: index, Term: term, Committed: p.Committed, At: pm.cfg.Clock.Wall().UTC(),
 		},
-		Term: highest + 1, Voter: n.id,
+		Term: highest + 1, Voter: pm.id,
 	})
 }
 
 // catchUpWith makes this node's log end as the one of p's source does. What comes is what
 // its leader would have sent, so a node that goes no further is still what it was.
-func (n *Node) catchUpWith(ctx context.Context, p command.Promotion) error {
+func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error {
 	ctx, cancel := context.WithTimeout(ctx, levelLimit)
 	defer cancel()
-	index, term, err := n.lastHeld()
+	index, term, err := pm.localLog.lastHeld()
 	if err != nil || index == p.Index && term == p.Term {
 		return err
 	}
 	for {
-		err := n.takeTail(ctx, p)
+		err := pm.takeTail(ctx, p)
 		if err == nil {
 			break
 		}
 		if errors.Is(err, command.ErrStaleEpoch) {
 			return err // the source follows another home
 		}
-		n.log.Warn("what goes furthest is not here yet", "from", p.Source, "error", err)
+		pm.log.Warn("what goes furthest is not here yet", "from", p.Source, "error", err)
 		if !retry.Sleep(ctx, time.Second) {
 			return err
 		}
 	}
-	index, term, err = n.lastHeld()
+	index, term, err = pm.localLog.lastHeld()
 	if err == nil && (index != p.Index || term != p.Term) {
 		err = fmt.Errorf("%s ended with entry %d of term %d, now this log ends with %d of term %d", p.Source, p.Index, p.Term, index, term)
 	}
@@ -172,43 +172,43 @@ func (n *Node) catchUpWith(ctx context.Context, p command.Promotion) error {
 
 // takeTail puts the source's log in the place of this node's, behind what the state
 // stands for, with a copy first when the source's log does not reach back that far.
-func (n *Node) takeTail(ctx context.Context, p command.Promotion) error {
-	holds, err := n.lastHeldIndex()
+func (pm *promotion) takeTail(ctx context.Context, p command.Promotion) error {
+	holds, err := pm.localLog.lastHeldIndex()
 	if err != nil {
 		return err
 	}
-	page, err := ask[tailPage](ctx, n.parts.Transport, p.SourceAddr, methodTail, committedTail{From: holds + 1})
+	page, err := ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: holds + 1})
 	if err != nil {
 		return err
 	}
 	if page.First > holds+1 || page.Last < holds+1 && p.Index > holds {
-		if err := n.repairFrom(ctx, p.SourceAddr, false); err != nil {
+		if err := pm.transfers.repairFrom(ctx, p.SourceAddr, false); err != nil {
 			return err
 		}
-		if err := n.dropStaleLog(); err != nil {
+		if err := pm.localLog.dropStaleLog(); err != nil {
 			return err
 		}
-		if holds, err = n.lastHeldIndex(); err != nil {
+		if holds, err = pm.localLog.lastHeldIndex(); err != nil {
 			return err
 		}
-		if page, err = ask[tailPage](ctx, n.parts.Transport, p.SourceAddr, methodTail, committedTail{From: holds + 1}); err != nil {
+		if page, err = ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: holds + 1}); err != nil {
 			return err
 		}
 	}
 	// The state alone, which holds nothing that was not committed, is what both logs
 	// have in common for certain.
-	if err := n.dropLog(ctx); err != nil {
+	if err := pm.localLog.dropLog(ctx); err != nil {
 		return err
 	}
 	for next := holds + 1; next <= p.Index; {
 		if len(page.Entries) == 0 || page.Entries[0].Index != next {
 			return fmt.Errorf("the log of %s has no entry %d", p.Source, next)
 		}
-		if err := n.parts.Log.StoreLogs(page.Entries); err != nil {
+		if err := pm.logStore.StoreLogs(page.Entries); err != nil {
 			return err
 		}
 		if next = page.Entries[len(page.Entries)-1].Index + 1; next <= p.Index {
-			if page, err = ask[tailPage](ctx, n.parts.Transport, p.SourceAddr, methodTail, committedTail{From: next}); err != nil {
+			if page, err = ask[tailPage](ctx, pm.transport, p.SourceAddr, methodTail, committedTail{From: next}); err != nil {
 				return err
 			}
 		}

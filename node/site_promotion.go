@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -32,27 +34,51 @@ const (
 // answer to the order is on its way.
 const restartGrace = 100 * time.Millisecond
 
-// PromoteSite makes the data of the learner that goes furthest the beginning of a new
-// home at a site, since the one that is home is lost for good. Without the text that
-// confirms it, it only says what it would do. With it, the order is durable at the seed
-// on return, which carries it out by itself from then on, also over a crash.
-//
-// Force lets it go on though voters of the home site are reached, as long as they are
-// no majority of it: what only they hold is set aside later.
-//
-// Errors, after which nothing has changed: command.ErrNoTarget, the site has no
-// learner that could be the seed; command.ErrHomeReachable; command.ErrPlanChanged;
-// that of the seed. With command.ErrOutcomeUnknown the seed may have the order.
-func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
-	plan, order, err := n.planPromotion(ctx, site, force)
+// promotion makes another site the home site.
+type promotion struct {
+	*env
+	state interface {
+		BeginEpoch(ctx context.Context, e command.EpochStart) error
+		StateReader
+	}
+	logStore  raft.LogStore
+	stable    raft.StableStore
+	identity  Identity
+	transport Caller
+	cluster   *clusterView
+	guard     interface{ contentsError() error }
+	pauser    interface{ Paused() bool }
+	transfers interface {
+		repairFrom(ctx context.Context, addr string, full bool) error
+	}
+	handover interface{ Unfit() error }
+	localLog interface {
+		applyLog(to uint64) error
+		dropLog(ctx context.Context) error
+		dropStaleLog() error
+		lastHeld() (index, term uint64, err error)
+		lastHeldIndex() (uint64, error)
+	}
+	fence interface {
+		fenceAfter(why error, decide func() error) error
+		fencedOff() error
+		followEpoch(ctx context.Context) error
+	}
+
+	claimed claimed
+}
+
+// PromoteSite implements [Node.PromoteSite].
+func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, force bool) (command.PromotionPlan, error) {
+	plan, order, err := pm.planPromotion(ctx, site, force)
 	if err != nil || confirm == "" {
 		return plan, err
 	}
 	if confirm != plan.Confirm {
 		return plan, command.ErrPlanChanged.With("it is %s now, %s was given", plan.Confirm, confirm)
 	}
-	n.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
-	if err := n.orderPromotion(ctx, plan, order); err != nil {
+	pm.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
+	if err := pm.orderPromotion(ctx, plan, order); err != nil {
 		return plan, err
 	}
 	plan.Started = true
@@ -60,27 +86,27 @@ func (n *Node) PromoteSite(ctx context.Context, site, confirm string, force bool
 }
 
 // orderPromotion gives the order to the seed.
-func (n *Node) orderPromotion(ctx context.Context, plan command.PromotionPlan, order command.Promotion) error {
+func (pm *promotion) orderPromotion(ctx context.Context, plan command.PromotionPlan, order command.Promotion) error {
 	seed := plan.Members[slices.IndexFunc(plan.Members, func(s command.Standing) bool { return s.Name == plan.Seed })]
-	if seed.ID == n.id {
-		return n.acceptPromotion(order)
+	if seed.ID == pm.id {
+		return pm.acceptPromotion(order)
 	}
-	_, err := n.parts.Transport.Call(ctx, seed.ID, methodPromote, mustEncode(order))
+	_, err := pm.transport.Call(ctx, seed.ID, methodPromote, mustEncode(order))
 	return err
 }
 
 // planPromotion asks everybody how they stand, and judges it.
-func (n *Node) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
+func (pm *promotion) planPromotion(ctx context.Context, site string, force bool) (command.PromotionPlan, command.Promotion, error) {
 	var order command.Promotion
-	if err := n.fencedOff(); err != nil {
+	if err := pm.fence.fencedOff(); err != nil {
 		return command.PromotionPlan{}, order, err
 	}
-	cluster, members, err := n.clusterTable()
+	cluster, members, err := pm.cluster.clusterTable()
 	if err != nil {
 		return command.PromotionPlan{}, order, err
 	}
 	// A home that was lost again before this node had a copy of it counts as well.
-	_, epoch := n.parts.Identity.Cluster()
+	_, epoch := pm.identity.Cluster()
 	plan := command.PromotionPlan{Site: site, HomeSite: cluster.HomeSite, Epoch: max(cluster.Epoch, epoch) + 1}
 	switch {
 	case cluster.ID == "":
@@ -90,16 +116,16 @@ func (n *Node) planPromotion(ctx context.Context, site string, force bool) (comm
 	case !slices.ContainsFunc(members, func(m command.Member) bool { return m.Site == site }):
 		return plan, order, command.ErrNoTarget.With("there is no site %q; there are %s", site, strings.Join(siteNames(members), ", "))
 	}
-	plan.Members = n.promotionStatuses(ctx, members)
-	if err := n.fencedOff(); err != nil {
+	plan.Members = pm.promotionStatuses(ctx, members)
+	if err := pm.fence.fencedOff(); err != nil {
 		return plan, order, err // one of them has told of a new home
 	}
 	if err := judgeHome(&plan, force); err != nil {
 		return plan, order, err
 	}
 	order, err = chooseSeed(&plan)
-	if err == nil && n.cfg.MayVote != nil && n.cfg.MayVote() != nil { // the seed would reject this node's order
-		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", n.cfg.Self.Name, plan.Seed)
+	if err == nil && pm.cfg.MayVote != nil && pm.cfg.MayVote() != nil { // the seed would reject this node's order
+		err = command.ErrWrongCertificate.With("%s has a learner's certificate and cannot start a promotion: send the command to %s", pm.cfg.Self.Name, plan.Seed)
 	}
 	return plan, order, err
 }
@@ -115,13 +141,13 @@ func siteNames(members []command.Member) (names []string) {
 }
 
 // promotionStatuses asks all members at once, and returns them in the order of their names.
-func (n *Node) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
-	ctx, cancel := context.WithTimeout(ctx, promotionStatusLimit+8*n.parts.Transport.RoundTrip(""))
+func (pm *promotion) promotionStatuses(ctx context.Context, members []command.Member) []command.Standing {
+	ctx, cancel := context.WithTimeout(ctx, promotionStatusLimit+8*pm.transport.RoundTrip(""))
 	defer cancel()
 	all := make([]command.Standing, len(members))
 	var asked sync.WaitGroup
 	for i, m := range members {
-		asked.Go(func() { all[i] = n.promotionStatusOf(ctx, m) })
+		asked.Go(func() { all[i] = pm.promotionStatusOf(ctx, m) })
 	}
 	asked.Wait()
 	slices.SortFunc(all, func(a, b command.Standing) int { return strings.Compare(a.Name, b.Name) })
@@ -129,13 +155,13 @@ func (n *Node) promotionStatuses(ctx context.Context, members []command.Member) 
 }
 
 // promotionStatusOf asks one member.
-func (n *Node) promotionStatusOf(ctx context.Context, m command.Member) command.Standing {
-	if m.ID == n.id {
-		return n.promotionStatus(ctx)
+func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) command.Standing {
+	if m.ID == pm.id {
+		return pm.promotionStatus(ctx)
 	}
 	s := command.Standing{ID: m.ID, Name: m.Name, Site: m.Site, Address: m.RaftAddr, Role: m.Role}
-	s.Voter = n.IsVoter(m.ID)
-	answer, err := n.parts.Transport.Call(ctx, m.ID, methodPromotionStatus, nil)
+	s.Voter = pm.cluster.IsVoter(m.ID)
+	answer, err := pm.transport.Call(ctx, m.ID, methodPromotionStatus, nil)
 	if err != nil {
 		return s
 	}
@@ -147,31 +173,31 @@ func (n *Node) promotionStatusOf(ctx context.Context, m command.Member) command.
 }
 
 // promotionStatus is how this node stands.
-func (n *Node) promotionStatus(ctx context.Context) command.Standing {
-	self := n.cfg.Self
+func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
+	self := pm.cfg.Self
 	s := command.Standing{
-		ID: n.id, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
-		Revision: n.parts.State.Revision(), Certified: n.parts.State.LastCertified(), CutOff: "never",
+		ID: pm.id, Name: self.Name, Site: self.Site, Address: self.RaftAddr, Role: self.Role, Reachable: true,
+		Revision: pm.state.Revision(), Certified: pm.state.LastCertified(), CutOff: "never",
 	}
-	s.Voter = n.IsVoter(n.id)
-	if since, ok := n.LastContact(); ok {
+	s.Voter = pm.cluster.IsVoter(pm.id)
+	if since, ok := pm.cluster.LastContact(); ok {
 		s.CutOff = since.Round(time.Millisecond).String()
 	}
 	var err error
-	if s.LastIndex, s.LastTerm, err = n.lastHeld(); err != nil {
+	if s.LastIndex, s.LastTerm, err = pm.localLog.lastHeld(); err != nil {
 		s.Unfit = err.Error()
 	}
-	s.Reaches = n.reaches(ctx)
-	s.MayOnlyLearn = n.cfg.MayVote != nil && n.cfg.MayVote() != nil
-	switch unfit := n.Unfit(); {
+	s.Reaches = pm.reaches(ctx)
+	s.MayOnlyLearn = pm.cfg.MayVote != nil && pm.cfg.MayVote() != nil
+	switch unfit := pm.handover.Unfit(); {
 	case s.Unfit != "":
 	case unfit != nil:
 		s.Unfit = unfit.Error()
-	case n.contentsError() != nil:
-		s.Unfit = n.contentsError().Error()
-	case len(n.parts.State.Damaged()) > 0:
+	case pm.guard.contentsError() != nil:
+		s.Unfit = pm.guard.contentsError().Error()
+	case len(pm.state.Damaged()) > 0:
 		s.Unfit = "contents are damaged"
-	case n.Paused():
+	case pm.pauser.Paused():
 		s.Unfit = "it is paused"
 	case s.Certified.IsZero():
 		s.Unfit = "it holds no complete copy"
@@ -181,28 +207,28 @@ func (n *Node) promotionStatus(ctx context.Context) command.Standing {
 
 // reaches lists the leader, if this node hears of one, and the voters of the
 // configuration that answer it.
-func (n *Node) reaches(ctx context.Context) (reached []string) {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(n.parts.Transport, reachLimit))
+func (pm *promotion) reaches(ctx context.Context) (reached []string) {
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(pm.transport, reachLimit))
 	defer cancel()
-	if _, _, err := n.clusterTable(); err != nil {
+	if _, _, err := pm.cluster.clusterTable(); err != nil {
 		return nil
 	}
-	voters := n.allVoters()
+	voters := pm.cluster.allVoters()
 	answers := fanOut(voters, func(id string) string {
-		if id != n.id {
-			if _, err := n.parts.Transport.Call(ctx, id, methodPing, nil); err != nil {
+		if id != pm.id {
+			if _, err := pm.transport.Call(ctx, id, methodPing, nil); err != nil {
 				return ""
 			}
 		}
-		return n.nameOf(id)
+		return pm.cluster.nameOf(id)
 	})
 	for range voters {
 		if name := <-answers; name != "" {
 			reached = append(reached, name)
 		}
 	}
-	if leader := n.leaderID(); leader != "" && !slices.Contains(reached, n.nameOf(leader)) {
-		reached = append(reached, n.nameOf(leader))
+	if leader := pm.cluster.leaderID(); leader != "" && !slices.Contains(reached, pm.cluster.nameOf(leader)) {
+		reached = append(reached, pm.cluster.nameOf(leader))
 	}
 	slices.Sort(reached)
 	return reached
@@ -285,50 +311,50 @@ func chooseSeed(p *command.PromotionPlan) (order command.Promotion, err error) {
 
 // acceptPromotion makes this node the seed of a new home: durably on return, and
 // carried out at a start that follows at once.
-func (n *Node) acceptPromotion(p command.Promotion) error {
-	if n.cfg.MayVote != nil {
-		if err := n.cfg.MayVote(); err != nil {
+func (pm *promotion) acceptPromotion(p command.Promotion) error {
+	if pm.cfg.MayVote != nil {
+		if err := pm.cfg.MayVote(); err != nil {
 			return err
 		}
 	}
-	if err := n.claimEpoch(p); err != nil {
+	if err := pm.claimEpoch(p); err != nil {
 		return err
 	}
-	err := n.takeOrder(p)
+	err := pm.takeOrder(p)
 	if err != nil {
-		n.releaseEpoch(p)
+		pm.releaseEpoch(p)
 	}
 	return err
 }
 
 // takeOrder stores the promotion, stops this node's part in the current epoch, and restarts it.
-func (n *Node) takeOrder(p command.Promotion) error {
-	why := command.ErrStopping.With("%s is becoming the home site", n.cfg.Self.Site)
-	err := n.fenceAfter(why, func() error { return n.storeOrder(p) })
+func (pm *promotion) takeOrder(p command.Promotion) error {
+	why := command.ErrStopping.With("%s is becoming the home site", pm.cfg.Self.Site)
+	err := pm.fence.fenceAfter(why, func() error { return pm.storeOrder(p) })
 	if err == nil {
-		time.AfterFunc(restartGrace, func() { n.Restart("it is to be the seed of a new home") })
+		time.AfterFunc(restartGrace, func() { pm.Restart("it is to be the seed of a new home") })
 	}
 	return err
 }
 
 // storeOrder makes the promotion durable if its plan still holds.
-func (n *Node) storeOrder(p command.Promotion) error {
-	_, epoch := n.parts.Identity.Cluster()
-	index, term, err := n.lastHeld()
+func (pm *promotion) storeOrder(p command.Promotion) error {
+	_, epoch := pm.identity.Cluster()
+	index, term, err := pm.localLog.lastHeld()
 	switch {
 	case err != nil:
 		return err
-	case n.fencedOff() != nil:
-		return n.fencedOff()
+	case pm.fence.fencedOff() != nil:
+		return pm.fence.fencedOff()
 	case p.Epoch != epoch+1:
-		return command.ErrPlanChanged.With("%s lives in epoch %d, the order is for epoch %d", n.cfg.Self.Name, epoch, p.Epoch)
-	case n.leaderID() != "":
-		return command.ErrHomeReachable.With("%s hears of a leader", n.cfg.Self.Name)
+		return command.ErrPlanChanged.With("%s lives in epoch %d, the order is for epoch %d", pm.cfg.Self.Name, epoch, p.Epoch)
+	case pm.cluster.leaderID() != "":
+		return command.ErrHomeReachable.With("%s hears of a leader", pm.cfg.Self.Name)
 	case p.Source == "" && (index != p.Index || term != p.Term):
-		return command.ErrPlanChanged.With("the log of %s ends with entry %d of term %d, the order is for %d of term %d", n.cfg.Self.Name, index, term, p.Index, p.Term)
+		return command.ErrPlanChanged.With("the log of %s ends with entry %d of term %d, the order is for %d of term %d", pm.cfg.Self.Name, index, term, p.Index, p.Term)
 	}
 	if p.Source == "" {
-		return n.sealPromotion(p)
+		return pm.sealPromotion(p)
 	}
-	return n.parts.Identity.SetPromotion(&p)
+	return pm.identity.SetPromotion(&p)
 }

@@ -17,15 +17,15 @@ type origins struct {
 	Forks     []command.Fork `json:"forks"`
 }
 
-func (n *Node) origins() origins {
-	id, epoch := n.parts.Identity.Cluster()
-	return origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(n.parts.State.Forks(), n.parts.Identity.Forks())}
+func (pm *promotion) origins() origins {
+	id, epoch := pm.identity.Cluster()
+	return origins{ClusterID: id, Epoch: epoch, Forks: command.AllForks(pm.state.Forks(), pm.identity.Forks())}
 }
 
 // FindForks asks the member at an address where the epochs of a cluster began, and in
 // which one it lives. The transport must introduce itself as one that is in no cluster
 // yet. Errors: command.ErrWrongCluster.
-func FindForks(ctx context.Context, t Transport, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
+func FindForks(ctx context.Context, t Caller, addr, clusterID string) (forks []command.Fork, epoch uint64, err error) {
 	b, err := t.CallAddr(ctx, addr, methodOrigins, nil)
 	if err != nil {
 		return nil, 0, err
@@ -44,7 +44,7 @@ func FindForks(ctx context.Context, t Transport, addr, clusterID string) (forks 
 // that at tells, and that of the member at an address are equal, so that all its changes
 // behind it are its own. What neither tells counts as different, but nothing up to
 // fork.Committed is.
-func LastCommon(ctx context.Context, t Transport, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
+func LastCommon(ctx context.Context, t Caller, addr string, fork command.Fork, own uint64, at func(revision uint64) (command.Lineage, error)) (uint64, error) {
 	low, high := min(fork.Committed, own), min(fork.Revision, own)
 	for low < high {
 		mid := high - (high-low)/2

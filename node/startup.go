@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
-	"github.com/holdfast-db/holdfast/node/groupcommit"
-	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
 // New brings the state to where it was and starts Raft. The start-up order is
@@ -38,57 +38,57 @@ func New(ctx context.Context, cfg Config, parts Parts) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{
-		cfg: cfg, parts: parts, id: cfg.Self.ID, log: cfg.Log, began: time.Now(),
-		joining: make(chan struct{}, 1), transferring: make(chan struct{}, 1), started: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan error, 1),
-		repairNeeded: make(chan struct{}, 1), left: make(chan struct{}, 1), pendingWrites: pending.NewTracker(), heavy: make(chan struct{}, 1), detector: failureDetector{wake: make(chan struct{}, 1)}, stateMu: newStateLock(),
-	}
-	n.seen.incarnation = map[string]string{}
-	n.voterStarts.Store(1)
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.timers = n.newSessionTimers()
-	n.retention.outage = cfg.LogOutage
-	n.initPause()
-	n.group = groupcommit.New(groupcommit.Config{ // the state machine asks it from the first entry on, which may be one of the log's
-		Apply: n.apply, Stamp: n.stamp, Admit: n.admitWrite, MaxInFlight: cfg.InFlight,
-	})
-	parts.FSM.Observe(n.applied)
-	parts.FSM.Awaited(n.awaited)
-	if err := n.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
-		n.markOutdated(outdatedBy(err))
+	n := assemble(cfg, parts)
+	if err := n.recovery.reconcileLog(ctx); errors.Is(err, command.ErrWentBack) {
+		n.fence.markOutdated(outdatedBy(err))
 		return nil, &Restart{Reason: "it is to enter the cluster as a new member", Err: err}
 	} else if err != nil {
 		return nil, err
 	}
-	if err := n.startupDelta(ctx); err != nil {
+	if err := n.transfers.startupDelta(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.replay(ctx); err != nil {
+	if err := n.recovery.replay(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.enterEpoch(ctx); err != nil {
+	if err := n.promotion.enterEpoch(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.startRaft(); err != nil {
 		return nil, err
 	}
-	if n.fencedOff() != nil {
-		n.fenceOff()
+	if n.fence.fencedOff() != nil {
+		n.fence.fenceOff()
 	}
 	return n, nil
 }
 
+// recovery brings the log and the state into agreement before Raft starts.
+type recovery struct {
+	*env
+	state     StateReader
+	logs      Logs
+	transfers interface {
+		repairAtStart(ctx context.Context, healed func() bool) error
+	}
+	localLog interface {
+		applyLog(to uint64) error
+		dropStaleLog() error
+		lastHeldIndex() (uint64, error)
+	}
+}
+
 // reconcileLog makes log and state fit (steps 1 and 2 of New).
-func (n *Node) reconcileLog(ctx context.Context) error {
-	first, last, err := n.parts.Logs.Bounds()
+func (rc *recovery) reconcileLog(ctx context.Context) error {
+	first, last, err := rc.logs.Bounds()
 	if err != nil {
 		return fmt.Errorf("read the log's bounds: %w", err)
 	}
-	holds, err := n.lastHeldIndex()
+	holds, err := rc.localLog.lastHeldIndex()
 	if err != nil {
 		return err
 	}
-	marker, _ := n.parts.State.Marker()
+	marker, _ := rc.state.Marker()
 	switch {
 	case marker > last && marker > holds:
 		// Neither the log nor the state reaches what the state once held. Whatever else
@@ -98,23 +98,23 @@ func (n *Node) reconcileLog(ctx context.Context) error {
 	case last == 0:
 		return nil
 	case first > holds+1:
-		n.log.Warn("the log begins above the state: taking a copy first", "log-first", first, "state", holds)
-		return n.repairAtStart(ctx, func() bool {
-			holds, err := n.lastHeldIndex()
+		rc.log.Warn("the log begins above the state: taking a copy first", "log-first", first, "state", holds)
+		return rc.transfers.repairAtStart(ctx, func() bool {
+			holds, err := rc.localLog.lastHeldIndex()
 			return err == nil && holds+1 >= first
 		})
 	}
-	return n.dropStaleLog()
+	return rc.localLog.dropStaleLog()
 }
 
 // replay applies the node's own log up to the commit marker (step 4 of New).
-func (n *Node) replay(ctx context.Context) error {
-	marker, _ := n.parts.State.Marker()
-	applied, err := n.lastHeldIndex()
+func (rc *recovery) replay(ctx context.Context) error {
+	marker, _ := rc.state.Marker()
+	applied, err := rc.localLog.lastHeldIndex()
 	if err != nil {
 		return err
 	}
-	_, last, err := n.parts.Logs.Bounds()
+	_, last, err := rc.logs.Bounds()
 	if err != nil {
 		return fmt.Errorf("read the log's bounds: %w", err)
 	}
@@ -124,11 +124,11 @@ func (n *Node) replay(ctx context.Context) error {
 	}
 	began := time.Now()
 	for {
-		err := n.applyLog(to)
+		err := rc.localLog.applyLog(to)
 		if errors.Is(err, command.ErrDamaged) {
 			// Nobody serves reads yet, so there is time to ask.
-			n.log.Error("a record that the log leads to is damaged", "error", err)
-			if err = n.repairAtStart(ctx, func() bool { return len(n.parts.State.Damaged()) == 0 }); err == nil {
+			rc.log.Error("a record that the log leads to is damaged", "error", err)
+			if err = rc.transfers.repairAtStart(ctx, func() bool { return len(rc.state.Damaged()) == 0 }); err == nil {
 				continue
 			}
 		}
@@ -137,6 +137,42 @@ func (n *Node) replay(ctx context.Context) error {
 		}
 		break
 	}
-	n.log.Info("replayed the log", "from", applied+1, "to", to, "took", time.Since(began))
+	rc.log.Info("replayed the log", "from", applied+1, "to", to, "took", time.Since(began))
 	return nil
 }
+
+func (n *Node) startRaft() error {
+	rc := raft.DefaultConfig()
+	rc.LocalID = raft.ServerID(n.env.id)
+	rc.HeartbeatTimeout = n.env.cfg.Heartbeat
+	rc.ElectionTimeout = n.env.cfg.Heartbeat
+	// A leader that is cut off is replaced before Raft's timers would; until it notices,
+	// it takes writes whose outcome stays unknown.
+	rc.LeaderLeaseTimeout = n.env.cfg.Heartbeat / 2
+	rc.CommitTimeout = n.env.cfg.CommitInterval
+	rc.MaxAppendEntries = maxAppendEntries
+	rc.SnapshotInterval = 10 * time.Second
+	rc.SnapshotThreshold, rc.TrailingLogs = n.logKeeper.logBudget()
+	rc.NoSnapshotRestoreOnStart = true // the state file is the snapshot
+	rc.ShutdownOnRemove = false
+	rc.NoLegacyTelemetry = true
+	rc.Logger = n.env.cfg.RaftLog
+	// Without Close: a node that leaves Raft because its disk failed goes on
+	// talking to its peers, and the library would close what it did not open.
+	n.parts.Transport.HoldAnswers(n.raft.raftLog.WaitDurable)
+	n.parts.Transport.ReadEntriesFrom(n.raft.raftLog)
+	r, err := raft.NewRaft(rc, stateMachine{n.parts.FSM, &n.guard}, n.raft.raftLog, n.parts.Stable,
+		snapshots{n.parts.Snapshots, &n.guard}, struct{ Transport }{n.parts.Transport})
+	if err != nil {
+		return fmt.Errorf("start raft: %w", err)
+	}
+	n.raft.Raft = r
+	go n.raft.raftLog.Run()
+	return nil
+}
+
+// maxAppendEntries is how many entries go into one message at most. The transport
+// bounds its bytes, but only after Raft has read so many from the log, however
+// large they are: so many of command.MaxEntry are what the log keeps for the next
+// message (store.Logs), and more would be read again and again.
+const maxAppendEntries = 64

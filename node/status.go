@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-db/holdfast/command"
+	"github.com/holdfast-db/holdfast/internal/peerproto"
+	"github.com/holdfast-db/holdfast/node/internal/linkmap"
 )
 
 // knownFree is the space left on a disk; 0 while nobody has measured it.
@@ -25,20 +27,57 @@ func knownFree(d command.Disk) uint64 {
 	return d.Free
 }
 
-// Status is what the node knows of itself and the cluster right now.
-func (n *Node) Status() command.NodeStatus {
-	s := command.NodeStatus{
-		ID: n.id, Name: n.cfg.Self.Name, Site: n.cfg.Self.Site, HTTPAddr: n.cfg.Self.HTTPAddr, RaftAddr: n.cfg.Self.RaftAddr,
-		State: n.raft.State().String(), LeaderID: n.leaderID(), Term: n.raft.CurrentTerm(),
-		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), Started: n.startTime(), Version: n.cfg.Self.Version, Disk: n.Disk(),
+// reporter describes this node and the cluster to operators.
+type reporter struct {
+	*env
+	state     StateReader
+	logs      Logs
+	transport interface {
+		Caller
+		LinkMonitor
 	}
-	if s.State == raft.Follower.String() && !n.isVoter() {
+	traffic   *traffic
+	cluster   *clusterView
+	reports   *reports
+	logKeeper interface {
+		logPlace(held, last, first uint64, progress float64) command.LogPlace
+	}
+	guard    interface{ contentsError() error }
+	verifier interface{ Diverged() uint64 }
+	pauser   interface{ Paused() bool }
+	disk     interface{ Disk() command.Disk }
+	detector interface {
+		elections() (changes, forced uint64)
+	}
+	watchdog     interface{ stalled(id string) time.Duration }
+	joiner       interface{ whyOutside() string }
+	peers        interface{ refused() string }
+	fence        interface{ fencedOff() error }
+	router       *router
+	availability interface {
+		because(faults []peerproto.LinkProbe) string
+		currentProblem() problem
+		problem(links linkmap.Map, now time.Time) problem
+		results(now time.Time) results
+	}
+
+	lagLog lagLog
+}
+
+// Status implements [Node.Status].
+func (re *reporter) Status() command.NodeStatus {
+	s := command.NodeStatus{
+		ID: re.id, Name: re.cfg.Self.Name, Site: re.cfg.Self.Site, HTTPAddr: re.cfg.Self.HTTPAddr, RaftAddr: re.cfg.Self.RaftAddr,
+		State: re.cluster.State().String(), LeaderID: re.cluster.leaderID(), Term: re.cluster.CurrentTerm(),
+		LastIndex: re.cluster.LastIndex(), CommitIndex: re.cluster.CommitIndex(), Started: re.cluster.startTime(), Version: re.cfg.Self.Version, Disk: re.disk.Disk(),
+	}
+	if s.State == raft.Follower.String() && !re.cluster.isVoter() {
 		s.State = "Learner"
 	}
-	s.LastContact, _ = n.LastContact()
-	s.RoundTrip = n.RoundTrip()
-	s.LeaderChanges, s.ElectionsForced = n.elections()
-	if view, err := n.parts.State.View(); err == nil {
+	s.LastContact, _ = re.cluster.LastContact()
+	s.RoundTrip = re.cluster.RoundTrip()
+	s.LeaderChanges, s.ElectionsForced = re.detector.elections()
+	if view, err := re.state.View(); err == nil {
 		defer view.Close()
 		s.Cluster, s.AppliedIndex, s.Revision, s.Lineage = view.Cluster(), view.Applied(), view.Revision(), view.Lineage()
 		members, err := view.Members()
@@ -48,43 +87,43 @@ func (n *Node) Status() command.NodeStatus {
 				byID[m.ID] = m
 			}
 			s.Leader, s.LeaderRaftAddr = byID[s.LeaderID].Name, byID[s.LeaderID].RaftAddr
-			for _, v := range n.servers() {
+			for _, v := range re.cluster.servers() {
 				if v.Suffrage == raft.Voter {
 					s.VoterRaftAddrs = append(s.VoterRaftAddrs, byID[string(v.ID)].RaftAddr)
 				}
 			}
 		}
 	}
-	links, now := n.links(), time.Now()
-	s.Degraded, s.FaultyLinks = n.problem(links, now).text, n.describeLinks(links.Faulty(n.id))
-	if n.Paused() {
+	links, now := re.cluster.links(), time.Now()
+	s.Degraded, s.FaultyLinks = re.availability.problem(links, now).text, re.cluster.describeLinks(links.Faulty(re.id))
+	if re.pauser.Paused() {
 		s.Degraded = "replication to it is paused"
 	}
-	switch failure := n.Failure(); {
+	switch failure := re.Failure(); {
 	case failure != nil:
 		s.NotReadyBecause = failure.Error()
 	case s.Disk.State == command.DiskStalled:
 		s.NotReadyBecause = fmt.Sprintf("the disk hangs: to %s takes %v by now", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
-	case n.Diverged() != 0:
-		s.NotReadyBecause = n.contentsError().Error()
-	case n.stalled(n.id) != 0:
-		s.NotReadyBecause = fmt.Sprintf("it leads and has committed nothing for %v though a majority answers", n.stalled(n.id).Round(time.Second))
-	case s.LeaderID == "" && s.Cluster.ID == "" && n.whyOutside() != "":
-		s.NotReadyBecause = "it belongs to no cluster yet: " + n.whyOutside()
-	case n.Learner() && n.parts.State.LastCertified().IsZero():
+	case re.verifier.Diverged() != 0:
+		s.NotReadyBecause = re.guard.contentsError().Error()
+	case re.watchdog.stalled(re.id) != 0:
+		s.NotReadyBecause = fmt.Sprintf("it leads and has committed nothing for %v though a majority answers", re.watchdog.stalled(re.id).Round(time.Second))
+	case s.LeaderID == "" && s.Cluster.ID == "" && re.joiner.whyOutside() != "":
+		s.NotReadyBecause = "it belongs to no cluster yet: " + re.joiner.whyOutside()
+	case re.cluster.Learner() && re.state.LastCertified().IsZero():
 		s.NotReadyBecause = "no complete copy yet"
 		if s.Degraded != "" {
 			s.NotReadyBecause += "; " + s.Degraded
 		}
-	case n.Learner() && !n.cfg.AskLeader: // its default reads need nobody else
+	case re.cluster.Learner() && !re.cfg.AskLeader: // its default reads need nobody else
 		s.Ready = true
 	case s.Degraded != "":
 		s.NotReadyBecause = s.Degraded
 	case s.LeaderID == "":
-		s.NotReadyBecause = "no known leader" + cmp.Or(n.refused(), n.because(links.Faulty(n.id)))
+		s.NotReadyBecause = "no known leader" + cmp.Or(re.peers.refused(), re.availability.because(links.Faulty(re.id)))
 	case s.Cluster.ID == "":
 		s.NotReadyBecause = "no complete copy yet"
-	case !n.results(now).caughtUp:
+	case !re.availability.results(now).caughtUp:
 		s.NotReadyBecause = "it has not caught up with the leader since it started"
 	default:
 		s.Ready = true
@@ -97,32 +136,30 @@ type sitesAnswer struct {
 	Revision uint64         `json:"revision"`
 }
 
-// Sites is the topology, with the members table's revision. Any node answers;
-// what only the leader knows (lag, contact) comes from it when it can be
-// reached within a second and two round trips, and is left unknown when not. A paused copy does not ask.
-func (n *Node) Sites(ctx context.Context) ([]command.Site, uint64, error) {
-	if n.isLeader() {
-		return n.leaderSites()
+// Sites implements [Node.Sites].
+func (re *reporter) Sites(ctx context.Context) ([]command.Site, uint64, error) {
+	if re.cluster.isLeader() {
+		return re.leaderSites()
 	}
-	if leader := n.leaderID(); leader != "" && !n.Paused() {
-		short, cancel := context.WithTimeout(ctx, n.remoteTimeout(time.Second, 2))
+	if leader := re.cluster.leaderID(); leader != "" && !re.pauser.Paused() {
+		short, cancel := context.WithTimeout(ctx, re.cluster.remoteTimeout(time.Second, 2))
 		defer cancel()
-		if b, err := n.parts.Transport.Call(short, leader, methodSites, nil); err == nil {
+		if b, err := re.transport.Call(short, leader, methodSites, nil); err == nil {
 			var a sitesAnswer
 			if err := json.Unmarshal(b, &a); err == nil {
 				return a.Sites, a.Revision, nil
 			}
 		}
 	}
-	return n.sites(func(_ command.Member, s *command.Server) { s.State = "unknown" })
+	return re.sites(func(_ command.Member, s *command.Server) { s.State = "unknown" })
 }
 
-func (n *Node) leaderSites() ([]command.Site, uint64, error) {
-	if !n.isLeader() {
+func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
+	if !re.cluster.isLeader() {
 		return nil, 0, command.ErrNotLeader
 	}
-	return n.sites(func(m command.Member, s *command.Server) {
-		v := n.viewOf(m.ID, 0)
+	return re.sites(func(m command.Member, s *command.Server) {
+		v := re.viewOf(m.ID, 0)
 		if state := v.state(); state != "level" {
 			s.State = state
 		}
@@ -152,16 +189,16 @@ type memberView struct {
 
 // viewOf looks at a member. held is the last entry that it was known to hold before it reported
 // to this leader.
-func (n *Node) viewOf(id string, held uint64) memberView {
-	v := memberView{link: n.parts.Transport.Link(id), place: held, lag: command.Lag{Seconds: -1, ETA: -1}}
-	now := n.cfg.Clock.Steady()
-	v.report, v.heard = n.reports.get(id)
+func (re *reporter) viewOf(id string, held uint64) memberView {
+	v := memberView{link: re.transport.Link(id), place: held, lag: command.Lag{Seconds: -1, ETA: -1}}
+	now := re.cfg.Clock.Steady()
+	v.report, v.heard = re.reports.get(id)
 	v.since = now - v.report.at
-	silentAfter := command.SilentAfter + 2*n.parts.Transport.RoundTrip(id)
+	silentAfter := command.SilentAfter + 2*re.transport.RoundTrip(id)
 	v.silent = !v.heard || v.since > silentAfter
-	led := n.tenure()
+	led := re.cluster.tenure()
 	v.fresh = led == nil || now-led.since <= silentAfter
-	v.level, _ = n.parts.State.Applied()
+	v.level, _ = re.state.Applied()
 	if v.heard {
 		v.place = max(v.report.Applied, held)
 		if !v.silent && !v.link.Paused {
@@ -172,10 +209,10 @@ func (n *Node) viewOf(id string, held uint64) memberView {
 		}
 	}
 	v.lag.Entries = v.level - min(v.place, v.level)
-	v.lag.Bytes = n.parts.Logs.Bytes(v.place, v.level)
-	v.lag.Stalled = n.stalled(id).Seconds()
+	v.lag.Bytes = re.logs.Bytes(v.place, v.level)
+	v.lag.Stalled = re.watchdog.stalled(id).Seconds()
 	if v.lag.Entries == 0 || !v.silent && !v.link.Paused {
-		v.lag.ETA = n.untilLevel(v.link, v.report.perSecond, v.place, v.level)
+		v.lag.ETA = re.untilLevel(v.link, v.report.perSecond, v.place, v.level)
 	}
 	return v
 }
@@ -199,8 +236,8 @@ func (v *memberView) state() string {
 
 // sites composes the topology from replicated membership; others adds what is
 // known of a member other than this node.
-func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Site, uint64, error) {
-	view, err := n.parts.State.View()
+func (re *reporter) sites(others func(command.Member, *command.Server)) ([]command.Site, uint64, error) {
+	view, err := re.state.View()
 	if err != nil {
 		return nil, 0, err
 	}
@@ -210,10 +247,10 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 		return nil, 0, err
 	}
 	voters := map[string]bool{}
-	for _, s := range n.servers() {
+	for _, s := range re.cluster.servers() {
 		voters[string(s.ID)] = s.Suffrage == raft.Voter
 	}
-	leader, home := n.leaderID(), view.Cluster().HomeSite
+	leader, home := re.cluster.leaderID(), view.Cluster().HomeSite
 	byName := map[string]*command.Site{}
 	for _, m := range members {
 		s := command.Server{
@@ -226,25 +263,25 @@ func (n *Node) sites(others func(command.Member, *command.Server)) ([]command.Si
 		case s.Role == command.RoleSpare:
 			s.State = "spare"
 		}
-		if m.ID == n.id {
-			s.Priority = n.cfg.LeaderPriority
+		if m.ID == re.id {
+			s.Priority = re.cfg.LeaderPriority
 			lineage := view.Lineage()
-			disk := n.Disk()
-			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), n.currentProblem().text
+			disk := re.disk.Disk()
+			s.Disk, s.DiskFree, s.Degraded = disk.State, knownFree(disk), re.availability.currentProblem().text
 			s.Applied, s.Lineage, s.LastContact = view.Revision(), hex.EncodeToString(lineage[:]), "0s"
 			if s.Leader {
 				s.Lag = command.Lag{}
-			} else if since, ok := n.LastContact(); ok {
+			} else if since, ok := re.cluster.LastContact(); ok {
 				s.LastContact = since.Round(time.Millisecond).String()
 			}
 			switch {
-			case errors.Is(n.fencedOff(), command.ErrFenced):
+			case errors.Is(re.fence.fencedOff(), command.ErrFenced):
 				s.State = "fenced"
-			case n.Failure() != nil:
+			case re.Failure() != nil:
 				s.State = "failed"
 			case s.Disk.Down():
 				s.State = string(s.Disk)
-			case n.Paused():
+			case re.pauser.Paused():
 				s.State = "paused"
 			}
 		} else {

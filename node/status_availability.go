@@ -32,8 +32,18 @@ const (
 // maxAwaited bounds the commit indexes that availability keeps while the node is behind.
 const maxAwaited = 64
 
-// availability records the results by which a node judges itself.
+// availability decides from the results of probes and writes whether this node is degraded.
 type availability struct {
+	*env
+	state     StateReader
+	transport LinkMonitor
+	cluster   *clusterView
+	reports   *reports
+	pauser    interface{ Paused() bool }
+	disk      interface{ Disk() command.Disk }
+	joiner    interface{ whyOutside() string }
+	peers     interface{ refused() string }
+
 	// rejecting is set while writes are rejected early.
 	rejecting atomic.Bool
 	// lostWrite is the last large write that failed on its way to the leader, unless one as large
@@ -71,13 +81,13 @@ const (
 )
 
 // wrote records the end of a write of so many bytes. lost is nil unless its connection broke.
-func (a *availability) wrote(bytes int, lost *lostWrite, err error) {
-	switch last := a.lostWrite.Load(); {
+func (av *availability) wrote(bytes int, lost *lostWrite, err error) {
+	switch last := av.lostWrite.Load(); {
 	case err == nil && last != nil && bytes >= last.bytes:
-		a.lostWrite.CompareAndSwap(last, nil)
+		av.lostWrite.CompareAndSwap(last, nil)
 	case err != nil && lost != nil && bytes >= largeWrite:
 		lost.at = time.Now()
-		a.lostWrite.Store(lost)
+		av.lostWrite.Store(lost)
 	}
 }
 
@@ -88,39 +98,39 @@ type awaitedIndex struct {
 }
 
 // probed records the result of a freshness probe.
-func (a *availability) probed(began time.Time, index uint64, leaderSays string, err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.failure, a.leaderSays = err, leaderSays; err != nil {
-		a.failingSince = cmp.Or(a.failingSince, began)
+func (av *availability) probed(began time.Time, index uint64, leaderSays string, err error) {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	if av.failure, av.leaderSays = err, leaderSays; err != nil {
+		av.failingSince = cmp.Or(av.failingSince, began)
 		return
 	}
-	a.failingSince, a.silent = time.Time{}, false
-	if len(a.awaited) == maxAwaited {
-		a.awaited[maxAwaited-1].index = index // with the older time, so the lag is never understated
+	av.failingSince, av.silent = time.Time{}, false
+	if len(av.awaited) == maxAwaited {
+		av.awaited[maxAwaited-1].index = index // with the older time, so the lag is never understated
 	} else {
-		a.awaited = append(a.awaited, awaitedIndex{index, time.Now()})
+		av.awaited = append(av.awaited, awaitedIndex{index, time.Now()})
 	}
 }
 
 // silentFor reports whether freshness probes have failed for longer than limit. After that, only a
 // success makes it false again: the limit grows when a long round trip is first measured.
-func (a *availability) silentFor(limit time.Duration, now time.Time) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.silent = a.silent || !a.failingSince.IsZero() && now.Sub(a.failingSince) > limit
-	return a.silent
+func (av *availability) silentFor(limit time.Duration, now time.Time) bool {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	av.silent = av.silent || !av.failingSince.IsZero() && now.Sub(av.failingSince) > limit
+	return av.silent
 }
 
 // committed records the leader's progress.
-func (a *availability) committed(leads bool, commit, last uint64, now time.Time) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (av *availability) committed(leads bool, commit, last uint64, now time.Time) {
+	av.mu.Lock()
+	defer av.mu.Unlock()
 	switch {
 	case !leads || commit >= last:
-		a.stalledSince = time.Time{}
-	case commit != a.commit || a.stalledSince.IsZero():
-		a.commit, a.stalledSince = commit, now
+		av.stalledSince = time.Time{}
+	case commit != av.commit || av.stalledSince.IsZero():
+		av.commit, av.stalledSince = commit, now
 	}
 }
 
@@ -132,29 +142,29 @@ type results struct {
 	caughtUp                 bool
 }
 
-func (a *availability) resultsAt(applied uint64, now time.Time) results {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	before := len(a.awaited)
-	a.awaited = slices.DeleteFunc(a.awaited, func(w awaitedIndex) bool { return w.index <= applied })
-	a.caughtUp = a.caughtUp || len(a.awaited) < before
+func (av *availability) resultsAt(applied uint64, now time.Time) results {
+	av.mu.Lock()
+	defer av.mu.Unlock()
+	before := len(av.awaited)
+	av.awaited = slices.DeleteFunc(av.awaited, func(w awaitedIndex) bool { return w.index <= applied })
+	av.caughtUp = av.caughtUp || len(av.awaited) < before
 	age := func(since time.Time) time.Duration { return now.Sub(cmp.Or(since, now)) }
-	r := results{failing: age(a.failingSince), stalled: age(a.stalledSince), failure: a.failure, leaderSays: a.leaderSays, caughtUp: a.caughtUp}
-	if len(a.awaited) > 0 {
-		r.behind = age(a.awaited[0].since)
+	r := results{failing: age(av.failingSince), stalled: age(av.stalledSince), failure: av.failure, leaderSays: av.leaderSays, caughtUp: av.caughtUp}
+	if len(av.awaited) > 0 {
+		r.behind = age(av.awaited[0].since)
 	}
 	return r
 }
 
-func (n *Node) results(now time.Time) results {
-	applied, _ := n.parts.State.Applied()
-	return n.availability.resultsAt(applied, now)
+func (av *availability) results(now time.Time) results {
+	applied, _ := av.state.Applied()
+	return av.resultsAt(applied, now)
 }
 
 // inTrouble reports whether results are bad enough to look for a faulty link.
-func (n *Node) inTrouble(now time.Time) bool {
-	r := n.results(now)
-	return r.failure != nil && (n.KnowsLeader() || r.failing > n.cfg.Heartbeat) || r.behind > n.remoteTimeout(2*n.cfg.Heartbeat, 2)
+func (av *availability) inTrouble(now time.Time) bool {
+	r := av.results(now)
+	return r.failure != nil && (av.cluster.KnowsLeader() || r.failing > av.cfg.Heartbeat) || r.behind > av.cluster.remoteTimeout(2*av.cfg.Heartbeat, 2)
 }
 
 // problemKind tells the reasons apart for which a node is degraded.
@@ -177,29 +187,29 @@ type problem struct {
 }
 
 // problem returns why this node is degraded. Its kind is noProblem if the node is not.
-func (n *Node) problem(links linkmap.Map, now time.Time) problem {
-	if n.Paused() || n.Failure() != nil {
+func (av *availability) problem(links linkmap.Map, now time.Time) problem {
+	if av.pauser.Paused() || av.Failure() != nil {
 		return problem{} // these are reported as what they are
 	}
-	r, leader := n.results(now), n.leaderID()
-	if stall := n.commitStall(links, r); stall != "" {
+	r, leader := av.results(now), av.cluster.leaderID()
+	if stall := av.commitStall(links, r); stall != "" {
 		return problem{problemNoCommits, stall, true}
 	}
-	if r.leaderSays != "" && leader != n.id {
+	if r.leaderSays != "" && leader != av.id {
 		return problem{problemNoCommits, r.leaderSays, true}
 	}
-	if r.failure != nil && n.availability.silentFor(n.remoteTimeout(silentLeaderLimit*n.cfg.Heartbeat, 2), now) {
-		return problem{problemNoLeader, n.silentLeader(links, leader, r), r.failing > n.remoteTimeout(n.cfg.Wait, 6)}
+	if r.failure != nil && av.silentFor(av.cluster.remoteTimeout(silentLeaderLimit*av.cfg.Heartbeat, 2), now) {
+		return problem{problemNoLeader, av.silentLeader(links, leader, r), r.failing > av.cluster.remoteTimeout(av.cfg.Wait, 6)}
 	}
-	if faults := largeMessageFaults(links, n.id, leader); len(faults) > 0 {
-		return problem{kind: problemLink, text: "large writes cannot be committed" + n.because(faults)}
+	if faults := largeMessageFaults(links, av.id, leader); len(faults) > 0 {
+		return problem{kind: problemLink, text: "large writes cannot be committed" + av.because(faults)}
 	}
-	if lost := n.availability.lostWrite.Load(); lost != nil && lost.term == n.raft.CurrentTerm() && now.Sub(lost.at) < lostWriteMemory*n.cfg.Heartbeat {
+	if lost := av.lostWrite.Load(); lost != nil && lost.term == av.cluster.CurrentTerm() && now.Sub(lost.at) < lostWriteMemory*av.cfg.Heartbeat {
 		return problem{kind: problemLink, text: fmt.Sprintf("large writes cannot be committed: the connection from %s to %s broke while it carried a write of %d KiB",
-			n.cfg.Self.Name, n.nameOf(lost.leader), lost.bytes>>10)}
+			av.cfg.Self.Name, av.cluster.nameOf(lost.leader), lost.bytes>>10)}
 	}
-	if r.behind > n.remoteTimeout(behindLimit*n.cfg.Heartbeat, 2) {
-		return problem{kind: problemBehind, text: fmt.Sprintf("its replica is at least %v behind the leader%s", r.behind.Truncate(time.Second), n.whyBehind(links, leader))}
+	if r.behind > av.cluster.remoteTimeout(behindLimit*av.cfg.Heartbeat, 2) {
+		return problem{kind: problemBehind, text: fmt.Sprintf("its replica is at least %v behind the leader%s", r.behind.Truncate(time.Second), av.whyBehind(links, leader))}
 	}
 	return problem{}
 }
@@ -214,29 +224,29 @@ func largeMessageFaults(links linkmap.Map, self, leader string) []peerproto.Link
 }
 
 // commitStall returns why this node, as the leader, commits nothing. It is empty while it does.
-func (n *Node) commitStall(links linkmap.Map, r results) string {
-	if r.stalled <= commitStallLimit*n.cfg.Heartbeat {
+func (av *availability) commitStall(links linkmap.Map, r results) string {
+	if r.stalled <= commitStallLimit*av.cfg.Heartbeat {
 		return ""
 	}
 	var causes, waitedFor []string
-	commit, term := n.raft.CommitIndex(), n.raft.CurrentTerm()
+	commit, term := av.cluster.CommitIndex(), av.cluster.CurrentTerm()
 	for _, id := range links.Voters {
-		held := n.parts.Transport.Replication(id)
-		if id == n.id || held.Term == term && held.Index > commit {
+		held := av.transport.Replication(id)
+		if id == av.id || held.Term == term && held.Index > commit {
 			continue
 		}
-		waitedFor = append(waitedFor, n.nameOf(id))
-		if fault, faulty := links.Fault(n.id, id); faulty {
-			causes = append(causes, fault.Describe(n.nameOf).Problem)
-		} else if report, ok := n.reports.get(id); ok && (report.Disk == command.DiskFull || report.Disk.Down()) {
-			causes = append(causes, fmt.Sprintf("the disk of %s is %s", n.nameOf(id), report.Disk))
+		waitedFor = append(waitedFor, av.cluster.nameOf(id))
+		if fault, faulty := links.Fault(av.id, id); faulty {
+			causes = append(causes, fault.Describe(av.cluster.nameOf).Problem)
+		} else if report, ok := av.reports.get(id); ok && (report.Disk == command.DiskFull || report.Disk.Down()) {
+			causes = append(causes, fmt.Sprintf("the disk of %s is %s", av.cluster.nameOf(id), report.Disk))
 		} else if held.Failure != "" {
-			causes = append(causes, fmt.Sprintf("replication from %s to %s fails (%s)", n.cfg.Self.Name, n.nameOf(id), held.Failure))
+			causes = append(causes, fmt.Sprintf("replication from %s to %s fails (%s)", av.cfg.Self.Name, av.cluster.nameOf(id), held.Failure))
 		}
 	}
 	// A large entry on its way to a sound majority may take its time.
 	if len(links.Voters)-len(causes) >= links.Majority() {
-		if r.stalled <= n.cfg.Wait {
+		if r.stalled <= av.cfg.Wait {
 			return ""
 		}
 		if len(links.Voters)-len(waitedFor) >= links.Majority() {
@@ -244,63 +254,63 @@ func (n *Node) commitStall(links linkmap.Map, r results) string {
 		}
 		causes = append(causes, "it is waiting for "+strings.Join(waitedFor, ", "))
 	}
-	return fmt.Sprintf("the leader %s has committed nothing for %v: %s", n.cfg.Self.Name, r.stalled.Truncate(time.Second), strings.Join(causes, "; "))
+	return fmt.Sprintf("the leader %s has committed nothing for %v: %s", av.cfg.Self.Name, r.stalled.Truncate(time.Second), strings.Join(causes, "; "))
 }
 
 // silentLeader says why freshness probes fail.
-func (n *Node) silentLeader(links linkmap.Map, leader string, r results) string {
-	took, faults := r.failing.Truncate(time.Second), links.Faulty(n.id)
+func (av *availability) silentLeader(links linkmap.Map, leader string, r results) string {
+	took, faults := r.failing.Truncate(time.Second), links.Faulty(av.id)
 	if leader == "" {
 		recent := func(p peerproto.LinkProbe) bool { return time.Since(p.Latest) < r.failing }
-		if len(faults) == 0 && slices.ContainsFunc(links.Probes, recent) && !n.isVoter() {
+		if len(faults) == 0 && slices.ContainsFunc(links.Probes, recent) && !av.cluster.isVoter() {
 			return fmt.Sprintf("no known leader for %v: the voters can be reached from here, so they have no leader, or it cannot connect to %s at %s",
-				took, n.cfg.Self.Name, n.cfg.Self.RaftAddr)
+				took, av.cfg.Self.Name, av.cfg.Self.RaftAddr)
 		}
-		return fmt.Sprintf("no known leader for %v%s", took, cmp.Or(n.refused(), n.because(faults), n.outOfSpace()))
+		return fmt.Sprintf("no known leader for %v%s", took, cmp.Or(av.peers.refused(), av.because(faults), av.outOfSpace()))
 	}
 	cause := ": " + r.failure.Error()
 	if r.failure == error(command.ErrNotLeader) { // the leader has only just become known
 		cause = ""
 	}
-	if leader == n.id {
-		return fmt.Sprintf("it leads, but a majority of the voters has not confirmed that for %v%s", took, cmp.Or(n.because(faults), cause))
+	if leader == av.id {
+		return fmt.Sprintf("it leads, but a majority of the voters has not confirmed that for %v%s", took, cmp.Or(av.because(faults), cause))
 	}
 	if errors.Is(r.failure, context.DeadlineExceeded) {
 		cause = ": it does not respond in time"
 	}
 	faults = slices.DeleteFunc(faults, func(p peerproto.LinkProbe) bool { return p.From != leader && p.To != leader })
-	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", n.cfg.Self.Name, n.nameOf(leader), took, cmp.Or(n.because(faults), cause))
+	return fmt.Sprintf("requests from %s to the leader %s have failed for %v%s", av.cfg.Self.Name, av.cluster.nameOf(leader), took, cmp.Or(av.because(faults), cause))
 }
 
 // outOfSpace says that this voter cannot append to its log, as the end of a sentence. It is empty if it can.
-func (n *Node) outOfSpace() string {
-	if d := n.Disk(); n.isVoter() && d.State == command.DiskFull && d.Free < d.Reserve/8 {
-		return fmt.Sprintf(": the disk of %s is too full for its Raft log; free some space there", n.cfg.Self.Name)
+func (av *availability) outOfSpace() string {
+	if d := av.disk.Disk(); av.cluster.isVoter() && d.State == command.DiskFull && d.Free < d.Reserve/8 {
+		return fmt.Sprintf(": the disk of %s is too full for its Raft log; free some space there", av.cfg.Self.Name)
 	}
 	return ""
 }
 
 // whyBehind returns the known cause of a lag, as the end of a sentence.
-func (n *Node) whyBehind(links linkmap.Map, leader string) string {
-	if n.Disk().State == command.DiskFull {
+func (av *availability) whyBehind(links linkmap.Map, leader string) string {
+	if av.disk.Disk().State == command.DiskFull {
 		return ": its disk is full"
 	}
-	if fault, faulty := links.Fault(leader, n.id); faulty {
-		return n.because([]peerproto.LinkProbe{fault})
+	if fault, faulty := links.Fault(leader, av.id); faulty {
+		return av.because([]peerproto.LinkProbe{fault})
 	}
-	if failed := n.parts.Transport.Link(leader).TransferError; failed != "" {
-		return fmt.Sprintf(": %s cannot connect to %s for a state transfer (%s)", n.cfg.Self.Name, n.nameOf(leader), failed)
+	if failed := av.transport.Link(leader).TransferError; failed != "" {
+		return fmt.Sprintf(": %s cannot connect to %s for a state transfer (%s)", av.cfg.Self.Name, av.cluster.nameOf(leader), failed)
 	}
-	if leader == "" || leader == n.id {
+	if leader == "" || leader == av.id {
 		return ""
 	}
-	return fmt.Sprintf(": replication from %s to %s has not caught up", n.nameOf(leader), n.cfg.Self.Name)
+	return fmt.Sprintf(": replication from %s to %s has not caught up", av.cluster.nameOf(leader), av.cfg.Self.Name)
 }
 
 // because names faulty links, as the end of a sentence. It is empty if there are none.
-func (n *Node) because(faults []peerproto.LinkProbe) string {
+func (av *availability) because(faults []peerproto.LinkProbe) string {
 	var text string
-	for i, l := range n.describeLinks(faults) {
+	for i, l := range av.cluster.describeLinks(faults) {
 		if i == 0 {
 			text = ": " + l.Problem
 		} else {
@@ -312,33 +322,33 @@ func (n *Node) because(faults []peerproto.LinkProbe) string {
 
 // updateAvailability records the leader's progress, and logs when the node becomes degraded and
 // when it recovers.
-func (n *Node) updateAvailability(links linkmap.Map, now time.Time) {
-	n.availability.committed(n.isLeader(), n.raft.CommitIndex(), n.raft.LastIndex(), now)
-	p := n.problem(links, now)
-	n.availability.rejecting.Store(p.hopeless)
+func (av *availability) updateAvailability(links linkmap.Map, now time.Time) {
+	av.committed(av.cluster.isLeader(), av.cluster.CommitIndex(), av.cluster.LastIndex(), now)
+	p := av.problem(links, now)
+	av.rejecting.Store(p.hopeless)
 	switch {
-	case p.kind == n.availability.logged, n.whyOutside() != "" && len(links.Voters) == 0: // it has logged that it is no member yet
+	case p.kind == av.logged, av.joiner.whyOutside() != "" && len(links.Voters) == 0: // it has logged that it is no member yet
 		return
 	case p.kind != noProblem:
-		n.log.Warn("this node is degraded", "because", p.text)
-	case !n.Paused() && n.Failure() == nil:
-		n.log.Info("this node is no longer degraded")
+		av.log.Warn("this node is degraded", "because", p.text)
+	case !av.pauser.Paused() && av.Failure() == nil:
+		av.log.Info("this node is no longer degraded")
 	}
-	n.availability.logged = p.kind
+	av.logged = p.kind
 }
 
 // awaitAvailability rejects a write at a node whose writes have been failing for long, unless that
 // ends within a heartbeat. Such writes would otherwise pile up for all of Config.Wait.
-func (n *Node) awaitAvailability(ctx context.Context) error {
-	if !n.availability.rejecting.Load() {
+func (av *availability) awaitAvailability(ctx context.Context) error {
+	if !av.rejecting.Load() {
 		return nil
 	}
-	for until := time.Now().Add(n.cfg.Heartbeat); n.availability.rejecting.Load(); {
+	for until := time.Now().Add(av.cfg.Heartbeat); av.rejecting.Load(); {
 		if err := pause(ctx); err != nil {
 			return err
 		}
 		if now := time.Now(); now.After(until) {
-			if p := n.problem(n.links(), now); p.hopeless {
+			if p := av.problem(av.cluster.links(), now); p.hopeless {
 				return command.ErrNoLeader.With("%s", p.text)
 			}
 			break
@@ -348,12 +358,12 @@ func (n *Node) awaitAvailability(ctx context.Context) error {
 }
 
 // stallReason returns why this leader commits nothing while it rejects writes, and otherwise "".
-func (n *Node) stallReason() string {
-	if !n.availability.rejecting.Load() {
+func (av *availability) stallReason() string {
+	if !av.rejecting.Load() {
 		return ""
 	}
-	return n.commitStall(n.links(), n.results(time.Now()))
+	return av.commitStall(av.cluster.links(), av.results(time.Now()))
 }
 
 // currentProblem returns why this node is degraded right now.
-func (n *Node) currentProblem() problem { return n.problem(n.links(), time.Now()) }
+func (av *availability) currentProblem() problem { return av.problem(av.cluster.links(), time.Now()) }

@@ -48,15 +48,13 @@ func (l *lagLog) history() command.LagHistory {
 	return h
 }
 
-// RecordLag samples the ages of copies until ctx ends. own gives that of this node's, in
-// milliseconds. Each voter notes all members, so that the record outlasts a leader; a learner only
-// itself, which costs the WAN nothing.
-func (n *Node) RecordLag(ctx context.Context, own func() int64) {
+// RecordLag implements [Node.RecordLag].
+func (re *reporter) RecordLag(ctx context.Context, own func() int64) {
 	retry.Every(ctx, lagEvery, func() {
-		sample := lagSample{at: time.Now(), staleness: map[string]int64{n.cfg.Self.Name: own()}}
+		sample := lagSample{at: time.Now(), staleness: map[string]int64{re.cfg.Self.Name: own()}}
 		var sites []command.Site
-		if n.isVoter() {
-			sites, _, _ = n.Sites(ctx) // without them the record has a gap
+		if re.cluster.isVoter() {
+			sites, _, _ = re.Sites(ctx) // without them the record has a gap
 		}
 		for _, site := range sites {
 			for _, s := range site.Servers {
@@ -65,15 +63,15 @@ func (n *Node) RecordLag(ctx context.Context, own func() int64) {
 				}
 			}
 		}
-		n.lagLog.add(sample)
+		re.lagLog.add(sample)
 	})
 }
 
-// LagHistory is the leader's record of the last hour, or this node's own when no leader answers.
-func (n *Node) LagHistory(ctx context.Context) command.LagHistory {
+// LagHistory implements [Node.LagHistory].
+func (re *reporter) LagHistory(ctx context.Context) command.LagHistory {
 	var h command.LagHistory
-	if n.askLeaderBriefly(ctx, methodLag, &h) {
+	if re.router.askLeaderBriefly(ctx, methodLag, &h) {
 		return h
 	}
-	return n.lagLog.history()
+	return re.lagLog.history()
 }

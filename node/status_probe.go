@@ -3,36 +3,59 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/holdfast-db/holdfast/command"
 )
 
-// Probe is ReadIndex with lease, which also tells the leader how this node does,
-// and learns whether its contents are the leader's.
-func (n *Node) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
-	began, leaderSays := time.Now(), ""
-	defer func() { n.availability.probed(began, p.Index, leaderSays, err) }()
-	if n.leaderID() == n.id {
-		return n.localIndex(ctx, true)
+// prober sends freshness probes to the leader, and answers them on the leader.
+type prober struct {
+	*env
+	state    StateReader
+	cluster  *clusterView
+	disk     interface{ Disk() command.Disk }
+	verifier interface {
+		judge(id string, r Report, applied uint64) verdict
+		judged(r Report, v verdict)
 	}
-	report := n.report(staleness, known)
-	p, rest, err := n.remoteIndex(ctx, methodProbe, mustEncode(report))
+	reads interface {
+		answerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
+		localIndex(ctx context.Context, lease bool) (ReadIndex, error)
+		remoteIndex(parent context.Context, method uint8, req []byte) (p ReadIndex, rest []byte, err error)
+	}
+	availability interface {
+		currentProblem() problem
+		probed(began time.Time, index uint64, leaderSays string, err error)
+		stallReason() string
+	}
+}
+
+// Probe implements [Node.Probe].
+func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool) (p ReadIndex, err error) {
+	began, leaderSays := time.Now(), ""
+	defer func() { pb.availability.probed(began, p.Index, leaderSays, err) }()
+	if pb.cluster.leaderID() == pb.id {
+		return pb.reads.localIndex(ctx, true)
+	}
+	report := pb.report(staleness, known)
+	p, rest, err := pb.reads.remoteIndex(ctx, methodProbe, mustEncode(report))
 	if err == nil && len(rest) > 0 {
-		n.judged(report, verdict(rest[0]))
+		pb.verifier.judged(report, verdict(rest[0]))
 		leaderSays = string(rest[1:])
 	}
 	return p, err
 }
 
-func (n *Node) report(staleness time.Duration, known bool) Report {
-	disk := n.Disk()
-	r := Report{LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: n.cfg.LeaderPriority, HistoryFrom: n.parts.State.HistoryFrom()}
+func (pb *prober) report(staleness time.Duration, known bool) Report {
+	disk := pb.disk.Disk()
+	r := Report{LastIndex: pb.cluster.LastIndex(), LastTerm: pb.cluster.lastTerm(), StalenessMS: -1, Disk: disk.State, FreeMiB: knownFree(disk) >> 20, DiskLatencyMS: disk.Latency.Milliseconds(), Priority: pb.cfg.LeaderPriority, HistoryFrom: pb.state.HistoryFrom()}
 	// The leader knows its own problems, and a report that arrives shows that it can be reached.
-	if p := n.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
+	if p := pb.availability.currentProblem(); p.kind == problemLink || p.kind == problemBehind {
 		r.Degraded = p.text
 	}
 	if known {
 		r.StalenessMS = staleness.Milliseconds()
 	}
-	if view, err := n.parts.State.View(); err == nil {
+	if view, err := pb.state.View(); err == nil {
 		r.Revision, r.Applied, r.Lineage = view.Revision(), view.Applied(), view.Lineage()
 		view.Close()
 	}
@@ -40,9 +63,9 @@ func (n *Node) report(staleness time.Duration, known bool) Report {
 }
 
 // answerProbe serves a member's freshness probe on the leader.
-func (n *Node) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
-	applied, _ := n.parts.State.Applied()
-	verdict := n.judge(from, r, applied)
-	point, err := n.answerIndex(ctx, from, true)
-	return append(append(point, byte(verdict)), n.stallReason()...), err
+func (pb *prober) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
+	applied, _ := pb.state.Applied()
+	verdict := pb.verifier.judge(from, r, applied)
+	point, err := pb.reads.answerIndex(ctx, from, true)
+	return append(append(point, byte(verdict)), pb.availability.stallReason()...), err
 }

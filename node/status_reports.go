@@ -33,6 +33,8 @@ type Report struct {
 
 // reports holds the latest report of each member, on the leader.
 type reports struct {
+	*env
+
 	mu   sync.Mutex
 	byID map[string]reported // guarded by mu
 }
@@ -57,13 +59,13 @@ type reported struct {
 
 // record keeps a report, and what comparing it has shown. A comparison that could
 // not be made leaves what was known standing.
-func (r *reports) record(id string, rep Report, v verdict, at time.Duration, leader uint64) reported {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.byID == nil {
-		r.byID = map[string]reported{}
+func (rs *reports) record(id string, rep Report, v verdict, at time.Duration, leader uint64) reported {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.byID == nil {
+		rs.byID = map[string]reported{}
 	}
-	old, known := r.byID[id]
+	old, known := rs.byID[id]
 	now := reported{Report: rep, at: at, leader: leader, equal: old.equal, differs: old.differs, trails: rep.LastIndex < old.leader}
 	switch v {
 	case equal:
@@ -76,31 +78,31 @@ func (r *reports) record(id string, rep Report, v verdict, at time.Duration, lea
 	if dt := (at - old.at).Seconds(); known && dt > 0 && rep.Applied >= old.Applied {
 		now.perSecond = float64(rep.Applied-old.Applied) / dt
 	}
-	r.byID[id] = now
+	rs.byID[id] = now
 	return now
 }
 
-func (r *reports) get(id string) (reported, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	v, ok := r.byID[id]
+func (rs *reports) get(id string) (reported, bool) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	v, ok := rs.byID[id]
 	return v, ok
 }
 
-func (r *reports) clear() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.byID = nil
+func (rs *reports) clear() {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.byID = nil
 }
 
 // all returns a copy of the latest reports, by member ID.
-func (r *reports) all() map[string]reported {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return maps.Clone(r.byID)
+func (rs *reports) all() map[string]reported {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return maps.Clone(rs.byID)
 }
 
-func (r *reports) prune(gone func(id string) bool) { pruneMap(&r.mu, &r.byID, gone) }
+func (rs *reports) prune(gone func(id string) bool) { pruneMap(&rs.mu, &rs.byID, gone) }
 
 // reportGrace is how long after its last report a member is not called silent:
 // members report twice a second.
@@ -110,9 +112,9 @@ const reportGrace = 700 * time.Millisecond
 const reportLife = 5 * time.Second
 
 // recentReport returns a member's report unless it is older than reportLife.
-func (n *Node) recentReport(id string) (reported, bool) {
-	r, ok := n.reports.get(id)
-	return r, ok && n.cfg.Clock.Steady()-r.at < reportLife
+func (rs *reports) recentReport(id string) (reported, bool) {
+	r, ok := rs.get(id)
+	return r, ok && rs.cfg.Clock.Steady()-r.at < reportLife
 }
 
 // levelEntries is how many entries a member may lack and still be called level.
@@ -120,9 +122,9 @@ const levelEntries = 128
 
 // level reports whether a member said, recently, that it holds nearly all of the log,
 // on a disk that takes more.
-func (n *Node) level(id string) bool {
-	r, ok := n.reports.get(id)
-	return ok && n.cfg.Clock.Steady()-r.at < 2*time.Second && r.lacks() <= levelEntries && !r.Disk.Down()
+func (rs *reports) level(id string) bool {
+	r, ok := rs.get(id)
+	return ok && rs.cfg.Clock.Steady()-r.at < 2*time.Second && r.lacks() <= levelEntries && !r.Disk.Down()
 }
 
 // lacks is how many entries the member lacked of the leader's log when it reported.

@@ -23,7 +23,17 @@ const (
 	journalLate = 10 * time.Second
 )
 
+// journalAcks runs on the leader, and tracks how much each journal has stored.
 type journalAcks struct {
+	*env
+	state   StateReader
+	cluster *clusterView
+	router  *router
+	guard   interface{ View() (command.View, error) }
+	writes  interface {
+		Propose(ctx context.Context, c command.Command) (command.Result, error)
+	}
+
 	acked, wanted wake.Signal
 
 	mu   sync.Mutex
@@ -50,49 +60,47 @@ type journalWait struct {
 }
 
 // withAck calls fn with what the leader knows of a journal, locked.
-func (n *Node) withAck(name string, fn func(*journalAck)) error {
-	term := n.tenure()
-	j := &n.journals
+func (jr *journalAcks) withAck(name string, fn func(*journalAck)) error {
+	term := jr.cluster.tenure()
 	if term == nil {
 		return command.ErrNotLeader
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.term != term {
-		j.term, j.of = term, map[string]*journalAck{}
+	jr.mu.Lock()
+	defer jr.mu.Unlock()
+	if jr.term != term {
+		jr.term, jr.of = term, map[string]*journalAck{}
 	}
-	if j.of[name] == nil {
-		j.of[name] = &journalAck{heard: term.since}
+	if jr.of[name] == nil {
+		jr.of[name] = &journalAck{heard: term.since}
 	}
-	fn(j.of[name])
+	fn(jr.of[name])
 	return nil
 }
 
-// AckJournal tells the leader how far a journal is. It returns the highest revision that a writer waits for: as soon as
-// the journal lacks that, else after a second.
-func (n *Node) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return askLeader(ctx, n.atLeader, methodAckJournal, namedAck{name, ack}, n.takeAck)
+// AckJournal implements [Node.AckJournal].
+func (jr *journalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
+	return askLeader(ctx, jr.router.atLeader, methodAckJournal, namedAck{name, ack}, jr.takeAck)
 }
 
-func (n *Node) takeAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
-	if err := n.registerJournal(ctx, a.Name); err != nil {
+func (jr *journalAcks) takeAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
+	if err := jr.registerJournal(ctx, a.Name); err != nil {
 		return 0, err
 	}
 	poll, cancel := context.WithTimeout(ctx, journalPoll)
 	defer cancel()
-	if !n.ofThisPast(poll, a.Ack.Durable) {
+	if !jr.ofThisPast(poll, a.Ack.Durable) {
 		a.Ack.Since, a.Ack.Durable = 0, command.Moment{}
 	}
-	if err := n.withAck(a.Name, func(j *journalAck) { j.JournalAck, j.heard = a.Ack, n.cfg.Clock.Steady() }); err != nil {
+	if err := jr.withAck(a.Name, func(j *journalAck) { j.JournalAck, j.heard = a.Ack, jr.cfg.Clock.Steady() }); err != nil {
 		return 0, err
 	}
-	n.journals.acked.Notify()
-	if n.cfg.JournalAcked != nil {
-		n.cfg.JournalAcked(ctx, a.Name, &a.Ack)
+	jr.acked.Notify()
+	if jr.cfg.JournalAcked != nil {
+		jr.cfg.JournalAcked(ctx, a.Name, &a.Ack)
 	}
 	for {
-		more := n.journals.wanted.Wait()
-		err := n.withAck(a.Name, func(j *journalAck) { wanted = j.wanted })
+		more := jr.wanted.Wait()
+		err := jr.withAck(a.Name, func(j *journalAck) { wanted = j.wanted })
 		if err != nil || wanted > a.Ack.Durable.Revision {
 			return wanted, err
 		}
@@ -105,43 +113,43 @@ func (n *Node) takeAck(ctx context.Context, a namedAck) (wanted uint64, err erro
 }
 
 // ofThisPast reports whether this node's history has a moment. The same revision of another past proves nothing to a writer.
-func (n *Node) ofThisPast(ctx context.Context, m command.Moment) bool {
-	if m.Revision == 0 || n.parts.State.WaitRevision(ctx, m.Revision) != nil {
+func (jr *journalAcks) ofThisPast(ctx context.Context, m command.Moment) bool {
+	if m.Revision == 0 || jr.state.WaitRevision(ctx, m.Revision) != nil {
 		return false
 	}
-	own, err := n.parts.State.Moment(m.Revision)
+	own, err := jr.state.Moment(m.Revision)
 	return err == nil && own.Lineage == m.Lineage
 }
 
 // registerJournal has the cluster remember a name, so that later leaders miss the journal. The backup's settings do so for it.
-func (n *Node) registerJournal(ctx context.Context, name string) error {
+func (jr *journalAcks) registerJournal(ctx context.Context, name string) error {
 	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
 		return err
 	}
-	if err := n.knowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
+	if err := jr.knowsJournals([]string{name}); !errors.Is(err, command.ErrUnknownJournal) {
 		return err
 	}
-	n.journals.forgetRemoved(n.knowsJournals)
-	_, err := n.Propose(ctx, &command.SettingPut{Name: command.SettingsOfJournals + name, Value: []byte("{}")})
+	jr.forgetRemoved(jr.knowsJournals)
+	_, err := jr.writes.Propose(ctx, &command.SettingPut{Name: command.SettingsOfJournals + name, Value: []byte("{}")})
 	return err
 }
 
 // forgetRemoved drops the acknowledgements of the journals that known reports as unknown.
-func (j *journalAcks) forgetRemoved(known func(names []string) error) {
-	j.mu.Lock()
-	names := slices.Collect(maps.Keys(j.of))
-	j.mu.Unlock()
+func (jr *journalAcks) forgetRemoved(known func(names []string) error) {
+	jr.mu.Lock()
+	names := slices.Collect(maps.Keys(jr.of))
+	jr.mu.Unlock()
 	for _, name := range names {
 		if errors.Is(known([]string{name}), command.ErrUnknownJournal) {
-			j.mu.Lock()
-			delete(j.of, name)
-			j.mu.Unlock()
+			jr.mu.Lock()
+			delete(jr.of, name)
+			jr.mu.Unlock()
 		}
 	}
 }
 
-func (n *Node) knowsJournals(names []string) error {
-	v, err := n.View()
+func (jr *journalAcks) knowsJournals(names []string) error {
+	v, err := jr.guard.View()
 	if err != nil {
 		return err
 	}
@@ -149,14 +157,13 @@ func (n *Node) knowsJournals(names []string) error {
 	return command.KnowsJournals(v, names)
 }
 
-// AwaitJournals returns those of the named journals that have a revision on disk, once they are as many as needed or the
-// time is over.
-func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
+// AwaitJournals implements [Node.AwaitJournals].
+func (jr *journalAcks) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
 	end := time.Now().Add(wait)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // the last answer is on its way then
 	defer cancel()
 	for len(have) < need && time.Now().Before(end) && ctx.Err() == nil {
-		got, err := askLeader(ctx, n.atLeader, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, n.awaitAcks)
+		got, err := askLeader(ctx, jr.router.atLeader, methodAwaitJournals, journalWait{names, need, revision, time.Until(end)}, jr.awaitAcks)
 		if err != nil && pause(ctx) != nil {
 			break
 		}
@@ -167,19 +174,19 @@ func (n *Node) AwaitJournals(ctx context.Context, names []string, need int, revi
 	return have
 }
 
-func (n *Node) awaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
+func (jr *journalAcks) awaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(w.Wait, journalPoll))
 	defer cancel()
 	for {
-		acked := n.journals.acked.Wait()
+		acked := jr.acked.Wait()
 		have = have[:0]
 		for _, name := range w.Names {
-			if err := n.withAck(name, func(j *journalAck) {
+			if err := jr.withAck(name, func(j *journalAck) {
 				if j.Since <= w.Revision && w.Revision <= j.Durable.Revision {
 					have = append(have, name)
 				} else if j.wanted < w.Revision {
 					j.wanted = w.Revision
-					n.journals.wanted.Notify()
+					jr.wanted.Notify()
 				}
 			}); err != nil {
 				return nil, err
@@ -198,24 +205,24 @@ func (n *Node) awaitAcks(ctx context.Context, w journalWait) (have []string, err
 
 // flushJournals gives the journals that follow some seconds to take what a restore is about to wipe from history: all up to
 // now, and at least a revision.
-func (n *Node) flushJournals(ctx context.Context, revision uint64) {
-	all, _ := n.Journals(ctx) // a restore may be the remedy for what is wrong with them
+func (jr *journalAcks) flushJournals(ctx context.Context, revision uint64) {
+	all, _ := jr.Journals(ctx) // a restore may be the remedy for what is wrong with them
 	var names []string
 	for _, j := range all {
 		if j.SilentSeconds < journalLate.Seconds() {
 			names = append(names, j.Name)
 		}
 	}
-	n.AwaitJournals(ctx, names, len(names), max(revision, n.parts.State.Revision()), journalLate/2)
+	jr.AwaitJournals(ctx, names, len(names), max(revision, jr.state.Revision()), journalLate/2)
 }
 
-// Journals lists the journals as the leader sees them.
-func (n *Node) Journals(ctx context.Context) ([]command.Journal, error) {
-	return askLeader(ctx, n.atLeader, methodJournals, struct{}{}, n.listJournals)
+// Journals implements [Node.Journals].
+func (jr *journalAcks) Journals(ctx context.Context) ([]command.Journal, error) {
+	return askLeader(ctx, jr.router.atLeader, methodJournals, struct{}{}, jr.listJournals)
 }
 
-func (n *Node) listJournals(context.Context, struct{}) ([]command.Journal, error) {
-	v, err := n.View()
+func (jr *journalAcks) listJournals(context.Context, struct{}) ([]command.Journal, error) {
+	v, err := jr.guard.View()
 	if err != nil {
 		return nil, err
 	}
@@ -232,26 +239,26 @@ func (n *Node) listJournals(context.Context, struct{}) ([]command.Journal, error
 	})
 	v.Close()
 	for i := 0; i < len(all) && err == nil; i++ {
-		err = n.judgeJournal(&all[i])
+		err = jr.judgeJournal(&all[i])
 	}
 	return all, err
 }
 
 // judgeJournal fills in all but the name.
-func (n *Node) judgeJournal(j *command.Journal) error {
+func (jr *journalAcks) judgeJournal(j *command.Journal) error {
 	var silent time.Duration
-	if err := n.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, n.cfg.Clock.Steady()-a.heard }); err != nil {
+	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.cfg.Clock.Steady()-a.heard }); err != nil {
 		return err
 	}
 	j.SilentSeconds, j.Lag, j.LagSeconds = silent.Seconds(), -1, -1
 	if has := j.Durable.Revision; has > 0 {
-		j.Lag, j.LagSeconds = int64(n.parts.State.Revision()-has), 0
+		j.Lag, j.LagSeconds = int64(jr.state.Revision()-has), 0
 		if j.Lag > 0 {
-			first, err := n.parts.State.Moment(has + 1)
+			first, err := jr.state.Moment(has + 1)
 			if err != nil { // no longer kept
 				first = j.Durable
 			}
-			now, _ := n.stamp()
+			now, _ := jr.cluster.stamp()
 			j.LagSeconds = time.Duration(now - first.Stamp).Seconds()
 		}
 	}
@@ -270,8 +277,8 @@ func (n *Node) judgeJournal(j *command.Journal) error {
 
 // lateJournals waits for the running journals to have a revision on disk, and returns all that do not.
 // copied is true if at least one has it.
-func (n *Node) lateJournals(revision uint64) (late []string, copied bool) {
-	all, _ := n.listJournals(n.ctx, struct{}{}) // on an error the compaction is not committed either
+func (jr *journalAcks) lateJournals(revision uint64) (late []string, copied bool) {
+	all, _ := jr.listJournals(jr.ctx, struct{}{}) // on an error the compaction is not committed either
 	var running []string
 	for _, j := range all {
 		late = append(late, j.Name)
@@ -279,6 +286,6 @@ func (n *Node) lateJournals(revision uint64) (late []string, copied bool) {
 			running = append(running, j.Name)
 		}
 	}
-	have := n.AwaitJournals(n.ctx, running, len(running), revision, reclaimJournalWait)
+	have := jr.AwaitJournals(jr.ctx, running, len(running), revision, reclaimJournalWait)
 	return slices.DeleteFunc(late, func(name string) bool { return slices.Contains(have, name) }), len(have) > 0
 }

@@ -26,7 +26,14 @@ const (
 	dutyMemory = 10 * time.Minute
 )
 
+// duties grants task leases on the leader, and claims them for this node.
 type duties struct {
+	*env
+	state      StateReader
+	cluster    *clusterView
+	authorizer interface{ currentSiteRules() (*siteRules, error) }
+	router     *router
+
 	mu     sync.Mutex
 	held   map[string]time.Duration // guarded by mu: when this node last renewed each duty that it holds
 	term   *clusterTime             // guarded by mu: the leadership that leases are of
@@ -47,86 +54,83 @@ type dutyClaim struct {
 	Report []byte `json:"report"`
 }
 
-// Claim asks for a duty, or keeps it, and leaves a report with the leader unless that is empty. Every node that could do the
-// work calls it about once a second. Learners are preferred. A lease is no fence: a holder that was cut off or paused may
-// still be at work when the next one begins. A learner that is too far from the leader gets no duty.
-func (n *Node) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
-	if n.RoundTrip() > dutyRoundTrip {
-		n.duties.noteHeld(duty, false, n.cfg.Clock.Steady())
+// Claim implements [Node.Claim].
+func (tk *duties) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
+	if tk.cluster.RoundTrip() > dutyRoundTrip {
+		tk.noteHeld(duty, false, tk.cfg.Clock.Steady())
 		return false, nil
 	}
-	held, err = askLeader(ctx, n.atLeader, methodClaimDuty, dutyClaim{duty, n.duties.holds(duty), report}, func(_ context.Context, c dutyClaim) (bool, error) {
-		return n.lendDuty(n.id, c)
+	held, err = askLeader(ctx, tk.router.atLeader, methodClaimDuty, dutyClaim{duty, tk.holds(duty), report}, func(_ context.Context, c dutyClaim) (bool, error) {
+		return tk.lendDuty(tk.id, c)
 	})
 	if err == nil {
-		n.duties.noteHeld(duty, held, n.cfg.Clock.Steady())
+		tk.noteHeld(duty, held, tk.cfg.Clock.Steady())
 	}
 	return held, err
 }
 
-func (d *duties) holds(duty string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	_, held := d.held[duty]
+func (tk *duties) holds(duty string) bool {
+	tk.mu.Lock()
+	defer tk.mu.Unlock()
+	_, held := tk.held[duty]
 	return held
 }
 
 // noteHeld records the result of a claim, and forgets the duties that this node no longer claims.
-func (d *duties) noteHeld(duty string, held bool, now time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.held, func(name string, renewed time.Duration) bool { return name == duty || now-renewed > dutyMemory })
+func (tk *duties) noteHeld(duty string, held bool, now time.Duration) {
+	tk.mu.Lock()
+	defer tk.mu.Unlock()
+	maps.DeleteFunc(tk.held, func(name string, renewed time.Duration) bool { return name == duty || now-renewed > dutyMemory })
 	if !held {
 		return
 	}
-	if d.held == nil {
-		d.held = map[string]time.Duration{}
+	if tk.held == nil {
+		tk.held = map[string]time.Duration{}
 	}
-	d.held[duty] = now
+	tk.held[duty] = now
 }
 
-// Duties lists the duties that have had a holder under this leader, by name.
-func (n *Node) Duties(ctx context.Context) ([]command.Duty, error) {
-	return askLeader(ctx, n.atLeader, methodDuties, struct{}{}, n.listDuties)
+// Duties implements [Node.Duties].
+func (tk *duties) Duties(ctx context.Context) ([]command.Duty, error) {
+	return askLeader(ctx, tk.router.atLeader, methodDuties, struct{}{}, tk.listDuties)
 }
 
 // withLeases calls fn with the leases locked, on the leader.
-func (n *Node) withLeases(fn func(now time.Duration)) error {
-	term, now := n.tenure(), n.cfg.Clock.Steady()
-	d := &n.duties
+func (tk *duties) withLeases(fn func(now time.Duration)) error {
+	term, now := tk.cluster.tenure(), tk.cfg.Clock.Steady()
 	if term == nil {
 		return command.ErrNotLeader
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.term != term {
-		d.term, d.leases = term, map[string]*lease{}
+	tk.mu.Lock()
+	defer tk.mu.Unlock()
+	if tk.term != term {
+		tk.term, tk.leases = term, map[string]*lease{}
 	}
-	maps.DeleteFunc(d.leases, func(_ string, l *lease) bool { return now-l.ends > dutyMemory })
+	maps.DeleteFunc(tk.leases, func(_ string, l *lease) bool { return now-l.ends > dutyMemory })
 	fn(now)
 	return nil
 }
 
-func (n *Node) lendDuty(id string, c dutyClaim) (lent bool, err error) {
-	members := n.parts.State.Members()
+func (tk *duties) lendDuty(id string, c dutyClaim) (lent bool, err error) {
+	members := tk.state.Members()
 	i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id })
 	if i < 0 {
 		return false, nil
 	}
-	if rules, err := n.currentSiteRules(); err != nil || strings.HasPrefix(c.Duty, "job/") && rules.restriction(members[i].Site) != nil {
+	if rules, err := tk.authorizer.currentSiteRules(); err != nil || strings.HasPrefix(c.Duty, "job/") && rules.restriction(members[i].Site) != nil {
 		return false, err
 	}
 	learns := func(m command.Member) bool { return m.Role != command.RoleVoter }
-	err = n.withLeases(func(now time.Duration) {
-		l := n.duties.leases[c.Duty]
+	err = tk.withLeases(func(now time.Duration) {
+		l := tk.leases[c.Duty]
 		if l == nil {
 			l = &lease{ends: now, had: map[string]bool{}}
-			n.duties.leases[c.Duty] = l
+			tk.leases[c.Duty] = l
 		}
 		switch {
 		case l.holder.ID == id, l.holder.ID == "" && c.Holds, len(members) == 1:
 			lent = true
-		case now-n.duties.term.since < dutyGrace:
+		case now-tk.term.since < dutyGrace:
 		case now < l.ends: // a learner relieves a voter, but not again once it has let the duty go
 			lent = learns(members[i]) && !learns(l.holder) && !l.had[id]
 		default:
@@ -144,19 +148,19 @@ func (n *Node) lendDuty(id string, c dutyClaim) (lent bool, err error) {
 }
 
 // hasHeldDuty reports whether this leader has lent a member a duty whose name begins with prefix.
-func (n *Node) hasHeldDuty(member, prefix string) (held bool) {
-	_ = n.withLeases(func(_ time.Duration) { // a node that does not lead has lent none
-		for name, l := range n.duties.leases {
+func (tk *duties) hasHeldDuty(member, prefix string) (held bool) {
+	_ = tk.withLeases(func(_ time.Duration) { // a node that does not lead has lent none
+		for name, l := range tk.leases {
 			held = held || strings.HasPrefix(name, prefix) && l.had[member]
 		}
 	})
 	return held
 }
 
-func (n *Node) listDuties(context.Context, struct{}) (all []command.Duty, err error) {
-	err = n.withLeases(func(now time.Duration) {
-		for _, name := range slices.Sorted(maps.Keys(n.duties.leases)) {
-			if l := n.duties.leases[name]; l.holder.ID != "" {
+func (tk *duties) listDuties(context.Context, struct{}) (all []command.Duty, err error) {
+	err = tk.withLeases(func(now time.Duration) {
+		for _, name := range slices.Sorted(maps.Keys(tk.leases)) {
+			if l := tk.leases[name]; l.holder.ID != "" {
 				all = append(all, command.Duty{Name: name, Node: l.holder.Name, Site: l.holder.Site, Held: now < l.ends, Silent: now - l.renewed, Report: l.report})
 			}
 		}
@@ -164,14 +168,14 @@ func (n *Node) listDuties(context.Context, struct{}) (all []command.Duty, err er
 	return all, err
 }
 
-// AskJobs puts a question to Config.Jobs of a member, which may be this one.
-func (n *Node) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
-	return n.callOn(ctx, member, methodJobs, question, n.answerJobs)
+// AskJobs implements [Node.AskJobs].
+func (tk *duties) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
+	return tk.router.callOn(ctx, member, methodJobs, question, tk.answerJobs)
 }
 
-func (n *Node) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
-	if n.cfg.Jobs == nil {
+func (tk *duties) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
+	if tk.cfg.Jobs == nil {
 		return nil, errors.New("this node runs no jobs")
 	}
-	return n.cfg.Jobs(ctx, question)
+	return tk.cfg.Jobs(ctx, question)
 }

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-db/holdfast/command"
@@ -17,35 +19,72 @@ import (
 // unable to get further before the asker has its copy.
 const copyPatience = time.Second
 
-// Copy streams to a peer what its request asks for.
-func (n *Node) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
-	if err := n.contentsError(); err != nil {
+// stateTransfer sends the state to other members and receives it from them.
+type stateTransfer struct {
+	*env
+	state interface {
+		StateReader
+		TransferState
+	}
+	logs      Logs
+	identity  Identity
+	transport interface {
+		Caller
+		CopyFetcher
+	}
+	traffic   *traffic
+	cluster   *clusterView
+	shortcuts interface{ fail() }
+	handover  interface {
+		yieldLeadership(ctx context.Context) error
+	}
+	localLog interface {
+		applyLog(to uint64) error
+		dropStaleLog() error
+	}
+	logKeeper interface {
+		blockTrimming() (release func())
+		extendLog() (release func())
+		holdLog() (release func())
+	}
+	guard interface {
+		contentsError() error
+		lockState() (unlock func())
+		shareState() (unlock func())
+		stateReplaced() (index uint64)
+	}
+	pauser interface {
+		Paused() bool
+		syncing() (context.Context, error)
+	}
+
+	fetches   flight[struct{}]
+	fetchFrom atomic.Value // string: whom the next fetch asks
+	catchUp   atomic.Pointer[command.CatchUp]
+	copying   sync.Mutex // held while a copy is taken in, until it is in place or staged for Raft
+}
+
+// Copy implements [Node.Copy].
+func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
+	if err := tr.guard.contentsError(); err != nil {
 		return err
 	}
 	short, cancel := context.WithTimeout(ctx, copyPatience)
-	err := n.parts.State.WaitApplied(short, from.Applied)
+	err := tr.state.WaitApplied(short, from.Applied)
 	cancel()
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
-	n.traffic.of(from.ID, func(m *memberTraffic) { m.request = "copy" })
-	return n.parts.State.WriteCopy(ctx, req, copyTeller{w, &n.traffic, from.ID})
+	tr.traffic.of(from.ID, func(m *memberTraffic) { m.request = "copy" })
+	return tr.state.WriteCopy(ctx, req, copyTeller{w, tr.traffic, from.ID})
 }
 
-// OfferCopy makes the member to take from this node what it lacks and returns
-// when it is complete and verified there. The transport runs it before a
-// snapshot goes out: what Raft then sends is only a descriptor, so that its
-// main loop on the receiver is held for the moment of the swap and no longer.
-// Several members may be offered copies at once.
-//
-// Until it returns more of the log is kept than otherwise: what follows the copy is to be
-// there still. A copy that takes hours must not fill the disk, though: a member that lacks
-// more than that by then is offered another one, which is a small delta.
-func (n *Node) OfferCopy(ctx context.Context, to string) error {
-	defer n.extendLog()()
-	_, err := n.parts.Transport.Call(ctx, to, methodFetch, nil)
+// OfferCopy implements [Node.OfferCopy].
+func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
+	defer tr.logKeeper.extendLog()()
+	_, err := tr.transport.Call(ctx, to, methodFetch, nil)
 	if err != nil && ctx.Err() == nil {
-		n.shortcuts.fail()
+		tr.shortcuts.fail()
 	}
 	return err
 }
@@ -54,20 +93,20 @@ func (n *Node) OfferCopy(ctx context.Context, to string) error {
 // one is under way share the next, since a repeated offer follows a broken one.
 //
 // What it takes is in place, or staged for the restore that Raft orders next.
-func (n *Node) fetchCopy(ctx context.Context, from string) error {
-	n.fetchFrom.Store(from)
-	_, err := n.fetches.do(ctx, func() (struct{}, error) {
-		n.copying.Lock()
-		defer n.copying.Unlock()
-		ctx, err := n.syncing()
+func (tr *stateTransfer) fetchCopy(ctx context.Context, from string) error {
+	tr.fetchFrom.Store(from)
+	_, err := tr.fetches.do(ctx, func() (struct{}, error) {
+		tr.copying.Lock()
+		defer tr.copying.Unlock()
+		ctx, err := tr.pauser.syncing()
 		if err != nil {
 			return struct{}{}, err
 		}
-		n.adoptCopy()
-		_, err = n.takeCopy(ctx, false, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-			return n.parts.Transport.FetchCopy(ctx, n.fetchFrom.Load().(string), req)
+		tr.adoptCopy()
+		_, err = tr.takeCopy(ctx, false, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+			return tr.transport.FetchCopy(ctx, tr.fetchFrom.Load().(string), req)
 		})
-		if err != nil && n.Paused() {
+		if err != nil && tr.pauser.Paused() {
 			err = command.ErrPaused // it goes on where it was once the copy is resumed
 		}
 		return struct{}{}, err
@@ -79,15 +118,14 @@ func (n *Node) fetchCopy(ctx context.Context, from string) error {
 // who ordered it leads no more, or lost the line before it was complete. What is asked for
 // then is only what came since. Otherwise a copy that takes longer than the line or the
 // leader lasts would be taken again and again. Needs copying.
-func (n *Node) adoptCopy() {
-	defer n.shareState()()
-	switch err := n.parts.State.SwapCopy(false); {
+func (tr *stateTransfer) adoptCopy() {
+	defer tr.guard.shareState()()
+	switch err := tr.state.SwapCopy(false); {
 	case err == nil:
-		index, _ := n.parts.State.Applied()
-		n.stateJumped(index)
-		n.log.Info("a copy is in place whose sender did not wait for it", "index", index)
+		index := tr.guard.stateReplaced()
+		tr.log.Info("a copy is in place whose sender did not wait for it", "index", index)
 	case !errors.Is(err, command.ErrNotReady): // there is none, or it holds less than the state
-		n.log.Warn("a copy that was taken cannot be put in place", "error", err)
+		tr.log.Warn("a copy that was taken cannot be put in place", "error", err)
 	}
 }
 
@@ -113,25 +151,25 @@ type opener func(ctx context.Context, req []byte) (io.ReadCloser, error)
 //
 // On return a delta or a range is in place, and a full copy is staged. Needs
 // copying.
-func (n *Node) takeCopy(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
-	began := n.cfg.Clock.Steady()
+func (tr *stateTransfer) takeCopy(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
+	began := tr.cfg.Clock.Steady()
 	var taken uint64
 	var before []byte // request of the try before
 	tries, damaged, begun := 0, 0, false
 	backoff := retry.Backoff{Min: copyPause, Max: copyMaxPause}
 	for {
-		if err := n.parts.State.RoomForCopy(); err != nil {
+		if err := tr.state.RoomForCopy(); err != nil {
 			return command.CatchUp{}, err
 		}
-		req := n.parts.State.CopyRequest(full)
+		req := tr.state.CopyRequest(full)
 		if !bytes.Equal(req, before) {
 			tries, damaged, before = 0, 0, req
 			backoff.Reset()
 		}
-		c, got, err := n.tryCopy(ctx, req, open)
+		c, got, err := tr.tryCopy(ctx, req, open)
 		taken, begun = taken+got, begun || got > 0
 		if err == nil {
-			return n.completed(c, taken, began), nil
+			return tr.completed(c, taken, began), nil
 		}
 		tries++
 		if errors.Is(err, command.ErrDamaged) {
@@ -142,7 +180,7 @@ func (n *Node) takeCopy(ctx context.Context, full bool, open opener) (command.Ca
 		if ctx.Err() != nil || !begun || tries == copyTries || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
 		}
-		n.log.Info("a copy broke off and is taken up again", "error", err, "bytes", got)
+		tr.log.Info("a copy broke off and is taken up again", "error", err, "bytes", got)
 		if !backoff.Wait(ctx) {
 			return command.CatchUp{}, ctx.Err()
 		}
@@ -150,14 +188,14 @@ func (n *Node) takeCopy(ctx context.Context, full bool, open opener) (command.Ca
 }
 
 // tryCopy takes in one stream, and says how many bytes of it came.
-func (n *Node) tryCopy(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
+func (tr *stateTransfer) tryCopy(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
 	r, err := open(ctx, req)
 	if err != nil {
 		return command.CatchUp{}, 0, fmt.Errorf("ask for a copy: %w", err)
 	}
 	defer r.Close()
 	counted := &countingReader{r: r}
-	c, err := n.parts.State.ReceiveCopy(ctx, counted)
+	c, err := tr.state.ReceiveCopy(ctx, counted)
 	return c, counted.n, err
 }
 
@@ -174,20 +212,20 @@ func (c *countingReader) Read(b []byte) (int, error) {
 
 // replaceState takes a full copy from a member and puts it in place while Raft
 // runs. Raft cannot be asked for one.
-func (n *Node) replaceState(ctx context.Context, from string) error {
-	defer n.holdLog()()
-	n.copying.Lock()
-	defer n.copying.Unlock()
-	if _, err := n.takeCopy(ctx, true, n.memberOpener(from)); err != nil {
+func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
+	defer tr.logKeeper.holdLog()()
+	tr.copying.Lock()
+	defer tr.copying.Unlock()
+	if _, err := tr.takeCopy(ctx, true, tr.memberOpener(from)); err != nil {
 		return err
 	}
-	return n.swapState()
+	return tr.swapState()
 }
 
 // memberOpener opens copies of a member.
-func (n *Node) memberOpener(id string) opener {
+func (tr *stateTransfer) memberOpener(id string) opener {
 	return func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-		return n.parts.Transport.FetchCopy(ctx, id, req)
+		return tr.transport.FetchCopy(ctx, id, req)
 	}
 }
 
@@ -198,44 +236,44 @@ func (n *Node) memberOpener(id string) opener {
 //
 // If the log has been trimmed past the copy all the same, the state stays as it is and the
 // caller takes a newer copy.
-func (n *Node) swapState() error {
-	defer n.blockTrimming()()
-	defer n.lockState()()
-	had, _ := n.parts.State.Applied()
-	first, _, err := n.parts.Logs.Bounds()
+func (tr *stateTransfer) swapState() error {
+	defer tr.logKeeper.blockTrimming()()
+	defer tr.guard.lockState()()
+	had, _ := tr.state.Applied()
+	first, _, err := tr.logs.Bounds()
 	if err != nil {
 		return err
 	}
-	if index := n.parts.State.StagedCopy(); index > 0 && index < had && index+1 < first {
+	if index := tr.state.StagedCopy(); index > 0 && index < had && index+1 < first {
 		return command.ErrNotReady.With("the state transfer ends at entry %d, and the log no longer has the entries before %d", index, first)
 	}
-	if err := n.parts.State.SwapCopy(true); err != nil {
+	if err := tr.state.SwapCopy(true); err != nil {
 		return err
 	}
-	if err := n.applyLog(had); err != nil {
+	if err := tr.localLog.applyLog(had); err != nil {
 		// The state lacks entries that Raft takes for applied. The next start
 		// finds out and takes another copy.
 		err = fmt.Errorf("the copy cannot be brought to entry %d, which this node had applied: %w", had, err)
-		n.Fail(err, true)
+		tr.Fail(err, true)
 		return err
 	}
 	return nil
 }
 
 // completed records and logs a state transfer that began at the given time on the monotonic clock.
-func (n *Node) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
-	c.Bytes, c.Seconds = bytes, (n.cfg.Clock.Steady() - began).Seconds()
-	n.CaughtUp(c)
-	n.log.Info("took a copy", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
+func (tr *stateTransfer) completed(c command.CatchUp, bytes uint64, began time.Duration) command.CatchUp {
+	c.Bytes, c.Seconds = bytes, (tr.cfg.Clock.Steady() - began).Seconds()
+	tr.CaughtUp(c)
+	tr.log.Info("took a copy", "kind", c.Kind, "changes", c.Records, "bytes", c.Bytes, "seconds", c.Seconds)
 	return c
 }
 
-// CaughtUp records how this node got level.
-func (n *Node) CaughtUp(c command.CatchUp) { n.catchUp.Store(&c) }
+// CaughtUp implements [Node.CaughtUp].
+func (tr *stateTransfer) CaughtUp(c command.CatchUp) { tr.catchUp.Store(&c) }
 
-// CatchUp is how this node last got level.
-func (n *Node) CatchUp() command.CatchUp {
-	if c := n.catchUp.Load(); c != nil {
+// CatchUp implements [Node.CatchUp].
+func (tr *stateTransfer) CatchUp() command.CatchUp {
+	if c := tr.catchUp.Load(); c != nil {
 		return *c
 	}
 	return command.CatchUp{}
@@ -243,22 +281,22 @@ func (n *Node) CatchUp() command.CatchUp {
 
 // takeMissing takes from a member what this one's request asks for, or everything where the
 // member finds that to be the better answer, and puts it in place while Raft runs.
-func (n *Node) takeMissing(ctx context.Context, from string) error {
-	defer n.holdLog()()
-	n.copying.Lock()
-	defer n.copying.Unlock()
-	c, err := n.takeCopy(ctx, false, n.memberOpener(from))
+func (tr *stateTransfer) takeMissing(ctx context.Context, from string) error {
+	defer tr.logKeeper.holdLog()()
+	tr.copying.Lock()
+	defer tr.copying.Unlock()
+	c, err := tr.takeCopy(ctx, false, tr.memberOpener(from))
 	if err != nil || c.Kind != command.CopyFull {
 		return err
 	}
-	if err := n.yieldLeadership(ctx); err != nil {
+	if err := tr.handover.yieldLeadership(ctx); err != nil {
 		return err
 	}
-	return n.swapState()
+	return tr.swapState()
 }
 
 // unmended reports whether a member that was asked for what is damaged here has answered, and
 // had it no more. err is how that ended.
-func (n *Node) unmended(err error) bool {
-	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(n.parts.State.Damaged()) > 0
+func (tr *stateTransfer) unmended(err error) bool {
+	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Damaged()) > 0
 }

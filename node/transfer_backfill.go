@@ -17,36 +17,36 @@ const (
 
 // backfilling fetches the history that a new copy has left out to serve the present
 // first. It is no part of Raft and holds nothing up.
-func (n *Node) backfilling() {
+func (tr *stateTransfer) backfilling() {
 	backoff, told := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, ""
-	for backoff.Wait(n.ctx) {
-		switch err := n.backfill(); {
+	for backoff.Wait(tr.ctx) {
+		switch err := tr.backfill(); {
 		case err == nil:
 			backoff.Reset()
 			told = ""
-		case n.ctx.Err() == nil && !n.Paused() && err.Error() != told:
+		case tr.ctx.Err() == nil && !tr.pauser.Paused() && err.Error() != told:
 			told = err.Error()
-			n.log.Info("the past is not here yet", "error", err)
+			tr.log.Info("the past is not here yet", "error", err)
 		}
 	}
 }
 
 // backfill asks one member after the other, until all of history is here.
-func (n *Node) backfill() error {
-	if n.parts.State.Backfilled() || n.contentsError() != nil {
+func (tr *stateTransfer) backfill() error {
+	if tr.state.Backfilled() || tr.guard.contentsError() != nil {
 		return nil // what is wrong is replaced as a whole
 	}
 	err := errors.New("there is no other member")
-	for _, from := range n.nearest() {
+	for _, from := range tr.cluster.nearest() {
 		// Only the streams end when this copy is paused: what has come is kept.
-		err = n.parts.State.Backfill(n.ctx, func(_ context.Context, req []byte) (io.ReadCloser, error) {
-			ctx, err := n.syncing()
+		err = tr.state.Backfill(tr.ctx, func(_ context.Context, req []byte) (io.ReadCloser, error) {
+			ctx, err := tr.pauser.syncing()
 			if err != nil {
 				return nil, err
 			}
-			return n.parts.Transport.FetchCopy(ctx, from, req)
+			return tr.transport.FetchCopy(ctx, from, req)
 		})
-		if err == nil || n.ctx.Err() != nil || n.Paused() {
+		if err == nil || tr.ctx.Err() != nil || tr.pauser.Paused() {
 			break
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/holdfast-db/holdfast/command"
 )
 
@@ -29,8 +31,20 @@ type entries struct {
 	until    time.Time // it counts
 }
 
-// shortcuts are the parts of the log for which a copy stands, on the leader.
+// shortcuts runs on the leader, and selects the ranges of the log for which a state transfer is
+// cheaper than the entries.
 type shortcuts struct {
+	*env
+	state interface {
+		StateReader
+		TransferState
+	}
+	logs      Logs
+	snapshots raft.SnapshotStore
+	transport LinkMonitor
+	cluster   *clusterView
+	disk      interface{ copyRescues(r Report) bool }
+
 	all atomic.Pointer[entries] // what encloses byID; nil when there is none
 
 	mu     sync.Mutex
@@ -39,44 +53,44 @@ type shortcuts struct {
 }
 
 // over reports whether a copy stands for an entry.
-func (s *shortcuts) over(index uint64) bool {
-	e := s.all.Load()
+func (sc *shortcuts) over(index uint64) bool {
+	e := sc.all.Load()
 	return e != nil && e.from <= index && index <= e.to && time.Now().Before(e.until)
 }
 
 // set notes the part that a member need not have, the zero value if it needs all.
-func (s *shortcuts) set(id string, e entries) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if e.to > 0 && time.Since(s.failed) >= shortcutAgain {
-		if s.byID == nil {
-			s.byID = map[string]entries{}
+func (sc *shortcuts) set(id string, e entries) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	if e.to > 0 && time.Since(sc.failed) >= shortcutAgain {
+		if sc.byID == nil {
+			sc.byID = map[string]entries{}
 		}
-		s.byID[id] = e
+		sc.byID[id] = e
 	} else {
-		delete(s.byID, id)
+		delete(sc.byID, id)
 	}
-	s.enclose()
+	sc.enclose()
 }
 
 // fail leaves all to the log: a member was to get a copy and did not. It may be another one
 // than those the shortcuts are there for.
-func (s *shortcuts) fail() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.byID) > 0 {
-		s.byID, s.failed = nil, time.Now()
-		s.enclose()
+func (sc *shortcuts) fail() {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	if len(sc.byID) > 0 {
+		sc.byID, sc.failed = nil, time.Now()
+		sc.enclose()
 	}
 }
 
 // enclose needs mu.
-func (s *shortcuts) enclose() {
+func (sc *shortcuts) enclose() {
 	var all *entries
-	for id, e := range s.byID {
+	for id, e := range sc.byID {
 		switch {
 		case !time.Now().Before(e.until):
-			delete(s.byID, id)
+			delete(sc.byID, id)
 		case all == nil:
 			all = &e
 		default:
@@ -86,50 +100,50 @@ func (s *shortcuts) enclose() {
 			}
 		}
 	}
-	s.all.Store(all)
+	sc.all.Store(all)
 }
 
 // withholdCommit reports whether Raft is to take an entry for one that is gone. Who leads asks for
 // those that are applied only to send them.
-func (n *Node) withholdCommit(index uint64) bool {
-	if index == 1 && n.copyFirst() {
+func (sc *shortcuts) withholdCommit(index uint64) bool {
+	if index == 1 && sc.copyFirst() {
 		return true
 	}
-	return n.shortcuts.over(index) && n.isLeader() && index <= n.raft.AppliedIndex()
+	return sc.over(index) && sc.cluster.isLeader() && index <= sc.cluster.AppliedIndex()
 }
 
 // seekShortcut looks for one for a member whose contents are this leader's own at the
 // revision it reports, or that only a full state transfer can rescue from a full disk.
-func (n *Node) seekShortcut(id string, r Report) {
-	e, err := n.shortcut(id, r)
+func (sc *shortcuts) seekShortcut(id string, r Report) {
+	e, err := sc.shortcut(id, r)
 	if err != nil {
-		n.log.Debug("cannot tell what a member lacks", "member", id, "error", err)
+		sc.log.Debug("cannot tell what a member lacks", "member", id, "error", err)
 	}
-	n.shortcuts.set(id, e)
+	sc.set(id, e)
 }
 
-func (n *Node) shortcut(id string, r Report) (entries, error) {
+func (sc *shortcuts) shortcut(id string, r Report) (entries, error) {
 	// The copy must be a full one, and must not carry the records that compaction has yet to drop.
-	if n.copyRescues(r) && r.Revision < n.parts.State.OldestRevision() && !n.parts.State.Compacting() {
-		list, err := n.parts.Snapshots.List()
+	if sc.disk.copyRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
+		list, err := sc.snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
 			return entries{}, err
 		}
 		return entries{r.LastIndex, list[0].Index - 1, time.Now().Add(shortcutLife)}, nil
 	}
-	if n.parts.Logs.Bytes(r.LastIndex, n.raft.AppliedIndex()) < shortcutLeast {
+	if sc.logs.Bytes(r.LastIndex, sc.cluster.AppliedIndex()) < shortcutLeast {
 		return entries{}, nil
 	}
-	_, members, err := n.clusterTable()
+	_, members, err := sc.cluster.clusterTable()
 	if err != nil || !slices.ContainsFunc(members, func(m command.Member) bool { return m.ID == id && m.Role == command.RoleLearner }) {
 		return entries{}, err
 	}
-	list, err := n.parts.Snapshots.List()
+	list, err := sc.snapshots.List()
 	if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
 		return entries{}, err // what the copy would end with is behind it
 	}
-	log := n.parts.Logs.Bytes(r.LastIndex, list[0].Index)
-	delta, ok, err := n.parts.State.DeltaBytes(r.Revision, r.Lineage)
+	log := sc.logs.Bytes(r.LastIndex, list[0].Index)
+	delta, ok, err := sc.state.DeltaBytes(r.Revision, r.Lineage)
 	if err != nil || !ok || log < shortcutLeast || log/shortcutShare <= delta {
 		return entries{}, err
 	}
@@ -144,16 +158,16 @@ const (
 
 // copyFirst reports whether this node leads and a learner that has nothing is to begin with
 // a copy: the log goes through all of the past before it comes to the present.
-func (n *Node) copyFirst() bool {
-	if !n.isLeader() || n.raft.AppliedIndex() == 0 || !n.parts.State.Backfilled() {
+func (sc *shortcuts) copyFirst() bool {
+	if !sc.cluster.isLeader() || sc.cluster.AppliedIndex() == 0 || !sc.state.Backfilled() {
 		return false // else Raft itself may want the entry, to apply it
 	}
-	log := n.parts.Logs.Bytes(0, n.raft.LastIndex())
-	if log < copyLeastLog || log/copyShare <= n.parts.State.DataBytes() {
+	log := sc.logs.Bytes(0, sc.cluster.LastIndex())
+	if log < copyLeastLog || log/copyShare <= sc.state.DataBytes() {
 		return false
 	}
-	_, members, err := n.clusterTable()
+	_, members, err := sc.cluster.clusterTable()
 	return err == nil && slices.ContainsFunc(members, func(m command.Member) bool {
-		return m.Role == command.RoleLearner && n.parts.Transport.Replication(m.ID).Index == 0
+		return m.Role == command.RoleLearner && sc.transport.Replication(m.ID).Index == 0
 	})
 }

@@ -14,18 +14,18 @@ import (
 // repairAtStart takes copies from whichever member is found first until the state is
 // healed, before Raft starts: of what it lacks, or of everything once that has not mended it.
 // The log holds all that this node may have acknowledged beyond a copy, so any member's will do.
-func (n *Node) repairAtStart(ctx context.Context, healed func() bool) error {
+func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) error {
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
 		unmended := false
-		for _, addr := range n.cfg.otherAddresses() {
-			problem = n.repairFrom(ctx, addr, full)
-			unmended = unmended || n.unmended(problem)
+		for _, addr := range tr.cfg.otherAddresses() {
+			problem = tr.repairFrom(ctx, addr, full)
+			unmended = unmended || tr.unmended(problem)
 			if problem != nil {
 				continue
 			}
 			if healed() {
-				return n.dropStaleLog()
+				return tr.localLog.dropStaleLog()
 			}
 			problem = fmt.Errorf("the copy of %s is not enough", addr)
 		}
@@ -33,7 +33,7 @@ func (n *Node) repairAtStart(ctx context.Context, healed func() bool) error {
 			full = true
 			continue
 		}
-		n.log.Warn("no copy yet", "error", problem)
+		tr.log.Warn("no copy yet", "error", problem)
 		if !retry.Sleep(ctx, time.Second) {
 			return fmt.Errorf("no peer gave the copy that the state needs (%w); start a peer, or move the data directory away to join anew", problem)
 		}
@@ -42,14 +42,14 @@ func (n *Node) repairAtStart(ctx context.Context, healed func() bool) error {
 
 // repairFrom takes from a member what this one lacks, or with full everything, and puts it in
 // place while there is no Raft.
-func (n *Node) repairFrom(ctx context.Context, addr string, full bool) error {
-	n.copying.Lock()
-	defer n.copying.Unlock()
-	c, err := n.takeCopy(ctx, full, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-		return n.parts.Transport.FetchCopyAddr(ctx, addr, req)
+func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool) error {
+	tr.copying.Lock()
+	defer tr.copying.Unlock()
+	c, err := tr.takeCopy(ctx, full, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+		return tr.transport.FetchCopyAddr(ctx, addr, req)
 	})
 	if err == nil && c.Kind == command.CopyFull {
-		err = n.parts.State.SwapCopy(false)
+		err = tr.state.SwapCopy(false)
 	}
 	return err
 }
@@ -63,34 +63,34 @@ const (
 // startupDelta brings a state that missed much to where another member's is (step 3 of
 // New): far quicker than by applying the log, since nothing needs to be decided
 // again. Whatever goes wrong, Raft's log does it.
-func (n *Node) startupDelta(ctx context.Context) error {
-	req := n.parts.State.LeapRequest()
-	if req == nil || n.Paused() || n.parts.Identity.Promotion() != nil {
+func (tr *stateTransfer) startupDelta(ctx context.Context) error {
+	req := tr.state.LeapRequest()
+	if req == nil || tr.pauser.Paused() || tr.identity.Promotion() != nil {
 		return nil
 	}
-	n.copying.Lock()
-	defer n.copying.Unlock()
+	tr.copying.Lock()
+	defer tr.copying.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, startupDeltaLimit)
 	defer cancel()
 	impatient := time.AfterFunc(startupDeltaPatience, cancel)
-	for _, addr := range n.cfg.otherAddresses() {
+	for _, addr := range tr.cfg.otherAddresses() {
 		if ctx.Err() != nil {
 			break
 		}
-		began := n.cfg.Clock.Steady()
-		c, bytes, err := n.tryCopy(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
-			r, err := n.parts.Transport.FetchCopyAddr(ctx, addr, req)
+		began := tr.cfg.Clock.Steady()
+		c, bytes, err := tr.tryCopy(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+			r, err := tr.transport.FetchCopyAddr(ctx, addr, req)
 			if err == nil {
 				impatient.Stop()
 			}
 			return r, err
 		})
 		if err != nil {
-			n.log.Debug("there is no delta to begin with", "from", addr, "error", err)
+			tr.log.Debug("there is no delta to begin with", "from", addr, "error", err)
 			continue
 		}
-		n.completed(c, bytes, began)
-		return n.dropStaleLog()
+		tr.completed(c, bytes, began)
+		return tr.localLog.dropStaleLog()
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"strings"
+	"sync/atomic"
 
 	"github.com/holdfast-db/holdfast/command"
 )
@@ -20,12 +21,27 @@ type siteRules struct {
 	proofsRequired bool
 }
 
-func (n *Node) currentSiteRules() (*siteRules, error) {
-	changed, term := n.parts.State.SettingsChanged(), n.raft.CurrentTerm()
-	if rules := n.cached.Load(); rules != nil && rules.changed == changed && rules.term == term {
+// authorizer runs on the leader, and applies site policies and ACLs to requests that other nodes
+// forward.
+type authorizer struct {
+	*env
+	state   StateReader
+	cluster *clusterView
+	guard   interface{ View() (command.View, error) }
+	tasks   interface {
+		hasHeldDuty(member, prefix string) (held bool)
+	}
+
+	// cached holds the rules until a setting changes.
+	cached atomic.Pointer[siteRules]
+}
+
+func (az *authorizer) currentSiteRules() (*siteRules, error) {
+	changed, term := az.state.SettingsChanged(), az.cluster.CurrentTerm()
+	if rules := az.cached.Load(); rules != nil && rules.changed == changed && rules.term == term {
 		return rules, nil
 	}
-	v, err := n.View()
+	v, err := az.guard.View()
 	if err != nil {
 		return nil, err
 	}
@@ -39,12 +55,12 @@ func (n *Node) currentSiteRules() (*siteRules, error) {
 		return nil, err
 	}
 	rules.proofsRequired = since > 0
-	n.cached.Store(rules)
+	az.cached.Store(rules)
 	return rules, nil
 }
 
-func (n *Node) requiresProofs() bool {
-	rules, err := n.currentSiteRules()
+func (az *authorizer) requiresProofs() bool {
+	rules, err := az.currentSiteRules()
 	return err == nil && rules.proofsRequired
 }
 
@@ -75,48 +91,47 @@ func (r *siteRules) origin(a *command.Author, c command.Command, node, site stri
 	return &with
 }
 
-// MayRunJobs reports whether the leader would let this node run a job; writes says that the job changes this cluster. A job
-// has no secret to show for its token, so with ACLs only voters can run one that writes.
-func (n *Node) MayRunJobs(writes bool) bool {
-	rules, err := n.currentSiteRules()
-	if err != nil || rules.restriction(n.cfg.Self.Site) != nil {
+// MayRunJobs implements [Node.MayRunJobs].
+func (az *authorizer) MayRunJobs(writes bool) bool {
+	rules, err := az.currentSiteRules()
+	if err != nil || rules.restriction(az.cfg.Self.Site) != nil {
 		return false
 	}
-	return !writes || !rules.proofsRequired || n.votesAtHome(command.Hello{ID: n.id}, rules.home)
+	return !writes || !rules.proofsRequired || az.votesAtHome(command.Hello{ID: az.id}, rules.home)
 }
 
 // votesAtHome reports whether a peer is a voter, or a spare that may become one.
-func (n *Node) votesAtHome(peer command.Hello, home string) bool {
-	m, _ := n.member(peer.ID)
-	return !peer.MayOnlyLearn && (m.Role.MayVote() && m.Site == home || n.IsVoter(peer.ID))
+func (az *authorizer) votesAtHome(peer command.Hello, home string) bool {
+	m, _ := az.cluster.member(peer.ID)
+	return !peer.MayOnlyLearn && (m.Role.MayVote() && m.Site == home || az.cluster.IsVoter(peer.ID))
 }
 
 // authorize returns command.ErrForbidden unless the leader allows a request that a peer has forwarded. Otherwise it returns
 // the request's verified author, which may be nil.
-func (n *Node) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
+func (az *authorizer) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
 	// Only a leader that has applied its term's first entry is certain to have the current rules.
-	if !n.isLeader() || n.winning() {
+	if !az.cluster.isLeader() || az.cluster.winning() {
 		return nil, command.ErrNotLeader
 	}
-	rules, err := n.currentSiteRules()
+	rules, err := az.currentSiteRules()
 	if err != nil {
 		return nil, err
 	}
-	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = from.Name, from.Site, command.ProofOf(ctx), n.votesAtHome(from, rules.home), !rules.proofsRequired
-	if m, ok := n.member(from.ID); ok {
+	f.Node, f.Site, f.Proof, f.Voter, f.Lenient = from.Name, from.Site, command.ProofOf(ctx), az.votesAtHome(from, rules.home), !rules.proofsRequired
+	if m, ok := az.cluster.member(from.ID); ok {
 		f.Node, f.Site = m.Name, m.Site
 	}
-	if f.Action == command.ActionWrite && f.Proof == nil && n.isHousekeeping(from.ID, f.Command) {
+	if f.Action == command.ActionWrite && f.Proof == nil && az.isHousekeeping(from.ID, f.Command) {
 		return nil, nil
 	}
 	if p := rules.restriction(f.Site); p != nil {
-		if err := n.applySitePolicy(p, &f); err != nil {
+		if err := az.applySitePolicy(p, &f); err != nil {
 			return nil, err
 		}
 	}
 	author := f.Author
-	if n.cfg.Authorize != nil {
-		if author, err = n.cfg.Authorize(ctx, &f); err != nil {
+	if az.cfg.Authorize != nil {
+		if author, err = az.cfg.Authorize(ctx, &f); err != nil {
 			return nil, err
 		}
 	}
@@ -125,14 +140,14 @@ func (n *Node) authorize(ctx context.Context, from command.Hello, f command.Forw
 
 // isHousekeeping reports whether a command is one that any member may propose by itself: it notes when tokens were used, or
 // the outcome of a job that the member runs.
-func (n *Node) isHousekeeping(member string, c command.Command) bool {
+func (az *authorizer) isHousekeeping(member string, c command.Command) bool {
 	settings, ok := c.(*command.SettingsChange)
 	if !ok {
 		return false
 	}
 	for _, change := range settings.Changes {
 		job, isOutcome := strings.CutPrefix(change.Name, command.SettingsOfOutcomes)
-		if !strings.HasPrefix(change.Name, command.SettingsOfUses) && !(isOutcome && n.hasHeldDuty(member, "job/"+job+"/")) {
+		if !strings.HasPrefix(change.Name, command.SettingsOfUses) && !(isOutcome && az.tasks.hasHeldDuty(member, "job/"+job+"/")) {
 			return false
 		}
 	}
@@ -140,7 +155,7 @@ func (n *Node) isHousekeeping(member string, c command.Command) bool {
 }
 
 // authorizeCall is authorize for the calls other than writes that change something.
-func (n *Node) authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
+func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, method uint8, req []byte) (err error) {
 	var f command.Forwarded
 	switch method {
 	case methodRenew:
@@ -150,7 +165,7 @@ func (n *Node) authorizeCall(ctx context.Context, from command.Hello, method uin
 	case methodAckJournal:
 		var ack struct{ Name string }
 		if json.Unmarshal(req, &ack) == nil && ack.Name == command.BackupJournal {
-			if !n.hasHeldDuty(from.ID, command.BackupJournal) {
+			if !az.tasks.hasHeldDuty(from.ID, command.BackupJournal) {
 				return command.ErrNotLeader // so that it asks again: it may be about to renew its lease with a new leader
 			}
 			return nil
@@ -159,6 +174,6 @@ func (n *Node) authorizeCall(ctx context.Context, from command.Hello, method uin
 	default:
 		return nil
 	}
-	_, err = n.authorize(ctx, from, f)
+	_, err = az.authorize(ctx, from, f)
 	return err
 }

@@ -21,27 +21,26 @@ const writeWait = time.Second
 // it no other answer waits: one that takes hours to catch up costs its writers one wait.
 type unseen struct{ entry atomic.Uint64 }
 
-// AwaitWrite returns once this node's state shows what a write of Propose came to, and
-// reports false if it does not soon: the write is decided all the same.
-func (n *Node) AwaitWrite(ctx context.Context, res command.Result) bool {
-	shows := func() bool { return n.parts.State.Revision() >= res.Revision }
+// AwaitWrite implements [Node.AwaitWrite].
+func (pr *proposer) AwaitWrite(ctx context.Context, res command.Result) bool {
+	shows := func() bool { return pr.state.Revision() >= res.Revision }
 	if shows() {
 		return true
 	}
-	if applied, _ := n.parts.State.Applied(); applied < n.unseen.entry.Load() || n.Paused() || n.Failure() != nil {
+	if applied, _ := pr.state.Applied(); applied < pr.unseen.entry.Load() || pr.pauser.Paused() || pr.Failure() != nil {
 		return false
 	}
-	short, cancel := n.deadlines.WithTimeoutCause(ctx, n.remoteTimeout(writeWait, 2), nil)
+	short, cancel := pr.deadlines.WithTimeoutCause(ctx, pr.cluster.remoteTimeout(writeWait, 2), nil)
 	defer cancel()
-	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: n.leaderID()}, error(nil)
+	p, err := ReadIndex{Index: res.Entry, LeaderTerm: res.Term, Leader: pr.cluster.leaderID()}, error(nil)
 	if p.Index == 0 { // the leader did not say: what it has committed by now is enough
-		p, err = n.ReadIndex(short, true)
+		p, err = pr.reads.ReadIndex(short, true)
 	}
 	if err == nil {
-		err = n.Await(short, p)
+		err = pr.reads.Await(short, p)
 	}
 	if err != nil && ctx.Err() == nil && p.Index > 0 {
-		n.unseen.entry.Store(p.Index)
+		pr.unseen.entry.Store(p.Index)
 	}
 	return err == nil || shows()
 }

@@ -23,20 +23,43 @@ const (
 
 var errNoTurn = command.ErrBusy.With("large deletes and transactions run one at a time; this one timed out waiting, and nothing was written")
 
+// writeGate runs on the leader, and admits writes to the log only if the cluster has room for them.
+type writeGate struct {
+	*env
+	state interface {
+		SpaceState
+		StateReader
+	}
+	group    *groupcommit.Group
+	cluster  *clusterView
+	guard    interface{ contentsError() error }
+	verifier interface{ Diverged() uint64 }
+	fence    interface{ fencedOff() error }
+	disk     interface {
+		Disk() command.Disk
+		diskRefuses(w groupcommit.Write) error
+		quorumFree(d command.Disk) uint64
+		usableFree() uint64
+	}
+
+	deletes deleteBudget
+	heavy   chan struct{} // holds one: the large write that is let into the log
+}
+
 // submit puts a write into the log as group.submit does, a heavy one when it is its turn.
 // Errors are also command.ErrAnswerTooLarge and command.ErrBusy: it has not happened.
-func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (wg *writeGate) submit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if w.Trees == nil {
-		return n.submitWithRoom(ctx, w, 0)
+		return wg.submitWithRoom(ctx, w, 0)
 	}
-	deletes, answer, err := n.cost(w.Trees)
+	deletes, answer, err := wg.cost(w.Trees)
 	switch {
 	case err != nil:
 		return command.Result{}, err
-	case answer > command.MaxAnswer && !n.hasResultOf(w.Once):
+	case answer > command.MaxAnswer && !wg.hasResultOf(w.Once):
 		return command.Result{}, command.ErrAnswerTooLarge
 	case deletes < largeTree && answer < largeAnswer:
-		return n.submitWithRoom(ctx, w, deletes)
+		return wg.submitWithRoom(ctx, w, deletes)
 	}
 	turn := ctx
 	if !w.Expires.IsZero() {
@@ -45,25 +68,25 @@ func (n *Node) submit(ctx context.Context, w groupcommit.Write) (command.Result,
 		defer cancel()
 	}
 	select {
-	case n.heavy <- struct{}{}:
+	case wg.heavy <- struct{}{}:
 		began := time.Now()
 		defer func() { // others write meanwhile for as long as this one has kept them
-			time.AfterFunc(time.Since(began), func() { <-n.heavy })
+			time.AfterFunc(time.Since(began), func() { <-wg.heavy })
 		}()
 	case <-turn.Done():
 		return command.Result{}, errNoTurn
 	}
 	// On a disk that is low on space, the free space must reflect earlier deletes.
-	if (deletes >= hugeTree || deletes >= largeTree && isLow(n.Disk())) && n.parts.State.Flush(turn) != nil {
+	if (deletes >= hugeTree || deletes >= largeTree && isLow(wg.disk.Disk())) && wg.state.Flush(turn) != nil {
 		return command.Result{}, errNoTurn
 	}
-	return n.submitWithRoom(ctx, w, deletes)
+	return wg.submitWithRoom(ctx, w, deletes)
 }
 
 // cost says about how many keys a command deletes, and how large its answer is, judged by
 // the state as it is now.
-func (n *Node) cost(c command.Command) (deletes uint64, answer int64, err error) {
-	view, err := n.parts.State.View()
+func (wg *writeGate) cost(c command.Command) (deletes uint64, answer int64, err error) {
+	view, err := wg.state.View()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -89,32 +112,32 @@ func (n *Node) cost(c command.Command) (deletes uint64, answer int64, err error)
 // limit of the leader, whichever node the write came by: two nodes with different
 // ones must not decide one entry differently, so it is judged before there is an
 // entry. Above it every write that puts is refused, whatever it would replace.
-func (n *Node) admitWrite(w groupcommit.Write) error {
-	if err := n.fencedOff(); err != nil {
+func (wg *writeGate) admitWrite(w groupcommit.Write) error {
+	if err := wg.fence.fencedOff(); err != nil {
 		return err
 	}
-	if n.Diverged() != 0 {
-		return command.ErrNotLeader.With("%v", n.contentsError())
+	if wg.verifier.Diverged() != 0 {
+		return command.ErrNotLeader.With("%v", wg.guard.contentsError())
 	}
-	if err := n.diskRefuses(w); err != nil {
+	if err := wg.disk.diskRefuses(w); err != nil {
 		return err
 	}
-	if n.cfg.MaxData == 0 || !w.Grows {
+	if wg.cfg.MaxData == 0 || !w.Grows {
 		return nil
 	}
-	if size := n.parts.State.DataBytes(); size >= n.cfg.MaxData && !n.hasResultOf(w.Once) {
-		return command.ErrDataFull.With("%d of %d bytes", size, n.cfg.MaxData)
+	if size := wg.state.DataBytes(); size >= wg.cfg.MaxData && !wg.hasResultOf(w.Once) {
+		return command.ErrDataFull.With("%d of %d bytes", size, wg.cfg.MaxData)
 	}
 	return nil
 }
 
 // hasResultOf reports whether a write with that idempotency key has happened already:
 // to repeat it adds nothing, and its sender is owed the result.
-func (n *Node) hasResultOf(onceKey string) bool {
+func (wg *writeGate) hasResultOf(onceKey string) bool {
 	if onceKey == "" {
 		return false
 	}
-	view, err := n.parts.State.View()
+	view, err := wg.state.View()
 	if err != nil {
 		return false
 	}
@@ -124,9 +147,9 @@ func (n *Node) hasResultOf(onceKey string) bool {
 }
 
 // submitOwn commits a command of this leader's own, which a full disk does not refuse.
-func (n *Node) submitOwn(c command.Command) error {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Wait)
+func (wg *writeGate) submitOwn(c command.Command) error {
+	ctx, cancel := context.WithTimeout(wg.ctx, wg.cfg.Wait)
 	defer cancel()
-	_, err := n.group.Submit(ctx, groupcommit.Write{Encoded: command.Append(nil, c)})
+	_, err := wg.group.Submit(ctx, groupcommit.Write{Encoded: command.Append(nil, c)})
 	return err
 }

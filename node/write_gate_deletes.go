@@ -103,20 +103,20 @@ func (b *deleteBudget) refusalIsNews(now time.Time) bool {
 
 // submitWithRoom submits a write once the disks have room for the keys that it deletes. treeKeys is how many
 // of those are under prefixes.
-func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
+func (wg *writeGate) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys uint64) (command.Result, error) {
 	if !w.Deletes && w.Ends == "" {
-		return n.group.Submit(ctx, w)
+		return wg.group.Submit(ctx, w)
 	}
-	d := n.Disk()
-	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || n.hasResultOf(w.Once) {
-		return n.group.Submit(ctx, w) // it takes no space, or is rejected anyway
+	d := wg.disk.Disk()
+	if d.Reserve == 0 || w.Adds && d.State == command.DiskFull || wg.hasResultOf(w.Once) {
+		return wg.group.Submit(ctx, w) // it takes no space, or is rejected anyway
 	}
-	if w.Once != "" && treeKeys == 0 && !n.deletes.takeResult(n.usableFree(), d.Reserve) {
+	if w.Once != "" && treeKeys == 0 && !wg.deletes.takeResult(wg.disk.usableFree(), d.Reserve) {
 		return command.Result{}, errNoRoomForResults
 	}
 	need := 3 * uint64(len(w.Encoded)) // a key is in the log, in history and in a tombstone
 	if treeKeys > 0 {
-		trees, err := n.parts.State.SpaceToDelete(deletedPrefixes(w.Trees))
+		trees, err := wg.state.SpaceToDelete(deletedPrefixes(w.Trees))
 		if err != nil {
 			return command.Result{}, err
 		}
@@ -127,7 +127,7 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 		tooLarge = "delete smaller prefixes"
 	}
 	if w.Ends != "" {
-		bytes, err := n.parts.State.SpaceToEndSession(w.Ends)
+		bytes, err := wg.state.SpaceToEndSession(w.Ends)
 		if err != nil {
 			return command.Result{}, err
 		}
@@ -135,22 +135,22 @@ func (n *Node) submitWithRoom(ctx context.Context, w groupcommit.Write, treeKeys
 			tooLarge = "first delete some of the keys that the session holds"
 		}
 	}
-	if err := n.checkRoomToDelete(need, tooLarge); err != nil {
+	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
 		return command.Result{}, err // before it takes a round from deletes that fit
 	}
-	for !n.deletes.take(need, n.usableFree(), d.Reserve) {
-		if n.tenure() == nil {
+	for !wg.deletes.take(need, wg.disk.usableFree(), d.Reserve) {
+		if wg.cluster.tenure() == nil {
 			return command.Result{}, command.ErrNotLeader
 		}
 		if !w.Expires.IsZero() && time.Now().After(w.Expires) || pause(ctx) != nil {
 			return command.Result{}, errDeletesAhead
 		}
 	}
-	defer n.deletes.done(need)
-	if err := n.checkRoomToDelete(need, tooLarge); err != nil {
+	defer wg.deletes.done(need)
+	if err := wg.checkRoomToDelete(need, tooLarge); err != nil {
 		return command.Result{}, err
 	}
-	return n.group.Submit(ctx, w)
+	return wg.group.Submit(ctx, w)
 }
 
 // deletedPrefixes returns the prefixes under which a command deletes all keys.
@@ -165,13 +165,13 @@ func deletedPrefixes(c command.Command) (prefixes []string) {
 
 // checkRoomToDelete returns command.ErrDiskFull if recording one delete of need bytes would fill the disks
 // completely. A delete without advice on how to make it smaller always passes.
-func (n *Node) checkRoomToDelete(need uint64, advice string) error {
+func (wg *writeGate) checkRoomToDelete(need uint64, advice string) error {
 	if advice == "" {
 		return nil
 	}
-	need -= min(need, n.parts.State.ReusableBytes())
-	d := n.Disk()
-	free := n.quorumFree(d)
+	need -= min(need, wg.state.ReusableBytes())
+	d := wg.disk.Disk()
+	free := wg.disk.quorumFree(d)
 	if room := free - min(free, d.Reserve/8); need > room {
 		return command.ErrDiskFull.With("recording a change to this many keys takes about %d MiB, and %d MiB are available; %s",
 			need>>20+1, room>>20, advice)
@@ -180,11 +180,11 @@ func (n *Node) checkRoomToDelete(need uint64, advice string) error {
 }
 
 // expireSession destroys a session whose TTL has run out, if this node still leads in term.
-func (n *Node) expireSession(term uint64, id string) error {
+func (wg *writeGate) expireSession(term uint64, id string) error {
 	w := groupcommit.Write{Term: term, Ends: id, Encoded: command.Append(nil, &command.SessionDestroy{ID: id})}
-	_, err := n.submitWithRoom(n.ctx, w, 0)
-	if errors.Is(err, command.ErrDiskFull) && n.deletes.refusalIsNews(time.Now()) {
-		n.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
+	_, err := wg.submitWithRoom(wg.ctx, w, 0)
+	if errors.Is(err, command.ErrDiskFull) && wg.deletes.refusalIsNews(time.Now()) {
+		wg.log.Error("an expired session keeps its locks until there is space to end it", "session", id, "error", err)
 	}
 	return err
 }

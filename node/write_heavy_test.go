@@ -65,21 +65,21 @@ func TestLargeTreesTakeTurns(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &trees{view: folder{keys: row.keys, bytes: row.bytes}}
-			n := &Node{heavy: make(chan struct{}, 1), parts: Parts{State: s}}
-			n.group = groupcommit.New(groupcommit.Config{Apply: applied, MaxInFlight: 1, Stamp: func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) }})
-			n.group.Lead(1)
+			gate := writeGate{state: s, disk: roomyDisk{}, heavy: make(chan struct{}, 1)}
+			gate.group = groupcommit.New(groupcommit.Config{Apply: applied, MaxInFlight: 1, Stamp: func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) }})
+			gate.group.Lead(1)
 			ask := func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				var described groupcommit.Write
 				describe(&described, row.c)
-				_, err := n.submit(ctx, groupcommit.Write{Encoded: command.Append(nil, row.c), Trees: described.Trees})
+				_, err := gate.submit(ctx, groupcommit.Write{Encoded: command.Append(nil, row.c), Trees: described.Trees})
 				return err
 			}
 			if err := ask(); !errors.Is(err, row.alone) || s.flushed != row.flushed {
 				t.Errorf("%s: %v, %d flushes", name, err, s.flushed)
 			}
-			n.heavy <- struct{}{}
+			gate.heavy <- struct{}{}
 			if err := ask(); !errors.Is(err, row.busy) {
 				t.Errorf("%s beside another: %v", name, err)
 			}

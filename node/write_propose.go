@@ -17,24 +17,45 @@ import (
 	"github.com/holdfast-db/holdfast/node/internal/pending"
 )
 
-// Propose carries out a write, on whichever node leads, exactly once, and returns
-// its result. It waits for a leader and for the outcome for as long as Config.Wait.
-// When it returns a result, the write is on a majority's disks.
-//
-// A write whose answer was lost with the leader, or on the way to it, is handed
-// over again when it is certain that it has not happened and will not (pendingWrites): a
-// second one could undo what another client wrote in between.
-//
-// Errors: command.ErrNoLeader, no leader was found or it commits nothing, and nothing happened;
-// command.ErrDataFull, the leader takes no puts; command.ErrAnswerTooLarge and
-// command.ErrBusy, it does not take this one, or not now; command.ErrOutcomeUnknown, the
-// leader or the way to it was lost while the write was under way, and what became
-// of it was not learnt in time.
-func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, error) {
+// proposer sends writes to the leader and determines their outcome. On the leader it also accepts
+// the writes that other nodes forward.
+type proposer struct {
+	*env
+	state         StateReader
+	transport     Caller
+	group         *groupcommit.Group
+	pendingWrites *pending.Tracker
+	cluster       *clusterView
+	router        *router
+	pauser        interface{ Paused() bool }
+	reads         interface {
+		Await(ctx context.Context, p ReadIndex) error
+		ReadIndex(ctx context.Context, lease bool) (ReadIndex, error)
+	}
+	authorizer interface {
+		authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error)
+		currentSiteRules() (*siteRules, error)
+		requiresProofs() bool
+	}
+	tracer interface {
+		commit(ctx context.Context, w groupcommit.Write) (command.Result, error)
+		forward(ctx context.Context, leader string, req []byte) ([]byte, error)
+	}
+	availability interface {
+		awaitAvailability(ctx context.Context) error
+		wrote(bytes int, lost *lostWrite, err error)
+	}
+
+	deadlines deadline.Source
+	unseen    unseen // see AwaitWrite
+}
+
+// Propose implements [Node.Propose].
+func (pr *proposer) Propose(ctx context.Context, c command.Command) (command.Result, error) {
 	if err := command.Validate(c); err != nil {
 		return command.Result{}, err
 	}
-	if err := n.awaitAvailability(ctx); err != nil {
+	if err := pr.availability.awaitAvailability(ctx); err != nil {
 		return command.Result{}, err
 	}
 	var (
@@ -43,73 +64,73 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (command.Result, 
 		res     command.Result
 	)
 	describe(&w, c)
-	author := n.ownAuthor(ctx, c)
+	author := pr.ownAuthor(ctx, c)
 	defer func() {
 		if tracked != nil {
-			n.pendingWrites.End(tracked)
+			pr.pendingWrites.End(tracked)
 		}
 	}()
 	prepare := func() {
-		tracked = n.pendingWrites.Begin()
+		tracked = pr.pendingWrites.Begin()
 		w.ID, w.Encoded = tracked.ID, command.AppendProposal(nil, &command.Proposal{ID: tracked.ID, Author: author, Command: c})
 	}
-	if n.RoundTrip() > 0 {
+	if pr.cluster.RoundTrip() > 0 {
 		prepare() // the timeout depends on the size
 	}
 	var lost *lostWrite
-	err := n.withLeaderFor(ctx, slowStartTrips(len(w.Encoded)), func(ctx context.Context, leader string) (err error) {
+	err := pr.router.withLeaderFor(ctx, slowStartTrips(len(w.Encoded)), func(ctx context.Context, leader string) (err error) {
 		if tracked == nil {
 			prepare()
 		}
-		w.Term = n.leaderTerm()
-		res, err = n.sendToLeader(ctx, tracked, w, leader)
+		w.Term = pr.cluster.leaderTerm()
+		res, err = pr.sendToLeader(ctx, tracked, w, leader)
 		if !errors.Is(err, command.ErrOutcomeUnknown) {
 			return err
 		}
-		if leader != n.id && ctx.Err() == nil {
+		if leader != pr.id && ctx.Err() == nil {
 			lost = &lostWrite{leader: leader, term: w.Term, bytes: len(w.Encoded)}
 		}
-		if res, err = n.resolveOutcome(ctx, tracked, leader, err); errors.Is(err, command.ErrNotLeader) {
+		if res, err = pr.resolveOutcome(ctx, tracked, leader, err); errors.Is(err, command.ErrNotLeader) {
 			// It never happens under this id. Another try gets another one, since a
 			// leader may have been told to keep this one out.
-			n.pendingWrites.End(tracked)
+			pr.pendingWrites.End(tracked)
 			tracked = nil
 		}
 		return err
 	})
-	n.availability.wrote(len(w.Encoded), lost, err)
+	pr.availability.wrote(len(w.Encoded), lost, err)
 	return res, err
 }
 
 // ownAuthor returns the encoded author of a command that this node proposes, or nil. If another node leads, that one
 // replaces it with what it has verified.
-func (n *Node) ownAuthor(ctx context.Context, c command.Command) []byte {
-	if n.parts.State.Level() < command.LevelTokens {
+func (pr *proposer) ownAuthor(ctx context.Context, c command.Command) []byte {
+	if pr.state.Level() < command.LevelTokens {
 		return nil // a member would not understand it
 	}
-	rules, err := n.currentSiteRules()
+	rules, err := pr.authorizer.currentSiteRules()
 	if err != nil {
 		rules = &siteRules{}
 	}
-	return rules.origin(command.AuthorIn(ctx), c, n.cfg.Self.Name, n.cfg.Self.Site).Encode()
+	return rules.origin(command.AuthorIn(ctx), c, pr.cfg.Self.Name, pr.cfg.Self.Site).Encode()
 }
 
 // sendToLeader hands a write to the leader and waits for its answer.
-func (n *Node) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
-	applied, _ := n.parts.State.Applied()
-	if leader == n.id {
-		if !n.pendingWrites.Send(tracked, w.Term, applied, nil) {
+func (pr *proposer) sendToLeader(ctx context.Context, tracked *pending.Write, w groupcommit.Write, leader string) (command.Result, error) {
+	applied, _ := pr.state.Applied()
+	if leader == pr.id {
+		if !pr.pendingWrites.Send(tracked, w.Term, applied, nil) {
 			return command.Result{}, command.ErrNotLeader
 		}
-		return n.commit(ctx, w)
+		return pr.tracer.commit(ctx, w)
 	}
 	short, cancel := deadline.WithCancel(ctx)
 	defer cancel()
-	if !n.pendingWrites.Send(tracked, w.Term, applied, cancel) {
+	if !pr.pendingWrites.Send(tracked, w.Term, applied, cancel) {
 		return command.Result{}, command.ErrNotLeader
 	}
 	req := binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(w.Encoded)), w.Term)
-	answer, err := n.forward(short, leader, bytesutil.AppendLarge(req, w.Encoded))
+	answer, err := pr.tracer.forward(short, leader, bytesutil.AppendLarge(req, w.Encoded))
 	var res command.Result
 	if err == nil {
 		if res, err = command.DecodeResult(answer); err != nil {
@@ -132,7 +153,7 @@ func (n *Node) sendToLeader(ctx context.Context, tracked *pending.Write, w group
 
 // answerPropose serves methodPropose on the leader. Who asks waits for the write's entry, too
 // (AwaitWrite).
-func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (pr *proposer) answerPropose(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < 8 {
 		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
 	}
@@ -150,26 +171,26 @@ func (n *Node) answerPropose(ctx context.Context, from command.Hello, req []byte
 	if err := command.Validate(c); err != nil {
 		return nil, err
 	}
-	author, err := n.authorize(ctx, from, command.Forwarded{Command: c, Author: command.DecodeAuthor(p.Author)})
+	author, err := pr.authorizer.authorize(ctx, from, command.Forwarded{Command: c, Author: command.DecodeAuthor(p.Author)})
 	if from.MayOnlyLearn && !command.TraitsOf(c).FromLearner && err == nil {
 		return nil, command.ErrWrongCertificate.With("%s has a learner's certificate, so it cannot change the cluster's settings: send the request to a voter", from.Name)
 	}
-	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && n.requiresProofs() {
+	if errors.Is(err, command.ErrForbidden) && command.ProofOf(ctx) == nil && pr.authorizer.requiresProofs() {
 		return nil, err // see callMember
 	} else if errors.Is(err, command.ErrForbidden) {
 		return command.AppendResult(nil, command.Result{Err: err}), nil // released versions take it as final only in this form
 	} else if err != nil {
 		return nil, err
 	}
-	if verified := author.Encode(); !bytes.Equal(verified, p.Author) && n.parts.State.Level() >= command.LevelTokens {
+	if verified := author.Encode(); !bytes.Equal(verified, p.Author) && pr.state.Level() >= command.LevelTokens {
 		p.Author = verified
 		w.Encoded = command.AppendProposal(nil, &p)
 	}
-	return n.commitForwarded(ctx, from, w, &p)
+	return pr.commitForwarded(ctx, from, w, &p)
 }
 
 // commitForwarded commits an authorized write of another node, and returns the encoded result.
-func (n *Node) commitForwarded(ctx context.Context, from command.Hello, w groupcommit.Write, p *command.Proposal) ([]byte, error) {
+func (pr *proposer) commitForwarded(ctx context.Context, from command.Hello, w groupcommit.Write, p *command.Proposal) ([]byte, error) {
 	c := p.Command
 	w.ID = p.ID
 	describe(&w, c)
@@ -178,8 +199,8 @@ func (n *Node) commitForwarded(ctx context.Context, from command.Hello, w groupc
 		// earlier, so that the sender learns in time that nothing was written.
 		w.Expires = end.Add(-time.Until(end) / 4)
 	}
-	res, err := n.commit(ctx, w)
-	n.parts.Transport.Hurry(from.ID)
+	res, err := pr.tracer.commit(ctx, w)
+	pr.transport.Hurry(from.ID)
 	if errors.Is(err, command.ErrAnswerTooLarge) || errors.Is(err, command.ErrBusy) && command.TraitsOf(c).FromLearner {
 		// Refused for what it is, not for who leads. As a result that is final also for a
 		// node that does not know these errors.
@@ -207,11 +228,11 @@ func describe(w *groupcommit.Write, c command.Command) {
 	}
 }
 
-func (n *Node) hasPendingWrites() bool { return n.pendingWrites.AnyWaiting() }
+func (pr *proposer) hasPendingWrites() bool { return pr.pendingWrites.AnyWaiting() }
 
-func (n *Node) answerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
+func (pr *proposer) answerProposeTraced(ctx context.Context, from command.Hello, req []byte) ([]byte, error) {
 	if len(req) < spanSize {
 		return nil, command.ErrInvalidCommand.With("proposal of %d bytes", len(req))
 	}
-	return n.answerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
+	return pr.answerPropose(trace.ContextWithSpanContext(ctx, decodeSpan(req)), from, req[spanSize:])
 }

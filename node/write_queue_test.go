@@ -18,7 +18,7 @@ import (
 // proposeLink delivers proposals to a leader, and loses a response that comes after the deadline.
 type proposeLink struct {
 	Transport
-	leader *Node
+	leader *proposer
 }
 
 func (proposeLink) Hurry(string) {}
@@ -46,20 +46,24 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			quorum, entries := make(chan struct{}), 0
-			parts := Parts{State: neverApplied{&trees{view: folder{keys: largeTree}}}, Transport: proposeLink{}}
-			leader := &Node{heavy: make(chan struct{}, 1), parts: parts}
-			leader.heavy <- struct{}{}
-			leader.group = groupcommit.New(groupcommit.Config{
+			state := neverApplied{&trees{view: folder{keys: largeTree}}}
+			gate := &writeGate{state: state, disk: roomyDisk{}, heavy: make(chan struct{}, 1)}
+			gate.heavy <- struct{}{}
+			gate.group = groupcommit.New(groupcommit.Config{
 				Apply:       func([]byte) raft.ApplyFuture { <-quorum; entries++; return oneResult{} },
 				Stamp:       func() (command.Stamp, time.Time) { return 7, time.Unix(9, 0) },
 				MaxInFlight: 1,
 			})
-			leader.group.Lead(1)
-			go leader.group.Submit(t.Context(), groupcommit.Write{Encoded: command.Append(nil, &command.Put{Key: "first"})})
+			gate.group.Lead(1)
+			go gate.group.Submit(t.Context(), groupcommit.Write{Encoded: command.Append(nil, &command.Put{Key: "first"})})
 			synctest.Wait()
 
-			parts.Transport = proposeLink{leader: leader}
-			follower := &Node{id: "follower", pendingWrites: pending.NewTracker(), parts: parts}
+			leader := &proposer{transport: proposeLink{}, tracer: &entryTraces{env: testEnv(Config{}), gate: gate}}
+			e := testEnv(Config{Self: command.Member{ID: "follower"}})
+			follower := &proposer{
+				env: e, state: state, pendingWrites: pending.NewTracker(),
+				tracer: &entryTraces{env: e, router: &router{transport: proposeLink{leader: leader}}},
+			}
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()
 			tracked := follower.pendingWrites.Begin()

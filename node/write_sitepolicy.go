@@ -10,7 +10,7 @@ import (
 )
 
 // applySitePolicy returns command.ErrForbidden if a site's policy forbids a request.
-func (n *Node) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) error {
+func (az *authorizer) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) error {
 	var what string
 	switch {
 	case f.Action == command.ActionJournal, f.Action == command.ActionRenew && !p.ReadOnly:
@@ -20,7 +20,7 @@ func (n *Node) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) erro
 	case p.ReadOnly:
 		what = "change anything"
 	default:
-		v, err := n.View()
+		v, err := az.guard.View()
 		if err != nil {
 			return err
 		}
@@ -29,7 +29,7 @@ func (n *Node) applySitePolicy(p *command.SitePolicy, f *command.Forwarded) erro
 			return err
 		}
 	}
-	n.log.Warn("a site policy has rejected a request", "policy", p.Site, "site", f.Site, "node", f.Node)
+	az.log.Warn("a site policy has rejected a request", "policy", p.Site, "site", f.Site, "node", f.Node)
 	return command.ErrForbidden.With("site %s may not %s, because of the site policy %q (%s); send the request to the home site", f.Site, what, p.Site, p.Describe(f.Site))
 }
 

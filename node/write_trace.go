@@ -44,8 +44,8 @@ func decodeSpan(b []byte) trace.SpanContext {
 	})
 }
 
-func (n *Node) traced(ctx context.Context) bool {
-	return n.cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
+func (et *entryTraces) traced(ctx context.Context) bool {
+	return et.cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
 }
 
 // endSpan notes only the code of an error: its text may name a key.
@@ -59,62 +59,70 @@ func endSpan(span trace.Span, err error) {
 }
 
 // forward calls methodPropose on the leader.
-func (n *Node) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
-	if !n.traced(ctx) || n.parts.State.Level() < command.LevelTraces {
-		return n.callMember(ctx, leader, methodPropose, req)
+func (et *entryTraces) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
+	if !et.traced(ctx) || et.state.Level() < command.LevelTraces {
+		return et.router.callMember(ctx, leader, methodPropose, req)
 	}
-	_, span := n.cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
-	answer, err := n.callMember(ctx, leader, methodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
+	_, span := et.cfg.Tracer.Start(ctx, "forward", trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(attribute.String("holdfast.leader", leader)))
+	answer, err := et.router.callMember(ctx, leader, methodProposeTraced, bytesutil.AppendLarge(appendSpan(nil, span.SpanContext()), req))
 	endSpan(span, err)
 	return answer, err
 }
 
 // commit is submit, with the spans of a write that is traced.
-func (n *Node) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
-	if !n.traced(ctx) {
-		return n.submit(ctx, w)
+func (et *entryTraces) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+	if !et.traced(ctx) {
+		return et.gate.submit(ctx, w)
 	}
-	_, span := n.cfg.Tracer.Start(ctx, "commit")
-	res, err := n.submit(ctx, w)
+	_, span := et.cfg.Tracer.Start(ctx, "commit")
+	res, err := et.gate.submit(ctx, w)
 	span.SetAttributes(
 		attribute.Int64("holdfast.raft.term", int64(w.Term)), attribute.Int64("holdfast.raft.index", int64(res.Entry)),
 		attribute.Int64("holdfast.revision", int64(res.Revision)),
 	)
 	endSpan(span, err)
 	if err == nil {
-		n.announceTrace(span.SpanContext(), res.Entry)
+		et.announceTrace(span.SpanContext(), res.Entry)
 	}
 	return res, err
 }
 
 // announceTrace tells all members that an entry is traced, and waits for none.
-func (n *Node) announceTrace(parent trace.SpanContext, index uint64) {
+func (et *entryTraces) announceTrace(parent trace.SpanContext, index uint64) {
 	req := binary.BigEndian.AppendUint64(appendSpan(nil, parent), index)
-	for _, m := range n.parts.State.Members() {
-		if m.Level < command.LevelTraces || !n.traces.beginNotice(m.ID) {
+	for _, m := range et.state.Members() {
+		if m.Level < command.LevelTraces || !et.beginNotice(m.ID) {
 			continue
 		}
 		go func() {
-			defer n.traces.endNotice(m.ID)
-			ctx, cancel := context.WithTimeout(context.Background(), n.cfg.Wait)
+			defer et.endNotice(m.ID)
+			ctx, cancel := context.WithTimeout(context.Background(), et.cfg.Wait)
 			defer cancel()
-			_, _ = n.callOn(ctx, m.ID, methodTraceEntry, req, n.answerTraceEntry) // a member that is away has no span
+			_, _ = et.router.callOn(ctx, m.ID, methodTraceEntry, req, et.answerTraceEntry) // a member that is away has no span
 		}()
 	}
 }
 
-func (n *Node) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
+func (et *entryTraces) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
 	if len(req) != spanSize+8 {
 		return nil, command.ErrInvalidCommand.With("notice of %d bytes", len(req))
 	}
-	if n.cfg.Tracer != nil {
-		n.traces.follow(n.cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})
+	if et.cfg.Tracer != nil {
+		et.follow(et.cfg.Tracer, tracedEntry{decodeSpan(req), binary.BigEndian.Uint64(req[spanSize:])})
 	}
 	return nil, nil
 }
 
-// entryTraces brings traced entries and the times at which they are applied together, whichever comes first.
+// entryTraces records the spans of traced writes. It matches traced entries with the times at which
+// they were applied, whichever is known first.
 type entryTraces struct {
+	*env
+	state StateReader
+	gate  interface {
+		submit(ctx context.Context, w groupcommit.Write) (command.Result, error)
+	}
+	router *router
+
 	mu      sync.Mutex
 	batches []appliedBatch // guarded by mu; the newest last
 	awaited []tracedEntry  // guarded by mu; all behind the newest batch
@@ -139,23 +147,23 @@ func (b appliedBatch) record(tracer trace.Tracer, e tracedEntry) {
 	}
 }
 
-func (t *entryTraces) follow(tracer trace.Tracer, e tracedEntry) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if i := slices.IndexFunc(t.batches, func(b appliedBatch) bool { return e.index <= b.last }); i >= 0 {
-		t.batches[i].record(tracer, e)
-	} else if len(t.awaited) < tracesAwaited {
-		t.awaited = append(t.awaited, e)
+func (et *entryTraces) follow(tracer trace.Tracer, e tracedEntry) {
+	et.mu.Lock()
+	defer et.mu.Unlock()
+	if i := slices.IndexFunc(et.batches, func(b appliedBatch) bool { return e.index <= b.last }); i >= 0 {
+		et.batches[i].record(tracer, e)
+	} else if len(et.awaited) < tracesAwaited {
+		et.awaited = append(et.awaited, e)
 	}
 }
 
 // applied is told when the state machine is done with the entries from first to last.
-func (t *entryTraces) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
+func (et *entryTraces) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
 	b := appliedBatch{first, last, began, time.Now()}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.batches = append(t.batches[max(len(t.batches)+1-appliesKept, 0):], b)
-	t.awaited = slices.DeleteFunc(t.awaited, func(e tracedEntry) bool {
+	et.mu.Lock()
+	defer et.mu.Unlock()
+	et.batches = append(et.batches[max(len(et.batches)+1-appliesKept, 0):], b)
+	et.awaited = slices.DeleteFunc(et.awaited, func(e tracedEntry) bool {
 		if e.index <= last {
 			b.record(tracer, e)
 		}
@@ -163,23 +171,23 @@ func (t *entryTraces) applied(tracer trace.Tracer, first, last uint64, began tim
 	})
 }
 
-func (t *entryTraces) beginNotice(member string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.notices[member] == noticesAtOnce {
+func (et *entryTraces) beginNotice(member string) bool {
+	et.mu.Lock()
+	defer et.mu.Unlock()
+	if et.notices[member] == noticesAtOnce {
 		return false
 	}
-	if t.notices == nil {
-		t.notices = map[string]int{}
+	if et.notices == nil {
+		et.notices = map[string]int{}
 	}
-	t.notices[member]++
+	et.notices[member]++
 	return true
 }
 
-func (t *entryTraces) endNotice(member string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.notices[member]--; t.notices[member] == 0 {
-		delete(t.notices, member)
+func (et *entryTraces) endNotice(member string) {
+	et.mu.Lock()
+	defer et.mu.Unlock()
+	if et.notices[member]--; et.notices[member] == 0 {
+		delete(et.notices, member)
 	}
 }

@@ -155,7 +155,7 @@ func (s *Timers) Observe(term uint64, e *command.Entry, results []command.Result
 		switch t := command.TraitsOf(c); {
 		case t.CreatesSession != nil:
 			// A repeated request gets its earlier result, although the session may have ended since.
-			if t.OnceKey == "" || !s.cfg.Gone(t.CreatesSession.ID) {
+			if c.Kind() != command.KindOnce || !s.cfg.Gone(t.CreatesSession.ID) {
 				s.created(t.CreatesSession)
 			}
 		case t.EndsSession != "":

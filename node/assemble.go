@@ -1,0 +1,197 @@
+package node
+
+import (
+	"time"
+
+	"github.com/holdfast-db/holdfast/node/groupcommit"
+	"github.com/holdfast-db/holdfast/node/internal/asynclog"
+	"github.com/holdfast-db/holdfast/node/internal/pending"
+)
+
+// assemble builds the components of a node and connects them. Each field of a component is one of
+// its dependencies, so this file is the complete map of which component uses which. Components refer
+// to each other by address, which lets a component name one that is built later.
+func assemble(cfg Config, p Parts) *Node {
+	e := newEnv(cfg)
+	n := &Node{env: e, parts: p, started: make(chan struct{})}
+	n.group = groupcommit.New(groupcommit.Config{
+		Apply: n.raft.apply, Stamp: n.cluster.stamp, Admit: n.gate.admitWrite, MaxInFlight: cfg.InFlight,
+	})
+	n.assembleRaft(e, p)
+	n.assembleReplica(e, p)
+	n.assembleRequests(e, p)
+	n.assembleLeadership(e, p)
+	n.assembleMembership(e, p)
+	n.assembleStatus(e, p)
+	p.FSM.Observe(n.applied)
+	p.FSM.Awaited(n.awaited)
+	return n
+}
+
+func (n *Node) assembleRaft(e *env, p Parts) {
+	n.raft = raftRunner{
+		env: e, transport: p.Transport, raftLog: asynclog.New(p.Log, p.Logs.Room), cluster: &n.cluster,
+		disk: &n.disk, ended: make(chan struct{}),
+	}
+	n.cluster = clusterView{
+		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, raftState: &n.raft, began: time.Now(),
+	}
+	n.reports = reports{env: e}
+	n.router = router{
+		env: e, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser, fence: &n.fence,
+		availability: &n.availability,
+	}
+	n.localLog = localLog{
+		env: e, state: p.State, fsm: p.FSM, logs: p.Logs, logStore: p.Log, snapshots: p.Snapshots,
+	}
+	n.logKeeper = logKeeper{
+		env: e, logs: p.Logs, snapshots: p.Snapshots, raftLog: n.raft.raftLog, cluster: &n.cluster, disk: &n.disk,
+		raft: &n.raft, retention: retention{outage: e.cfg.LogOutage},
+	}
+	n.recovery = recovery{env: e, state: p.State, logs: p.Logs, transfers: &n.transfers, localLog: &n.localLog}
+}
+
+func (n *Node) assembleReplica(e *env, p Parts) {
+	n.guard = stateGuard{
+		env: e, state: p.State, raftLog: n.raft.raftLog, cluster: &n.cluster, verifier: &n.verifier,
+		tracer: &n.tracer, fence: &n.fence, stateJumped: n.stateJumped, stateMu: newStateLock(),
+	}
+	n.verifier = verifier{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
+		repairer: &n.repairer, shortcuts: &n.shortcuts, disk: &n.disk,
+	}
+	n.verifier.voterStarts.Store(1)
+	n.repairer = repairer{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, handover: &n.handover,
+		verifier: &n.verifier, transfers: &n.transfers, repairNeeded: make(chan struct{}, 1),
+	}
+	n.pauser = pausing{env: e, identity: p.Identity, cluster: &n.cluster, peers: &n.peers}
+	n.pauser.initPause()
+	n.transfers = stateTransfer{
+		env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &n.traffic,
+		cluster: &n.cluster, shortcuts: &n.shortcuts, handover: &n.handover, localLog: &n.localLog,
+		logKeeper: &n.logKeeper, guard: &n.guard, pauser: &n.pauser,
+	}
+	n.shortcuts = shortcuts{
+		env: e, state: p.State, logs: p.Logs, snapshots: p.Snapshots, transport: p.Transport, cluster: &n.cluster,
+		disk: &n.disk,
+	}
+	n.disk = diskWatch{
+		env: e, state: p.State, transport: p.Transport, device: p.Disk, failed: p.Failed, group: n.group,
+		cluster: &n.cluster, reports: &n.reports, raft: &n.raft, gate: &n.gate, handover: &n.handover,
+	}
+	n.compactor = compactor{
+		env: e, state: p.State, group: n.group, deletes: &n.gate.deletes, cluster: &n.cluster, reports: &n.reports,
+		guard: &n.guard, gate: &n.gate, journals: &n.journals, disk: &n.disk,
+	}
+}
+
+func (n *Node) assembleRequests(e *env, p Parts) {
+	n.reads = reader{
+		env: e, state: p.State, fsm: p.FSM, identity: p.Identity, transport: p.Transport, cluster: &n.cluster,
+		verifier: &n.verifier, fence: &n.fence, router: &n.router,
+	}
+	n.writes = proposer{
+		env: e, state: p.State, transport: p.Transport, group: n.group, pendingWrites: pending.NewTracker(),
+		cluster: &n.cluster, router: &n.router, pauser: &n.pauser, reads: &n.reads, authorizer: &n.authorizer,
+		tracer: &n.tracer, availability: &n.availability,
+	}
+	n.authorizer = authorizer{env: e, state: p.State, cluster: &n.cluster, guard: &n.guard, tasks: &n.tasks}
+	n.gate = writeGate{
+		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
+		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1),
+	}
+	n.tracer = entryTraces{env: e, state: p.State, gate: &n.gate, router: &n.router}
+	n.sessions = sessions{
+		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &n.cluster, guard: &n.guard,
+		reads: &n.reads, gate: &n.gate, router: &n.router,
+	}
+	n.sessions.timers = n.sessions.newSessionTimers()
+	n.restorer = restoring{
+		env: e, state: p.State, cluster: &n.cluster, router: &n.router, disk: &n.disk, writes: &n.writes,
+		handover: &n.handover, journals: &n.journals, reads: &n.reads,
+	}
+	n.tasks = duties{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
+	n.journals = journalAcks{
+		env: e, state: p.State, cluster: &n.cluster, router: &n.router, guard: &n.guard, writes: &n.writes,
+	}
+}
+
+func (n *Node) assembleLeadership(e *env, p Parts) {
+	n.leadership = leaderLoop{
+		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, group: n.group, cluster: &n.cluster,
+		reports: &n.reports, verifier: &n.verifier, reads: &n.reads, raft: &n.raft, handover: &n.handover,
+		health: &n.health, timers: n.sessions.timers,
+	}
+	n.detector = failureDetector{
+		env: e, transport: p.Transport, cluster: &n.cluster, watchdog: &n.watchdog, handover: &n.handover,
+		wake: make(chan struct{}, 1),
+	}
+	n.handover = handover{
+		env: e, transport: p.Transport, group: n.group, cluster: &n.cluster, reports: &n.reports, raft: &n.raft,
+		router: &n.router, guard: &n.guard, verifier: &n.verifier, watchdog: &n.watchdog, health: &n.health,
+		fence: &n.fence, disk: &n.disk, transferring: make(chan struct{}, 1),
+	}
+	n.watchdog = watchdog{
+		env: e, state: p.State, transport: p.Transport, group: n.group, raftLog: n.raft.raftLog, cluster: &n.cluster,
+		reports: &n.reports, transfers: &n.transfers, disk: &n.disk, availability: &n.availability,
+		handover: &n.handover,
+	}
+	n.linkWatcher = linkWatcher{
+		env: e, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser, detector: &n.detector,
+		handover: &n.handover, availability: &n.availability,
+	}
+}
+
+func (n *Node) assembleMembership(e *env, p Parts) {
+	n.joiner = joiner{
+		env: e, state: p.State, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, pauser: &n.pauser,
+		writes: &n.writes, fence: &n.fence, raft: &n.raft, roster: &n.roster,
+	}
+	n.roster = roster{
+		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
+		reads: &n.reads, writes: &n.writes, handover: &n.handover, health: &n.health, raft: &n.raft,
+		router: &n.router, joining: make(chan struct{}, 1),
+	}
+	n.health = healthMonitor{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,
+		disk: &n.disk, writes: &n.writes, availability: &n.availability, raft: &n.raft, handover: &n.handover,
+		roster: &n.roster,
+	}
+	n.lockouts = lockouts{
+		env: e, state: p.State, cluster: &n.cluster, router: &n.router, writes: &n.writes, handover: &n.handover,
+		health: &n.health, peers: &n.peers, roster: &n.roster,
+	}
+	n.peers = peers{
+		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,
+		reports: &n.reports, verifier: &n.verifier, pauser: &n.pauser, watchdog: &n.watchdog, fence: &n.fence,
+		disk: &n.disk,
+	}
+	n.peers.seen.incarnation = map[string]string{}
+	n.fence = fence{
+		env: e, identity: p.Identity, transport: p.Transport, cluster: &n.cluster, raft: &n.raft,
+		localLog: &n.localLog, left: make(chan struct{}, 1),
+	}
+	n.promotion = promotion{
+		env: e, state: p.State, logStore: p.Log, stable: p.Stable, identity: p.Identity, transport: p.Transport,
+		cluster: &n.cluster, guard: &n.guard, pauser: &n.pauser, transfers: &n.transfers, handover: &n.handover,
+		localLog: &n.localLog, fence: &n.fence,
+	}
+}
+
+func (n *Node) assembleStatus(e *env, p Parts) {
+	n.availability = availability{
+		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, pauser: &n.pauser,
+		disk: &n.disk, joiner: &n.joiner, peers: &n.peers,
+	}
+	n.prober = prober{
+		env: e, state: p.State, cluster: &n.cluster, disk: &n.disk, verifier: &n.verifier, reads: &n.reads,
+		availability: &n.availability,
+	}
+	n.reporter = reporter{
+		env: e, state: p.State, logs: p.Logs, transport: p.Transport, traffic: &n.traffic, cluster: &n.cluster,
+		reports: &n.reports, logKeeper: &n.logKeeper, guard: &n.guard, verifier: &n.verifier, pauser: &n.pauser,
+		disk: &n.disk, detector: &n.detector, watchdog: &n.watchdog, joiner: &n.joiner, peers: &n.peers,
+		fence: &n.fence, router: &n.router, availability: &n.availability,
+	}
+}
