@@ -65,7 +65,7 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, handover: &n.handover,
 		verifier: &n.verifier, transfers: &n.transfers, repairNeeded: make(chan struct{}, 1),
 	}
-	n.pauser = pausing{env: e, identity: p.Identity, cluster: &n.cluster, peers: &n.peers}
+	n.pauser = pauser{env: e, identity: p.Identity, cluster: &n.cluster, peers: &n.peers}
 	n.pauser.initPause()
 	n.transfers = stateTransfer{
 		env: e, state: p.State, logs: p.Logs, identity: p.Identity, transport: p.Transport, traffic: &n.traffic,
@@ -76,7 +76,7 @@ func (n *Node) assembleReplica(e *env, p Parts) {
 		env: e, state: p.State, logs: p.Logs, snapshots: p.Snapshots, transport: p.Transport, cluster: &n.cluster,
 		disk: &n.disk,
 	}
-	n.disk = diskWatch{
+	n.disk = diskMonitor{
 		env: e, state: p.State, transport: p.Transport, device: p.Disk, failed: p.Failed, group: n.group,
 		cluster: &n.cluster, reports: &n.reports, raft: &n.raft, gate: &n.gate, handover: &n.handover,
 	}
@@ -101,18 +101,18 @@ func (n *Node) assembleRequests(e *env, p Parts) {
 		env: e, state: p.State, group: n.group, cluster: &n.cluster, guard: &n.guard, verifier: &n.verifier,
 		fence: &n.fence, disk: &n.disk, heavy: make(chan struct{}, 1),
 	}
-	n.tracer = entryTraces{env: e, state: p.State, gate: &n.gate, router: &n.router}
+	n.tracer = writeTracer{env: e, state: p.State, gate: &n.gate, router: &n.router}
 	n.sessions = sessions{
 		env: e, state: p.State, fsm: p.FSM, transport: p.Transport, cluster: &n.cluster, guard: &n.guard,
 		reads: &n.reads, gate: &n.gate, router: &n.router,
 	}
 	n.sessions.timers = n.sessions.newSessionTimers()
-	n.restorer = restoring{
+	n.restorer = restorer{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, disk: &n.disk, writes: &n.writes,
 		handover: &n.handover, journals: &n.journals, reads: &n.reads,
 	}
-	n.tasks = duties{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
-	n.journals = journalAcks{
+	n.tasks = taskLeases{env: e, state: p.State, cluster: &n.cluster, authorizer: &n.authorizer, router: &n.router}
+	n.journals = journalTracker{
 		env: e, state: p.State, cluster: &n.cluster, router: &n.router, guard: &n.guard, writes: &n.writes,
 	}
 }
@@ -151,7 +151,7 @@ func (n *Node) assembleMembership(e *env, p Parts) {
 	n.roster = roster{
 		env: e, state: p.State, logs: p.Logs, transport: p.Transport, cluster: &n.cluster, reports: &n.reports,
 		reads: &n.reads, writes: &n.writes, handover: &n.handover, health: &n.health, raft: &n.raft,
-		router: &n.router, joining: make(chan struct{}, 1),
+		router: &n.router, turn: make(chan struct{}, 1),
 	}
 	n.health = healthMonitor{
 		env: e, state: p.State, transport: p.Transport, cluster: &n.cluster, reports: &n.reports, router: &n.router,

@@ -25,8 +25,8 @@ func (l yieldingLog) StoreLogs(entries []*raft.Log) error {
 
 // loneLeader is a leader without followers, real but for its clients, and its log
 // if that is kept in memory.
-func loneLeader(b *testing.B, logInMemory bool) *member {
-	c := &cluster{t: b, members: map[string]*member{}}
+func loneLeader(b *testing.B, logInMemory bool) *memberProgress {
+	c := &cluster{t: b, members: map[string]*memberProgress{}}
 	m := c.prepare("n1", "home", command.RoleVoter, nil)
 	m.cfg.BootstrapExpect = 1
 	if logInMemory {

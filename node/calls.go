@@ -45,9 +45,9 @@ const (
 	methodOrigins         uint8 = 53  // nothing -> origins
 	methodClaim           uint8 = 55  // claim -> nothing; between those who may be the seed of a new home
 	methodBuild           uint8 = 54  // building -> 1 once the state of a restore is built, else 0
-	methodStartAnew       uint8 = 60  // nothing -> nothing; from the leader, whose log does not reach the member
-	methodClaimDuty       uint8 = 70  // dutyClaim -> whether it is held; leader only
-	methodDuties          uint8 = 71  // nothing -> duties; leader only
+	methodRestart         uint8 = 60  // nothing -> nothing; from the leader, whose log does not reach the member
+	methodClaimTask       uint8 = 70  // dutyClaim -> whether it is held; leader only
+	methodTasks           uint8 = 71  // nothing -> duties; leader only
 	methodAckJournal      uint8 = 72  // namedAck -> revision that writers wait for; leader only
 	methodAwaitJournals   uint8 = 73  // journalWait -> names; leader only
 	methodJournals        uint8 = 74  // nothing -> journals; leader only
@@ -69,17 +69,17 @@ func (n *Node) Call(ctx context.Context, from command.Hello, method uint8, req [
 		}
 	}
 	n.traffic.asked(from.ID, method)
-	return n.onceLeading(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
+	return n.retryWhileTakingOffice(ctx, func() ([]byte, error) { return n.answer(ctx, from, method, req) })
 }
 
-// onceLeading runs do again as long as it answers that this node does not lead only
+// retryWhileTakingOffice runs do again as long as it answers that this node does not lead only
 // because it has just won: a request that comes that soon would be sent back to
 // look for the leader that it has found.
-func (n *Node) onceLeading(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
+func (n *Node) retryWhileTakingOffice(ctx context.Context, do func() ([]byte, error)) ([]byte, error) {
 	for {
 		changed := n.cluster.changes()
 		answer, err := do()
-		if !errors.Is(err, command.ErrNotLeader) || !n.cluster.winning() {
+		if !errors.Is(err, command.ErrNotLeader) || !n.cluster.takingOffice() {
 			return answer, err
 		}
 		select {
@@ -91,11 +91,11 @@ func (n *Node) onceLeading(ctx context.Context, do func() ([]byte, error)) ([]by
 	}
 }
 
-// ofVoters are the calls that only those who may vote can make, where certificates say who may.
-var ofVoters = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodStartAnew}
+// voterOnlyMethods are the calls that only those who may vote can make, where certificates say who may.
+var voterOnlyMethods = []uint8{methodPromise, methodFetch, methodTransfer, methodRemove, methodAssessLeader, methodReserveTerm, methodPromote, methodClaim, methodTraceEntry, methodRestart}
 
 func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req []byte) ([]byte, error) {
-	if from.MayOnlyLearn && slices.Contains(ofVoters, method) {
+	if from.MayOnlyLearn && slices.Contains(voterOnlyMethods, method) {
 		if method == methodPromote || method == methodClaim {
 			return nil, command.ErrLearnersCertificate(from.Name)
 		}
@@ -138,7 +138,7 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		}
 		return encode(sitesAnswer{Sites: sites, Revision: revision})
 	case methodFetch:
-		return nil, n.transfers.fetchCopy(ctx, from.ID)
+		return nil, n.transfers.fetch(ctx, from.ID)
 	case methodLineage:
 		return n.verifier.answerLineage(req)
 	case methodDecided:
@@ -175,18 +175,18 @@ func (n *Node) answer(ctx context.Context, from command.Hello, method uint8, req
 		return encode(n.promotion.origins())
 	case methodBuild:
 		return n.restorer.answerBuild(ctx, req)
-	case methodStartAnew:
-		return nil, n.watchdog.answerStartAnew(ctx, from.ID)
-	case methodClaimDuty:
-		return answerWith(ctx, req, func(_ context.Context, c dutyClaim) (bool, error) { return n.tasks.lendDuty(from.ID, c) })
+	case methodRestart:
+		return nil, n.watchdog.answerRestart(ctx, from.ID)
+	case methodClaimTask:
+		return answerWith(ctx, req, func(_ context.Context, c taskClaim) (bool, error) { return n.tasks.grantLease(from.ID, c) })
 	case methodAdmission:
 		return n.lockouts.answerAdmission(ctx, from, req)
 	case methodJobs:
 		return n.tasks.answerJobs(ctx, req)
-	case methodDuties:
-		return answerWith(ctx, req, n.tasks.listDuties)
+	case methodTasks:
+		return answerWith(ctx, req, n.tasks.listTasks)
 	case methodAckJournal:
-		return answerWith(ctx, req, n.journals.takeAck)
+		return answerWith(ctx, req, n.journals.recordAck)
 	case methodAwaitJournals:
 		return answerWith(ctx, req, n.journals.awaitAcks)
 	case methodJournals:

@@ -43,8 +43,8 @@ type clusterView struct {
 	lastLeader    atomic.Pointer[following] // see rememberedLeader
 	// leaderHint is the leader according to other voters, while this node's disk is down and its
 	// own Raft instance cannot know.
-	leaderHint atomic.Pointer[following]
-	time       atomic.Pointer[clusterTime] // nil while not leading
+	leaderHint  atomic.Pointer[following]
+	leaderClock atomic.Pointer[clusterTime] // nil while not leading
 }
 
 // isLeader reports whether Raft is in the leader state. See leads for a stricter check.
@@ -56,9 +56,9 @@ func (cv *clusterView) leads(term uint64) bool {
 	return term != 0 && cv.isLeader() && cv.CurrentTerm() == term && cv.fsm.Term() == term
 }
 
-// winning reports whether this node was elected and has not applied its term's
+// takingOffice reports whether this node was elected and has not applied its term's
 // first command yet.
-func (cv *clusterView) winning() bool {
+func (cv *clusterView) takingOffice() bool {
 	return cv.isLeader() && cv.fsm.Term() != cv.CurrentTerm()
 }
 
@@ -146,8 +146,8 @@ func (cv *clusterView) nameOf(id string) string {
 	return id
 }
 
-// barred reports whether a member was removed for good.
-func (cv *clusterView) barred(id string) (bool, error) {
+// isRemoved reports whether a member was removed for good.
+func (cv *clusterView) isRemoved(id string) (bool, error) {
 	view, err := cv.state.View()
 	if err != nil {
 		return false, err

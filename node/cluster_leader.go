@@ -103,19 +103,19 @@ func (cv *clusterView) notify() { cv.changed.Notify() }
 // clusterTime is the leader's cluster time: it continues from the last applied
 // stamp by the leader's own steady clock, so no wall clock ever moves it.
 type clusterTime struct {
-	base   command.Stamp // stamp at since
-	since  time.Duration // steady clock
-	steady func() time.Duration
+	base      command.Stamp // stamp at since
+	since     time.Duration // steady clock
+	monotonic func() time.Duration
 }
 
 func (t *clusterTime) now() command.Stamp {
-	return t.base + command.Stamp(t.steady()-t.since)
+	return t.base + command.Stamp(t.monotonic()-t.since)
 }
 
 // tenure returns the clock of this node's current leadership, or nil if it does not lead.
-func (cv *clusterView) tenure() *clusterTime { return cv.time.Load() }
+func (cv *clusterView) tenure() *clusterTime { return cv.leaderClock.Load() }
 
-func (cv *clusterView) setTenure(t *clusterTime) { cv.time.Store(t) }
+func (cv *clusterView) setTenure(t *clusterTime) { cv.leaderClock.Store(t) }
 
 // stamp gives the time of a new entry. Before the term's first entry is applied
 // the base is what this node has applied so far; the state machine never lets

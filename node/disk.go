@@ -24,8 +24,8 @@ import (
 // Nothing of this is for good. When the call ends Raft finds that it is deposed and
 // goes on as a follower.
 
-// diskWatch watches this node's disk, and moves leadership away when it hangs, fails or fills up.
-type diskWatch struct {
+// diskMonitor watches this node's disk, and moves leadership away when it hangs, fails or fills up.
+type diskMonitor struct {
 	*env
 	state     StateReader
 	transport Caller
@@ -45,8 +45,8 @@ type diskWatch struct {
 	diskFailure atomic.Bool // the disk is what failed
 
 	now atomic.Pointer[command.Disk]
-	// unfit is why this node must not lead because of its disk, nil while it may.
-	unfit atomic.Pointer[error]
+	// ineligible is why this node must not lead because of its disk, nil while it may.
+	ineligible atomic.Pointer[error]
 	// unsteady: the disk has hung a short while ago.
 	unsteady atomic.Bool
 	// mute: this node must not be heard as a leader.
@@ -55,8 +55,8 @@ type diskWatch struct {
 	lastQuorumFull atomic.Bool
 	// lastQuorumFree is the same for Node.quorumFree.
 	lastQuorumFree atomic.Uint64
-	// handing: leadership is being handed over for the sake of a better disk.
-	handing atomic.Bool
+	// transferring: leadership is being handed over for the sake of a better disk.
+	transferring atomic.Bool
 	// led is the term in which this node was last seen to lead, and when.
 	led atomic.Pointer[leading]
 }
@@ -77,20 +77,20 @@ const (
 	// ledMemory is how long after it gave up leadership, for a write that failed, a node
 	// still has another one take over.
 	ledMemory = time.Second
-	// standPatience is how long a voter that was told to stand is given to win.
-	standPatience = 300 * time.Millisecond
+	// electionWait is how long a voter that was told to stand is given to win.
+	electionWait = 300 * time.Millisecond
 	// transferPause is the least time between two tries to hand over for the sake of a
 	// better disk, or the voters would hand leadership round while their disks are busy.
 	transferPause = 10 * time.Second
 	// fullPause is the same where the disk is full: nobody can add data until another
 	// voter leads, and one with a full disk is not handed leadership back.
 	fullPause = time.Second
-	// transferPatience is how long such a try holds writes.
-	transferPatience = 2 * time.Second
+	// briefTransferTimeout is how long such a try holds writes.
+	briefTransferTimeout = 2 * time.Second
 )
 
 // Disk implements [Node.Disk].
-func (dm *diskWatch) Disk() command.Disk {
+func (dm *diskMonitor) Disk() command.Disk {
 	d := command.Disk{State: command.DiskOK}
 	if dm.device != nil {
 		d = dm.device.Look()
@@ -105,16 +105,16 @@ func (dm *diskWatch) Disk() command.Disk {
 }
 
 // Muted implements [Node.Muted].
-func (dm *diskWatch) Muted() bool { return dm.mute.Load() }
+func (dm *diskMonitor) Muted() bool { return dm.mute.Load() }
 
-// watchDisk looks at the disk until the node stops.
-func (dm *diskWatch) watchDisk() {
+// run looks at the disk until the node stops.
+func (dm *diskMonitor) run() {
 	var w diskHistory
-	retry.Every(dm.ctx, diskPeriod, func() { dm.judgeDisk(&w, dm.Disk(), time.Now()) })
+	retry.Every(dm.ctx, diskPeriod, func() { dm.checkDisk(&w, dm.Disk(), time.Now()) })
 }
 
 // awaitDiskFailure handles the errors of the storage layer until the node stops.
-func (dm *diskWatch) awaitDiskFailure() {
+func (dm *diskMonitor) awaitDiskFailure() {
 	for {
 		select {
 		case err := <-dm.failed:
@@ -136,8 +136,8 @@ type diskHistory struct {
 	sought    time.Time     // when others were last asked who leads
 }
 
-// judgeDisk draws the consequences of how the disk does.
-func (dm *diskWatch) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
+// checkDisk draws the consequences of how the disk does.
+func (dm *diskMonitor) checkDisk(w *diskHistory, d command.Disk, now time.Time) {
 	if dm.cluster.isLeader() {
 		dm.led.Store(&leading{dm.cluster.CurrentTerm(), now})
 		dm.lastQuorumFull.Store(dm.quorumIsFull())
@@ -166,19 +166,19 @@ func (dm *diskWatch) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 			w.passed = term
 			dm.forceTransfer()
 		}
-		if dm.unfit.Load() == nil {
+		if dm.ineligible.Load() == nil {
 			why := error(command.ErrNotLeader.With("its disk is %s: to %s takes %v by now", d.State, d.Call, d.Stalled.Round(time.Millisecond)))
-			dm.unfit.Store(&why)
+			dm.ineligible.Store(&why)
 		}
 		if now.Sub(w.sought) > seekPeriod {
 			w.sought = now
-			dm.loop(dm.findLeader)
+			dm.spawn(dm.findLeader)
 		}
 		return
 	}
 	dm.mute.Store(false)
 	dm.cluster.setLeaderHint(nil)
-	dm.unfit.Store(nil)
+	dm.ineligible.Store(nil)
 	dm.unsteady.Store(now.Before(w.until))
 	rest := transferPause
 	if d.State == command.DiskFull {
@@ -193,7 +193,7 @@ func (dm *diskWatch) judgeDisk(w *diskHistory, d command.Disk, now time.Time) {
 }
 
 // diskHangs is what follows when a call hangs.
-func (dm *diskWatch) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
+func (dm *diskMonitor) diskHangs(w *diskHistory, d command.Disk, now time.Time) {
 	w.setProbation(now)
 	dm.log.Error("the disk hangs", "call", d.Call, "since", d.Stalled.Round(time.Millisecond))
 	dm.group.RefusePending()
@@ -210,7 +210,7 @@ func (w *diskHistory) setProbation(now time.Time) {
 }
 
 // diskRecovered is what follows when the call that hung has ended.
-func (dm *diskWatch) diskRecovered(w *diskHistory, now time.Time) {
+func (dm *diskMonitor) diskRecovered(w *diskHistory, now time.Time) {
 	dm.unsteady.Store(true)
 	w.until = now.Add(w.probation)
 	dm.log.Warn("the disk answers again", "after", now.Sub(w.stalledAt).Round(time.Millisecond), "well again in", w.probation)
@@ -219,13 +219,13 @@ func (dm *diskWatch) diskRecovered(w *diskHistory, now time.Time) {
 
 // muteLeader keeps this node from being heard as a leader while its disk is down,
 // unless no other voter is better off: then it is no worse a leader than they are.
-func (dm *diskWatch) muteLeader() {
+func (dm *diskMonitor) muteLeader() {
 	dm.mute.Store(dm.cluster.isLeader() && dm.replaceable())
 }
 
 // replaceable reports whether there is another voter that is not known to be unable
 // to lead.
-func (dm *diskWatch) replaceable() bool {
+func (dm *diskMonitor) replaceable() bool {
 	others, _ := dm.cluster.voters()
 	return slices.ContainsFunc(others, func(id string) bool {
 		r, ok := dm.reports.get(id)
@@ -235,7 +235,7 @@ func (dm *diskWatch) replaceable() bool {
 
 // forceTransfer makes another voter stand for election at once, without this node's Raft,
 // which cannot do it any more, if this node leads. It returns when a voter was told.
-func (dm *diskWatch) forceTransfer() {
+func (dm *diskMonitor) forceTransfer() {
 	led := dm.led.Load()
 	// Raft gives leadership up by itself when an append fails.
 	if led == nil || time.Since(led.at) > ledMemory || dm.cluster.CurrentTerm() != led.term || !dm.replaceable() {
@@ -243,19 +243,19 @@ func (dm *diskWatch) forceTransfer() {
 	}
 	dm.mute.Store(true)
 	others := dm.handover.transferCandidates()
-	told := make(chan struct{})
-	dm.loop(func() {
+	logged := make(chan struct{})
+	dm.spawn(func() {
 		for i, id := range others {
 			err := dm.handover.sendTimeoutNow(id)
 			if i == 0 {
-				close(told)
+				close(logged)
 			}
 			if err != nil {
 				dm.log.Warn("another voter does not take over", "id", id, "error", err)
 				continue
 			}
 			dm.log.Warn("leadership is passed on", "to", id)
-			for began := time.Now(); time.Since(began) < standPatience; {
+			for began := time.Now(); time.Since(began) < electionWait; {
 				if dm.findLeader(); dm.cluster.hasLeaderHint() || pause(dm.ctx) != nil {
 					return
 				}
@@ -264,8 +264,8 @@ func (dm *diskWatch) forceTransfer() {
 	})
 	if len(others) > 0 {
 		select {
-		case <-told:
-		case <-time.After(standPatience):
+		case <-logged:
+		case <-time.After(electionWait):
 		}
 	}
 }
@@ -275,7 +275,7 @@ func (dm *diskWatch) forceTransfer() {
 const seekPeriod = 250 * time.Millisecond
 
 // findLeader asks the other voters who leads.
-func (dm *diskWatch) findLeader() {
+func (dm *diskMonitor) findLeader() {
 	others, _ := dm.cluster.voters()
 	ctx, cancel := context.WithTimeout(dm.ctx, seekPeriod)
 	defer cancel()
@@ -300,11 +300,11 @@ func (dm *diskWatch) findLeader() {
 // betterDiskVoter is a voter that should lead in place of this node, whose disk is d: one that
 // is level and said so just now, with a disk that is clearly better. It is empty when
 // there is none.
-func (dm *diskWatch) betterDiskVoter(d command.Disk) string {
+func (dm *diskMonitor) betterDiskVoter(d command.Disk) string {
 	for _, id := range dm.handover.transferCandidates() {
 		r, ok := dm.reports.get(id)
 		// Writes are held while the target catches up. Only a full disk is worth that.
-		if !ok || !dm.reports.level(id) || r.trails && d.State != command.DiskFull {
+		if !ok || !dm.reports.caughtUp(id) || r.trails && d.State != command.DiskFull {
 			continue
 		}
 		latency := time.Duration(r.DiskLatencyMS) * time.Millisecond
@@ -328,7 +328,7 @@ func (dm *diskWatch) betterDiskVoter(d command.Disk) string {
 
 // anyBetterDisk reports whether another voter is to lead since it has the space that this leader
 // lacks, whose disk is d. A new leader has not heard from everyone yet, and waits for that.
-func (dm *diskWatch) anyBetterDisk(d command.Disk) bool {
+func (dm *diskMonitor) anyBetterDisk(d command.Disk) bool {
 	if dm.betterDiskVoter(d) != "" {
 		return true
 	}
@@ -344,14 +344,14 @@ func (dm *diskWatch) anyBetterDisk(d command.Disk) bool {
 }
 
 // transferForDisk hands leadership to a voter whose disk is better.
-func (dm *diskWatch) transferForDisk(to string, d command.Disk) {
-	if !dm.handing.CompareAndSwap(false, true) {
+func (dm *diskMonitor) transferForDisk(to string, d command.Disk) {
+	if !dm.transferring.CompareAndSwap(false, true) {
 		return
 	}
 	dm.log.Warn("leadership goes to a voter whose disk is better", "to", to, "disk", d.State, "latency", d.Latency.Round(time.Millisecond))
-	dm.loop(func() {
-		defer dm.handing.Store(false)
-		ctx, cancel := context.WithTimeout(dm.ctx, transferPatience)
+	dm.spawn(func() {
+		defer dm.transferring.Store(false)
+		ctx, cancel := context.WithTimeout(dm.ctx, briefTransferTimeout)
 		defer cancel()
 		if err := dm.handover.transferLeadership(ctx, to); err != nil {
 			dm.log.Warn("leadership was not handed over", "to", to, "error", err)
@@ -361,7 +361,7 @@ func (dm *diskWatch) transferForDisk(to string, d command.Disk) {
 
 // diskRefuses says why this leader's disk keeps it from proposing a write, nil when
 // it does not.
-func (dm *diskWatch) diskRefuses(w groupcommit.Write) error {
+func (dm *diskMonitor) diskRefuses(w groupcommit.Write) error {
 	if dm.device == nil {
 		return nil
 	}
@@ -372,7 +372,7 @@ func (dm *diskWatch) diskRefuses(w groupcommit.Write) error {
 		return nil
 	case d.State != command.DiskFull:
 		return command.ErrDiskFull.With("too few voters have more free space than the %d MiB kept for votes, deletes and the state (--disk-reserve)", d.Reserve>>20)
-	case dm.handing.Load(), dm.anyBetterDisk(d):
+	case dm.transferring.Load(), dm.anyBetterDisk(d):
 		return command.ErrNotLeader.With("its disk is full")
 	default:
 		return command.ErrDiskFull.With("%s has %d MiB left, and keeps %d MiB for votes, deletes and the state (--disk-reserve); puts resume at %d to %d MiB",
@@ -381,7 +381,7 @@ func (dm *diskWatch) diskRefuses(w groupcommit.Write) error {
 }
 
 // diskFailed ends this node's part in Raft because its disk failed. Stale reads go on.
-func (dm *diskWatch) diskFailed(err error) {
+func (dm *diskMonitor) diskFailed(err error) {
 	dm.diskFailure.Store(true)
 	dm.Fail(err, false)
 	dm.group.RefusePending()
@@ -392,7 +392,7 @@ func (dm *diskWatch) diskFailed(err error) {
 }
 
 // raftStuck reports why Raft cannot be waited for: its disk hangs.
-func (dm *diskWatch) raftStuck() error {
+func (dm *diskMonitor) raftStuck() error {
 	if d := dm.Disk(); d.State.Down() && d.Stalled > time.Second {
 		return fmt.Errorf("its disk hangs: to %s takes %v by now", d.Call, d.Stalled.Round(time.Millisecond))
 	}
@@ -400,23 +400,23 @@ func (dm *diskWatch) raftStuck() error {
 }
 
 // diskProblem returns why this node must not lead because of its disk, or nil.
-func (dm *diskWatch) diskProblem() error {
-	if why := dm.unfit.Load(); why != nil {
+func (dm *diskMonitor) diskProblem() error {
+	if why := dm.ineligible.Load(); why != nil {
 		return *why
 	}
 	return nil
 }
 
-// keptPatience is how long a disk may take to show that it takes writes, and keptLimit how
+// diskProbeTimeout is how long a disk may take to show that it takes writes, and keptLimit how
 // long all of the voters may.
 const (
-	keptPatience = time.Second
-	keptLimit    = 3 * time.Second
+	diskProbeTimeout = time.Second
+	dataKeptTimeout  = 3 * time.Second
 )
 
 // probeDisk says how the disk does, after a write to it: one that nobody has written to since
 // it failed still seems well.
-func (dm *diskWatch) probeDisk() command.DiskState {
+func (dm *diskMonitor) probeDisk() command.DiskState {
 	if dm.device == nil || dm.Disk().State.Down() {
 		return dm.Disk().State
 	}
@@ -431,7 +431,7 @@ func (dm *diskWatch) probeDisk() command.DiskState {
 			return command.DiskFailed
 		}
 		return command.DiskOK
-	case <-time.After(keptPatience):
+	case <-time.After(diskProbeTimeout):
 		return command.DiskStalled
 	}
 }

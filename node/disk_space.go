@@ -12,7 +12,7 @@ import (
 
 // quorumIsFull reports whether this leader cannot commit without a voter whose disk is full. Accepting more
 // data would use up that voter's reserve, and then not even a delete could be committed.
-func (dm *diskWatch) quorumIsFull() bool {
+func (dm *diskMonitor) quorumIsFull() bool {
 	others, self := dm.cluster.voters()
 	full, roomy, leads := 0, self, dm.cluster.tenure()
 	for _, id := range others {
@@ -27,7 +27,7 @@ func (dm *diskWatch) quorumIsFull() bool {
 }
 
 // quorumFree is the number of bytes that are free on this leader's disk d and on a majority of the voters.
-func (dm *diskWatch) quorumFree(d command.Disk) uint64 {
+func (dm *diskMonitor) quorumFree(d command.Disk) uint64 {
 	others, self := dm.cluster.voters()
 	needed := (len(others)+self)/2 + 1 - self
 	if needed <= 0 || needed > len(others) {
@@ -50,12 +50,12 @@ func isOutOfSpace(r Report, reserve uint64) bool {
 	return r.Disk == command.DiskFull && r.FreeMiB<<20 < reserve/8
 }
 
-// copyRescues reports whether a member is out of space, and a full state transfer without history fits into
+// transferRescues reports whether a member is out of space, and a full state transfer without history fits into
 // what it has left. The transfer replaces its state file and its log, and so frees their space.
-func (dm *diskWatch) copyRescues(r Report) bool {
+func (dm *diskMonitor) transferRescues(r Report) bool {
 	return isOutOfSpace(r, dm.Disk().Reserve) && r.Revision < dm.state.Revision() && 2*dm.state.DataBytes() < r.FreeMiB<<20
 }
 
 // usableFree returns the bytes that are free on this node's disk and, if it leads, on a majority of
 // the voters.
-func (dm *diskWatch) usableFree() uint64 { return min(dm.Disk().Free, dm.lastQuorumFree.Load()) }
+func (dm *diskMonitor) usableFree() uint64 { return min(dm.Disk().Free, dm.lastQuorumFree.Load()) }

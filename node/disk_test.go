@@ -91,13 +91,13 @@ func (l hangingLog) StoreLogs(logs []*raft.Log) error {
 }
 
 // onFakeDisks starts three voters, each on a disk that does as the test says.
-func onFakeDisks(t *testing.T) (*cluster, map[*member]*fakeDisk) {
-	disks := map[*member]*fakeDisk{}
-	c := newClusterOf(t, nil, func(m *member) { disks[m] = m.onFakeDisk() })
+func onFakeDisks(t *testing.T) (*cluster, map[*memberProgress]*fakeDisk) {
+	disks := map[*memberProgress]*fakeDisk{}
+	c := newClusterOf(t, nil, func(m *memberProgress) { disks[m] = m.onFakeDisk() })
 	return c, disks
 }
 
-func (m *member) onFakeDisk() *fakeDisk {
+func (m *memberProgress) onFakeDisk() *fakeDisk {
 	d := &fakeDisk{look: command.Disk{State: command.DiskOK}}
 	m.watched = d
 	m.wrapLog = func(s raft.LogStore) raft.LogStore { return hangingLog{s, d} }
@@ -106,7 +106,7 @@ func (m *member) onFakeDisk() *fakeDisk {
 }
 
 // reported waits until the leader has heard from both others.
-func (c *cluster) reported(leader *member, state command.DiskState) {
+func (c *cluster) reported(leader *memberProgress, state command.DiskState) {
 	c.t.Helper()
 	eventually(c.t, "the leader has heard that the disks of the others are "+string(state), func() bool {
 		h, err := leader.n.Load().Health(c.t.Context())
@@ -304,7 +304,7 @@ func TestOnFullDisksOnlyWhatAddsDataIsRefused(t *testing.T) {
 		}
 		c.reported(leader, command.DiskFull)
 		disks[leader].is(full)
-		for _, m := range []*member{leader, c.followersOf(leader)[0]} {
+		for _, m := range []*memberProgress{leader, c.followersOf(leader)[0]} {
 			if _, err := m.put("more", "v"); !errors.Is(err, command.ErrDiskFull) {
 				t.Errorf("a put at %s: %v", m.name, err)
 			}

@@ -30,7 +30,7 @@ func newEnv(cfg Config) *env {
 	return e
 }
 
-func (e *env) loop(fn func()) { e.loops.Go(fn) }
+func (e *env) spawn(fn func()) { e.loops.Go(fn) }
 
 // beat is how often the leader is pinged, the unit of all patience here.
 func (e *env) beat() time.Duration { return e.cfg.Heartbeat / beatsPerHeartbeat }

@@ -24,15 +24,15 @@ const (
 	MethodHealth       = methodHealth
 	MethodReplicas     = methodReplicas
 	MethodJournals     = methodJournals
-	MethodDuties       = methodDuties
+	MethodDuties       = methodTasks
 )
 
 // GiveVote and TakeVote do what autopilot would, had it decided so.
 func (n *Node) GiveVote(ctx context.Context, id string) error {
-	return n.health.pilot.Load().giveVote(ctx, id)
+	return n.health.pilot.Load().promote(ctx, id)
 }
 func (n *Node) TakeVote(ctx context.Context, id string) error {
-	return n.health.pilot.Load().takeVote(ctx, id)
+	return n.health.pilot.Load().demote(ctx, id)
 }
 
 // ReportLate records a report of a member as one that came in while this node did not

@@ -71,7 +71,7 @@ func (f gatedFSM) ApplyBatch(l []*raft.Log) []any {
 	return f.FSM.ApplyBatch(l)
 }
 
-func (m *member) gated() *gate {
+func (m *memberProgress) gated() *gate {
 	g := &gate{}
 	m.wrapFSM = func(f node.FSM) node.FSM { return gatedFSM{f, g} }
 	m.t.Cleanup(g.open)
@@ -79,7 +79,7 @@ func (m *member) gated() *gate {
 }
 
 // heldUpLearner adds a learner that is level, and applies nothing more until its gate is opened.
-func (c *cluster) heldUpLearner() (*member, *gate) {
+func (c *cluster) heldUpLearner() (*memberProgress, *gate) {
 	e := c.prepare("e1", "east", command.RoleLearner, nil)
 	g := e.gated()
 	e.start()
@@ -92,7 +92,7 @@ func (c *cluster) heldUpLearner() (*member, *gate) {
 
 // gatedCluster is three voters whose state machines can be held up.
 func gatedCluster(t *testing.T, probe time.Duration) (*cluster, map[string]*gate) {
-	c := &cluster{t: t, members: map[string]*member{}}
+	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	gates := map[string]*gate{}
 	for _, m := range c.firstVoters() {
 		m.probe = probe
@@ -108,8 +108,8 @@ func gatedCluster(t *testing.T, probe time.Duration) (*cluster, map[string]*gate
 }
 
 // firstVoters prepares n1..n3, which form a cluster once they are started.
-func (c *cluster) firstVoters() []*member {
-	var voters []*member
+func (c *cluster) firstVoters() []*memberProgress {
+	var voters []*memberProgress
 	for i := range 3 {
 		m := c.prepare(fmt.Sprintf("n%d", i+1), "home", command.RoleVoter, nil)
 		m.cfg.BootstrapExpect = 3
@@ -189,7 +189,7 @@ func TestAPointOfADeadLeaderDoesNotHoldUpAnElection(t *testing.T) {
 				_, _ = former.n.Load().Propose(ctx, &command.Put{Key: fmt.Sprint("lost", i), Value: []byte("x")})
 			})
 		}
-		leads := func(m *member) bool { return m.n.Load().Raft().State() == raft.Leader }
+		leads := func(m *memberProgress) bool { return m.n.Load().Raft().State() == raft.Leader }
 		eventually(t, "a new leader", func() bool { return leads(followers[0]) || leads(followers[1]) })
 		leader, other := followers[0], followers[1]
 		if leads(followers[1]) {
@@ -283,7 +283,7 @@ func (l lossy) Call(ctx context.Context, to string, method uint8, req []byte) ([
 
 // promise makes the member's directory as it is after it promised to belong to
 // the cluster, and was killed.
-func (m *member) promise(cluster string) {
+func (m *memberProgress) promise(cluster string) {
 	d, err := store.OpenDir(m.dir, m.id, nil)
 	if err != nil {
 		m.t.Fatal(err)
@@ -297,26 +297,26 @@ func (m *member) promise(cluster string) {
 }
 
 func TestAClusterFormsThoughTheFirstTryFailed(t *testing.T) {
-	for name, spoil := range map[string]func(voters []*member){
-		"a promise is lost on the way": func(voters []*member) {
+	for name, spoil := range map[string]func(voters []*memberProgress){
+		"a promise is lost on the way": func(voters []*memberProgress) {
 			left := &atomic.Int32{}
 			left.Store(1)
 			for _, m := range voters {
 				m.wrapTransport = func(tr node.Transport) node.Transport { return lossy{tr, left, voters[2].id.ID} }
 			}
 		},
-		"the former was killed after its own promise":   func(voters []*member) { voters[0].promise("c0ffee") },
-		"the former was killed after the first promise": func(voters []*member) { voters[0].promise("c0ffee"); voters[1].promise("c0ffee") },
-		"the former was killed before it began": func(voters []*member) {
+		"the former was killed after its own promise":   func(voters []*memberProgress) { voters[0].promise("c0ffee") },
+		"the former was killed after the first promise": func(voters []*memberProgress) { voters[0].promise("c0ffee"); voters[1].promise("c0ffee") },
+		"the former was killed before it began": func(voters []*memberProgress) {
 			voters[0].promise("c0ffee")
 			voters[1].promise("c0ffee")
 			voters[2].promise("c0ffee")
 		},
-		"only a promise is left, of a former that is lost": func(voters []*member) { voters[2].promise("c0ffee") },
+		"only a promise is left, of a former that is lost": func(voters []*memberProgress) { voters[2].promise("c0ffee") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := &cluster{t: t, members: map[string]*member{}}
+				c := &cluster{t: t, members: map[string]*memberProgress{}}
 				voters := c.firstVoters()
 				spoil(voters)
 				for _, m := range voters {
@@ -342,7 +342,7 @@ func TestAClusterFormsThoughTheFirstTryFailed(t *testing.T) {
 func TestStopReturnsThoughTheStateMachineIsBusy(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		for range 6 {
-			c := &cluster{t: t, members: map[string]*member{}}
+			c := &cluster{t: t, members: map[string]*memberProgress{}}
 			m := c.prepare("n1", "home", command.RoleVoter, nil)
 			m.cfg.BootstrapExpect = 1
 			g := m.gated()
@@ -554,9 +554,9 @@ func TestStateAndLogAreMadeToFitBeforeRaftStarts(t *testing.T) {
 // as that lasts.
 func TestWhatKeepsAClusterFromFormingIsSaid(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*member{}}
+		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		away := "away:8300"
-		all := []*member{
+		all := []*memberProgress{
 			c.prepare("n1", "home", command.RoleVoter, nil), c.prepare("n2", "home", command.RoleVoter, nil), c.prepare("n3", "east", command.RoleVoter, nil),
 		}
 		for i, expect := range []int{3, 5, 3} {
@@ -581,8 +581,8 @@ func TestWhatKeepsAClusterFromFormingIsSaid(t *testing.T) {
 // A first voter that only some of the others name in --join is found by all.
 func TestFirstVotersFindEachOtherThroughOthers(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*member{}}
-		all := []*member{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("c", "home", command.RoleVoter, nil)}
+		c := &cluster{t: t, members: map[string]*memberProgress{}}
+		all := []*memberProgress{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("c", "home", command.RoleVoter, nil)}
 		joins := [][]string{{all[1].addr}, {all[0].addr}, {all[0].addr}} // nobody names c
 		for i, m := range all {
 			m.cfg.BootstrapExpect, m.cfg.Home, m.cfg.Join = 3, true, joins[i]
@@ -597,8 +597,8 @@ func TestFirstVotersFindEachOtherThroughOthers(t *testing.T) {
 // Two first voters of one name form no cluster with a third: one of them would be a voter that is dead for good.
 func TestNoClusterFormsWithTwoVotersOfOneName(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*member{}}
-		all := []*member{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("x", "home", command.RoleVoter, nil)}
+		c := &cluster{t: t, members: map[string]*memberProgress{}}
+		all := []*memberProgress{c.prepare("a", "home", command.RoleVoter, nil), c.prepare("b", "home", command.RoleVoter, nil), c.prepare("x", "home", command.RoleVoter, nil)}
 		for i, m := range all {
 			m.cfg.BootstrapExpect, m.cfg.Home, m.cfg.Join = 3, true, []string{all[0].addr}
 			if i == 0 {
@@ -635,8 +635,8 @@ func (f damagedFSM) ApplyBatch(l []*raft.Log) []any {
 // waiting for that write: the mending may wait for the hand-over.
 func TestALeaderThatCannotApplyHandsOver(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		bad := map[*member]*atomic.Bool{}
-		c := newClusterOf(t, nil, func(m *member) {
+		bad := map[*memberProgress]*atomic.Bool{}
+		c := newClusterOf(t, nil, func(m *memberProgress) {
 			b := new(atomic.Bool)
 			bad[m] = b
 			m.wrapFSM = func(f node.FSM) node.FSM { return damagedFSM{f, b} }

@@ -39,7 +39,7 @@ func (cp *compactor) dropAbandonedRestore(w *stagedWatch, now time.Duration) err
 	if id != w.id || pieces != w.pieces {
 		w.id, w.pieces, w.changed = id, pieces, now
 	}
-	life := stagedLife + time.Duration(pieces)*buildPiece
+	life := stagedLife + time.Duration(pieces)*buildTimePerChunk
 	if cp.disk.Disk().State == command.DiskFull || cp.disk.quorumIsFull() {
 		life = stagedLifeFull
 	}

@@ -38,15 +38,15 @@ type compactor struct {
 	}
 	disk interface {
 		Disk() command.Disk
-		copyRescues(r Report) bool
+		transferRescues(r Report) bool
 		quorumIsFull() bool
 	}
 }
 
-// compaction moves the compaction point as Config.History asks for, while this
+// run moves the compaction point as Config.History asks for, while this
 // node leads.
-func (cp *compactor) compaction() {
-	moved, told := cp.cfg.Clock.Steady(), ""
+func (cp *compactor) run() {
+	moved, logged := cp.cfg.Clock.Steady(), ""
 	retry.Every(cp.ctx, compactionInterval, func() {
 		if cp.cluster.tenure() == nil {
 			moved = cp.cfg.Clock.Steady() // it does not lead
@@ -56,10 +56,10 @@ func (cp *compactor) compaction() {
 		did, err := cp.compact(due)
 		switch {
 		case err == nil:
-			told = ""
+			logged = ""
 		case errors.Is(err, command.ErrNotLeader), errors.Is(err, command.ErrOutcomeUnknown), errors.Is(err, command.ErrStopping):
-		case err.Error() != told:
-			told = err.Error()
+		case err.Error() != logged:
+			logged = err.Error()
 			cp.log.Warn("history is not compacted", "error", err)
 		}
 		if did {

@@ -78,7 +78,7 @@ func (cp *compactor) spaceWanted() (want, least uint64) {
 	for _, id := range others {
 		switch r, ok := cp.reports.recentReport(id); {
 		case !ok:
-		case cp.disk.copyRescues(r.Report):
+		case cp.disk.transferRescues(r.Report):
 			want, least = math.MaxUint64, d.Reserve/reclaimLeastShare
 		case !isOutOfSpace(r.Report, d.Reserve): // or it could not apply the compaction
 			consider(r.Disk, r.FreeMiB<<20)

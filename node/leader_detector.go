@@ -75,8 +75,8 @@ type failureDetector struct {
 	forced, changes uint64 // elections forced by this node, and leaders seen
 }
 
-// detectFailures watches the leader, and acts when there is none.
-func (fd *failureDetector) detectFailures() {
+// run watches the leader, and acts when there is none.
+func (fd *failureDetector) run() {
 	type subject struct {
 		term   uint64
 		leader string
@@ -154,7 +154,7 @@ func (fd *failureDetector) watchLeader(term uint64, leader string) (stop func())
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(fd.ctx)
-	fd.loop(func() {
+	fd.spawn(func() {
 		fd.transport.Watch(ctx, leader, fd.beat(), func(p peerproto.Pulse) {
 			fd.mu.Lock()
 			current := fd.term == term && fd.leader == leader
@@ -203,9 +203,9 @@ func (fd *failureDetector) assessLeader() (f leaderView, why string) {
 // whyLeaderless says why nobody leads the present term; empty when somebody may.
 // Called with detector.mu held.
 func (fd *failureDetector) whyLeaderless() string {
-	patience := graceBeats
+	timeout := graceBeats
 	if !fd.metLeader {
-		patience = silentBeats
+		timeout = silentBeats
 	}
 	switch p := fd.liveness; {
 	case fd.leader == fd.id:
@@ -221,7 +221,7 @@ func (fd *failureDetector) whyLeaderless() string {
 		return "the leader has stepped down"
 	case fd.leader != "" && fd.linkFault != "":
 		return fd.linkFault
-	case fd.leaderlessBeats >= patience:
+	case fd.leaderlessBeats >= timeout:
 		return "no leader is known"
 	}
 	return ""
@@ -388,8 +388,8 @@ func (fd *failureDetector) Condition() peerproto.Condition {
 	return c
 }
 
-// judgeLeaderLinks tells the failure detector whether the leader's links speak against it.
-func (fd *failureDetector) judgeLeaderLinks(links linkmap.Map) {
+// checkLeaderLinks tells the failure detector whether the leader's links speak against it.
+func (fd *failureDetector) checkLeaderLinks(links linkmap.Map) {
 	fd.mu.Lock()
 	defer fd.mu.Unlock()
 	was := fd.linkFault

@@ -57,9 +57,9 @@ func (p *watchPlan) say(t *testing.T, pulse peerproto.Pulse) {
 
 // plannedCluster is three voters with planted watches and heartbeats so long that
 // nothing happens by Raft's own timers.
-func plannedCluster(t *testing.T, edit func(*node.Config), spoil func(*watchPlan)) (*cluster, map[*member]*watchPlan) {
-	c := &cluster{t: t, members: map[string]*member{}}
-	watches := map[*member]*watchPlan{}
+func plannedCluster(t *testing.T, edit func(*node.Config), spoil func(*watchPlan)) (*cluster, map[*memberProgress]*watchPlan) {
+	c := &cluster{t: t, members: map[string]*memberProgress{}}
+	watches := map[*memberProgress]*watchPlan{}
 	for _, m := range c.firstVoters() {
 		p := &watchPlan{stood: new(atomic.Int32)}
 		watches[m] = p
@@ -88,10 +88,10 @@ func plannedCluster(t *testing.T, edit func(*node.Config), spoil func(*watchPlan
 	return c, watches
 }
 
-func (m *member) term() uint64 { return m.n.Load().Raft().CurrentTerm() }
+func (m *memberProgress) term() uint64 { return m.n.Load().Raft().CurrentTerm() }
 
 // stays fails the test when a term does not outlast the time given.
-func stays(t *testing.T, m *member, term uint64, length time.Duration) {
+func stays(t *testing.T, m *memberProgress, term uint64, length time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		if now := m.term(); now != term {
@@ -176,7 +176,7 @@ func TestEachVoterStandsAtMostOnceInATerm(t *testing.T) {
 }
 
 // ask puts a finding to a voter as if another one had sent it.
-func (m *member) ask(t *testing.T, method uint8, from *member, f node.LeaderView) ([]byte, error) {
+func (m *memberProgress) ask(t *testing.T, method uint8, from *memberProgress, f node.LeaderView) ([]byte, error) {
 	t.Helper()
 	req, err := json.Marshal(f)
 	if err != nil {
@@ -194,7 +194,7 @@ func TestAVoterLeavesATermToOneOtherThatItWouldVoteFor(t *testing.T) {
 		c.level()
 		term := voter.term()
 		good := node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40}
-		yields := func(from *member, f node.LeaderView) bool {
+		yields := func(from *memberProgress, f node.LeaderView) bool {
 			t.Helper()
 			answer, err := voter.ask(t, node.MethodReserveTerm, from, f)
 			if err != nil {
@@ -238,9 +238,9 @@ func TestAVoterLeavesATermToOneOtherThatItWouldVoteFor(t *testing.T) {
 func TestAVoterThatStandsLeavesTheTermToNobody(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, watches := plannedCluster(t, nil, func(p *watchPlan) { p.deaf = true })
-		told, left := c.followers()[0], c.followers()[1]
-		term := told.term()
-		yields := func(voter, to *member) bool {
+		logged, left := c.followers()[0], c.followers()[1]
+		term := logged.term()
+		yields := func(voter, to *memberProgress) bool {
 			t.Helper()
 			watches[voter].say(t, peerproto.Pulse{Refused: true})
 			answer, err := voter.ask(t, node.MethodReserveTerm, to, node.LeaderView{Term: term, Leaderless: true, Eligible: true, LastTerm: term, LastIndex: 1 << 40})
@@ -249,10 +249,10 @@ func TestAVoterThatStandsLeavesTheTermToNobody(t *testing.T) {
 			}
 			return answer[0] == 1
 		}
-		if !told.n.Load().MayStand() || yields(told, left) {
+		if !logged.n.Load().MayStand() || yields(logged, left) {
 			t.Error("it was told to stand, and left the term to another one")
 		}
-		if !yields(left, told) || left.n.Load().MayStand() {
+		if !yields(left, logged) || left.n.Load().MayStand() {
 			t.Error("it left the term to another one, and may be told to stand")
 		}
 		if c.leader().n.Load().MayStand() {

@@ -56,9 +56,9 @@ type linkWatcher struct {
 	}
 	cluster  *clusterView
 	pauser   interface{ Paused() bool }
-	detector interface{ judgeLeaderLinks(links linkmap.Map) }
+	detector interface{ checkLeaderLinks(links linkmap.Map) }
 	handover interface {
-		fitVoters() []transferCandidate
+		eligibleVoters() []transferCandidate
 		inTransfer() bool
 		transferLeadership(ctx context.Context, to string) error
 	}
@@ -68,8 +68,8 @@ type linkWatcher struct {
 	}
 }
 
-// watchLinks keeps the probes and this node's availability up to date until the node stops.
-func (lw *linkWatcher) watchLinks() {
+// run keeps the probes and this node's availability up to date until the node stops.
+func (lw *linkWatcher) run() {
 	tick := time.NewTicker(lw.cfg.Heartbeat / linkChecks)
 	defer tick.Stop()
 	defer lw.transport.MonitorLinks(nil, nil, lw.cfg.Heartbeat)
@@ -82,7 +82,7 @@ func (lw *linkWatcher) watchLinks() {
 		if lw.cluster.isLeader() {
 			lw.transferForLinks(&w, links, now)
 		} else {
-			lw.detector.judgeLeaderLinks(links)
+			lw.detector.checkLeaderLinks(links)
 		}
 		lw.logLinks(&w, links, now)
 		lw.availability.updateAvailability(links, now)
@@ -134,8 +134,8 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 		return
 	}
 	var candidates []string
-	for _, v := range lw.handover.fitVoters() {
-		if v.well {
+	for _, v := range lw.handover.eligibleVoters() {
+		if v.diskHealthy {
 			candidates = append(candidates, v.id)
 		}
 	}
@@ -158,8 +158,8 @@ func (lw *linkWatcher) transferForLinks(w *linkWatch, links linkmap.Map, now tim
 	w.transfers[gained] = linkTransfer{w.transfers[gained].count + 1, now}
 	w.nextTransfer = now.Add(lw.cfg.Heartbeat)
 	lw.log.Warn("transferring leadership to a voter with better links", "to", lw.cluster.nameOf(to), "because", fault.Describe(lw.cluster.nameOf).Problem)
-	lw.loop(func() {
-		ctx, cancel := context.WithTimeout(lw.ctx, transferPatience)
+	lw.spawn(func() {
+		ctx, cancel := context.WithTimeout(lw.ctx, briefTransferTimeout)
 		defer cancel()
 		if err := lw.handover.transferLeadership(ctx, to); err != nil {
 			lw.log.Warn("leadership was not transferred", "to", lw.cluster.nameOf(to), "error", err)
@@ -203,7 +203,7 @@ func (lw *linkWatcher) updateRoundTrip(w *linkWatch) {
 // connecting only then would cost several round trips more.
 func (lw *linkWatcher) connectToVoters(voters []string) {
 	for _, id := range voters {
-		lw.loop(func() {
+		lw.spawn(func() {
 			ctx, cancel := context.WithTimeout(lw.ctx, lw.cluster.remoteTimeout(lw.cfg.RoundTimeout, 4))
 			defer cancel()
 			_, _ = lw.transport.Call(ctx, id, methodTerm, nil) // only the connection is wanted

@@ -8,9 +8,9 @@ import (
 // preference is what a leader knows of voters that are to lead rather than itself.
 // It belongs to the leadership loop.
 type preference struct {
-	// well is since when each voter of a higher priority has been found fit to lead
+	// eligibleSince is since when each voter of a higher priority has been found fit to lead
 	// at every look, by id, on the steady clock.
-	well map[string]time.Duration
+	eligibleSince map[string]time.Duration
 	// hold is how long it must have been so. It starts as Config.LeaderHoldOff and
 	// doubles with each hand-over that failed, or that led back here soon.
 	hold time.Duration
@@ -25,7 +25,7 @@ const maxHoldOffs = 32
 
 // begin is called when this node has begun to lead.
 func (p *preference) begin(now, holdOff time.Duration) {
-	p.well = map[string]time.Duration{}
+	p.eligibleSince = map[string]time.Duration{}
 	if p.handed && now-p.handedAt <= 2*p.hold {
 		p.failed(holdOff) // who was preferred did not lead for long
 	} else {
@@ -35,22 +35,22 @@ func (p *preference) begin(now, holdOff time.Duration) {
 
 // failed notes that a hand-over came to nothing.
 func (p *preference) failed(holdOff time.Duration) {
-	p.handed, p.well = false, map[string]time.Duration{}
+	p.handed, p.eligibleSince = false, map[string]time.Duration{}
 	p.hold = min(2*p.hold, maxHoldOffs*holdOff)
 }
 
 // pick is told which voters, with which priorities, are to lead rather and fit now. It
 // returns the one that leadership goes to, "" for none yet.
 func (p *preference) pick(now time.Duration, better map[string]int) (id string) {
-	for known := range p.well {
+	for known := range p.eligibleSince {
 		if _, still := better[known]; !still {
-			delete(p.well, known)
+			delete(p.eligibleSince, known)
 		}
 	}
 	for candidate, priority := range better {
-		since, known := p.well[candidate]
+		since, known := p.eligibleSince[candidate]
 		if !known {
-			p.well[candidate] = now
+			p.eligibleSince[candidate] = now
 			continue
 		}
 		if now-since < p.hold {
@@ -81,8 +81,8 @@ func (ld *leaderLoop) prefer() {
 		}
 	}
 	better := map[string]int{}
-	for _, v := range ld.handover.fitVoters() {
-		if v.priority > ld.cfg.LeaderPriority && v.well {
+	for _, v := range ld.handover.eligibleVoters() {
+		if v.priority > ld.cfg.LeaderPriority && v.diskHealthy {
 			better[v.id] = v.priority
 		}
 	}
@@ -93,8 +93,8 @@ func (ld *leaderLoop) prefer() {
 	ld.log.Info("handing over to the preferred leader", "id", id, "priority", better[id])
 	done := make(chan error, 1)
 	p.handed, p.handedAt, p.done = true, now, done
-	ld.loop(func() {
-		ctx, cancel := context.WithTimeout(ld.ctx, transferLimit)
+	ld.spawn(func() {
+		ctx, cancel := context.WithTimeout(ld.ctx, transferTimeout)
 		defer cancel()
 		done <- ld.handover.transferLeadership(ctx, id)
 	})

@@ -21,7 +21,7 @@ type leaderLoop struct {
 	timers    *sessiontimer.Timers
 	cluster   *clusterView
 	reports   *reports
-	verifier  interface{ trustOwnContents() }
+	verifier  interface{ trustOwnState() }
 	reads     interface{ dropProof() }
 	raft      interface {
 		LeaderCh() <-chan bool
@@ -29,7 +29,7 @@ type leaderLoop struct {
 		wait(f raft.Future) error
 	}
 	handover interface {
-		fitVoters() []transferCandidate
+		eligibleVoters() []transferCandidate
 		transferLeadership(ctx context.Context, to string) error
 	}
 	health interface {
@@ -40,9 +40,9 @@ type leaderLoop struct {
 	preference preference
 }
 
-// leadership follows Raft's state. Raft's notifications can be missed or come
+// run follows Raft's state. Raft's notifications can be missed or come
 // late, so each one only makes it look at the truth, and so does a ticker.
-func (ld *leaderLoop) leadership() {
+func (ld *leaderLoop) run() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	var term uint64 // in which this node leads; 0: it does not
@@ -81,7 +81,7 @@ func (ld *leaderLoop) leadership() {
 func (ld *leaderLoop) beginLeading(term uint64) bool {
 	ld.transport.SetLeading(true)
 	ld.reports.clear() // one that came in as a former term ended would show who is there as dead
-	ld.verifier.trustOwnContents()
+	ld.verifier.trustOwnState()
 	entry := command.Append(command.NewEntry(0), &command.Term{})
 	stamp, wall := ld.cluster.stamp()
 	command.SetTime(entry, stamp, wall)
@@ -95,7 +95,7 @@ func (ld *leaderLoop) beginLeading(term uint64) bool {
 		return false
 	}
 	base, _ := ld.state.Stamp()
-	ld.cluster.setTenure(&clusterTime{base: base, since: ld.cfg.Clock.Steady(), steady: ld.cfg.Clock.Steady})
+	ld.cluster.setTenure(&clusterTime{base: base, since: ld.cfg.Clock.Steady(), monotonic: ld.cfg.Clock.Steady})
 	ld.timers.Begin(term)
 	ld.health.beginPilot(term)
 	ld.preference.begin(ld.cfg.Clock.Steady(), ld.cfg.LeaderHoldOff)

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-db/holdfast/node/groupcommit"
 )
 
-// transferLimit bounds a transfer that was asked for: a voter that does not take over
+// transferTimeout bounds a transfer that was asked for: a voter that does not take over
 // in this time is not asked again.
-const transferLimit = 3 * time.Second
+const transferTimeout = 3 * time.Second
 
 // handover transfers leadership, and decides which voters are eligible to lead.
 type handover struct {
@@ -33,10 +33,10 @@ type handover struct {
 	raft     interface{ running() bool }
 	router   *router
 	guard    interface{ awaitsRepair() bool }
-	verifier interface{ contentsTrusted() bool }
+	verifier interface{ stateTrusted() bool }
 	watchdog interface{ isApplyStalled() bool }
 	health   interface {
-		judgeHealth() (command.Health, error)
+		leaderHealth() (command.Health, error)
 	}
 	fence interface{ fencedOff() error }
 	disk  interface {
@@ -71,7 +71,7 @@ func (ho *handover) answerTransfer(ctx context.Context, to []byte) ([]byte, erro
 	if others, _ := ho.cluster.voters(); len(others) == 0 {
 		return nil, command.ErrNoTarget.With("there is no other voter")
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferLimit)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	return nil, ho.transferLeadership(ctx, target)
 }
@@ -85,7 +85,7 @@ func (ho *handover) transferTarget(ctx context.Context, to string) (id string, e
 	}
 	// A new leader has heard from nobody yet.
 	for deadline := time.Now().Add(2 * reportGrace); ; {
-		h, err := ho.health.judgeHealth()
+		h, err := ho.health.leaderHealth()
 		if err != nil {
 			return "", err
 		}
@@ -274,7 +274,7 @@ func (ho *handover) awaitLeader(ctx context.Context, want string) error {
 // one. When none is known to be fit it is the one that is best off. Those that have declined
 // come last. "" when there is no other voter.
 func (ho *handover) bestCandidate(declined map[string]bool) string {
-	fit := ho.fitVoters()
+	fit := ho.eligibleVoters()
 	if len(fit) == 0 {
 		// Where this node's contents are wrong, all others differ: then any of them.
 		others, _ := ho.cluster.voters()
@@ -283,7 +283,7 @@ func (ho *handover) bestCandidate(declined map[string]bool) string {
 		return append(others, "")[0]
 	}
 	return slices.MinFunc(fit, func(a, b transferCandidate) int {
-		return cmp.Or(lastIf(declined[a.id], declined[b.id]), lastIf(!a.well, !b.well),
+		return cmp.Or(lastIf(declined[a.id], declined[b.id]), lastIf(!a.diskHealthy, !b.diskHealthy),
 			cmp.Compare(b.priority, a.priority), cmp.Compare(b.lastIndex, a.lastIndex), strings.Compare(a.id, b.id))
 	}).id
 }
@@ -301,17 +301,17 @@ func lastIf(a, b bool) int {
 
 // transferCandidate is a voter that could lead instead of this node.
 type transferCandidate struct {
-	id        string
-	priority  int
-	lastIndex uint64
-	well      bool // its disk is
+	id          string
+	priority    int
+	lastIndex   uint64
+	diskHealthy bool // its disk is
 }
 
-// fitVoters are the other voters that could take over at once, as this leader knows
+// eligibleVoters are the other voters that could take over at once, as this leader knows
 // them: they reported just now, hold nearly all of the log, and can write to it. Their
 // contents are not known to be wrong, and their links are no worse than this node's.
-func (ho *handover) fitVoters() []transferCandidate {
-	h, err := ho.health.judgeHealth()
+func (ho *handover) eligibleVoters() []transferCandidate {
+	h, err := ho.health.leaderHealth()
 	if err != nil {
 		return nil
 	}
@@ -322,7 +322,7 @@ func (ho *handover) fitVoters() []transferCandidate {
 			continue
 		}
 		if r, reported := ho.reports.get(m.ID); reported && m.Voter && m.Healthy && r.differs == 0 && !r.Disk.Down() && m.ID != ho.id {
-			fit = append(fit, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, well: r.Disk.Well()})
+			fit = append(fit, transferCandidate{id: m.ID, priority: r.Priority, lastIndex: m.LastIndex, diskHealthy: r.Disk.Well()})
 		}
 	}
 	return fit
@@ -344,7 +344,7 @@ func (ho *handover) Unfit() error {
 
 // MayLead implements [Node.MayLead].
 func (ho *handover) MayLead() bool {
-	if !ho.raft.running() || ho.leaving.Load() || !ho.verifier.contentsTrusted() || ho.Unfit() != nil {
+	if !ho.raft.running() || ho.leaving.Load() || !ho.verifier.stateTrusted() || ho.Unfit() != nil {
 		return false
 	}
 	return ho.cluster.isVoter()
@@ -358,15 +358,15 @@ func (ho *handover) transferCandidates() []string {
 		r, ok := ho.reports.get(id)
 		return ok && (r.Disk.Down() || r.differs != 0)
 	})
-	slices.SortStableFunc(others, func(a, b string) int { return ho.lacks(a) - ho.lacks(b) })
+	slices.SortStableFunc(others, func(a, b string) int { return ho.candidateRank(a) - ho.candidateRank(b) })
 	return others
 }
 
-// lacks ranks a voter: 0 is as well off as can be known.
-func (ho *handover) lacks(id string) int {
+// candidateRank ranks a voter: 0 is as well off as can be known.
+func (ho *handover) candidateRank(id string) int {
 	r, ok := ho.reports.get(id)
 	rank := 0
-	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < ho.cluster.LastIndex(), !ho.reports.level(id), !ok} {
+	for _, bad := range []bool{!r.Disk.Well(), r.LastIndex < ho.cluster.LastIndex(), !ho.reports.caughtUp(id), !ok} {
 		rank *= 2
 		if bad {
 			rank++
@@ -388,7 +388,7 @@ func (ho *handover) sendTimeoutNow(id string) error {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(standPatience):
+	case <-time.After(electionWait):
 		return command.ErrPeer.With("no answer")
 	}
 }
@@ -398,7 +398,7 @@ func (ho *handover) yieldLeadership(ctx context.Context) error {
 	if !ho.cluster.isLeader() {
 		return nil
 	}
-	bounded, cancel := context.WithTimeout(ctx, healHandOver)
+	bounded, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()
 	if err := ho.StepDown(bounded); err != nil {
 		return fmt.Errorf("hand leadership over: %w", err)

@@ -17,7 +17,7 @@ import (
 // is away, while everything else goes on.
 type silence struct {
 	node.Transport
-	to    atomic.Pointer[member]
+	to    atomic.Pointer[memberProgress]
 	ended chan struct{}
 }
 
@@ -44,8 +44,8 @@ func (s *silence) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args 
 // others go on, and who leads then, or again later, takes writes.
 func TestWritesGoOnAfterTransfersToAVoterThatFellSilent(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		silences := map[*member]*silence{}
-		c := newClusterOf(t, func(cfg *node.Config) { cfg.Heartbeat = 300 * time.Millisecond }, func(m *member) {
+		silences := map[*memberProgress]*silence{}
+		c := newClusterOf(t, func(cfg *node.Config) { cfg.Heartbeat = 300 * time.Millisecond }, func(m *memberProgress) {
 			m.wrapTransport = func(tr node.Transport) node.Transport {
 				silences[m] = &silence{Transport: tr, ended: make(chan struct{})}
 				return silences[m]

@@ -35,9 +35,9 @@ import (
 // A leader may also commit entries and fail to apply them, so that no write gets its result. If
 // another voter has applied more, leadership is transferred to that voter.
 
-// watchdogPatience is how many election timeouts a member may make no progress before each step.
+// memberStallHeartbeats is how many election timeouts a member may make no progress before each step.
 // The leader itself gets leaderPatience, since all writes wait for it.
-const watchdogPatience, leaderPatience = 3, 2
+const memberStallHeartbeats, leaderStallHeartbeats = 3, 2
 
 // watchdogMaxPause bounds the pause between two steps that change nothing, which doubles
 // behind the last one.
@@ -60,13 +60,13 @@ type watchdog struct {
 	cluster   *clusterView
 	reports   *reports
 	transfers interface {
-		takeMissing(ctx context.Context, from string) error
+		fetchMissing(ctx context.Context, from string) error
 	}
 	disk         interface{ Disk() command.Disk }
 	availability interface{ results(now time.Time) results }
 	handover     interface {
 		StepDown(ctx context.Context) error
-		fitVoters() []transferCandidate
+		eligibleVoters() []transferCandidate
 		sendTimeoutNow(id string) error
 		transferCandidates() []string
 		transferLeadership(ctx context.Context, to string) error
@@ -92,12 +92,12 @@ type stall struct {
 	busy        bool      // a step is under way
 }
 
-// watchReplication looks after the members' progress, and the leader's own, until the node
+// run looks after the members' progress, and the leader's own, until the node
 // stops.
-func (wd *watchdog) watchReplication() {
+func (wd *watchdog) run() {
 	retry.Every(wd.ctx, wd.cfg.Heartbeat/4, func() {
 		if term := wd.cluster.CurrentTerm(); wd.cluster.isLeader() && !wd.disk.Disk().State.Down() {
-			wd.judgeProgress(term)
+			wd.checkProgress(term)
 		} else {
 			wd.forget()
 		}
@@ -110,12 +110,12 @@ func (wd *watchdog) forget() {
 	wd.stalls = nil
 }
 
-// judgeProgress looks at all members once, as the leader of a term. While the leader itself
+// checkProgress looks at all members once, as the leader of a term. While the leader itself
 // commits nothing that comes first: what is done for members moves what it is judged by.
-func (wd *watchdog) judgeProgress(term uint64) {
+func (wd *watchdog) checkProgress(term uint64) {
 	now, commit, last := time.Now(), wd.cluster.CommitIndex(), wd.cluster.LastIndex()
 	answering, voters, moving, losing := 1, 1, false, false
-	var behind []member
+	var behind []memberProgress
 	links := wd.cluster.links()
 	for _, s := range wd.cluster.servers() {
 		id := string(s.ID)
@@ -123,7 +123,7 @@ func (wd *watchdog) judgeProgress(term uint64) {
 			continue
 		}
 		_, faulty := links.Fault(wd.id, id) // no restart would repair that
-		answers := wd.answersWell(id, now) && !faulty
+		answers := wd.isResponsive(id, now) && !faulty
 		r := wd.transport.Replication(id)
 		if r.Term != term {
 			r.Index = 0
@@ -141,21 +141,21 @@ func (wd *watchdog) judgeProgress(term uint64) {
 				answering++
 			}
 		}
-		behind = append(behind, member{id, r.Index, answers && r.Index < last && !moves})
+		behind = append(behind, memberProgress{id, r.Index, answers && r.Index < last && !moves})
 	}
-	losing = losing && wd.availability.results(now).stalled > leaderPatience*wd.cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
+	losing = losing && wd.availability.results(now).stalled > leaderStallHeartbeats*wd.cfg.Heartbeat && !wd.raftLog.IsWriting(commit+1)
 	wd.observe(lossStall, term, commit, losing && wd.lostMajority(term, commit), now, 0, wd.yieldForLoss)
 	moving = moving || wd.raftLog.IsWriting(commit+1) // who watches the disk knows what is too long
-	stands := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.cfg.Heartbeat))
-	wd.observe(wd.id, term, commit, stands, now, leaderPatience*wd.cfg.Heartbeat, wd.renewLeader)
+	stalled := answering > voters/2 && !moving && (commit < last || wd.group.FailedWithin(wd.cfg.Heartbeat))
+	wd.observe(wd.id, term, commit, stalled, now, leaderStallHeartbeats*wd.cfg.Heartbeat, wd.renewLeader)
 	applied, _ := wd.state.Applied()
 	overtaken := applied < commit && wd.voterAhead(applied) != ""
-	wd.observe(applyStall, term, applied, overtaken, now, leaderPatience*wd.cfg.Heartbeat, wd.transferForApply)
+	wd.observe(applyStall, term, applied, overtaken, now, leaderStallHeartbeats*wd.cfg.Heartbeat, wd.transferForApply)
 	if wd.withoutProgress(wd.id) > wd.cfg.Heartbeat {
 		return
 	}
 	for _, m := range behind {
-		wd.observe(m.id, term, m.index, m.stands, now, wd.patience()+4*wd.transport.RoundTrip(m.id), wd.unblockMember)
+		wd.observe(m.id, term, m.index, m.stalled, now, wd.stallTimeout()+4*wd.transport.RoundTrip(m.id), wd.unblockMember)
 	}
 }
 
@@ -209,7 +209,7 @@ func (wd *watchdog) losesRequests() bool {
 
 // voterAhead returns a voter that could lead and has applied more than the given index, if any.
 func (wd *watchdog) voterAhead(applied uint64) string {
-	for _, v := range wd.handover.fitVoters() {
+	for _, v := range wd.handover.eligibleVoters() {
 		if r, ok := wd.reports.get(v.id); ok && r.Applied > applied {
 			return v.id
 		}
@@ -227,24 +227,24 @@ func (wd *watchdog) transferForApply(string, int) {
 	wd.log.Warn("transferring leadership because this node does not apply committed entries", "to", wd.cluster.nameOf(to), "applied", applied)
 	wd.applyStalled.Store(true)
 	defer wd.applyStalled.Store(false)
-	ctx, cancel := context.WithTimeout(wd.ctx, transferPatience)
+	ctx, cancel := context.WithTimeout(wd.ctx, briefTransferTimeout)
 	defer cancel()
 	if err := wd.handover.transferLeadership(ctx, to); err != nil {
 		wd.log.Warn("leadership was not transferred", "to", wd.cluster.nameOf(to), "error", err)
 	}
 }
 
-// member is where the log of one ends, and whether that is to be further.
-type member struct {
-	id     string
-	index  uint64
-	stands bool
+// memberProgress is where the log of one ends, and whether that is to be further.
+type memberProgress struct {
+	id      string
+	index   uint64
+	stalled bool
 }
 
-func (wd *watchdog) patience() time.Duration { return watchdogPatience * wd.cfg.Heartbeat }
+func (wd *watchdog) stallTimeout() time.Duration { return memberStallHeartbeats * wd.cfg.Heartbeat }
 
-// answersWell reports whether a member was heard just now, and could take entries.
-func (wd *watchdog) answersWell(id string, now time.Time) bool {
+// isResponsive reports whether a member was heard just now, and could take entries.
+func (wd *watchdog) isResponsive(id string, now time.Time) bool {
 	link := wd.transport.Link(id)
 	r, ok := wd.reports.get(id)
 	return now.Sub(link.LastContact) < wd.cfg.Heartbeat+wd.transport.RoundTrip(id) && !link.Paused && (!ok || r.Disk != command.DiskFull && !r.Disk.Down())
@@ -252,19 +252,19 @@ func (wd *watchdog) answersWell(id string, now time.Time) bool {
 
 // observe takes in where somebody stands, and whether that is to be further. When it has been
 // nowhere else for patience, the next step is taken.
-func (wd *watchdog) observe(id string, term, index uint64, stands bool, now time.Time, patience time.Duration, step func(id string, step int)) {
+func (wd *watchdog) observe(id string, term, index uint64, stalled bool, now time.Time, timeout time.Duration, step func(id string, step int)) {
 	wd.mu.Lock()
 	defer wd.mu.Unlock()
 	s := wd.stalls[id]
 	switch {
 	case s != nil && s.busy:
-	case !stands:
+	case !stalled:
 		delete(wd.stalls, id)
 	case s == nil || s.term != term || s.index != index:
 		if wd.stalls == nil {
 			wd.stalls = map[string]*stall{}
 		}
-		wd.stalls[id] = &stall{term: term, index: index, since: now, next: now.Add(patience)}
+		wd.stalls[id] = &stall{term: term, index: index, since: now, next: now.Add(timeout)}
 	case now.After(s.next):
 		s.busy = true
 		s.steps++
@@ -274,7 +274,7 @@ func (wd *watchdog) observe(id string, term, index uint64, stands bool, now time
 			wd.mu.Lock()
 			defer wd.mu.Unlock()
 			s.busy = false
-			s.next = time.Now().Add(min(patience<<max(s.steps-3, 0), watchdogMaxPause))
+			s.next = time.Now().Add(min(timeout<<max(s.steps-3, 0), watchdogMaxPause))
 		}()
 	}
 }
@@ -291,7 +291,7 @@ func (wd *watchdog) withoutProgress(id string) time.Duration {
 
 // stalled is that time, 0 when it is not long.
 func (wd *watchdog) stalled(id string) time.Duration {
-	if t := wd.withoutProgress(id); t > wd.patience()+4*wd.transport.RoundTrip(id) {
+	if t := wd.withoutProgress(id); t > wd.stallTimeout()+4*wd.transport.RoundTrip(id) {
 		return t
 	}
 	return 0
@@ -307,14 +307,14 @@ func (wd *watchdog) unblockMember(id string, step int) {
 		wd.transport.CloseStreamsTo(id)
 	case 2:
 		log.Warn("a member answers but comes no further: it is to start anew")
-		_, err = wd.transport.Call(wd.ctx, id, methodStartAnew, nil)
+		_, err = wd.transport.Call(wd.ctx, id, methodRestart, nil)
 	default:
 		if !wd.mayYield(id) {
 			wd.transport.CloseStreamsTo(id)
 			return
 		}
 		log.Warn("a member answers but comes no further: another voter is to lead")
-		ctx, cancel := context.WithTimeout(wd.ctx, wd.patience())
+		ctx, cancel := context.WithTimeout(wd.ctx, wd.stallTimeout())
 		defer cancel()
 		err = wd.handover.StepDown(ctx)
 	}
@@ -356,16 +356,16 @@ func (wd *watchdog) renewLeader(_ string, step int) {
 	wd.Restart("it led and committed nothing")
 }
 
-// answerStartAnew serves methodStartAnew: the leader's log does not reach this member. It
+// answerRestart serves methodStartAnew: the leader's log does not reach this member. It
 // takes a copy of what it lacks, and is started again with that.
-func (wd *watchdog) answerStartAnew(ctx context.Context, from string) error {
+func (wd *watchdog) answerRestart(ctx context.Context, from string) error {
 	if from != wd.cluster.leaderID() {
 		return errors.New("only the leader may ask that")
 	}
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	defer context.AfterFunc(wd.ctx, end)()
-	if err := wd.transfers.takeMissing(ctx, from); err != nil {
+	if err := wd.transfers.fetchMissing(ctx, from); err != nil {
 		return fmt.Errorf("take a copy before the start: %w", err)
 	}
 	wd.Restart("the leader's log did not reach it")

@@ -29,8 +29,8 @@ func (c *cluster) unblocked() (steps uint64) {
 
 func TestALeaderThatRefusesAllWritesIsReplaced(t *testing.T) {
 	t.Parallel()
-	silences := map[*member]*silence{}
-	c := newClusterOf(t, impatient, func(m *member) {
+	silences := map[*memberProgress]*silence{}
+	c := newClusterOf(t, impatient, func(m *memberProgress) {
 		m.wrapTransport = func(tr node.Transport) node.Transport {
 			silences[m] = &silence{Transport: tr, ended: make(chan struct{})}
 			return silences[m]
@@ -81,8 +81,8 @@ func TestALeaderThatRefusesAllWritesIsReplaced(t *testing.T) {
 type stuckPipelines struct {
 	node.Transport
 
-	mu     sync.Mutex // guards what follows
-	to     *member    // nil: none
+	mu     sync.Mutex      // guards what follows
+	to     *memberProgress // nil: none
 	closed chan struct{}
 }
 
@@ -102,7 +102,7 @@ func (s *stuckPipelines) CloseStreamsTo(id string) {
 	s.release()
 }
 
-func (s *stuckPipelines) stick(to *member) {
+func (s *stuckPipelines) stick(to *memberProgress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.to, s.closed = to, make(chan struct{})
@@ -129,8 +129,8 @@ func (p stuckPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft
 
 func TestAFollowerThatGetsNothingMoreIsReachedAnew(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		wires := map[*member]*stuckPipelines{}
-		c := newClusterOf(t, impatient, func(m *member) {
+		wires := map[*memberProgress]*stuckPipelines{}
+		c := newClusterOf(t, impatient, func(m *memberProgress) {
 			m.wrapTransport = func(tr node.Transport) node.Transport {
 				wires[m] = &stuckPipelines{Transport: tr}
 				return wires[m]
@@ -179,8 +179,8 @@ func TestWatchdog_LeaderThatAppliesNothingTransfersLeadership(t *testing.T) {
 // long says who watches the disk.
 func TestALeaderWhoseDiskIsAtWorkIsLeftAlone(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		disks := map[*member]*fakeDisk{}
-		c := newClusterOf(t, impatient, func(m *member) { disks[m] = m.onFakeDisk() })
+		disks := map[*memberProgress]*fakeDisk{}
+		c := newClusterOf(t, impatient, func(m *memberProgress) { disks[m] = m.onFakeDisk() })
 		c.level()
 		leader := c.leader()
 		steps := c.unblocked()

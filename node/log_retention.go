@@ -43,8 +43,8 @@ type logKeeper struct {
 	retention retention
 	logHolds  atomic.Int64 // repairs that need more of the log kept: see holdLog
 	offers    atomic.Int64 // copies that members take by order of this node
-	budget    sync.Mutex   // held while Raft is told the log's budget
-	trimming  sync.Mutex   // held by trimLog, and by swapState to keep it out
+	budgetMu  sync.Mutex   // held while Raft is told the log's budget
+	trimMu    sync.Mutex   // held by trimLog, and by swapState to keep it out
 }
 
 // logLimit is LogRetention in entries.
@@ -155,8 +155,8 @@ func (lk *logKeeper) extendLog() (release func()) {
 
 // blockTrimming keeps trimLog from deleting entries until release is called.
 func (lk *logKeeper) blockTrimming() (release func()) {
-	lk.trimming.Lock()
-	return lk.trimming.Unlock
+	lk.trimMu.Lock()
+	return lk.trimMu.Unlock
 }
 
 // logPlace describes how close a member is to falling behind the log. See retention.place.
@@ -179,8 +179,8 @@ func (lk *logKeeper) logBudget() (threshold, trailing uint64) {
 }
 
 func (lk *logKeeper) setLogBudget() {
-	lk.budget.Lock()
-	defer lk.budget.Unlock()
+	lk.budgetMu.Lock()
+	defer lk.budgetMu.Unlock()
 	rc := lk.raft.ReloadableConfig()
 	threshold, trailing := lk.logBudget()
 	if rc.SnapshotThreshold == threshold && rc.TrailingLogs == trailing {

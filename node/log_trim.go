@@ -70,8 +70,8 @@ func (lk *logKeeper) logByteLimit(last uint64) uint64 {
 
 // trimLog deletes the oldest entries if the log exceeds its limit.
 func (lk *logKeeper) trimLog(t *logTrimmer, d command.Disk) error {
-	lk.trimming.Lock()
-	defer lk.trimming.Unlock()
+	lk.trimMu.Lock()
+	defer lk.trimMu.Unlock()
 	first, last, err := lk.logs.Bounds()
 	if err != nil || last == 0 {
 		return err

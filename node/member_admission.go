@@ -37,7 +37,7 @@ type roster struct {
 		transferLeadership(ctx context.Context, to string) error
 	}
 	health interface {
-		judgeHealth() (command.Health, error)
+		leaderHealth() (command.Health, error)
 	}
 	raft interface {
 		AddNonvoter(id raft.ServerID, address raft.ServerAddress, prevIndex uint64, timeout time.Duration) raft.IndexFuture
@@ -46,7 +46,7 @@ type roster struct {
 	}
 	router *router
 
-	joining chan struct{} // holds one: who may change the members
+	turn chan struct{} // holds one: who may change the members
 }
 
 // handleJoin lets a member in, or updates its entry. Served by the leader; any
@@ -96,8 +96,8 @@ func (ro *roster) handleJoin(ctx context.Context, j join) (joined, error) {
 // looks at them before. unlock gives the turn back.
 func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 	select {
-	case ro.joining <- struct{}{}:
-		return func() { <-ro.joining }, nil
+	case ro.turn <- struct{}{}:
+		return func() { <-ro.turn }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-ro.ctx.Done():
@@ -109,7 +109,7 @@ func (ro *roster) lockMembers(ctx context.Context) (unlock func(), err error) {
 // same name that m replaces, empty if there is none.
 func (ro *roster) admit(ctx context.Context, j join, cluster command.Cluster, members []command.Member) (former string, err error) {
 	m := j.Member
-	switch barred, err := ro.cluster.barred(m.ID); {
+	switch barred, err := ro.cluster.isRemoved(m.ID); {
 	case err != nil:
 		return "", err
 	case barred:
@@ -174,7 +174,7 @@ func (ro *roster) add(ctx context.Context, m command.Member, former string) erro
 		if _, err := ro.writes.Propose(ctx, &command.MemberRemove{ID: former, Barred: true}); err != nil {
 			return err
 		}
-		if err := ro.removeSelf(ctx); err != nil {
+		if err := ro.removeFormerMembers(ctx); err != nil {
 			return err
 		}
 	}

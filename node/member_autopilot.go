@@ -48,7 +48,7 @@ func (hm *healthMonitor) beginPilot(term uint64) {
 		autopilot.WithLogger(hclog.NewNullLogger()), autopilot.WithUpdateInterval(pilotInterval), autopilot.WithReconcileInterval(pilotInterval))
 	p.auto.Start(p.ctx)
 	hm.pilot.Store(p)
-	hm.loop(func() {
+	hm.spawn(func() {
 		<-p.ctx.Done()
 		<-p.auto.Stop()
 	})
@@ -139,7 +139,7 @@ func (p *pilot) memberHealth(m command.Member, term uint64, pilot *command.Autop
 		st.Silent, st.CaughtUp, st.Reason = p.hm.cfg.Clock.Steady()-p.began, false, "it has not reported to this leader yet"
 		return st
 	}
-	st.Silent, st.CaughtUp, st.Disk = p.hm.overdue(m.ID, r), p.hm.reports.level(m.ID), r.Disk
+	st.Silent, st.CaughtUp, st.Disk = p.hm.overdue(m.ID, r), p.hm.reports.caughtUp(m.ID), r.Disk
 	switch fault, faulty := links.Fault(p.hm.id, m.ID); {
 	case faulty && fault.State.LosesLargeMessages():
 		st.Reason, st.Degraded = fault.Describe(p.hm.cluster.nameOf).Problem, true
@@ -203,7 +203,7 @@ func (p *pilot) RemoveFailedServer(srv *autopilot.Server) {
 	if !p.removing.CompareAndSwap(false, true) {
 		return
 	}
-	p.hm.loop(func() {
+	p.hm.spawn(func() {
 		defer p.removing.Store(false)
 		ctx, cancel := context.WithTimeout(p.ctx, p.hm.cfg.Wait)
 		defer cancel()
@@ -223,12 +223,12 @@ type pilotRaft struct {
 
 // AddVoter implements autopilot.Raft.
 func (r *pilotRaft) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.do("give a vote to", id, func(ctx context.Context) error { return r.p.giveVote(ctx, string(id)) })
+	return r.do("give a vote to", id, func(ctx context.Context) error { return r.p.promote(ctx, string(id)) })
 }
 
 // DemoteVoter implements autopilot.Raft.
 func (r *pilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) raft.IndexFuture {
-	return r.do("take the vote of", id, func(ctx context.Context) error { return r.p.takeVote(ctx, string(id)) })
+	return r.do("take the vote of", id, func(ctx context.Context) error { return r.p.demote(ctx, string(id)) })
 }
 
 // LeadershipTransferToServer implements autopilot.Raft.

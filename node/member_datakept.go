@@ -25,7 +25,7 @@ type inquiry struct {
 // DataKept asks the members at the addresses of cfg.Join whether a majority of the voters has
 // the cluster's data without this node, and can write. Nil: so one of them says.
 func DataKept(ctx context.Context, cfg Config, t Caller) error {
-	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, keptLimit+keptPatience))
+	ctx, cancel := context.WithTimeout(ctx, anySiteTimeout(t, dataKeptTimeout+diskProbeTimeout))
 	defer cancel()
 	answers := fanOut(cfg.Join, func(addr string) error {
 		if addr == cfg.Self.RaftAddr {
@@ -67,7 +67,7 @@ func (pe *peers) answerPing(ctx context.Context, q inquiry) pong {
 // keptWithout reports whether a majority of the voters has its data and can write, without
 // one of a name.
 func (pe *peers) keptWithout(ctx context.Context, name string) bool {
-	ctx, cancel := context.WithTimeout(ctx, keptLimit)
+	ctx, cancel := context.WithTimeout(ctx, dataKeptTimeout)
 	defer cancel()
 	_, members, err := pe.cluster.clusterTable()
 	if err != nil {

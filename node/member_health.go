@@ -44,7 +44,7 @@ type healthMonitor struct {
 		canSpare(ctx context.Context, id string) error
 		lockMembers(ctx context.Context) (unlock func(), err error)
 		majorityAnswers(ctx context.Context, with, without string) error
-		removeSelf(ctx context.Context) error
+		removeFormerMembers(ctx context.Context) error
 	}
 
 	pilot atomic.Pointer[pilot] // nil while not leading
@@ -85,16 +85,16 @@ func (hm *healthMonitor) LocalHealth() (command.Health, error) {
 }
 
 func (hm *healthMonitor) answerHealth(context.Context, []byte) ([]byte, error) {
-	h, err := hm.judgeHealth()
+	h, err := hm.leaderHealth()
 	if err != nil {
 		return nil, err
 	}
 	return encode(h)
 }
 
-// judgeHealth is what autopilot has come to, with what the members reported last. On
+// leaderHealth is what autopilot has come to, with what the members reported last. On
 // the leader.
-func (hm *healthMonitor) judgeHealth() (command.Health, error) {
+func (hm *healthMonitor) leaderHealth() (command.Health, error) {
 	p := hm.pilot.Load()
 	if p == nil || !hm.cluster.isLeader() {
 		return command.Health{}, command.ErrNotLeader

@@ -48,7 +48,7 @@ type joiner struct {
 		wait(f raft.Future) error
 	}
 	roster interface {
-		goOnRemoving()
+		resumeRemovals()
 		setMember(ctx context.Context, m command.Member) error
 	}
 
@@ -60,30 +60,30 @@ type joiner struct {
 	firstVoters addressBook
 }
 
-// membership makes this node a member and keeps what the members table says of
+// run makes this node a member and keeps what the members table says of
 // it true. It tries for ever, unless the cluster refuses for good: then the
 // node ends.
-func (jn *joiner) membership() {
+func (jn *joiner) run() {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}
-	pause, told := 50*time.Millisecond, ""
+	pause, logged := 50*time.Millisecond, ""
 	for {
-		done, err := jn.enterCluster()
+		done, err := jn.joinStep()
 		switch {
 		case err != nil && permanent(err):
 			jn.Fail(err, true)
 			return
 		case err != nil:
 			text := err.Error()
-			if text != told {
+			if text != logged {
 				jn.log.Info("not a member yet", "because", text)
-				told = text
+				logged = text
 			}
 			jn.outside.Store(&text)
 			pause = backoff.Next()
 		case done:
 			jn.outside.Store(nil)
 			pause, backoff.Min = 2*time.Second, backoff.Max // a member retries no faster than that
-			jn.roster.goOnRemoving()
+			jn.roster.resumeRemovals()
 		}
 		if !retry.Sleep(jn.ctx, pause) {
 			return
@@ -103,9 +103,9 @@ func permanent(err error) bool {
 	return command.Permanent(err)
 }
 
-// enterCluster takes the next step towards membership. done: the node is a member and
+// joinStep takes the next step towards membership. done: the node is a member and
 // the members table is right about it.
-func (jn *joiner) enterCluster() (done bool, err error) {
+func (jn *joiner) joinStep() (done bool, err error) {
 	ctx, cancel := context.WithTimeout(jn.ctx, jn.cluster.remoteTimeout(jn.cfg.Wait, 8))
 	defer cancel()
 	if jn.isKnownMember() {

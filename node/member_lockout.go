@@ -32,7 +32,7 @@ type lockouts struct {
 		transferLeadership(ctx context.Context, to string) error
 	}
 	health interface {
-		judgeHealth() (command.Health, error)
+		leaderHealth() (command.Health, error)
 	}
 	peers interface {
 		certificateOf(id string) (onlyLearns any, seen bool)
@@ -40,7 +40,7 @@ type lockouts struct {
 	roster interface {
 		canSpare(ctx context.Context, id string) error
 		lockMembers(ctx context.Context) (unlock func(), err error)
-		removeSelf(ctx context.Context) error
+		removeFormerMembers(ctx context.Context) error
 	}
 }
 
@@ -99,7 +99,7 @@ func (lo *lockouts) changeAdmission(ctx context.Context, c admissionChange) (res
 		return result, err
 	}
 	defer unlock()
-	if _, err := lo.health.judgeHealth(); err != nil { // fails on any node but the leader
+	if _, err := lo.health.leaderHealth(); err != nil { // fails on any node but the leader
 		return result, err
 	}
 	view, err := lo.state.View()
@@ -180,7 +180,7 @@ func (lo *lockouts) lockOut(ctx context.Context, r command.LockoutRequest, earli
 			return result, err
 		}
 	}
-	return result, lo.roster.removeSelf(ctx)
+	return result, lo.roster.removeFormerMembers(ctx)
 }
 
 // planLockout returns the lockout for a request, and the members to remove.

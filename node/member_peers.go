@@ -43,7 +43,7 @@ type peers struct {
 	// learnerCertificates maps the ID of each member that has connected with TLS to whether it has only ever presented
 	// a learner's certificate, or to oldSecret.
 	learnerCertificates sync.Map
-	remembering         sync.Mutex // held while what was seen of peers is looked at and recorded
+	recordMu            sync.Mutex // held while what was seen of peers is looked at and recorded
 	seen                struct {
 		sync.Mutex
 		incarnation map[string]string // by id: the run judged last
@@ -54,8 +54,8 @@ type peers struct {
 // that is rolled back later is noticed (Check).
 func (pe *peers) rememberPeers() {
 	seen := pe.reports.all()
-	pe.remembering.Lock()
-	defer pe.remembering.Unlock()
+	pe.recordMu.Lock()
+	defer pe.recordMu.Unlock()
 	known := pe.logs.Peers()
 	for id, r := range seen {
 		p := known[id]
@@ -71,9 +71,9 @@ func (pe *peers) rememberPeers() {
 // prunePeriod is how often a node forgets what it keeps in memory about nodes that are not members.
 const prunePeriod = 10 * time.Minute
 
-// pruneStrangers forgets former members, and nodes that have tried to join and gone away. A host
+// pruneNonMembers forgets former members, and nodes that have tried to join and gone away. A host
 // that starts with an empty disk over and over has a new identity each time.
-func (pe *peers) pruneStrangers() {
+func (pe *peers) pruneNonMembers() {
 	members := map[string]bool{}
 	for _, m := range pe.state.Members() {
 		members[m.ID] = true
@@ -104,7 +104,7 @@ func pruneMap[V any](mu sync.Locker, m *map[string]V, gone func(id string) bool)
 
 // Check implements [Node.Check].
 func (pe *peers) Check(peer command.Hello) error {
-	if barred, err := pe.cluster.barred(peer.ID); err == nil && barred {
+	if barred, err := pe.cluster.isRemoved(peer.ID); err == nil && barred {
 		return command.ErrRemoved.With("%s", peer.Name)
 	}
 	if peer.MayOnlyLearn { // its certificate vouches for its site
@@ -122,7 +122,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	} else if peer.TLS {
 		pe.learnerCertificates.Store(peer.ID, false)
 	}
-	if pe.judgedBefore(peer) {
+	if pe.checkedBefore(peer) {
 		return nil
 	}
 	// Else each try to connect would leave a goroutine and a connection behind, for as
@@ -130,7 +130,7 @@ func (pe *peers) Check(peer command.Hello) error {
 	if d := pe.disk.Disk(); d.State.Down() {
 		return fmt.Errorf("%s cannot be judged: the disk of %s is %s", peer.Name, pe.cfg.Self.Name, d.State)
 	}
-	doubt, err := pe.judgePeer(peer, false)
+	doubt, err := pe.checkPeer(peer, false)
 	if !doubt {
 		return err
 	}
@@ -141,27 +141,27 @@ func (pe *peers) Check(peer command.Hello) error {
 	case now.Incarnation != peer.Incarnation:
 		return command.ErrPeer.With("%s has started again since", peer.Name)
 	}
-	_, err = pe.judgePeer(peer, true)
+	_, err = pe.checkPeer(peer, true)
 	return err
 }
 
-// judgePeer judges a peer and remembers it. doubt: it seems to have gone back, and it is not sure
+// checkPeer judges a peer and remembers it. doubt: it seems to have gone back, and it is not sure
 // that this is what it says now.
-func (pe *peers) judgePeer(peer command.Hello, sure bool) (doubt bool, err error) {
-	pe.remembering.Lock()
-	defer pe.remembering.Unlock()
-	if pe.judgedBefore(peer) {
+func (pe *peers) checkPeer(peer command.Hello, sure bool) (doubt bool, err error) {
+	pe.recordMu.Lock()
+	defer pe.recordMu.Unlock()
+	if pe.checkedBefore(peer) {
 		return false, nil
 	}
 	seen := pe.logs.Peers()[peer.ID]
 	now := peerproto.PeerSeen{Starts: peer.Starts, Incarnation: peer.Incarnation, LastIndex: max(peer.Applied, seen.LastIndex)}
-	if why := wentBack(peer, seen); why != "" {
+	if why := rollbackReason(peer, seen); why != "" {
 		// Only a process that started earlier can have ended since. Two starts with one number
 		// are never those of one disk.
 		if seen.WentBack == "" && peer.Starts < seen.Starts && peer.RaftAddr != "" && !sure {
 			return true, nil
 		}
-		if pe.judges(peer.ID) {
+		if pe.mayReject(peer.ID) {
 			seen.WentBack = why
 			if err := pe.logs.SetPeer(peer.ID, seen); err != nil {
 				pe.log.Warn("it is not remembered that the disk of a peer went back", "peer", peer.Name, "error", err)
@@ -183,17 +183,17 @@ func (pe *peers) judgePeer(peer command.Hello, sure bool) (doubt bool, err error
 	return false, nil
 }
 
-// judgedBefore reports whether this run of a peer has been judged. It does not wait for
+// checkedBefore reports whether this run of a peer has been judged. It does not wait for
 // the disk: whoever connects again must not be kept out while that hangs.
-func (pe *peers) judgedBefore(peer command.Hello) bool {
+func (pe *peers) checkedBefore(peer command.Hello) bool {
 	pe.seen.Lock()
 	defer pe.seen.Unlock()
 	return pe.seen.incarnation[peer.ID] == peer.Incarnation
 }
 
-// wentBack says how a peer shows that its disk went back, "" when it does not. A disk that was
+// rollbackReason says how a peer shows that its disk went back, "" when it does not. A disk that was
 // found out once stays so: with each start it counts further, and looks better.
-func wentBack(peer command.Hello, seen peerproto.PeerSeen) string {
+func rollbackReason(peer command.Hello, seen peerproto.PeerSeen) string {
 	switch {
 	case seen.WentBack != "":
 		return seen.WentBack
@@ -207,10 +207,10 @@ func wentBack(peer command.Hello, seen peerproto.PeerSeen) string {
 	return ""
 }
 
-// judges reports whether it is for this node to refuse a peer whose disk went back. Voters
+// mayReject reports whether it is for this node to refuse a peer whose disk went back. Voters
 // are judged by voters: when all of them were put back to one backup, they are the cluster,
 // and a copy elsewhere that remembers more is what is wrong (ahead).
-func (pe *peers) judges(id string) bool { return pe.cluster.isVoter() || !pe.cluster.IsVoter(id) }
+func (pe *peers) mayReject(id string) bool { return pe.cluster.isVoter() || !pe.cluster.IsVoter(id) }
 
 // Refused implements [Node.Refused].
 func (pe *peers) Refused(by command.Hello, reason error) {
@@ -267,9 +267,9 @@ type pong struct {
 	Kept *bool             `json:"kept,omitempty"`
 }
 
-// peersLoop records the progress of the peers, until the node stops. While no leader is known it
+// run records the progress of the peers, until the node stops. While no leader is known it
 // also contacts the voters, because a node learns that it is rejected only by connecting.
-func (pe *peers) peersLoop() {
+func (pe *peers) run() {
 	retry.Every(pe.ctx, housekeepingPeriod, func() {
 		pe.rememberPeers()
 		if pe.cluster.leaderID() == "" && !pe.pauser.Paused() && pe.Failure() == nil {
@@ -279,7 +279,7 @@ func (pe *peers) peersLoop() {
 }
 
 // pruneLoop forgets nodes that are not members, until the node stops.
-func (pe *peers) pruneLoop() { retry.Every(pe.ctx, prunePeriod, pe.pruneStrangers) }
+func (pe *peers) pruneLoop() { retry.Every(pe.ctx, prunePeriod, pe.pruneNonMembers) }
 
 // pingVotersLimit bounds how long the voters are waited for. The leader asks once a second by
 // itself.

@@ -38,12 +38,12 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 		return err
 	}
 	defer unlock()
-	h, err := ro.health.judgeHealth()
+	h, err := ro.health.leaderHealth()
 	if err != nil {
 		return err
 	}
 	// First what another leader began: who is to go counts no longer.
-	if err := ro.removeSelf(ctx); err != nil {
+	if err := ro.removeFormerMembers(ctx); err != nil {
 		return err
 	}
 	i := slices.IndexFunc(h.Members, func(m command.MemberHealth) bool {
@@ -77,16 +77,16 @@ func (ro *roster) remove(ctx context.Context, r removal) error {
 		return err
 	}
 	ro.awaitReport(ctx, m.ID, res.Revision)
-	err = ro.removeSelf(ctx)
+	err = ro.removeFormerMembers(ctx)
 	if err != nil && tryElsewhere(err) { // the next leader may have done it before it is asked
 		err = command.ErrOutcomeUnknown.With("leadership was lost while %s was removed", m.Name)
 	}
 	return err
 }
 
-// removeSelf takes who is a member no longer out of Raft's configuration. It may be another
+// removeFormerMembers takes who is a member no longer out of Raft's configuration. It may be another
 // leader that began it. Needs joining.
-func (ro *roster) removeSelf(ctx context.Context) error {
+func (ro *roster) removeFormerMembers(ctx context.Context) error {
 	cluster, members, err := ro.cluster.clusterTable()
 	if err != nil || cluster.ID == "" { // the table is not filled yet
 		return err
@@ -108,9 +108,9 @@ func (ro *roster) removeSelf(ctx context.Context) error {
 	return nil
 }
 
-// goOnRemoving finishes the removals that a leader which was lost had begun, if this
+// resumeRemovals finishes the removals that a leader which was lost had begun, if this
 // node leads now.
-func (ro *roster) goOnRemoving() {
+func (ro *roster) resumeRemovals() {
 	if !ro.cluster.isLeader() {
 		return
 	}
@@ -121,7 +121,7 @@ func (ro *roster) goOnRemoving() {
 		return
 	}
 	defer unlock()
-	if err := ro.removeSelf(ctx); err != nil {
+	if err := ro.removeFormerMembers(ctx); err != nil {
 		ro.log.Warn("a member that was removed is still in Raft's configuration", "error", err)
 	}
 }

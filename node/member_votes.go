@@ -46,10 +46,10 @@ func (p *pilot) upToDate() bool {
 	return len(seen) == len(voters)+self && !slices.ContainsFunc(voters, func(id string) bool { return !slices.Contains(seen, raft.ServerID(id)) })
 }
 
-// giveVote makes a member a voter. Nothing else in Holdfast does, after the cluster
+// promote makes a member a voter. Nothing else in Holdfast does, after the cluster
 // was formed: whoever decides, only members of the home site that asked for it and
 // have caught up are made voters here.
-func (p *pilot) giveVote(ctx context.Context, id string) error {
+func (p *pilot) promote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
 		s, ok := p.hm.cluster.server(id)
 		if ok && s.Suffrage == raft.Voter {
@@ -80,14 +80,14 @@ func (p *pilot) eligible(id string) (name string, err error) {
 		return "", command.ErrNoTarget.With("%s is not a member", id)
 	case !members[i].Role.MayVote(), members[i].Site != cluster.HomeSite:
 		return "", command.ErrNoTarget.With("%s is a %s at site %s and never votes", members[i].Name, members[i].Role, members[i].Site)
-	case !p.hm.reports.level(id):
+	case !p.hm.reports.caughtUp(id):
 		return "", command.ErrNoTarget.With("%s is not level", members[i].Name)
 	}
 	return members[i].Name, nil
 }
 
-// takeVote makes a voter a non-voter. It stays a member, and can vote again.
-func (p *pilot) takeVote(ctx context.Context, id string) error {
+// demote makes a voter a non-voter. It stays a member, and can vote again.
+func (p *pilot) demote(ctx context.Context, id string) error {
 	return p.reconfigure(ctx, func(index uint64) (raft.Future, error) {
 		if !p.hm.cluster.IsVoter(id) {
 			return nil, nil
@@ -133,5 +133,5 @@ func (p *pilot) removeDead(ctx context.Context, id string) error {
 	if _, err := p.hm.writes.Propose(ctx, &command.MemberRemove{ID: id}); err != nil {
 		return err
 	}
-	return p.hm.roster.removeSelf(ctx)
+	return p.hm.roster.removeFormerMembers(ctx)
 }

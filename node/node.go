@@ -28,10 +28,10 @@ type Node struct {
 	guard     stateGuard
 	verifier  verifier
 	repairer  repairer
-	pauser    pausing
+	pauser    pauser
 	transfers stateTransfer
 	shortcuts shortcuts
-	disk      diskWatch
+	disk      diskMonitor
 	compactor compactor
 
 	// Reads, writes and the services built on them.
@@ -39,11 +39,11 @@ type Node struct {
 	writes     proposer
 	authorizer authorizer
 	gate       writeGate
-	tracer     entryTraces
+	tracer     writeTracer
 	sessions   sessions
-	restorer   restoring
-	tasks      duties
-	journals   journalAcks
+	restorer   restorer
+	tasks      taskLeases
+	journals   journalTracker
 	group      *groupcommit.Group
 
 	// Leadership and failover.
@@ -72,30 +72,30 @@ type Node struct {
 // Start makes the node serve calls, join its cluster, and lead when it is elected.
 func (n *Node) Start() {
 	n.raft.observeLeader(n.leaderChanged)
-	n.raft.raftLog.SetHooks(n.raft.mayWriteLater, n.shortcuts.withholdCommit)
+	n.raft.raftLog.SetHooks(n.raft.mayWriteLater, n.shortcuts.withholdEntry)
 	close(n.started)
 	for _, run := range []func(){
-		n.leadership.leadership,
-		n.detector.detectFailures,
+		n.leadership.run,
+		n.detector.run,
 		n.joiner.identityLoop,
-		n.joiner.membership,
-		n.peers.peersLoop,
+		n.joiner.run,
+		n.peers.run,
 		n.peers.pruneLoop,
-		n.disk.watchDisk,
+		n.disk.run,
 		n.disk.awaitDiskFailure,
-		n.watchdog.watchReplication,
-		n.linkWatcher.watchLinks,
-		n.compactor.compaction,
+		n.watchdog.run,
+		n.linkWatcher.run,
+		n.compactor.run,
 		n.compactor.reclaimLoop,
 		n.logKeeper.budgetLoop,
 		n.logKeeper.trimLoop,
 		n.reporter.warnLoop,
-		n.repairer.repairLoop,
-		n.transfers.backfilling,
-		n.fence.fenceLoop,
-		n.sessions.expiryLoop,
+		n.repairer.run,
+		n.transfers.backfillLoop,
+		n.fence.run,
+		n.sessions.run,
 	} {
-		n.env.loop(run)
+		n.env.spawn(run)
 	}
 }
 
@@ -119,7 +119,7 @@ func (n *Node) leaderChanged() {
 	if leader := n.cluster.leaderID(); leader != "" {
 		n.router.followLeader(leader)
 		if leader != n.env.id && n.writes.hasPendingWrites() {
-			n.env.loop(n.reads.catchUpWithLeader)
+			n.env.spawn(n.reads.catchUpWithLeader)
 		}
 	}
 	n.cluster.notify()

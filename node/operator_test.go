@@ -20,7 +20,7 @@ import (
 
 // healthy waits until the leader calls every member healthy, and returns what m
 // is told.
-func (c *cluster) healthy(m *member) command.Health {
+func (c *cluster) healthy(m *memberProgress) command.Health {
 	c.t.Helper()
 	var h command.Health
 	eventually(c.t, "all members are healthy", func() (ok bool) {
@@ -107,7 +107,7 @@ func TestANewLeaderJudgesNobodyByReportsOfAFormerTerm(t *testing.T) {
 }
 
 // shows reports whether m calls another member what state says.
-func (m *member) shows(other *member, state string) bool {
+func (m *memberProgress) shows(other *memberProgress, state string) bool {
 	sites, _, err := m.n.Load().Sites(m.t.Context())
 	return err == nil && slices.ContainsFunc(sites[0].Servers, func(s command.Server) bool {
 		return s.ID == other.id.ID && s.State == state && s.LastContact != "never"
@@ -207,7 +207,7 @@ func TestARemovedMemberEndsAndCannotComeBack(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
 		c.healthy(e)
-		for _, gone := range []*member{e, c.leader()} { // the leader hands over first
+		for _, gone := range []*memberProgress{e, c.leader()} { // the leader hands over first
 			asked := c.members["n1"]
 			if asked == gone {
 				asked = c.members["n2"]
@@ -395,7 +395,7 @@ func TestAMemberIsRemovedWhenTheOthersAnswerAMomentLater(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := &cluster{t: t, members: map[string]*member{}}
+				c := &cluster{t: t, members: map[string]*memberProgress{}}
 				voters := c.firstVoters()
 				var voter atomic.Pointer[string]
 				left := &atomic.Int32{}

@@ -36,7 +36,7 @@ func (rr *raftRunner) observeLeader(fn func()) {
 		return ok
 	})
 	rr.RegisterObserver(o)
-	rr.loop(func() {
+	rr.spawn(func() {
 		defer rr.DeregisterObserver(o)
 		for {
 			select {

@@ -30,7 +30,7 @@ func (a askedVoters) Ask(ctx context.Context, to string, method uint8, req []byt
 
 func TestCloseRoundsAskAMajorityAndWaitForNoSilentVoter(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*member{}}
+		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		voters := c.firstVoters()
 		var asked atomic.Int64
 		var silent sync.Map

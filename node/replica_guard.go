@@ -37,8 +37,8 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 	if tracer := m.guard.cfg.Tracer; tracer != nil {
 		defer m.guard.tracer.applied(tracer, l[0].Index, l[len(l)-1].Index, time.Now())
 	}
-	defer m.guard.awaitsMend.Store(false)
-	backoff := retry.Backoff{Min: mendPause, Max: mendMaxPause}
+	defer m.guard.repairAwaited.Store(false)
+	backoff := retry.Backoff{Min: applyRetryDelay, Max: applyMaxRetryDelay}
 	for {
 		m.guard.stateMu.RLock()
 		responses := m.FSM.ApplyBatch(l)
@@ -46,7 +46,7 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 		if err, bad := responses[0].(error); !bad || !errors.Is(err, command.ErrDamaged) || m.guard.Failure() != nil {
 			return responses
 		}
-		if !m.guard.awaitsMend.Swap(true) {
+		if !m.guard.repairAwaited.Swap(true) {
 			m.guard.cluster.notify()
 		}
 		if !backoff.Wait(m.guard.ctx) {
@@ -57,8 +57,8 @@ func (m stateMachine) ApplyBatch(l []*raft.Log) []any {
 
 // How often entries that met damage are tried again.
 const (
-	mendPause    = 5 * time.Millisecond
-	mendMaxPause = 200 * time.Millisecond
+	applyRetryDelay    = 5 * time.Millisecond
+	applyMaxRetryDelay = 200 * time.Millisecond
 )
 
 func (m stateMachine) Restore(r io.ReadCloser) error {
@@ -133,8 +133,8 @@ type stateGuard struct {
 	stateMu stateLock
 	// cutsLog: the copy that the leader sends ends before this node's log does.
 	cutsLog atomic.Bool
-	// awaitsMend: entries wait until what they need of the state is mended.
-	awaitsMend atomic.Bool
+	// repairAwaited: entries wait until what they need of the state is mended.
+	repairAwaited atomic.Bool
 }
 
 // lockState keeps Raft and readers away from the state until unlock is called.
@@ -150,13 +150,13 @@ func (sg *stateGuard) shareState() (unlock func()) {
 }
 
 // awaitsRepair reports whether the state machine is waiting for a corrupt record to be repaired.
-func (sg *stateGuard) awaitsRepair() bool { return sg.awaitsMend.Load() }
+func (sg *stateGuard) awaitsRepair() bool { return sg.repairAwaited.Load() }
 
 // View implements [Node.View].
 func (sg *stateGuard) View() (command.View, error) {
 	sg.stateMu.RLock()
 	defer sg.stateMu.RUnlock()
-	if err := sg.contentsError(); err != nil {
+	if err := sg.stateError(); err != nil {
 		return nil, err
 	}
 	return sg.state.View()
@@ -164,7 +164,7 @@ func (sg *stateGuard) View() (command.View, error) {
 
 // Export implements [Node.Export].
 func (sg *stateGuard) Export(ctx context.Context, prefix string, revision uint64, fn func(command.Record) error) error {
-	if err := sg.contentsError(); err != nil {
+	if err := sg.stateError(); err != nil {
 		return err
 	}
 	return sg.state.Export(ctx, prefix, revision, fn)
@@ -172,14 +172,14 @@ func (sg *stateGuard) Export(ctx context.Context, prefix string, revision uint64
 
 // Archive implements [Node.Archive].
 func (sg *stateGuard) Archive(ctx context.Context, begin func(revision uint64) io.Writer) error {
-	if err := sg.contentsError(); err != nil {
+	if err := sg.stateError(); err != nil {
 		return err
 	}
 	return sg.state.Archive(ctx, begin)
 }
 
-// contentsError is why this node's contents must not be read, nil when they may.
-func (sg *stateGuard) contentsError() error {
+// stateError is why this node's contents must not be read, nil when they may.
+func (sg *stateGuard) stateError() error {
 	if err := sg.fence.fencedOff(); errors.Is(err, command.ErrAhead) {
 		return err
 	}

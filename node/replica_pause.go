@@ -15,8 +15,8 @@ import (
 // would count and log. Being paused is part of the node's identity, so it outlasts
 // restarts.
 
-// pausing pauses and resumes replication to this node.
-type pausing struct {
+// pauser pauses and resumes replication to this node.
+type pauser struct {
 	*env
 	identity Identity
 	cluster  *clusterView
@@ -30,10 +30,10 @@ type pausing struct {
 }
 
 // Paused implements [Node.Paused].
-func (ps *pausing) Paused() bool { return ps.on.Load() && ps.mayPause() == nil }
+func (ps *pauser) Paused() bool { return ps.on.Load() && ps.mayPause() == nil }
 
 // mayPause is why this node cannot be paused, nil when it can.
-func (ps *pausing) mayPause() error {
+func (ps *pauser) mayPause() error {
 	if ps.cfg.Self.Role != command.RoleLearner {
 		return command.ErrNotLearner.With("%s was started as a %s", ps.cfg.Self.Name, ps.cfg.Self.Role)
 	}
@@ -47,7 +47,7 @@ func (ps *pausing) mayPause() error {
 }
 
 // initPause takes up what was when the process ended.
-func (ps *pausing) initPause() {
+func (ps *pauser) initPause() {
 	ps.syncCtx, ps.end = context.WithCancel(ps.ctx)
 	if ps.mayPause() == nil && ps.identity.Paused() {
 		ps.on.Store(true)
@@ -57,12 +57,12 @@ func (ps *pausing) initPause() {
 }
 
 // Pause implements [Node.Pause].
-func (ps *pausing) Pause(context.Context) error {
+func (ps *pauser) Pause(context.Context) error {
 	return ps.setPaused(true)
 }
 
 // Resume implements [Node.Resume].
-func (ps *pausing) Resume(ctx context.Context) error {
+func (ps *pauser) Resume(ctx context.Context) error {
 	if err := ps.setPaused(false); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (ps *pausing) Resume(ctx context.Context) error {
 	return nil
 }
 
-func (ps *pausing) setPaused(paused bool) error {
+func (ps *pauser) setPaused(paused bool) error {
 	if err := ps.mayPause(); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (ps *pausing) setPaused(paused bool) error {
 
 // syncing gives a context that ends with the node and when it is paused;
 // command.ErrPaused when it is.
-func (ps *pausing) syncing() (context.Context, error) {
+func (ps *pauser) syncing() (context.Context, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.Paused() {

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	healPause    = time.Second // before the second try, doubled for each further one
-	healMaxPause = 30 * time.Second
+	repairRetryDelay    = time.Second // before the second try, doubled for each further one
+	repairMaxRetryDelay = 30 * time.Second
 	// rangeTries is how often a copy of what is damaged is tried before a full one.
 	rangeTries = 3
-	// healHandOver bounds how long a leader that must replace its contents tries to
+	// yieldTimeout bounds how long a leader that must replace its contents tries to
 	// hand over.
-	healHandOver = 5 * time.Second
+	yieldTimeout = 5 * time.Second
 )
 
 // repairer replaces corrupt or diverged state with that of another member.
@@ -36,18 +36,18 @@ type repairer struct {
 	}
 	transfers interface {
 		replaceState(ctx context.Context, from string) error
-		takeMissing(ctx context.Context, from string) error
-		unmended(err error) bool
+		fetchMissing(ctx context.Context, from string) error
+		repairFailed(err error) bool
 	}
 
 	repairNeeded chan struct{} // tells healing of a difference
 }
 
-// repairLoop replaces contents that are damaged or differ from the leader's by those
+// run replaces contents that are damaged or differ from the leader's by those
 // of another member.
-func (rp *repairer) repairLoop() {
+func (rp *repairer) run() {
 	for { // the first pass repairs corruption that was found before Start
-		backoff := retry.Backoff{Min: healPause, Max: healMaxPause}
+		backoff := retry.Backoff{Min: repairRetryDelay, Max: repairMaxRetryDelay}
 		for failed := 0; ; failed++ {
 			err := rp.repair(rp.ctx, failed >= rangeTries)
 			if err == nil {
@@ -78,7 +78,7 @@ func (rp *repairer) repair(ctx context.Context, full bool) error {
 		rp.log.Error("contents differ from those of most voters: handing over")
 		return rp.handover.yieldLeadership(ctx)
 	case len(rp.state.Damaged()) > 0:
-		return rp.repairDamage(ctx, full)
+		return rp.repairCorruption(ctx, full)
 	}
 	return nil
 }
@@ -117,20 +117,20 @@ func (rp *repairer) repairDivergence(ctx context.Context, d *divergence) error {
 	return nil
 }
 
-// repairDamage takes what is damaged from other members, or everything when that
+// repairCorruption takes what is damaged from other members, or everything when that
 // does not help: at once when one has answered and none of those within reach had it.
-func (rp *repairer) repairDamage(ctx context.Context, full bool) error {
+func (rp *repairer) repairCorruption(ctx context.Context, full bool) error {
 	var problem error = errors.New("there is no other member")
 	if !full {
 		for _, from := range rp.cluster.sources() {
 			if full && !rp.transport.Link(from).Connected {
 				continue // a site that is cut off would only take time
 			}
-			problem = rp.transfers.takeMissing(ctx, from)
+			problem = rp.transfers.fetchMissing(ctx, from)
 			if problem == nil && len(rp.state.Damaged()) == 0 {
 				return nil
 			}
-			full = full || rp.transfers.unmended(problem)
+			full = full || rp.transfers.repairFailed(problem)
 		}
 	}
 	if !full {

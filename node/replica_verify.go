@@ -21,14 +21,14 @@ import (
 // with a majority of the voters on its side; and a leader that a majority differs
 // from hands over, and is then judged like everybody else.
 
-// verdict is what a leader says of a member's contents.
-type verdict uint8
+// comparison is what a leader says of a member's contents.
+type comparison uint8
 
 const (
-	unknown  verdict = iota // the leader's history does not reach there, or not yet
-	equal                   // the same as the leader's
-	differs                 // not the same as those of the leader and of most voters
-	disputed                // not the same as the leader's, and the voters have not decided
+	unknown  comparison = iota // the leader's history does not reach there, or not yet
+	equal                      // the same as the leader's
+	differs                    // not the same as those of the leader and of most voters
+	disputed                   // not the same as the leader's, and the voters have not decided
 )
 
 // divergence is what a node knows of the difference between its contents and the
@@ -49,14 +49,14 @@ type verifier struct {
 	reports   *reports
 	repairer  interface{ requestRepair() }
 	shortcuts interface{ seekShortcut(id string, r Report) }
-	disk      interface{ copyRescues(r Report) bool }
+	disk      interface{ transferRescues(r Report) bool }
 
 	// diverged is what is known of a difference to the leader's contents, nil
 	// while there is none.
 	diverged atomic.Pointer[divergence]
 	// voterStarts counts the starts of voters that this node has met, from 1 on, and
-	// vouched is what it was when the contents were last seen to be the leader's: see vouch.
-	voterStarts, vouched atomic.Uint64
+	// verifiedAt is what it was when the contents were last seen to be the leader's: see vouch.
+	voterStarts, verifiedAt atomic.Uint64
 }
 
 // checkWithLeader returns once the leader was seen to hold the same contents as this copy. The disks of
@@ -66,11 +66,11 @@ type verifier struct {
 // judge each other's disks themselves (Check).
 func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 	starts := vf.voterStarts.Load()
-	if vf.vouched.Load() == starts || leader == vf.id {
+	if vf.verifiedAt.Load() == starts || leader == vf.id {
 		return nil
 	}
 	if vf.cluster.isVoter() {
-		vf.vouched.Store(starts)
+		vf.verifiedAt.Store(starts)
 		return nil
 	}
 	for {
@@ -85,7 +85,7 @@ func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 		case err == nil && len(theirs) == len(lineage) && command.Lineage(theirs) != lineage:
 			return command.ErrDiverged.With("at revision %d", revision) // the next probe settles who is right
 		case err == nil, errors.Is(err, command.ErrCompacted), errors.Is(err, command.ErrHistoryAway):
-			vf.vouched.Store(starts)
+			vf.verifiedAt.Store(starts)
 			return nil
 		}
 		// The leader may still be applying what it has committed, or another one leads.
@@ -96,8 +96,8 @@ func (vf *verifier) checkWithLeader(ctx context.Context, leader string) error {
 	}
 }
 
-// contentsTrusted reports whether nothing is settled against this node's contents.
-func (vf *verifier) contentsTrusted() bool {
+// stateTrusted reports whether nothing is settled against this node's contents.
+func (vf *verifier) stateTrusted() bool {
 	d := vf.diverged.Load()
 	return d == nil || !d.settled.Load()
 }
@@ -110,11 +110,11 @@ func (vf *verifier) Diverged() uint64 {
 	return 0
 }
 
-// judge records a member's report, on the leader, and compares its contents.
-func (vf *verifier) judge(id string, r Report, applied uint64) verdict {
+// recordReport records a member's report, on the leader, and compares its contents.
+func (vf *verifier) recordReport(id string, r Report, applied uint64) comparison {
 	v := vf.compare(r)
 	from := vf.reports.record(id, r, v, vf.cfg.Clock.Steady(), applied).differs
-	if v == equal || vf.disk.copyRescues(r) {
+	if v == equal || vf.disk.transferRescues(r) {
 		vf.shortcuts.seekShortcut(id, r)
 	}
 	if v != differs {
@@ -131,7 +131,7 @@ func (vf *verifier) judge(id string, r Report, applied uint64) verdict {
 }
 
 // compare says whether what a member reports is what this node has, or had.
-func (vf *verifier) compare(r Report) verdict {
+func (vf *verifier) compare(r Report) comparison {
 	view, err := vf.state.View()
 	if err != nil {
 		return unknown
@@ -176,8 +176,8 @@ func (vf *verifier) outvoted() bool {
 	return 2*different > all
 }
 
-// judged takes in the leader's verdict on a report of this node.
-func (vf *verifier) judged(r Report, v verdict) {
+// applyComparison takes in the leader's verdict on a report of this node.
+func (vf *verifier) applyComparison(r Report, v comparison) {
 	switch v {
 	case equal:
 		vf.diverged.Store(nil)
@@ -257,10 +257,10 @@ func (vf *verifier) sameAt(ctx context.Context, leader string, revision uint64) 
 	return command.Lineage(theirs) == own, nil
 }
 
-// trustOwnContents is called when this node becomes the leader. It clears a dispute that the voters
+// trustOwnState is called when this node becomes the leader. It clears a dispute that the voters
 // have not decided, because the others are now compared with this node.
-func (vf *verifier) trustOwnContents() {
-	if vf.contentsTrusted() {
+func (vf *verifier) trustOwnState() {
+	if vf.stateTrusted() {
 		vf.diverged.Store(nil)
 	}
 }

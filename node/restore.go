@@ -17,26 +17,26 @@ import (
 )
 
 const (
-	// stagePiece is how many bytes of an archive one write carries: few enough that
+	// stageChunkSize is how many bytes of an archive one write carries: few enough that
 	// other writes do not wait for it.
-	stagePiece = 128 << 10
+	stageChunkSize = 128 << 10
 	// stageInFlight bounds the pieces under way at once.
 	stageInFlight = 8
-	// restorePatience is for how long a piece, and the restore itself, is proposed
+	// restoreTimeout is for how long a piece, and the restore itself, is proposed
 	// again while the cluster does not answer. A large archive keeps the nodes busy
 	// for longer than a write may wait.
-	restorePatience = 5 * time.Minute
+	restoreTimeout = 5 * time.Minute
 
-	// buildPiece is how long a member may take for each piece, beyond Config.BuildPatience,
+	// buildTimePerChunk is how long a member may take for each piece, beyond Config.BuildPatience,
 	// to build the restored state ahead. For as long, up to buildSilence, it may be away.
-	buildPiece   = 100 * time.Millisecond
-	buildSilence = 10 * time.Second
-	// buildLook is how long one question whether it is built waits for that.
-	buildLook = time.Second
+	buildTimePerChunk = 100 * time.Millisecond
+	buildSilence      = 10 * time.Second
+	// buildPollTimeout is how long one question whether it is built waits for that.
+	buildPollTimeout = time.Second
 )
 
 // Restore implements [Node.Restore].
-func (rs *restoring) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
+func (rs *restorer) Restore(ctx context.Context, archive io.Reader) (revision uint64, err error) {
 	ended := rs.begin()
 	defer rs.end(ended)
 	err = rs.state.SpoolRestore(ctx, archive, func() error { return rs.upToDate(ctx) }, func(archive io.Reader, sum func() [sha256.Size]byte, held command.Held) error {
@@ -44,15 +44,15 @@ func (rs *restoring) Restore(ctx context.Context, archive io.Reader) (revision u
 		var staged uint64
 		if c.Pieces, staged, err = rs.stage(ctx, c.ID, archive); err == nil {
 			c.SHA256 = sum()
-			err = rs.buildEverywhere(ctx, &building{Restore: c, Staged: staged})
+			err = rs.buildEverywhere(ctx, &buildRequest{Restore: c, Staged: staged})
 		}
 		if err == nil {
 			rs.journals.flushJournals(ctx, staged)
-			revision, err = rs.swapArchive(ctx, &c)
+			revision, err = rs.commitRestore(ctx, &c)
 		}
 		if err == nil {
 			rs.log.Warn("restored a snapshot file: all keys, tokens and settings are replaced, and earlier history is discarded", "revision", revision)
-			err = rs.endAgain(ctx, ended, &held)
+			err = rs.releaseAgain(ctx, ended, &held)
 		}
 		if err != nil {
 			rs.unstage(ctx, c.ID)
@@ -63,8 +63,8 @@ func (rs *restoring) Restore(ctx context.Context, archive io.Reader) (revision u
 }
 
 // upToDate returns when this node has applied all that was acknowledged.
-func (rs *restoring) upToDate(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, restorePatience, command.ErrBehind)
+func (rs *restorer) upToDate(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, command.ErrBehind)
 	defer cancel()
 	for {
 		p, err := rs.reads.ReadIndex(ctx, false)
@@ -82,13 +82,13 @@ func (rs *restoring) upToDate(ctx context.Context) error {
 
 // stage puts an archive aside on all nodes. It returns the number of its pieces, and the
 // revision at which all are there.
-func (rs *restoring) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
+func (rs *restorer) stage(ctx context.Context, id string, archive io.Reader) (pieces, revision uint64, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var under sync.WaitGroup
 	room := make(chan []byte, stageInFlight) // Propose keeps no piece
 	for range stageInFlight {
-		room <- make([]byte, stagePiece)
+		room <- make([]byte, stageChunkSize)
 	}
 	var staged sync.Mutex // guards revision
 	for ctx.Err() == nil {
@@ -121,8 +121,8 @@ func (rs *restoring) stage(ctx context.Context, id string, archive io.Reader) (p
 	return pieces, revision, context.Cause(ctx)
 }
 
-// building asks a member to build the state of a restore ahead of its entry.
-type building struct {
+// buildRequest asks a member to build the state of a restore ahead of its entry.
+type buildRequest struct {
 	Restore command.Restore
 	Staged  uint64 // the revision at which all pieces are there
 }
@@ -133,9 +133,9 @@ type building struct {
 // applies nothing more until somebody frees some, so a majority must have built it where
 // any voter is short of space, and one of them lead. Errors: command.ErrDiskFull; those of
 // TransferLeader; that of the context.
-func (rs *restoring) buildEverywhere(ctx context.Context, b *building) error {
+func (rs *restorer) buildEverywhere(ctx context.Context, b *buildRequest) error {
 	req := mustEncode(b)
-	due := time.Duration(b.Restore.Pieces) * buildPiece
+	due := time.Duration(b.Restore.Pieces) * buildTimePerChunk
 	silence := min(due, buildSilence)
 	inTime, cancel := context.WithTimeout(ctx, rs.cfg.BuildPatience+due)
 	defer cancel()
@@ -183,10 +183,10 @@ func (rs *restoring) buildEverywhere(ctx context.Context, b *building) error {
 
 // awaitBuilt returns when a member has built what req asks for, or why it does not. One
 // that starts again meanwhile begins anew.
-func (rs *restoring) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
+func (rs *restorer) awaitBuilt(ctx context.Context, id string, req []byte, silence time.Duration) error {
 	heard := time.Now()
 	for {
-		short, cancel := context.WithDeadline(ctx, heard.Add(buildLook+silence))
+		short, cancel := context.WithDeadline(ctx, heard.Add(buildPollTimeout+silence))
 		answer, err := rs.router.callOn(short, id, methodBuild, req, rs.answerBuild)
 		cancel()
 		if err == nil {
@@ -204,12 +204,12 @@ func (rs *restoring) awaitBuilt(ctx context.Context, id string, req []byte, sile
 }
 
 // answerBuild serves methodBuild. What it begins goes on behind the answer.
-func (rs *restoring) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
-	return serve(req, func(b building) ([]byte, error) {
+func (rs *restorer) answerBuild(ctx context.Context, req []byte) ([]byte, error) {
+	return serve(req, func(b buildRequest) ([]byte, error) {
 		if rs.disk.Disk().State == command.DiskFull {
 			return nil, command.ErrDiskFull // there is no room to build, and perhaps none for the pieces
 		}
-		ctx, cancel := context.WithTimeout(ctx, buildLook)
+		ctx, cancel := context.WithTimeout(ctx, buildPollTimeout)
 		defer cancel()
 		err := rs.state.WaitRevision(ctx, b.Staged)
 		if err == nil {
@@ -228,15 +228,15 @@ func (rs *restoring) answerBuild(ctx context.Context, req []byte) ([]byte, error
 
 // unstage drops the pieces of an archive that is not restored. Where it fails, the
 // next restore does it.
-func (rs *restoring) unstage(ctx context.Context, id string) {
+func (rs *restorer) unstage(ctx context.Context, id string) {
 	if _, err := rs.writes.Propose(context.WithoutCancel(ctx), &command.Stage{ID: id}); err != nil {
 		rs.log.Debug("pieces of an archive are left until the next restore", "error", err)
 	}
 }
 
-// swapArchive has the staged archive put in place. What came of an earlier try of it, the
+// commitRestore has the staged archive put in place. What came of an earlier try of it, the
 // state tells.
-func (rs *restoring) swapArchive(ctx context.Context, c *command.Restore) (revision uint64, err error) {
+func (rs *restorer) commitRestore(ctx context.Context, c *command.Restore) (revision uint64, err error) {
 	res, err := rs.proposeUntilDecided(ctx, c)
 	if err != nil && !errors.Is(err, command.ErrArchive) {
 		return 0, err
@@ -257,9 +257,9 @@ func (rs *restoring) swapArchive(ctx context.Context, c *command.Restore) (revis
 
 // awaitRestored waits until this node has what the cluster has restored, unless its disk is
 // full: it may have no space for that until somebody frees some. here: it has it.
-func (rs *restoring) awaitRestored(ctx context.Context, revision uint64) (here bool, err error) {
+func (rs *restorer) awaitRestored(ctx context.Context, revision uint64) (here bool, err error) {
 	for {
-		short, cancel := context.WithTimeout(ctx, buildLook)
+		short, cancel := context.WithTimeout(ctx, buildPollTimeout)
 		err := rs.state.WaitRevision(short, revision)
 		cancel()
 		switch {
@@ -275,8 +275,8 @@ func (rs *restoring) awaitRestored(ctx context.Context, revision uint64) (here b
 
 // proposeUntilDecided proposes a command that may be carried out twice until its outcome is
 // known, and returns its result with the state machine's refusal as the error.
-func (rs *restoring) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
-	end := time.Now().Add(restorePatience)
+func (rs *restorer) proposeUntilDecided(ctx context.Context, c command.Command) (command.Result, error) {
+	end := time.Now().Add(restoreTimeout)
 	var unknown error // of a try that may yet come true
 	for {
 		res, err := rs.writes.Propose(ctx, c)

@@ -24,9 +24,9 @@ import (
 // takes the mark away, and who has taken it between the restore and the mark was seen by this node, which applies
 // everything. Only a key that still has its mark is ended.
 
-// endings are what has ended since a restore began here.
-type endings struct {
-	over     bool              // a restore has come
+// endedLocks are what has ended since a restore began here.
+type endedLocks struct {
+	restored bool              // a restore has come
 	marks    map[string][]byte // values that keys have while their locks are ended again
 	marked   map[string]bool   // those that were seen to get them
 	taken    map[string]bool   // locks that were taken behind the restore, and before their mark
@@ -37,8 +37,8 @@ type endings struct {
 	trees    map[string]uint64 // deleted, by prefix
 }
 
-// restoring restores snapshot files into the cluster.
-type restoring struct {
+// restorer restores snapshot files into the cluster.
+type restorer struct {
 	*env
 	state interface {
 		RestoreState
@@ -62,12 +62,12 @@ type restoring struct {
 	}
 
 	mu   sync.Mutex
-	open []*endings // guarded by mu, with what they hold
+	open []*endedLocks // guarded by mu, with what they hold
 }
 
 // begin notes what ends from now on, until end is called.
-func (rs *restoring) begin() *endings {
-	e := &endings{
+func (rs *restorer) begin() *endedLocks {
+	e := &endedLocks{
 		sessions: map[string]uint64{}, keys: map[string]uint64{}, trees: map[string]uint64{},
 		marks: map[string][]byte{}, marked: map[string]bool{}, taken: map[string]bool{},
 	}
@@ -77,14 +77,14 @@ func (rs *restoring) begin() *endings {
 	return e
 }
 
-func (rs *restoring) end(e *endings) {
+func (rs *restorer) end(e *endedLocks) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.open = slices.DeleteFunc(rs.open, func(o *endings) bool { return o == e })
+	rs.open = slices.DeleteFunc(rs.open, func(o *endedLocks) bool { return o == e })
 }
 
 // observe is told of every entry of commands that is applied; see fsm.Observe.
-func (rs *restoring) observe(index uint64, e *command.Entry, results []command.Result) {
+func (rs *restorer) observe(index uint64, e *command.Entry, results []command.Result) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, o := range rs.open {
@@ -94,7 +94,7 @@ func (rs *restoring) observe(index uint64, e *command.Entry, results []command.R
 
 // jumped notes that the state came to hold the entries up to index without having applied
 // each.
-func (rs *restoring) jumped(index uint64) {
+func (rs *restorer) jumped(index uint64) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for _, o := range rs.open {
@@ -103,7 +103,7 @@ func (rs *restoring) jumped(index uint64) {
 	}
 }
 
-func (o *endings) observe(index uint64, e *command.Entry, results []command.Result) {
+func (o *endedLocks) observe(index uint64, e *command.Entry, results []command.Result) {
 	if e == nil { // held before, so it is no news
 		return
 	}
@@ -114,7 +114,7 @@ func (o *endings) observe(index uint64, e *command.Entry, results []command.Resu
 		if once, ok := c.(*command.Once); ok {
 			c = once.Command
 		}
-		if o.over {
+		if o.restored {
 			o.observeLocks(c)
 			continue
 		}
@@ -130,12 +130,12 @@ func (o *endings) observe(index uint64, e *command.Entry, results []command.Resu
 				o.keys[op.Key] = index
 			}
 		}
-		o.over = c.Kind() == command.KindRestore // a restore is the last command of its entry
+		o.restored = c.Kind() == command.KindRestore // a restore is the last command of its entry
 	}
 }
 
 // observeLocks notes which locks are taken behind a restore.
-func (o *endings) observeLocks(c command.Command) {
+func (o *endedLocks) observeLocks(c command.Command) {
 	for op := range command.Ops(c) {
 		if op.Verb != command.VerbLock {
 			continue
@@ -150,7 +150,7 @@ func (o *endings) observeLocks(c command.Command) {
 }
 
 // mark says which value a key gets before its lock is ended.
-func (rs *restoring) mark(o *endings, key string, value []byte) {
+func (rs *restorer) mark(o *endedLocks, key string, value []byte) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	o.marks[key] = value
@@ -158,7 +158,7 @@ func (rs *restoring) mark(o *endings, key string, value []byte) {
 
 // takenBefore reports whether a lock was taken between the restore and its mark, once this node has seen that. It is taken
 // for that when the node may have missed it.
-func (rs *restoring) takenBefore(ctx context.Context, o *endings, key string, applied uint64) (bool, error) {
+func (rs *restorer) takenBefore(ctx context.Context, o *endedLocks, key string, applied uint64) (bool, error) {
 	for {
 		seen := o.seen.Wait()
 		rs.mu.Lock()
@@ -176,7 +176,7 @@ func (rs *restoring) takenBefore(ctx context.Context, o *endings, key string, ap
 }
 
 // ended lists which of the locks and sessions have ended since they were looked at.
-func (rs *restoring) ended(o *endings, held *command.Held) (keys, sessions []string) {
+func (rs *restorer) ended(o *endedLocks, held *command.Held) (keys, sessions []string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if o.unknown > held.Applied { // any may have ended
@@ -201,12 +201,12 @@ func (rs *restoring) ended(o *endings, held *command.Held) (keys, sessions []str
 	return keys, sessions
 }
 
-// endAgain ends what has ended while a restore was on its way.
-func (rs *restoring) endAgain(ctx context.Context, o *endings, held *command.Held) error {
+// releaseAgain ends what has ended while a restore was on its way.
+func (rs *restorer) releaseAgain(ctx context.Context, o *endedLocks, held *command.Held) error {
 	keys, sessions := rs.ended(o, held)
 	var all error
 	for _, key := range keys {
-		all = cmp.Or(all, rs.endLockAgain(ctx, o, held, key))
+		all = cmp.Or(all, rs.releaseLockAgain(ctx, o, held, key))
 	}
 	for _, id := range sessions {
 		_, err := rs.proposeUntilDecided(ctx, &command.SessionDestroy{ID: id})
@@ -218,8 +218,8 @@ func (rs *restoring) endAgain(ctx context.Context, o *endings, held *command.Hel
 	return nil
 }
 
-// endLockAgain gives a lock back that had been given back before the restore, unless it was taken since.
-func (rs *restoring) endLockAgain(ctx context.Context, o *endings, held *command.Held, key string) error {
+// releaseLockAgain gives a lock back that had been given back before the restore, unless it was taken since.
+func (rs *restorer) releaseLockAgain(ctx context.Context, o *endedLocks, held *command.Held, key string) error {
 	was := held.Keys[key]
 	now, err := rs.record(key)
 	if err != nil || now.Session != was.Session || !bytes.Equal(now.Value, was.Value) {
@@ -255,7 +255,7 @@ func (rs *restoring) endLockAgain(ctx context.Context, o *endings, held *command
 }
 
 // record is a key as this node's state has it; without it, the zero value.
-func (rs *restoring) record(key string) (command.Record, error) {
+func (rs *restorer) record(key string) (command.Record, error) {
 	view, err := rs.state.View()
 	if err != nil {
 		return command.Record{}, err

@@ -95,7 +95,7 @@ func (rt *router) callOn(ctx context.Context, id string, method uint8, req []byt
 
 // isQuery reports whether a call of atLeader changes nothing, and so may be made again when its answer is lost.
 func isQuery(method uint8) bool {
-	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodDuties
+	return method == methodHealth || method == methodReplicas || method == methodJournals || method == methodTasks
 }
 
 // tryElsewhere reports whether an error means that nothing was done and that

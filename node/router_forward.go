@@ -20,13 +20,13 @@ const (
 	proofOperator
 )
 
-// onBehalf lists the methods that may be wrapped.
-var onBehalf = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAdmission, methodAckJournal}
+// onBehalfMethods lists the methods that may be wrapped.
+var onBehalfMethods = []uint8{methodPropose, methodProposeTraced, methodRenew, methodTransfer, methodRemove, methodAdmission, methodAckJournal}
 
 // callMember calls another member. If the context has a client's proof and the method takes one, the call carries it.
 func (rt *router) callMember(ctx context.Context, id string, method uint8, req []byte) ([]byte, error) {
 	proof := command.ProofOf(ctx)
-	if proof == nil || !slices.Contains(onBehalf, method) {
+	if proof == nil || !slices.Contains(onBehalfMethods, method) {
 		return rt.transport.Call(ctx, id, method, req)
 	}
 	if m, _ := rt.cluster.member(id); m.Level < command.LevelSites {
@@ -53,7 +53,7 @@ func (rt *router) callMember(ctx context.Context, id string, method uint8, req [
 // unwrapCall decodes methodOnBehalf. The context that it returns has the proof.
 func unwrapCall(ctx context.Context, wrapped []byte) (_ context.Context, method uint8, req []byte, err error) {
 	size, n := binary.Uvarint(wrapped[min(2, len(wrapped)):])
-	if n <= 0 || size > uint64(len(wrapped)-2-n) || !slices.Contains(onBehalf, wrapped[0]) {
+	if n <= 0 || size > uint64(len(wrapped)-2-n) || !slices.Contains(onBehalfMethods, wrapped[0]) {
 		return ctx, 0, nil, command.ErrInvalidCommand.With("forwarded request of %d bytes", len(wrapped))
 	}
 	flags, rest := wrapped[1], wrapped[2+n:]

@@ -152,5 +152,5 @@ func decodeSession(b []byte) (command.Session, error) {
 	return r.Session, nil
 }
 
-// expiryLoop expires sessions while this node leads, until the node stops.
-func (ss *sessions) expiryLoop() { ss.timers.Run(ss.ctx.Done()) }
+// run expires sessions while this node leads, until the node stops.
+func (ss *sessions) run() { ss.timers.Run(ss.ctx.Done()) }

@@ -10,7 +10,7 @@ import (
 )
 
 // session makes one through a member.
-func (m *member) session(id string, ttl time.Duration) command.Session {
+func (m *memberProgress) session(id string, ttl time.Duration) command.Session {
 	m.t.Helper()
 	s := command.Session{ID: id, TTL: ttl.String(), Behavior: command.BehaviorRelease}
 	res, err := m.n.Load().Propose(m.t.Context(), &command.SessionCreate{Session: s})
@@ -22,7 +22,7 @@ func (m *member) session(id string, ttl time.Duration) command.Session {
 }
 
 // sessionEnds waits until the member has applied the end of a session.
-func (m *member) sessionEnds(s command.Session) {
+func (m *memberProgress) sessionEnds(s command.Session) {
 	m.t.Helper()
 	if err := m.state.WaitRevision(m.t.Context(), s.CreateRevision); err != nil {
 		m.t.Fatal(err)

@@ -21,9 +21,9 @@ import (
 // at a start in the same process; what is left of its state is a prefix of the seed's.
 // Else it is fenced: it serves stale reads and waits for its operator.
 
-// levelLimit bounds how long a seed tries to get what the member has whose log goes
+// catchUpTimeout bounds how long a seed tries to get what the member has whose log goes
 // furthest. After that it is again what it was.
-const levelLimit = time.Minute
+const catchUpTimeout = time.Minute
 
 // enterEpoch takes the node into the epoch that it was ordered, or has learned, to enter. It
 // is a step of New: the log has been applied up to the commit marker.
@@ -144,7 +144,7 @@ func (pm *promotion) beginEpoch(ctx context.Context, p command.Promotion) error 
 // catchUpWith makes this node's log end as the one of p's source does. What comes is what
 // its leader would have sent, so a node that goes no further is still what it was.
 func (pm *promotion) catchUpWith(ctx context.Context, p command.Promotion) error {
-	ctx, cancel := context.WithTimeout(ctx, levelLimit)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	index, term, err := pm.localLog.lastHeld()
 	if err != nil || index == p.Index && term == p.Term {

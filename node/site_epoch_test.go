@@ -14,7 +14,7 @@ import (
 
 // startAgain waits until a member asks to be started again and does so, as often as
 // that takes.
-func (m *member) startAgain() {
+func (m *memberProgress) startAgain() {
 	m.t.Helper()
 	var restart *node.Restart
 	select {
@@ -30,7 +30,7 @@ func (m *member) startAgain() {
 }
 
 // startTurning starts a member, and again when its start asks for it.
-func (m *member) startTurning() {
+func (m *memberProgress) startTurning() {
 	m.t.Helper()
 	role, home := m.cfg.Self.Role, m.cfg.Home
 	for {
@@ -51,7 +51,7 @@ func (m *member) startTurning() {
 }
 
 // closeParts closes what a start that failed has opened.
-func (m *member) closeParts() {
+func (m *memberProgress) closeParts() {
 	for _, c := range []interface{ Close() error }{m.tr, m.state, m.logs, m.disk} {
 		if err := c.Close(); err != nil {
 			m.t.Error(err)
@@ -60,11 +60,11 @@ func (m *member) closeParts() {
 }
 
 // promotable is a cluster of three voters at home and a learner each at east and west.
-func promotable(t *testing.T) (c *cluster, east, west *member) {
+func promotable(t *testing.T) (c *cluster, east, west *memberProgress) {
 	t.Helper()
 	c = newCluster(t, nil)
 	east, west = c.add("e1", "east", command.RoleLearner), c.add("w1", "west", command.RoleLearner)
-	for _, m := range []*member{east, west} {
+	for _, m := range []*memberProgress{east, west} {
 		eventually(t, m.name+" is level", func() bool { return !m.state.LastCertified().IsZero() })
 	}
 	return c, east, west
@@ -83,7 +83,7 @@ func (c *cluster) loseHome() {
 }
 
 // promote asks a member for the plan and confirms it.
-func promote(t *testing.T, at *member, site string) command.PromotionPlan {
+func promote(t *testing.T, at *memberProgress, site string) command.PromotionPlan {
 	t.Helper()
 	plan, err := at.n.Load().PromoteSite(t.Context(), site, "", false)
 	if err != nil || plan.Started {
@@ -96,7 +96,7 @@ func promote(t *testing.T, at *member, site string) command.PromotionPlan {
 	return plan
 }
 
-func (m *member) level(with *member) bool {
+func (m *memberProgress) level(with *memberProgress) bool {
 	a, b := m.state.Head(), with.state.Head()
 	return a.Revision == b.Revision && a.Lineage == b.Lineage && a.Cluster == b.Cluster
 }
@@ -125,7 +125,7 @@ func TestTheDataOfTheLearnerThatGoesFurthestBecomesTheNewHome(t *testing.T) {
 		}
 		west.startAgain()
 		eventually(t, "west is level", func() bool { return west.level(east) })
-		for _, m := range []*member{east, west} {
+		for _, m := range []*memberProgress{east, west} {
 			v, err := m.read("b", command.ReadOptions{Mode: command.ReadConsistent})
 			if err != nil || len(v) != 40 {
 				t.Errorf("%s has %d bytes of b, %v", m.name, len(v), err)
@@ -142,12 +142,12 @@ func TestOfTwoSitesThatSeeEachOtherOneAtMostBecomesHome(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
-		for _, m := range []*member{east, west} {
+		for _, m := range []*memberProgress{east, west} {
 			eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 		}
 		c.loseHome()
-		both := []*member{east, west}
-		confirm := func(m *member, plan command.PromotionPlan) error {
+		both := []*memberProgress{east, west}
+		confirm := func(m *memberProgress, plan command.PromotionPlan) error {
 			_, err := m.n.Load().PromoteSite(t.Context(), m.cfg.Self.Site, plan.Confirm, false)
 			return err
 		}
@@ -211,7 +211,7 @@ func TestAHomeThatIsNotLostIsNotReplaced(t *testing.T) {
 		leader := c.leader()
 		leader.stop()
 		rest[0].stop()
-		for _, m := range []*member{rest[1], east, west} {
+		for _, m := range []*memberProgress{rest[1], east, west} {
 			eventually(t, m.name+" misses its leader", func() bool { return !m.n.Load().KnowsLeader() })
 		}
 		if _, err := n.PromoteSite(t.Context(), "east", "", false); !errors.Is(err, command.ErrHomeReachable) {
@@ -238,7 +238,7 @@ func TestAnOldHomeIsFencedByOneContactAndItsWritesAreRefused(t *testing.T) {
 		for _, name := range []string{"n1", "n2", "n3"} {
 			c.members[name].lines.Cut([]string{"east", "west"})
 		}
-		for _, m := range []*member{east, west} {
+		for _, m := range []*memberProgress{east, west} {
 			eventually(t, m.name+" misses its leader", func() bool { return !m.n.Load().KnowsLeader() })
 		}
 		old := c.leader()
@@ -292,7 +292,7 @@ func TestAMemberWithNothingOfItsOwnFollowsTheNewHomeHoweverLate(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
-		for _, m := range []*member{east, west} {
+		for _, m := range []*memberProgress{east, west} {
 			eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 		}
 		west.stop()
@@ -315,7 +315,7 @@ func TestAMemberThatFollowsPassesOnWhatItLearnedBeforeItHasACopy(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c, east, west := promotable(t)
 		rev := c.leader().mustPut("a", "1")
-		for _, m := range []*member{east, west} {
+		for _, m := range []*memberProgress{east, west} {
 			eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 		}
 		west.stop()
@@ -349,15 +349,15 @@ func TestAMemberThatFollowsPassesOnWhatItLearnedBeforeItHasACopy(t *testing.T) {
 
 // ordered is a member that was told to be the seed of its site and stopped, and another
 // one that is told to be so afterwards. The log of the first goes no further.
-func ordered(t *testing.T) (late, first *member) {
+func ordered(t *testing.T) (late, first *memberProgress) {
 	c, east, west := promotable(t)
 	rev := c.leader().mustPut("a", "1")
-	for _, m := range []*member{east, west} {
+	for _, m := range []*memberProgress{east, west} {
 		eventually(t, m.name+" holds it", func() bool { return m.state.Revision() >= rev })
 	}
 	c.loseHome()
 	late, first = east, west
-	last := func(m *member) uint64 { _, last, _ := m.logs.Bounds(); return last }
+	last := func(m *memberProgress) uint64 { _, last, _ := m.logs.Bounds(); return last }
 	if last(late) > last(first) {
 		late, first = west, east
 	}

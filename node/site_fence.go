@@ -31,7 +31,7 @@ type fence struct {
 	// fencedBecause is why this node takes part in its epoch no longer, nil while it does: see
 	// Newer.
 	fencedBecause atomic.Pointer[fencing]
-	learning      sync.Mutex    // held while that is decided
+	mu            sync.Mutex    // held while that is decided
 	left          chan struct{} // holds one: told once it is so
 }
 
@@ -51,8 +51,8 @@ func (fc *fence) fencedBy(fork command.Fork) error {
 
 // Newer implements [Node.Newer].
 func (fc *fence) Newer(forks []command.Fork) {
-	fc.learning.Lock()
-	defer fc.learning.Unlock()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	_, epoch := fc.identity.Cluster()
 	fork, later := command.ForkAfter(forks, epoch)
 	if !later || fc.fencedBecause.Load() != nil {
@@ -108,8 +108,8 @@ func (fc *fence) followEpoch(ctx context.Context) error {
 // fenceAfter calls decide while nothing else can fence this node. If decide succeeds, the node is
 // fenced for the reason why, and the caller must restart it.
 func (fc *fence) fenceAfter(why error, decide func() error) error {
-	fc.learning.Lock()
-	defer fc.learning.Unlock()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	err := decide()
 	if err == nil {
 		fc.fencedBecause.Store(&fencing{why})
@@ -129,8 +129,8 @@ func (fc *fence) checkAhead(applied uint64, p ReadIndex) error {
 // markOutdated ends this node's part as the member it is, durably on return. It is started again,
 // and enters the cluster as a new one.
 func (fc *fence) markOutdated(o command.Outdated) {
-	fc.learning.Lock()
-	defer fc.learning.Unlock()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	if fc.fencedBecause.Load() != nil {
 		return
 	}
@@ -150,9 +150,9 @@ func outdatedBy(err error) command.Outdated {
 	return command.Outdated{Why: err.Error()}
 }
 
-// fenceLoop waits until this node takes part no longer, since another site has become
+// run waits until this node takes part no longer, since another site has become
 // home. Who follows the new home starts again.
-func (fc *fence) fenceLoop() {
+func (fc *fence) run() {
 	select {
 	case <-fc.left:
 	case <-fc.ctx.Done():
@@ -189,8 +189,8 @@ func (fc *fence) fenceOff() {
 	_ = fc.raft.shutdownRaft() // Fail has said why
 }
 
-// tellPause is between two tries to reach who has not been told.
-const tellPause = time.Second
+// announceRetryDelay is between two tries to reach who has not been told.
+const announceRetryDelay = time.Second
 
 // announceFork introduces this node to all members it knows, anew, until each has
 // heard, so that one contact with the new home fences all of the old one.
@@ -200,23 +200,23 @@ func (fc *fence) announceFork() {
 		fc.log.Warn("the other members are not told of the new home", "error", err)
 		return
 	}
-	told := map[string]bool{fc.id: true}
+	notified := map[string]bool{fc.id: true}
 	for {
 		for _, m := range members {
-			if told[m.ID] {
+			if notified[m.ID] {
 				continue
 			}
 			fc.transport.Disconnect(m.ID) // an introduction comes first on a connection
-			ctx, cancel := context.WithTimeout(fc.ctx, tellPause)
+			ctx, cancel := context.WithTimeout(fc.ctx, announceRetryDelay)
 			_, err := fc.transport.CallAddr(ctx, m.RaftAddr, methodPing, nil)
 			cancel()
 			var refused interface{ OfPeer() bool }
-			told[m.ID] = err == nil || errors.As(err, &refused)
+			notified[m.ID] = err == nil || errors.As(err, &refused)
 		}
-		if len(told) > len(members) {
+		if len(notified) > len(members) {
 			return
 		}
-		if !retry.Sleep(fc.ctx, tellPause) {
+		if !retry.Sleep(fc.ctx, announceRetryDelay) {
 			return
 		}
 	}

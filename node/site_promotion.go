@@ -46,7 +46,7 @@ type promotion struct {
 	identity  Identity
 	transport Caller
 	cluster   *clusterView
-	guard     interface{ contentsError() error }
+	guard     interface{ stateError() error }
 	pauser    interface{ Paused() bool }
 	transfers interface {
 		repairFrom(ctx context.Context, addr string, full bool) error
@@ -78,15 +78,15 @@ func (pm *promotion) PromoteSite(ctx context.Context, site, confirm string, forc
 		return plan, command.ErrPlanChanged.With("it is %s now, %s was given", plan.Confirm, confirm)
 	}
 	pm.log.Warn("promoting a site", "site", site, "seed", plan.Seed, "source", plan.Source, "revision", plan.Revision, "epoch", plan.Epoch)
-	if err := pm.orderPromotion(ctx, plan, order); err != nil {
+	if err := pm.sendPromotion(ctx, plan, order); err != nil {
 		return plan, err
 	}
 	plan.Started = true
 	return plan, nil
 }
 
-// orderPromotion gives the order to the seed.
-func (pm *promotion) orderPromotion(ctx context.Context, plan command.PromotionPlan, order command.Promotion) error {
+// sendPromotion gives the order to the seed.
+func (pm *promotion) sendPromotion(ctx context.Context, plan command.PromotionPlan, order command.Promotion) error {
 	seed := plan.Members[slices.IndexFunc(plan.Members, func(s command.Standing) bool { return s.Name == plan.Seed })]
 	if seed.ID == pm.id {
 		return pm.acceptPromotion(order)
@@ -120,7 +120,7 @@ func (pm *promotion) planPromotion(ctx context.Context, site string, force bool)
 	if err := pm.fence.fencedOff(); err != nil {
 		return plan, order, err // one of them has told of a new home
 	}
-	if err := judgeHome(&plan, force); err != nil {
+	if err := checkHomeLost(&plan, force); err != nil {
 		return plan, order, err
 	}
 	order, err = chooseSeed(&plan)
@@ -165,11 +165,11 @@ func (pm *promotion) promotionStatusOf(ctx context.Context, m command.Member) co
 	if err != nil {
 		return s
 	}
-	var told command.Standing
-	if err := json.Unmarshal(answer, &told); err != nil || told.ID != m.ID {
+	var response command.Standing
+	if err := json.Unmarshal(answer, &response); err != nil || response.ID != m.ID {
 		return s
 	}
-	return told
+	return response
 }
 
 // promotionStatus is how this node stands.
@@ -193,8 +193,8 @@ func (pm *promotion) promotionStatus(ctx context.Context) command.Standing {
 	case s.Unfit != "":
 	case unfit != nil:
 		s.Unfit = unfit.Error()
-	case pm.guard.contentsError() != nil:
-		s.Unfit = pm.guard.contentsError().Error()
+	case pm.guard.stateError() != nil:
+		s.Unfit = pm.guard.stateError().Error()
 	case len(pm.state.Damaged()) > 0:
 		s.Unfit = "contents are damaged"
 	case pm.pauser.Paused():
@@ -234,8 +234,8 @@ func (pm *promotion) reaches(ctx context.Context) (reached []string) {
 	return reached
 }
 
-// judgeHome refuses a plan while the home site is not lost.
-func judgeHome(p *command.PromotionPlan, force bool) error {
+// checkHomeLost refuses a plan while the home site is not lost.
+func checkHomeLost(p *command.PromotionPlan, force bool) error {
 	voters := 0
 	for _, s := range p.Members {
 		if s.Voter {
@@ -320,25 +320,25 @@ func (pm *promotion) acceptPromotion(p command.Promotion) error {
 	if err := pm.claimEpoch(p); err != nil {
 		return err
 	}
-	err := pm.takeOrder(p)
+	err := pm.beginPromotion(p)
 	if err != nil {
 		pm.releaseEpoch(p)
 	}
 	return err
 }
 
-// takeOrder stores the promotion, stops this node's part in the current epoch, and restarts it.
-func (pm *promotion) takeOrder(p command.Promotion) error {
+// beginPromotion stores the promotion, stops this node's part in the current epoch, and restarts it.
+func (pm *promotion) beginPromotion(p command.Promotion) error {
 	why := command.ErrStopping.With("%s is becoming the home site", pm.cfg.Self.Site)
-	err := pm.fence.fenceAfter(why, func() error { return pm.storeOrder(p) })
+	err := pm.fence.fenceAfter(why, func() error { return pm.storePromotion(p) })
 	if err == nil {
 		time.AfterFunc(restartGrace, func() { pm.Restart("it is to be the seed of a new home") })
 	}
 	return err
 }
 
-// storeOrder makes the promotion durable if its plan still holds.
-func (pm *promotion) storeOrder(p command.Promotion) error {
+// storePromotion makes the promotion durable if its plan still holds.
+func (pm *promotion) storePromotion(p command.Promotion) error {
 	_, epoch := pm.identity.Cluster()
 	index, term, err := pm.localLog.lastHeld()
 	switch {

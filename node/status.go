@@ -42,7 +42,7 @@ type reporter struct {
 	logKeeper interface {
 		logPlace(held, last, first uint64, progress float64) command.LogPlace
 	}
-	guard    interface{ contentsError() error }
+	guard    interface{ stateError() error }
 	verifier interface{ Diverged() uint64 }
 	pauser   interface{ Paused() bool }
 	disk     interface{ Disk() command.Disk }
@@ -105,7 +105,7 @@ func (re *reporter) Status() command.NodeStatus {
 	case s.Disk.State == command.DiskStalled:
 		s.NotReadyBecause = fmt.Sprintf("the disk hangs: to %s takes %v by now", s.Disk.Call, s.Disk.Stalled.Round(time.Millisecond))
 	case re.verifier.Diverged() != 0:
-		s.NotReadyBecause = re.guard.contentsError().Error()
+		s.NotReadyBecause = re.guard.stateError().Error()
 	case re.watchdog.stalled(re.id) != 0:
 		s.NotReadyBecause = fmt.Sprintf("it leads and has committed nothing for %v though a majority answers", re.watchdog.stalled(re.id).Round(time.Second))
 	case s.LeaderID == "" && s.Cluster.ID == "" && re.joiner.whyOutside() != "":
@@ -176,21 +176,21 @@ func (re *reporter) leaderSites() ([]command.Site, uint64, error) {
 // memberView is how the leader sees another member: by its last report, and by what came
 // since then.
 type memberView struct {
-	link   command.Link
-	report reported
-	heard  bool          // there is a report
-	since  time.Duration // it came
-	silent bool
-	fresh  bool   // this leader is too new to have heard from everybody
-	place  uint64 // the last entry that it is known to hold
-	level  uint64 // that which it is compared with
-	lag    command.Lag
+	link    command.Link
+	report  reported
+	heard   bool          // there is a report
+	since   time.Duration // it came
+	silent  bool
+	fresh   bool   // this leader is too new to have heard from everybody
+	applied uint64 // the last entry that it is known to hold
+	target  uint64 // that which it is compared with
+	lag     command.Lag
 }
 
 // viewOf looks at a member. held is the last entry that it was known to hold before it reported
 // to this leader.
 func (re *reporter) viewOf(id string, held uint64) memberView {
-	v := memberView{link: re.transport.Link(id), place: held, lag: command.Lag{Seconds: -1, ETA: -1}}
+	v := memberView{link: re.transport.Link(id), applied: held, lag: command.Lag{Seconds: -1, ETA: -1}}
 	now := re.cfg.Clock.Steady()
 	v.report, v.heard = re.reports.get(id)
 	v.since = now - v.report.at
@@ -198,21 +198,21 @@ func (re *reporter) viewOf(id string, held uint64) memberView {
 	v.silent = !v.heard || v.since > silentAfter
 	led := re.cluster.tenure()
 	v.fresh = led == nil || now-led.since <= silentAfter
-	v.level, _ = re.state.Applied()
+	v.target, _ = re.state.Applied()
 	if v.heard {
-		v.place = max(v.report.Applied, held)
+		v.applied = max(v.report.Applied, held)
 		if !v.silent && !v.link.Paused {
-			v.level = max(v.report.leader, v.report.Applied) // at the moment of the report
+			v.target = max(v.report.leader, v.report.Applied) // at the moment of the report
 		}
 		if v.report.StalenessMS >= 0 {
 			v.lag.Seconds = (time.Duration(v.report.StalenessMS)*time.Millisecond + v.since).Seconds()
 		}
 	}
-	v.lag.Entries = v.level - min(v.place, v.level)
-	v.lag.Bytes = re.logs.Bytes(v.place, v.level)
+	v.lag.Entries = v.target - min(v.applied, v.target)
+	v.lag.Bytes = re.logs.Bytes(v.applied, v.target)
 	v.lag.Stalled = re.watchdog.stalled(id).Seconds()
 	if v.lag.Entries == 0 || !v.silent && !v.link.Paused {
-		v.lag.ETA = re.untilLevel(v.link, v.report.perSecond, v.place, v.level)
+		v.lag.ETA = re.catchUpSeconds(v.link, v.report.perSecond, v.applied, v.target)
 	}
 	return v
 }
@@ -228,7 +228,7 @@ func (v *memberView) state() string {
 		return "unreachable"
 	case v.report.Disk.Down():
 		return string(v.report.Disk)
-	case v.lag.Entries > levelEntries, v.lag.Entries > 0 && v.report.Degraded != "":
+	case v.lag.Entries > caughtUpEntries, v.lag.Entries > 0 && v.report.Degraded != "":
 		return "catching-up"
 	}
 	return "level"

@@ -14,8 +14,8 @@ type prober struct {
 	cluster  *clusterView
 	disk     interface{ Disk() command.Disk }
 	verifier interface {
-		judge(id string, r Report, applied uint64) verdict
-		judged(r Report, v verdict)
+		recordReport(id string, r Report, applied uint64) comparison
+		applyComparison(r Report, v comparison)
 	}
 	reads interface {
 		answerIndex(ctx context.Context, from string, lease bool) ([]byte, error)
@@ -39,7 +39,7 @@ func (pb *prober) Probe(ctx context.Context, staleness time.Duration, known bool
 	report := pb.report(staleness, known)
 	p, rest, err := pb.reads.remoteIndex(ctx, methodProbe, mustEncode(report))
 	if err == nil && len(rest) > 0 {
-		pb.verifier.judged(report, verdict(rest[0]))
+		pb.verifier.applyComparison(report, comparison(rest[0]))
 		leaderSays = string(rest[1:])
 	}
 	return p, err
@@ -65,7 +65,7 @@ func (pb *prober) report(staleness time.Duration, known bool) Report {
 // answerProbe serves a member's freshness probe on the leader.
 func (pb *prober) answerProbe(ctx context.Context, from string, r Report) ([]byte, error) {
 	applied, _ := pb.state.Applied()
-	verdict := pb.verifier.judge(from, r, applied)
+	verdict := pb.verifier.recordReport(from, r, applied)
 	point, err := pb.reads.answerIndex(ctx, from, true)
 	return append(append(point, byte(verdict)), pb.availability.stallReason()...), err
 }

@@ -78,7 +78,7 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	}
 	r.TransferredEntries, r.TransferredBytes = v.link.EntriesSent, v.link.BytesSent
 	r.SnapshotsSent, r.DeltasSent = re.traffic.copies(r.ID)
-	r.Applied, r.HistoryFrom, r.AppliedIndex, r.Lag = v.report.Revision, v.report.HistoryFrom, v.place, v.lag
+	r.Applied, r.HistoryFrom, r.AppliedIndex, r.Lag = v.report.Revision, v.report.HistoryFrom, v.applied, v.lag
 	v.report.Disk = "" // that is told by Sites
 	if r.Status = v.state(); r.Status == "unknown" {
 		r.Status = "unreachable"
@@ -87,13 +87,13 @@ func (re *reporter) describe(r *command.Replica, first, seen uint64) {
 	if !v.silent && !v.link.Paused {
 		progress = v.report.perSecond
 	}
-	r.Log = re.logKeeper.logPlace(v.place, v.level, first, progress)
+	r.Log = re.logKeeper.logPlace(v.applied, v.target, first, progress)
 }
 
-// untilLevel is in how many seconds a member that has applied place will have reached level; -1 when
+// catchUpSeconds is in how many seconds a member that has applied place will have reached level; -1 when
 // that is not known. What counts is how many bytes of entries the line to it carries: it applies them in bursts,
 // and some are much larger than others. Where too little is sent to measure that, its pace in entries does.
-func (re *reporter) untilLevel(link command.Link, perSecond float64, place, level uint64) float64 {
+func (re *reporter) catchUpSeconds(link command.Link, perSecond float64, place, level uint64) float64 {
 	switch {
 	case place >= level:
 		return 0

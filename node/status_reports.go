@@ -59,7 +59,7 @@ type reported struct {
 
 // record keeps a report, and what comparing it has shown. A comparison that could
 // not be made leaves what was known standing.
-func (rs *reports) record(id string, rep Report, v verdict, at time.Duration, leader uint64) reported {
+func (rs *reports) record(id string, rep Report, v comparison, at time.Duration, leader uint64) reported {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.byID == nil {
@@ -117,14 +117,14 @@ func (rs *reports) recentReport(id string) (reported, bool) {
 	return r, ok && rs.cfg.Clock.Steady()-r.at < reportLife
 }
 
-// levelEntries is how many entries a member may lack and still be called level.
-const levelEntries = 128
+// caughtUpEntries is how many entries a member may lack and still be called level.
+const caughtUpEntries = 128
 
-// level reports whether a member said, recently, that it holds nearly all of the log,
+// caughtUp reports whether a member said, recently, that it holds nearly all of the log,
 // on a disk that takes more.
-func (rs *reports) level(id string) bool {
+func (rs *reports) caughtUp(id string) bool {
 	r, ok := rs.get(id)
-	return ok && rs.cfg.Clock.Steady()-r.at < 2*time.Second && r.lacks() <= levelEntries && !r.Disk.Down()
+	return ok && rs.cfg.Clock.Steady()-r.at < 2*time.Second && r.lacks() <= caughtUpEntries && !r.Disk.Down()
 }
 
 // lacks is how many entries the member lacked of the leader's log when it reported.

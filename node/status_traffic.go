@@ -56,15 +56,15 @@ var requestNames = map[uint8]string{
 	methodJoin: "join", methodRenew: "renew", methodLineage: "compare",
 }
 
-// copyTeller counts a copy for its receiver when the store says of which kind it is.
-type copyTeller struct {
+// transferCounter counts a copy for its receiver when the store says of which kind it is.
+type transferCounter struct {
 	io.Writer
 	traffic *traffic
 	to      string
 }
 
 // CopyKind is called by the store when a copy begins.
-func (w copyTeller) CopyKind(kind string) {
+func (w transferCounter) CopyKind(kind string) {
 	w.traffic.of(w.to, func(m *memberTraffic) {
 		switch kind {
 		case command.CopyFull:

@@ -23,7 +23,7 @@ type storm struct {
 	ctx    context.Context
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
-	down   map[*member]*semaphore.Weighted // a share is held by each write through a member, and all to stop it
+	down   map[*memberProgress]*semaphore.Weighted // a share is held by each write through a member, and all to stop it
 	last   atomic.Int64
 	writes atomic.Int64 // answered with true
 	repeat atomic.Int64 // answered with false
@@ -33,8 +33,8 @@ type storm struct {
 
 // newStorm is a cluster of three voters and a learner for a storm.
 func newStorm(t *testing.T, wrap func(node.Transport) node.Transport) *storm {
-	c := &cluster{t: t, members: map[string]*member{}}
-	s := &storm{c: c, down: map[*member]*semaphore.Weighted{}, gates: map[string]*gate{}}
+	c := &cluster{t: t, members: map[string]*memberProgress{}}
+	s := &storm{c: c, down: map[*memberProgress]*semaphore.Weighted{}, gates: map[string]*gate{}}
 	c.firstVoters()
 	c.prepare("e1", "east", command.RoleLearner, nil)
 	for _, m := range c.members {
@@ -54,7 +54,7 @@ func newStorm(t *testing.T, wrap func(node.Transport) node.Transport) *storm {
 const writers = 8
 
 // through starts clients that write through a member.
-func (s *storm) through(m *member) {
+func (s *storm) through(m *memberProgress) {
 	for range writers {
 		s.wg.Go(func() {
 			for s.down[m].Acquire(s.ctx, 1) == nil {
@@ -66,7 +66,7 @@ func (s *storm) through(m *member) {
 	}
 }
 
-func (s *storm) write(m *member) {
+func (s *storm) write(m *memberProgress) {
 	w := &command.Put{Key: fmt.Sprint("w/", s.last.Add(1)), Value: []byte("x"), Mode: command.PutCAS}
 	switch res, err := m.n.Load().Propose(s.c.t.Context(), w); {
 	case err != nil:
@@ -86,7 +86,7 @@ func (s *storm) goesOn() {
 }
 
 // harm does something to the leader in each round, and ends the storm.
-func (s *storm) harm(rounds int, harm func(round int, leader *member)) {
+func (s *storm) harm(rounds int, harm func(round int, leader *memberProgress)) {
 	for i := range rounds {
 		s.goesOn()
 		harm(i, s.c.leader())
@@ -121,7 +121,7 @@ func (s *storm) check() {
 }
 
 // handOver, isolate and kill are what leaders come to.
-func (s *storm) handOver(leader *member) {
+func (s *storm) handOver(leader *memberProgress) {
 	ctx, cancel := context.WithTimeout(s.c.t.Context(), patience)
 	defer cancel()
 	if err := leader.n.Load().StepDown(ctx); err != nil {
@@ -129,7 +129,7 @@ func (s *storm) handOver(leader *member) {
 	}
 }
 
-func (s *storm) isolate(leader *member) {
+func (s *storm) isolate(leader *memberProgress) {
 	leader.cutFrom(s.c.others(leader)...)
 	s.goesOn() // under another one
 	leader.heal()
@@ -137,7 +137,7 @@ func (s *storm) isolate(leader *member) {
 
 // isolateBehind isolates a leader that has not applied what the others commit: the
 // writes under way have happened, and it answers none of them.
-func (s *storm) isolateBehind(leader *member) {
+func (s *storm) isolateBehind(leader *memberProgress) {
 	gate := s.gates[leader.name]
 	gate.close()
 	defer gate.open()
@@ -157,7 +157,7 @@ func (s *storm) isolateBehind(leader *member) {
 }
 
 // kill ends the leader's process, as far as others can see.
-func (s *storm) kill(leader *member) {
+func (s *storm) kill(leader *memberProgress) {
 	if err := s.down[leader].Acquire(s.c.t.Context(), writers); err != nil {
 		s.c.t.Fatal(err)
 	}
@@ -173,8 +173,8 @@ func TestEachWriteHappensOnceHoweverLeadersEnd(t *testing.T) {
 		for _, m := range s.c.members {
 			s.through(m)
 		}
-		s.harm(8, func(round int, leader *member) {
-			[]func(*member){s.handOver, s.isolate, s.isolateBehind, s.kill}[round%4](leader)
+		s.harm(8, func(round int, leader *memberProgress) {
+			[]func(*memberProgress){s.handOver, s.isolate, s.isolateBehind, s.kill}[round%4](leader)
 		})
 		s.check()
 	})
@@ -197,7 +197,7 @@ func TestAWriteThatIsSentAgainTooSoonIsFound(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := newStorm(t, func(tr node.Transport) node.Transport { return hasty{tr} })
 		s.through(s.c.members["e1"])
-		s.harm(1, func(_ int, leader *member) { s.isolateBehind(leader) })
+		s.harm(1, func(_ int, leader *memberProgress) { s.isolateBehind(leader) })
 		if s.repeat.Load() == 0 {
 			t.Error("no write says that it was carried out twice")
 		}

@@ -23,8 +23,8 @@ const (
 	journalLate = 10 * time.Second
 )
 
-// journalAcks runs on the leader, and tracks how much each journal has stored.
-type journalAcks struct {
+// journalTracker runs on the leader, and tracks how much each journal has stored.
+type journalTracker struct {
 	*env
 	state   StateReader
 	cluster *clusterView
@@ -60,7 +60,7 @@ type journalWait struct {
 }
 
 // withAck calls fn with what the leader knows of a journal, locked.
-func (jr *journalAcks) withAck(name string, fn func(*journalAck)) error {
+func (jr *journalTracker) withAck(name string, fn func(*journalAck)) error {
 	term := jr.cluster.tenure()
 	if term == nil {
 		return command.ErrNotLeader
@@ -78,17 +78,17 @@ func (jr *journalAcks) withAck(name string, fn func(*journalAck)) error {
 }
 
 // AckJournal implements [Node.AckJournal].
-func (jr *journalAcks) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
-	return askLeader(ctx, jr.router.atLeader, methodAckJournal, namedAck{name, ack}, jr.takeAck)
+func (jr *journalTracker) AckJournal(ctx context.Context, name string, ack command.JournalAck) (wanted uint64, err error) {
+	return askLeader(ctx, jr.router.atLeader, methodAckJournal, namedAck{name, ack}, jr.recordAck)
 }
 
-func (jr *journalAcks) takeAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
+func (jr *journalTracker) recordAck(ctx context.Context, a namedAck) (wanted uint64, err error) {
 	if err := jr.registerJournal(ctx, a.Name); err != nil {
 		return 0, err
 	}
 	poll, cancel := context.WithTimeout(ctx, journalPoll)
 	defer cancel()
-	if !jr.ofThisPast(poll, a.Ack.Durable) {
+	if !jr.inOwnHistory(poll, a.Ack.Durable) {
 		a.Ack.Since, a.Ack.Durable = 0, command.Moment{}
 	}
 	if err := jr.withAck(a.Name, func(j *journalAck) { j.JournalAck, j.heard = a.Ack, jr.cfg.Clock.Steady() }); err != nil {
@@ -112,8 +112,8 @@ func (jr *journalAcks) takeAck(ctx context.Context, a namedAck) (wanted uint64, 
 	}
 }
 
-// ofThisPast reports whether this node's history has a moment. The same revision of another past proves nothing to a writer.
-func (jr *journalAcks) ofThisPast(ctx context.Context, m command.Moment) bool {
+// inOwnHistory reports whether this node's history has a moment. The same revision of another past proves nothing to a writer.
+func (jr *journalTracker) inOwnHistory(ctx context.Context, m command.Moment) bool {
 	if m.Revision == 0 || jr.state.WaitRevision(ctx, m.Revision) != nil {
 		return false
 	}
@@ -122,7 +122,7 @@ func (jr *journalAcks) ofThisPast(ctx context.Context, m command.Moment) bool {
 }
 
 // registerJournal has the cluster remember a name, so that later leaders miss the journal. The backup's settings do so for it.
-func (jr *journalAcks) registerJournal(ctx context.Context, name string) error {
+func (jr *journalTracker) registerJournal(ctx context.Context, name string) error {
 	if err := command.CheckJournalName(name); err != nil || name == command.BackupJournal {
 		return err
 	}
@@ -135,7 +135,7 @@ func (jr *journalAcks) registerJournal(ctx context.Context, name string) error {
 }
 
 // forgetRemoved drops the acknowledgements of the journals that known reports as unknown.
-func (jr *journalAcks) forgetRemoved(known func(names []string) error) {
+func (jr *journalTracker) forgetRemoved(known func(names []string) error) {
 	jr.mu.Lock()
 	names := slices.Collect(maps.Keys(jr.of))
 	jr.mu.Unlock()
@@ -148,7 +148,7 @@ func (jr *journalAcks) forgetRemoved(known func(names []string) error) {
 	}
 }
 
-func (jr *journalAcks) knowsJournals(names []string) error {
+func (jr *journalTracker) knowsJournals(names []string) error {
 	v, err := jr.guard.View()
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (jr *journalAcks) knowsJournals(names []string) error {
 }
 
 // AwaitJournals implements [Node.AwaitJournals].
-func (jr *journalAcks) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
+func (jr *journalTracker) AwaitJournals(ctx context.Context, names []string, need int, revision uint64, wait time.Duration) (have []string) {
 	end := time.Now().Add(wait)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(journalPoll/2)) // the last answer is on its way then
 	defer cancel()
@@ -174,7 +174,7 @@ func (jr *journalAcks) AwaitJournals(ctx context.Context, names []string, need i
 	return have
 }
 
-func (jr *journalAcks) awaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
+func (jr *journalTracker) awaitAcks(ctx context.Context, w journalWait) (have []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, min(w.Wait, journalPoll))
 	defer cancel()
 	for {
@@ -205,7 +205,7 @@ func (jr *journalAcks) awaitAcks(ctx context.Context, w journalWait) (have []str
 
 // flushJournals gives the journals that follow some seconds to take what a restore is about to wipe from history: all up to
 // now, and at least a revision.
-func (jr *journalAcks) flushJournals(ctx context.Context, revision uint64) {
+func (jr *journalTracker) flushJournals(ctx context.Context, revision uint64) {
 	all, _ := jr.Journals(ctx) // a restore may be the remedy for what is wrong with them
 	var names []string
 	for _, j := range all {
@@ -217,11 +217,11 @@ func (jr *journalAcks) flushJournals(ctx context.Context, revision uint64) {
 }
 
 // Journals implements [Node.Journals].
-func (jr *journalAcks) Journals(ctx context.Context) ([]command.Journal, error) {
+func (jr *journalTracker) Journals(ctx context.Context) ([]command.Journal, error) {
 	return askLeader(ctx, jr.router.atLeader, methodJournals, struct{}{}, jr.listJournals)
 }
 
-func (jr *journalAcks) listJournals(context.Context, struct{}) ([]command.Journal, error) {
+func (jr *journalTracker) listJournals(context.Context, struct{}) ([]command.Journal, error) {
 	v, err := jr.guard.View()
 	if err != nil {
 		return nil, err
@@ -239,13 +239,13 @@ func (jr *journalAcks) listJournals(context.Context, struct{}) ([]command.Journa
 	})
 	v.Close()
 	for i := 0; i < len(all) && err == nil; i++ {
-		err = jr.judgeJournal(&all[i])
+		err = jr.describeJournal(&all[i])
 	}
 	return all, err
 }
 
-// judgeJournal fills in all but the name.
-func (jr *journalAcks) judgeJournal(j *command.Journal) error {
+// describeJournal fills in all but the name.
+func (jr *journalTracker) describeJournal(j *command.Journal) error {
 	var silent time.Duration
 	if err := jr.withAck(j.Name, func(a *journalAck) { j.JournalAck, silent = a.JournalAck, jr.cfg.Clock.Steady()-a.heard }); err != nil {
 		return err
@@ -277,7 +277,7 @@ func (jr *journalAcks) judgeJournal(j *command.Journal) error {
 
 // lateJournals waits for the running journals to have a revision on disk, and returns all that do not.
 // copied is true if at least one has it.
-func (jr *journalAcks) lateJournals(revision uint64) (late []string, copied bool) {
+func (jr *journalTracker) lateJournals(revision uint64) (late []string, copied bool) {
 	all, _ := jr.listJournals(jr.ctx, struct{}{}) // on an error the compaction is not committed either
 	var running []string
 	for _, j := range all {

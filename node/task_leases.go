@@ -16,18 +16,18 @@ import (
 // revisions; holders tell a new leader what they have.
 
 const (
-	// dutyLease is how long a holder may be silent.
-	dutyLease = 5 * time.Second
-	// dutyGrace is how long a new leader waits for the holders, and a voter for a learner.
-	dutyGrace = 3 * time.Second
-	// dutyRoundTrip is the longest round trip over which a holder renews its lease in time.
-	dutyRoundTrip = 1500 * time.Millisecond
-	// dutyMemory is how long the leader keeps the report of a duty that nobody asks for.
-	dutyMemory = 10 * time.Minute
+	// taskLeaseTime is how long a holder may be silent.
+	taskLeaseTime = 5 * time.Second
+	// taskGrace is how long a new leader waits for the holders, and a voter for a learner.
+	taskGrace = 3 * time.Second
+	// taskMaxRoundTrip is the longest round trip over which a holder renews its lease in time.
+	taskMaxRoundTrip = 1500 * time.Millisecond
+	// taskMemory is how long the leader keeps the report of a duty that nobody asks for.
+	taskMemory = 10 * time.Minute
 )
 
-// duties grants task leases on the leader, and claims them for this node.
-type duties struct {
+// taskLeases grants task leases on the leader, and claims them for this node.
+type taskLeases struct {
 	*env
 	state      StateReader
 	cluster    *clusterView
@@ -48,20 +48,20 @@ type lease struct {
 	had           map[string]bool // ids of all its holders
 }
 
-type dutyClaim struct {
+type taskClaim struct {
 	Duty   string `json:"duty"`
 	Holds  bool   `json:"holds"`
 	Report []byte `json:"report"`
 }
 
 // Claim implements [Node.Claim].
-func (tk *duties) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
-	if tk.cluster.RoundTrip() > dutyRoundTrip {
+func (tk *taskLeases) Claim(ctx context.Context, duty string, report []byte) (held bool, err error) {
+	if tk.cluster.RoundTrip() > taskMaxRoundTrip {
 		tk.noteHeld(duty, false, tk.cfg.Clock.Steady())
 		return false, nil
 	}
-	held, err = askLeader(ctx, tk.router.atLeader, methodClaimDuty, dutyClaim{duty, tk.holds(duty), report}, func(_ context.Context, c dutyClaim) (bool, error) {
-		return tk.lendDuty(tk.id, c)
+	held, err = askLeader(ctx, tk.router.atLeader, methodClaimTask, taskClaim{duty, tk.holds(duty), report}, func(_ context.Context, c taskClaim) (bool, error) {
+		return tk.grantLease(tk.id, c)
 	})
 	if err == nil {
 		tk.noteHeld(duty, held, tk.cfg.Clock.Steady())
@@ -69,7 +69,7 @@ func (tk *duties) Claim(ctx context.Context, duty string, report []byte) (held b
 	return held, err
 }
 
-func (tk *duties) holds(duty string) bool {
+func (tk *taskLeases) holds(duty string) bool {
 	tk.mu.Lock()
 	defer tk.mu.Unlock()
 	_, held := tk.held[duty]
@@ -77,10 +77,10 @@ func (tk *duties) holds(duty string) bool {
 }
 
 // noteHeld records the result of a claim, and forgets the duties that this node no longer claims.
-func (tk *duties) noteHeld(duty string, held bool, now time.Duration) {
+func (tk *taskLeases) noteHeld(duty string, held bool, now time.Duration) {
 	tk.mu.Lock()
 	defer tk.mu.Unlock()
-	maps.DeleteFunc(tk.held, func(name string, renewed time.Duration) bool { return name == duty || now-renewed > dutyMemory })
+	maps.DeleteFunc(tk.held, func(name string, renewed time.Duration) bool { return name == duty || now-renewed > taskMemory })
 	if !held {
 		return
 	}
@@ -91,12 +91,12 @@ func (tk *duties) noteHeld(duty string, held bool, now time.Duration) {
 }
 
 // Duties implements [Node.Duties].
-func (tk *duties) Duties(ctx context.Context) ([]command.Duty, error) {
-	return askLeader(ctx, tk.router.atLeader, methodDuties, struct{}{}, tk.listDuties)
+func (tk *taskLeases) Duties(ctx context.Context) ([]command.Duty, error) {
+	return askLeader(ctx, tk.router.atLeader, methodTasks, struct{}{}, tk.listTasks)
 }
 
 // withLeases calls fn with the leases locked, on the leader.
-func (tk *duties) withLeases(fn func(now time.Duration)) error {
+func (tk *taskLeases) withLeases(fn func(now time.Duration)) error {
 	term, now := tk.cluster.tenure(), tk.cfg.Clock.Steady()
 	if term == nil {
 		return command.ErrNotLeader
@@ -106,12 +106,12 @@ func (tk *duties) withLeases(fn func(now time.Duration)) error {
 	if tk.term != term {
 		tk.term, tk.leases = term, map[string]*lease{}
 	}
-	maps.DeleteFunc(tk.leases, func(_ string, l *lease) bool { return now-l.ends > dutyMemory })
+	maps.DeleteFunc(tk.leases, func(_ string, l *lease) bool { return now-l.ends > taskMemory })
 	fn(now)
 	return nil
 }
 
-func (tk *duties) lendDuty(id string, c dutyClaim) (lent bool, err error) {
+func (tk *taskLeases) grantLease(id string, c taskClaim) (lent bool, err error) {
 	members := tk.state.Members()
 	i := slices.IndexFunc(members, func(m command.Member) bool { return m.ID == id })
 	if i < 0 {
@@ -130,16 +130,16 @@ func (tk *duties) lendDuty(id string, c dutyClaim) (lent bool, err error) {
 		switch {
 		case l.holder.ID == id, l.holder.ID == "" && c.Holds, len(members) == 1:
 			lent = true
-		case now-tk.term.since < dutyGrace:
+		case now-tk.term.since < taskGrace:
 		case now < l.ends: // a learner relieves a voter, but not again once it has let the duty go
 			lent = learns(members[i]) && !learns(l.holder) && !l.had[id]
 		default:
-			lent = learns(members[i]) || !slices.ContainsFunc(members, learns) || now-l.ends >= dutyGrace
+			lent = learns(members[i]) || !slices.ContainsFunc(members, learns) || now-l.ends >= taskGrace
 		}
 		if !lent {
 			return
 		}
-		l.holder, l.renewed, l.ends, l.had[id] = members[i], now, now+dutyLease, true
+		l.holder, l.renewed, l.ends, l.had[id] = members[i], now, now+taskLeaseTime, true
 		if len(c.Report) > 0 {
 			l.report = c.Report
 		}
@@ -147,8 +147,8 @@ func (tk *duties) lendDuty(id string, c dutyClaim) (lent bool, err error) {
 	return lent, err
 }
 
-// hasHeldDuty reports whether this leader has lent a member a duty whose name begins with prefix.
-func (tk *duties) hasHeldDuty(member, prefix string) (held bool) {
+// hasHeldTask reports whether this leader has lent a member a duty whose name begins with prefix.
+func (tk *taskLeases) hasHeldTask(member, prefix string) (held bool) {
 	_ = tk.withLeases(func(_ time.Duration) { // a node that does not lead has lent none
 		for name, l := range tk.leases {
 			held = held || strings.HasPrefix(name, prefix) && l.had[member]
@@ -157,7 +157,7 @@ func (tk *duties) hasHeldDuty(member, prefix string) (held bool) {
 	return held
 }
 
-func (tk *duties) listDuties(context.Context, struct{}) (all []command.Duty, err error) {
+func (tk *taskLeases) listTasks(context.Context, struct{}) (all []command.Duty, err error) {
 	err = tk.withLeases(func(now time.Duration) {
 		for _, name := range slices.Sorted(maps.Keys(tk.leases)) {
 			if l := tk.leases[name]; l.holder.ID != "" {
@@ -169,11 +169,11 @@ func (tk *duties) listDuties(context.Context, struct{}) (all []command.Duty, err
 }
 
 // AskJobs implements [Node.AskJobs].
-func (tk *duties) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
+func (tk *taskLeases) AskJobs(ctx context.Context, member string, question []byte) ([]byte, error) {
 	return tk.router.callOn(ctx, member, methodJobs, question, tk.answerJobs)
 }
 
-func (tk *duties) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
+func (tk *taskLeases) answerJobs(ctx context.Context, question []byte) ([]byte, error) {
 	if tk.cfg.Jobs == nil {
 		return nil, errors.New("this node runs no jobs")
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-db/holdfast/internal/util/retry"
 )
 
-// copyPatience is how long a node that is asked for a copy waits until it has
+// transferWait is how long a node that is asked for a copy waits until it has
 // applied what the asker has. After that it sends what there is: it may be
 // unable to get further before the asker has its copy.
-const copyPatience = time.Second
+const transferWait = time.Second
 
 // stateTransfer sends the state to other members and receives it from them.
 type stateTransfer struct {
@@ -48,7 +48,7 @@ type stateTransfer struct {
 		holdLog() (release func())
 	}
 	guard interface {
-		contentsError() error
+		stateError() error
 		lockState() (unlock func())
 		shareState() (unlock func())
 		stateReplaced() (index uint64)
@@ -61,22 +61,22 @@ type stateTransfer struct {
 	fetches   flight[struct{}]
 	fetchFrom atomic.Value // string: whom the next fetch asks
 	catchUp   atomic.Pointer[command.CatchUp]
-	copying   sync.Mutex // held while a copy is taken in, until it is in place or staged for Raft
+	mu        sync.Mutex // held while a copy is taken in, until it is in place or staged for Raft
 }
 
 // Copy implements [Node.Copy].
 func (tr *stateTransfer) Copy(ctx context.Context, from command.Hello, req []byte, w io.Writer) error {
-	if err := tr.guard.contentsError(); err != nil {
+	if err := tr.guard.stateError(); err != nil {
 		return err
 	}
-	short, cancel := context.WithTimeout(ctx, copyPatience)
+	short, cancel := context.WithTimeout(ctx, transferWait)
 	err := tr.state.WaitApplied(short, from.Applied)
 	cancel()
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
 	tr.traffic.of(from.ID, func(m *memberTraffic) { m.request = "copy" })
-	return tr.state.WriteCopy(ctx, req, copyTeller{w, tr.traffic, from.ID})
+	return tr.state.WriteCopy(ctx, req, transferCounter{w, tr.traffic, from.ID})
 }
 
 // OfferCopy implements [Node.OfferCopy].
@@ -89,21 +89,21 @@ func (tr *stateTransfer) OfferCopy(ctx context.Context, to string) error {
 	return err
 }
 
-// fetchCopy takes a copy from a member, by Raft's order. Requests that come while
+// fetch takes a copy from a member, by Raft's order. Requests that come while
 // one is under way share the next, since a repeated offer follows a broken one.
 //
 // What it takes is in place, or staged for the restore that Raft orders next.
-func (tr *stateTransfer) fetchCopy(ctx context.Context, from string) error {
+func (tr *stateTransfer) fetch(ctx context.Context, from string) error {
 	tr.fetchFrom.Store(from)
 	_, err := tr.fetches.do(ctx, func() (struct{}, error) {
-		tr.copying.Lock()
-		defer tr.copying.Unlock()
+		tr.mu.Lock()
+		defer tr.mu.Unlock()
 		ctx, err := tr.pauser.syncing()
 		if err != nil {
 			return struct{}{}, err
 		}
-		tr.adoptCopy()
-		_, err = tr.takeCopy(ctx, false, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+		tr.installStaged()
+		_, err = tr.receive(ctx, false, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 			return tr.transport.FetchCopy(ctx, tr.fetchFrom.Load().(string), req)
 		})
 		if err != nil && tr.pauser.Paused() {
@@ -114,11 +114,11 @@ func (tr *stateTransfer) fetchCopy(ctx context.Context, from string) error {
 	return err
 }
 
-// adoptCopy puts a full copy in place that is still staged when the next one is ordered:
+// installStaged puts a full copy in place that is still staged when the next one is ordered:
 // who ordered it leads no more, or lost the line before it was complete. What is asked for
 // then is only what came since. Otherwise a copy that takes longer than the line or the
 // leader lasts would be taken again and again. Needs copying.
-func (tr *stateTransfer) adoptCopy() {
+func (tr *stateTransfer) installStaged() {
 	defer tr.guard.shareState()()
 	switch err := tr.state.SwapCopy(false); {
 	case err == nil:
@@ -131,17 +131,17 @@ func (tr *stateTransfer) adoptCopy() {
 
 // How a copy that breaks off is taken up again.
 const (
-	// copyTries bounds the tries in a row that come no further. Then it is for
+	// transferAttempts bounds the tries in a row that come no further. Then it is for
 	// whoever wanted the copy to want it again.
-	copyTries    = 8
-	copyPause    = 50 * time.Millisecond // before the second try, doubled for each further one
-	copyMaxPause = 2 * time.Second
+	transferAttempts      = 8
+	transferRetryDelay    = 50 * time.Millisecond // before the second try, doubled for each further one
+	transferMaxRetryDelay = 2 * time.Second
 )
 
 // opener opens the stream that answers a copy request.
 type opener func(ctx context.Context, req []byte) (io.ReadCloser, error)
 
-// takeCopy takes a copy in: of what this state lacks, or with full of
+// receive takes a copy in: of what this state lacks, or with full of
 // everything. A stream that breaks is asked for again at once, and the request
 // then says where it was, so that only the rest travels. When that does not
 // help, because what comes does not fit, is damaged at the same place twice or can never be put
@@ -151,12 +151,12 @@ type opener func(ctx context.Context, req []byte) (io.ReadCloser, error)
 //
 // On return a delta or a range is in place, and a full copy is staged. Needs
 // copying.
-func (tr *stateTransfer) takeCopy(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
+func (tr *stateTransfer) receive(ctx context.Context, full bool, open opener) (command.CatchUp, error) {
 	began := tr.cfg.Clock.Steady()
 	var taken uint64
 	var before []byte // request of the try before
 	tries, damaged, begun := 0, 0, false
-	backoff := retry.Backoff{Min: copyPause, Max: copyMaxPause}
+	backoff := retry.Backoff{Min: transferRetryDelay, Max: transferMaxRetryDelay}
 	for {
 		if err := tr.state.RoomForCopy(); err != nil {
 			return command.CatchUp{}, err
@@ -166,7 +166,7 @@ func (tr *stateTransfer) takeCopy(ctx context.Context, full bool, open opener) (
 			tries, damaged, before = 0, 0, req
 			backoff.Reset()
 		}
-		c, got, err := tr.tryCopy(ctx, req, open)
+		c, got, err := tr.receiveOnce(ctx, req, open)
 		taken, begun = taken+got, begun || got > 0
 		if err == nil {
 			return tr.completed(c, taken, began), nil
@@ -175,9 +175,9 @@ func (tr *stateTransfer) takeCopy(ctx context.Context, full bool, open opener) (
 		if errors.Is(err, command.ErrDamaged) {
 			damaged++
 		}
-		inVain := tries == copyTries-1 && !errors.Is(err, io.ErrUnexpectedEOF) // it comes, and is not taken in
+		inVain := tries == transferAttempts-1 && !errors.Is(err, io.ErrUnexpectedEOF) // it comes, and is not taken in
 		full = full || damaged == 2 || begun && (errors.Is(err, command.ErrDiverged) || inVain)
-		if ctx.Err() != nil || !begun || tries == copyTries || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
+		if ctx.Err() != nil || !begun || tries == transferAttempts || command.Permanent(err) || errors.Is(err, command.ErrNotRepaired) {
 			return command.CatchUp{}, err
 		}
 		tr.log.Info("a copy broke off and is taken up again", "error", err, "bytes", got)
@@ -187,8 +187,8 @@ func (tr *stateTransfer) takeCopy(ctx context.Context, full bool, open opener) (
 	}
 }
 
-// tryCopy takes in one stream, and says how many bytes of it came.
-func (tr *stateTransfer) tryCopy(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
+// receiveOnce takes in one stream, and says how many bytes of it came.
+func (tr *stateTransfer) receiveOnce(ctx context.Context, req []byte, open opener) (command.CatchUp, uint64, error) {
 	r, err := open(ctx, req)
 	if err != nil {
 		return command.CatchUp{}, 0, fmt.Errorf("ask for a copy: %w", err)
@@ -214,9 +214,9 @@ func (c *countingReader) Read(b []byte) (int, error) {
 // runs. Raft cannot be asked for one.
 func (tr *stateTransfer) replaceState(ctx context.Context, from string) error {
 	defer tr.logKeeper.holdLog()()
-	tr.copying.Lock()
-	defer tr.copying.Unlock()
-	if _, err := tr.takeCopy(ctx, true, tr.memberOpener(from)); err != nil {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if _, err := tr.receive(ctx, true, tr.memberOpener(from)); err != nil {
 		return err
 	}
 	return tr.swapState()
@@ -279,13 +279,13 @@ func (tr *stateTransfer) CatchUp() command.CatchUp {
 	return command.CatchUp{}
 }
 
-// takeMissing takes from a member what this one's request asks for, or everything where the
+// fetchMissing takes from a member what this one's request asks for, or everything where the
 // member finds that to be the better answer, and puts it in place while Raft runs.
-func (tr *stateTransfer) takeMissing(ctx context.Context, from string) error {
+func (tr *stateTransfer) fetchMissing(ctx context.Context, from string) error {
 	defer tr.logKeeper.holdLog()()
-	tr.copying.Lock()
-	defer tr.copying.Unlock()
-	c, err := tr.takeCopy(ctx, false, tr.memberOpener(from))
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	c, err := tr.receive(ctx, false, tr.memberOpener(from))
 	if err != nil || c.Kind != command.CopyFull {
 		return err
 	}
@@ -295,8 +295,8 @@ func (tr *stateTransfer) takeMissing(ctx context.Context, from string) error {
 	return tr.swapState()
 }
 
-// unmended reports whether a member that was asked for what is damaged here has answered, and
+// repairFailed reports whether a member that was asked for what is damaged here has answered, and
 // had it no more. err is how that ended.
-func (tr *stateTransfer) unmended(err error) bool {
+func (tr *stateTransfer) repairFailed(err error) bool {
 	return errors.Is(err, command.ErrNotRepaired) || err == nil && len(tr.state.Damaged()) > 0
 }

@@ -15,17 +15,17 @@ const (
 	backfillMaxPause = 10 * time.Second
 )
 
-// backfilling fetches the history that a new copy has left out to serve the present
+// backfillLoop fetches the history that a new copy has left out to serve the present
 // first. It is no part of Raft and holds nothing up.
-func (tr *stateTransfer) backfilling() {
-	backoff, told := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, ""
+func (tr *stateTransfer) backfillLoop() {
+	backoff, logged := retry.Backoff{Min: backfillPause, Max: backfillMaxPause}, ""
 	for backoff.Wait(tr.ctx) {
 		switch err := tr.backfill(); {
 		case err == nil:
 			backoff.Reset()
-			told = ""
-		case tr.ctx.Err() == nil && !tr.pauser.Paused() && err.Error() != told:
-			told = err.Error()
+			logged = ""
+		case tr.ctx.Err() == nil && !tr.pauser.Paused() && err.Error() != logged:
+			logged = err.Error()
 			tr.log.Info("the past is not here yet", "error", err)
 		}
 	}
@@ -33,7 +33,7 @@ func (tr *stateTransfer) backfilling() {
 
 // backfill asks one member after the other, until all of history is here.
 func (tr *stateTransfer) backfill() error {
-	if tr.state.Backfilled() || tr.guard.contentsError() != nil {
+	if tr.state.Backfilled() || tr.guard.stateError() != nil {
 		return nil // what is wrong is replaced as a whole
 	}
 	err := errors.New("there is no other member")

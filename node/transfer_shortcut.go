@@ -43,7 +43,7 @@ type shortcuts struct {
 	snapshots raft.SnapshotStore
 	transport LinkMonitor
 	cluster   *clusterView
-	disk      interface{ copyRescues(r Report) bool }
+	disk      interface{ transferRescues(r Report) bool }
 
 	all atomic.Pointer[entries] // what encloses byID; nil when there is none
 
@@ -103,10 +103,10 @@ func (sc *shortcuts) enclose() {
 	sc.all.Store(all)
 }
 
-// withholdCommit reports whether Raft is to take an entry for one that is gone. Who leads asks for
+// withholdEntry reports whether Raft is to take an entry for one that is gone. Who leads asks for
 // those that are applied only to send them.
-func (sc *shortcuts) withholdCommit(index uint64) bool {
-	if index == 1 && sc.copyFirst() {
+func (sc *shortcuts) withholdEntry(index uint64) bool {
+	if index == 1 && sc.transferFirst() {
 		return true
 	}
 	return sc.over(index) && sc.cluster.isLeader() && index <= sc.cluster.AppliedIndex()
@@ -124,7 +124,7 @@ func (sc *shortcuts) seekShortcut(id string, r Report) {
 
 func (sc *shortcuts) shortcut(id string, r Report) (entries, error) {
 	// The copy must be a full one, and must not carry the records that compaction has yet to drop.
-	if sc.disk.copyRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
+	if sc.disk.transferRescues(r) && r.Revision < sc.state.OldestRevision() && !sc.state.Compacting() {
 		list, err := sc.snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index <= r.LastIndex+1 {
 			return entries{}, err
@@ -152,18 +152,18 @@ func (sc *shortcuts) shortcut(id string, r Report) (entries, error) {
 
 // A new learner gets a copy instead of the whole log when that is far less.
 const (
-	copyShare    = 4 // times the data that the log must take
-	copyLeastLog = 1 << 20
+	transferFirstRatio  = 4 // times the data that the log must take
+	transferFirstMinLog = 1 << 20
 )
 
-// copyFirst reports whether this node leads and a learner that has nothing is to begin with
+// transferFirst reports whether this node leads and a learner that has nothing is to begin with
 // a copy: the log goes through all of the past before it comes to the present.
-func (sc *shortcuts) copyFirst() bool {
+func (sc *shortcuts) transferFirst() bool {
 	if !sc.cluster.isLeader() || sc.cluster.AppliedIndex() == 0 || !sc.state.Backfilled() {
 		return false // else Raft itself may want the entry, to apply it
 	}
 	log := sc.logs.Bytes(0, sc.cluster.LastIndex())
-	if log < copyLeastLog || log/copyShare <= sc.state.DataBytes() {
+	if log < transferFirstMinLog || log/transferFirstRatio <= sc.state.DataBytes() {
 		return false
 	}
 	_, members, err := sc.cluster.clusterTable()

@@ -17,10 +17,10 @@ import (
 func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) error {
 	for full := false; ; {
 		var problem error = errors.New("no --join address is given")
-		unmended := false
+		repairFailed := false
 		for _, addr := range tr.cfg.otherAddresses() {
 			problem = tr.repairFrom(ctx, addr, full)
-			unmended = unmended || tr.unmended(problem)
+			repairFailed = repairFailed || tr.repairFailed(problem)
 			if problem != nil {
 				continue
 			}
@@ -29,7 +29,7 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) 
 			}
 			problem = fmt.Errorf("the copy of %s is not enough", addr)
 		}
-		if unmended && !full {
+		if repairFailed && !full {
 			full = true
 			continue
 		}
@@ -43,9 +43,9 @@ func (tr *stateTransfer) repairAtStart(ctx context.Context, healed func() bool) 
 // repairFrom takes from a member what this one lacks, or with full everything, and puts it in
 // place while there is no Raft.
 func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool) error {
-	tr.copying.Lock()
-	defer tr.copying.Unlock()
-	c, err := tr.takeCopy(ctx, full, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	c, err := tr.receive(ctx, full, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 		return tr.transport.FetchCopyAddr(ctx, addr, req)
 	})
 	if err == nil && c.Kind == command.CopyFull {
@@ -56,8 +56,8 @@ func (tr *stateTransfer) repairFrom(ctx context.Context, addr string, full bool)
 
 // How long a start may wait for leap: for a member to begin, and in all.
 const (
-	startupDeltaPatience = 50 * time.Millisecond
-	startupDeltaLimit    = time.Second
+	startupDeltaWait  = 50 * time.Millisecond
+	startupDeltaLimit = time.Second
 )
 
 // startupDelta brings a state that missed much to where another member's is (step 3 of
@@ -68,20 +68,20 @@ func (tr *stateTransfer) startupDelta(ctx context.Context) error {
 	if req == nil || tr.pauser.Paused() || tr.identity.Promotion() != nil {
 		return nil
 	}
-	tr.copying.Lock()
-	defer tr.copying.Unlock()
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, startupDeltaLimit)
 	defer cancel()
-	impatient := time.AfterFunc(startupDeltaPatience, cancel)
+	giveUp := time.AfterFunc(startupDeltaWait, cancel)
 	for _, addr := range tr.cfg.otherAddresses() {
 		if ctx.Err() != nil {
 			break
 		}
 		began := tr.cfg.Clock.Steady()
-		c, bytes, err := tr.tryCopy(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
+		c, bytes, err := tr.receiveOnce(ctx, req, func(ctx context.Context, req []byte) (io.ReadCloser, error) {
 			r, err := tr.transport.FetchCopyAddr(ctx, addr, req)
 			if err == nil {
-				impatient.Stop()
+				giveUp.Stop()
 			}
 			return r, err
 		})

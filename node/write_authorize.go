@@ -29,7 +29,7 @@ type authorizer struct {
 	cluster *clusterView
 	guard   interface{ View() (command.View, error) }
 	tasks   interface {
-		hasHeldDuty(member, prefix string) (held bool)
+		hasHeldTask(member, prefix string) (held bool)
 	}
 
 	// cached holds the rules until a setting changes.
@@ -110,7 +110,7 @@ func (az *authorizer) votesAtHome(peer command.Hello, home string) bool {
 // the request's verified author, which may be nil.
 func (az *authorizer) authorize(ctx context.Context, from command.Hello, f command.Forwarded) (*command.Author, error) {
 	// Only a leader that has applied its term's first entry is certain to have the current rules.
-	if !az.cluster.isLeader() || az.cluster.winning() {
+	if !az.cluster.isLeader() || az.cluster.takingOffice() {
 		return nil, command.ErrNotLeader
 	}
 	rules, err := az.currentSiteRules()
@@ -147,7 +147,7 @@ func (az *authorizer) isHousekeeping(member string, c command.Command) bool {
 	}
 	for _, change := range settings.Changes {
 		job, isOutcome := strings.CutPrefix(change.Name, command.SettingsOfOutcomes)
-		if !strings.HasPrefix(change.Name, command.SettingsOfUses) && !(isOutcome && az.tasks.hasHeldDuty(member, "job/"+job+"/")) {
+		if !strings.HasPrefix(change.Name, command.SettingsOfUses) && !(isOutcome && az.tasks.hasHeldTask(member, "job/"+job+"/")) {
 			return false
 		}
 	}
@@ -165,7 +165,7 @@ func (az *authorizer) authorizeCall(ctx context.Context, from command.Hello, met
 	case methodAckJournal:
 		var ack struct{ Name string }
 		if json.Unmarshal(req, &ack) == nil && ack.Name == command.BackupJournal {
-			if !az.tasks.hasHeldDuty(from.ID, command.BackupJournal) {
+			if !az.tasks.hasHeldTask(from.ID, command.BackupJournal) {
 				return command.ErrNotLeader // so that it asks again: it may be about to renew its lease with a new leader
 			}
 			return nil

@@ -13,7 +13,7 @@ import (
 
 // writeAndAwait carries out a write as a client's is, and reports whether the node's own
 // copy showed it then.
-func (m *member) writeAndAwait(c command.Command) (command.Result, bool) {
+func (m *memberProgress) writeAndAwait(c command.Command) (command.Result, bool) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
 	defer cancel()
@@ -30,7 +30,7 @@ func TestWhoWritesAtANodeReadsItThere(t *testing.T) {
 		learner := c.add("e1", "east", command.RoleLearner)
 		c.write("first", "x")
 		c.level()
-		for _, m := range []*member{learner, c.followers()[0]} {
+		for _, m := range []*memberProgress{learner, c.followers()[0]} {
 			for round := range 5 {
 				key := fmt.Sprintf("%s-%d", m.name, round)
 				one, other := key+"-one", key+"-other"

@@ -32,7 +32,7 @@ type writeGate struct {
 	}
 	group    *groupcommit.Group
 	cluster  *clusterView
-	guard    interface{ contentsError() error }
+	guard    interface{ stateError() error }
 	verifier interface{ Diverged() uint64 }
 	fence    interface{ fencedOff() error }
 	disk     interface {
@@ -117,7 +117,7 @@ func (wg *writeGate) admitWrite(w groupcommit.Write) error {
 		return err
 	}
 	if wg.verifier.Diverged() != 0 {
-		return command.ErrNotLeader.With("%v", wg.guard.contentsError())
+		return command.ErrNotLeader.With("%v", wg.guard.stateError())
 	}
 	if err := wg.disk.diskRefuses(w); err != nil {
 		return err

@@ -58,11 +58,11 @@ func TestSendToLeader_LearnsThatAQueuedWriteWasDropped(t *testing.T) {
 			go gate.group.Submit(t.Context(), groupcommit.Write{Encoded: command.Append(nil, &command.Put{Key: "first"})})
 			synctest.Wait()
 
-			leader := &proposer{transport: proposeLink{}, tracer: &entryTraces{env: testEnv(Config{}), gate: gate}}
+			leader := &proposer{transport: proposeLink{}, tracer: &writeTracer{env: testEnv(Config{}), gate: gate}}
 			e := testEnv(Config{Self: command.Member{ID: "follower"}})
 			follower := &proposer{
 				env: e, state: state, pendingWrites: pending.NewTracker(),
-				tracer: &entryTraces{env: e, router: &router{transport: proposeLink{leader: leader}}},
+				tracer: &writeTracer{env: e, router: &router{transport: proposeLink{leader: leader}}},
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()

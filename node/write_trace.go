@@ -44,7 +44,7 @@ func decodeSpan(b []byte) trace.SpanContext {
 	})
 }
 
-func (et *entryTraces) traced(ctx context.Context) bool {
+func (et *writeTracer) traced(ctx context.Context) bool {
 	return et.cfg.Tracer != nil && trace.SpanContextFromContext(ctx).IsSampled()
 }
 
@@ -59,7 +59,7 @@ func endSpan(span trace.Span, err error) {
 }
 
 // forward calls methodPropose on the leader.
-func (et *entryTraces) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
+func (et *writeTracer) forward(ctx context.Context, leader string, req []byte) ([]byte, error) {
 	if !et.traced(ctx) || et.state.Level() < command.LevelTraces {
 		return et.router.callMember(ctx, leader, methodPropose, req)
 	}
@@ -70,7 +70,7 @@ func (et *entryTraces) forward(ctx context.Context, leader string, req []byte) (
 }
 
 // commit is submit, with the spans of a write that is traced.
-func (et *entryTraces) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
+func (et *writeTracer) commit(ctx context.Context, w groupcommit.Write) (command.Result, error) {
 	if !et.traced(ctx) {
 		return et.gate.submit(ctx, w)
 	}
@@ -88,7 +88,7 @@ func (et *entryTraces) commit(ctx context.Context, w groupcommit.Write) (command
 }
 
 // announceTrace tells all members that an entry is traced, and waits for none.
-func (et *entryTraces) announceTrace(parent trace.SpanContext, index uint64) {
+func (et *writeTracer) announceTrace(parent trace.SpanContext, index uint64) {
 	req := binary.BigEndian.AppendUint64(appendSpan(nil, parent), index)
 	for _, m := range et.state.Members() {
 		if m.Level < command.LevelTraces || !et.beginNotice(m.ID) {
@@ -103,7 +103,7 @@ func (et *entryTraces) announceTrace(parent trace.SpanContext, index uint64) {
 	}
 }
 
-func (et *entryTraces) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
+func (et *writeTracer) answerTraceEntry(_ context.Context, req []byte) ([]byte, error) {
 	if len(req) != spanSize+8 {
 		return nil, command.ErrInvalidCommand.With("notice of %d bytes", len(req))
 	}
@@ -113,9 +113,9 @@ func (et *entryTraces) answerTraceEntry(_ context.Context, req []byte) ([]byte, 
 	return nil, nil
 }
 
-// entryTraces records the spans of traced writes. It matches traced entries with the times at which
+// writeTracer records the spans of traced writes. It matches traced entries with the times at which
 // they were applied, whichever is known first.
-type entryTraces struct {
+type writeTracer struct {
 	*env
 	state StateReader
 	gate  interface {
@@ -147,7 +147,7 @@ func (b appliedBatch) record(tracer trace.Tracer, e tracedEntry) {
 	}
 }
 
-func (et *entryTraces) follow(tracer trace.Tracer, e tracedEntry) {
+func (et *writeTracer) follow(tracer trace.Tracer, e tracedEntry) {
 	et.mu.Lock()
 	defer et.mu.Unlock()
 	if i := slices.IndexFunc(et.batches, func(b appliedBatch) bool { return e.index <= b.last }); i >= 0 {
@@ -158,7 +158,7 @@ func (et *entryTraces) follow(tracer trace.Tracer, e tracedEntry) {
 }
 
 // applied is told when the state machine is done with the entries from first to last.
-func (et *entryTraces) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
+func (et *writeTracer) applied(tracer trace.Tracer, first, last uint64, began time.Time) {
 	b := appliedBatch{first, last, began, time.Now()}
 	et.mu.Lock()
 	defer et.mu.Unlock()
@@ -171,7 +171,7 @@ func (et *entryTraces) applied(tracer trace.Tracer, first, last uint64, began ti
 	})
 }
 
-func (et *entryTraces) beginNotice(member string) bool {
+func (et *writeTracer) beginNotice(member string) bool {
 	et.mu.Lock()
 	defer et.mu.Unlock()
 	if et.notices[member] == noticesAtOnce {
@@ -184,7 +184,7 @@ func (et *entryTraces) beginNotice(member string) bool {
 	return true
 }
 
-func (et *entryTraces) endNotice(member string) {
+func (et *writeTracer) endNotice(member string) {
 	et.mu.Lock()
 	defer et.mu.Unlock()
 	if et.notices[member]--; et.notices[member] == 0 {

@@ -24,7 +24,7 @@ import (
 )
 
 // archive is an archive made on the member, which has applied all that the leader has.
-func (m *member) archive() []byte {
+func (m *memberProgress) archive() []byte {
 	m.t.Helper()
 	m.awaitLevel()
 	var b bytes.Buffer
@@ -35,14 +35,14 @@ func (m *member) archive() []byte {
 }
 
 // awaitLevel waits until the member has applied all that was acknowledged.
-func (m *member) awaitLevel() {
+func (m *memberProgress) awaitLevel() {
 	m.t.Helper()
 	if _, err := m.read("none", command.ReadOptions{Mode: command.ReadConsistent}); err != nil && !errors.Is(err, command.ErrKeyNotFound) {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *member) restore(archive []byte) (uint64, error) {
+func (m *memberProgress) restore(archive []byte) (uint64, error) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), 3*patience)
 	defer cancel()
 	return m.n.Load().Restore(ctx, bytes.NewReader(archive))
@@ -167,7 +167,7 @@ func TestARestoreThatIsAbandonedLeavesNothingBehind(t *testing.T) {
 }
 
 // abandon begins a restore whose context ends before it does, and looks for traces.
-func (m *member) abandon(ctx context.Context, archive []byte) {
+func (m *memberProgress) abandon(ctx context.Context, archive []byte) {
 	m.t.Helper()
 	if _, err := m.n.Load().Restore(ctx, bytes.NewReader(archive)); !errors.Is(err, context.Canceled) {
 		m.t.Fatalf("a restore that nobody waits for: %v", err)
@@ -191,7 +191,7 @@ func (m *member) abandon(ctx context.Context, archive []byte) {
 func TestARestoreThatIsAbandonedWhileItIsBuiltLeavesNothingBehind(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		c := newClusterOf(t, nil, func(m *member) {
+		c := newClusterOf(t, nil, func(m *memberProgress) {
 			m.wrapState = func(s node.State) node.State {
 				return builder{s, func(_ context.Context, _ *command.Restore, build func() error) error {
 					defer cancel()
@@ -282,7 +282,7 @@ func TestARestoreWaitsForTheVotersToBuildItWhileWritesGoOn(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var built atomic.Int32
 		last := make(chan struct{})
-		c := newClusterOf(t, nil, func(m *member) {
+		c := newClusterOf(t, nil, func(m *memberProgress) {
 			m.wrapState = func(s node.State) node.State {
 				return builder{s, func(ctx context.Context, _ *command.Restore, build func() error) error {
 					if m.name == "n3" {
@@ -351,7 +351,7 @@ func TestARestoreDoesNotWaitForAVoterThatDoesNotBuildAhead(t *testing.T) {
 					if what == "it has no end" {
 						cfg.BuildPatience = 3 * time.Second
 					}
-				}, func(m *member) {
+				}, func(m *memberProgress) {
 					if m.name == "n3" {
 						m.wrapState = func(s node.State) node.State {
 							return builder{s, func(ctx context.Context, _ *command.Restore, _ func() error) error { return build(ctx, end) }}
@@ -407,7 +407,7 @@ func TestARestoreIsRefusedWhereAMajorityHasNoSpaceForIt(t *testing.T) {
 	for short := 1; short <= 3; short++ {
 		t.Run(fmt.Sprint(short, " of 3 voters"), func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, nil, func(m *member) {
+				c := newClusterOf(t, nil, func(m *memberProgress) {
 					if m.name > fmt.Sprint("n", short) {
 						return
 					}

@@ -23,13 +23,13 @@ func (c *cluster) network() *simnet.Network {
 	return network.(*simnet.Network)
 }
 
-func (m *member) hostName() string {
+func (m *memberProgress) hostName() string {
 	name, _, _ := strings.Cut(m.addr, ":")
 	return name
 }
 
 // impair gives the links from each of from to each of to a grey fault, and heals all others.
-func (c *cluster) impair(g simnet.Grey, from, to []*member) {
+func (c *cluster) impair(g simnet.Grey, from, to []*memberProgress) {
 	faults := map[simnet.Direction]simnet.Grey{}
 	for _, a := range from {
 		for _, b := range to {
@@ -42,7 +42,7 @@ func (c *cluster) impair(g simnet.Grey, from, to []*member) {
 }
 
 // settled returns the leader once all members are ready and their links have been probed.
-func (c *cluster) settled() *member {
+func (c *cluster) settled() *memberProgress {
 	c.t.Helper()
 	eventually(c.t, "all members are ready", func() bool {
 		for _, m := range c.members {
@@ -50,7 +50,7 @@ func (c *cluster) settled() *member {
 				return false
 			}
 		}
-		voters := slices.DeleteFunc(c.others(nil), func(m *member) bool { return m.cfg.Self.Role != command.RoleVoter })
+		voters := slices.DeleteFunc(c.others(nil), func(m *memberProgress) bool { return m.cfg.Self.Role != command.RoleVoter })
 		for _, m := range voters {
 			sound := slices.DeleteFunc(m.tr.LinkProbes(), func(p peerproto.LinkProbe) bool {
 				return p.State != peerproto.LinkOK || p.Latest.Sub(p.Since) < time.Second
@@ -65,7 +65,7 @@ func (c *cluster) settled() *member {
 }
 
 // writesResume checks that a large write at each of the members succeeds within recoveryLimit.
-func writesResume(t *testing.T, members ...*member) {
+func writesResume(t *testing.T, members ...*memberProgress) {
 	t.Helper()
 	began := time.Now()
 	var all sync.WaitGroup
@@ -87,7 +87,7 @@ func writesResume(t *testing.T, members ...*member) {
 
 // keepsLeader writes at m for a minute, and checks that no election takes place after the first
 // recoveryLimit.
-func (c *cluster) keepsLeader(m *member) {
+func (c *cluster) keepsLeader(m *memberProgress) {
 	c.t.Helper()
 	tick := time.NewTicker(recoveryLimit)
 	defer tick.Stop()
@@ -103,7 +103,7 @@ func (c *cluster) keepsLeader(m *member) {
 }
 
 // says waits until a member's status gives a reason that contains all the parts.
-func (m *member) says(field func(command.NodeStatus) string, parts ...string) {
+func (m *memberProgress) says(field func(command.NodeStatus) string, parts ...string) {
 	m.t.Helper()
 	var said string
 	defer func() {
@@ -136,7 +136,7 @@ func TestLinks_LeaderWithFaultyLinksIsReplaced(t *testing.T) {
 				simulated(t, func(t *testing.T) {
 					c := newCluster(t, nil)
 					old := c.settled()
-					from, to := []*member{old}, c.others(old)
+					from, to := []*memberProgress{old}, c.others(old)
 					if direction == "inbound" {
 						from, to = to, from
 					}
@@ -161,7 +161,7 @@ func TestLinks_LeadershipMovesToTheVoterThatReachesAll(t *testing.T) {
 				simulated(t, func(t *testing.T) {
 					c := newCluster(t, nil)
 					old := c.settled()
-					from, to := []*member{old}, c.followersOf(old)[:1]
+					from, to := []*memberProgress{old}, c.followersOf(old)[:1]
 					if direction == "inbound" {
 						from, to = to, from
 					}
@@ -186,7 +186,7 @@ func TestLinks_FiveVotersFindALeaderThatReachesAll(t *testing.T) {
 				c.add("n4", "home", command.RoleVoter)
 				c.add("n5", "home", command.RoleVoter)
 				old := c.settled()
-				c.impair(simnet.Grey{MaxPacket: 1400}, []*member{old}, c.others(old)[:cut])
+				c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{old}, c.others(old)[:cut])
 				served := c.others(old)
 				if cut <= 2 {
 					served = append(served, old)
@@ -206,7 +206,7 @@ func TestLinks_PreferredVoterWithAFaultyLinkDoesNotTakeLeadershipBack(t *testing
 		})
 		n1, n2, n3 := c.members["n1"], c.members["n2"], c.members["n3"]
 		eventually(t, "n1 leads", func() bool { return c.settled() == n1 })
-		c.impair(simnet.Grey{MaxPacket: 1400}, []*member{n1}, []*member{n2})
+		c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{n1}, []*memberProgress{n2})
 		eventually(t, "n3 leads", func() bool { return c.leader() == n3 })
 		c.keepsLeader(n2)
 	})
@@ -217,7 +217,7 @@ func TestLinks_LeaderWhoseReplicationFailsIsReplaced(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		old := c.settled()
-		c.impair(simnet.Grey{MaxConnBytes: 400_000}, []*member{old}, c.others(old))
+		c.impair(simnet.Grey{MaxConnBytes: 400_000}, []*memberProgress{old}, c.others(old))
 		go old.put("poison", strings.Repeat("x", 500_000))
 		eventually(t, "the write is in the log", func() bool { s := old.n.Load().Status(); return s.LastIndex > s.CommitIndex })
 		writesResume(t, c.others(old)...)
@@ -242,7 +242,7 @@ func TestLinks_LeadershipDoesNotReturnToALinkThatFailedUnderLoad(t *testing.T) {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
 		for range 8 { // the follower's link to whichever voter leads fails for some seconds
-			c.impair(simnet.Grey{MaxPacket: 1400}, []*member{c.leader()}, []*member{lossy})
+			c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{c.leader()}, []*memberProgress{lossy})
 			for range 5 {
 				<-tick.C
 			}
@@ -270,7 +270,7 @@ func TestLinks_FollowerFaultsCauseNoElection(t *testing.T) {
 		leader := c.settled()
 		follower, term := c.followersOf(leader)[0], leader.n.Load().Raft().CurrentTerm()
 		for _, fault := range []simnet.Grey{{MaxPacket: 1400}, {PortBlocked: true}, {Preface: "HFDT\x01\x02"}, {Rate: 2000}} {
-			for _, ends := range [][2][]*member{{{follower}, c.others(follower)}, {c.others(follower), {follower}}} {
+			for _, ends := range [][2][]*memberProgress{{{follower}, c.others(follower)}, {c.others(follower), {follower}}} {
 				c.impair(fault, ends[0], ends[1])
 				eventually(t, "the fault is found", func() bool { return len(leader.n.Load().Status().FaultyLinks) > 0 })
 				c.network().SetGrey(nil)
@@ -294,7 +294,7 @@ func TestAvailability_VoterNamesItsFaultyLink(t *testing.T) {
 		c := newCluster(t, nil)
 		leader := c.settled()
 		follower := c.followersOf(leader)[0]
-		c.impair(simnet.Grey{MaxPacket: 1400}, []*member{follower}, c.others(follower))
+		c.impair(simnet.Grey{MaxPacket: 1400}, []*memberProgress{follower}, c.others(follower))
 		link := fmt.Sprintf("large messages from %s to %s", follower.name, leader.name)
 		follower.says(notReady, link)
 		eventually(t, "autopilot names the link", func() bool {
@@ -325,7 +325,7 @@ func TestAvailability_LearnerNamesItsFaultyLinkAndStaysReady(t *testing.T) {
 				c := newCluster(t, nil)
 				e := c.add("e1", "east", command.RoleLearner)
 				c.settled()
-				from, to := c.others(e), []*member{e}
+				from, to := c.others(e), []*memberProgress{e}
 				if tc.outbound {
 					from, to = to, from
 				}
@@ -450,7 +450,7 @@ func TestRoundTrip_DistantLearnerLeavesDutiesToOthers(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		e := c.add("e1", "east", command.RoleLearner)
-		holds := func(m *member) func() bool {
+		holds := func(m *memberProgress) func() bool {
 			return func() bool { held, _ := m.n.Load().Claim(t.Context(), "work", nil); return held }
 		}
 		eventually(t, "the learner has the duty", holds(e))

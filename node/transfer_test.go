@@ -55,15 +55,15 @@ func takeFrom(t *testing.T, s *brokenState, open opener, check func(c command.Ca
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		tr := stateTransfer{env: testEnv(Config{}), state: s}
-		c, err := tr.takeCopy(t.Context(), false, open)
+		c, err := tr.receive(t.Context(), false, open)
 		check(c, err)
 	})
 }
 
 func TestACopyIsTakenUpAgainForAsLongAsItComesFurther(t *testing.T) {
-	const breaks = 5 * copyTries
+	const breaks = 5 * transferAttempts
 	s := &brokenState{receive: func(s *brokenState, try int, _ bool) error {
-		if try%(copyTries-1) == 0 {
+		if try%(transferAttempts-1) == 0 {
 			s.reached++
 		}
 		if try <= breaks {
@@ -81,7 +81,7 @@ func TestACopyIsTakenUpAgainForAsLongAsItComesFurther(t *testing.T) {
 func TestACopyThatComesNoFurtherIsGivenUp(t *testing.T) {
 	s := &brokenState{receive: func(*brokenState, int, bool) error { return io.ErrUnexpectedEOF }}
 	takeFrom(t, s, echo, func(_ command.CatchUp, err error) {
-		if !errors.Is(err, io.ErrUnexpectedEOF) || len(s.asked) != copyTries {
+		if !errors.Is(err, io.ErrUnexpectedEOF) || len(s.asked) != transferAttempts {
 			t.Errorf("after %d tries: %v", len(s.asked), err)
 		}
 	})

@@ -9,17 +9,17 @@ import (
 )
 
 func TestDuties_ForgetsDutiesThatAreNoLongerClaimed(t *testing.T) {
-	var d duties
+	var d taskLeases
 	d.noteHeld("ended job", true, time.Second)
-	d.noteHeld("backup", true, dutyMemory)
-	d.noteHeld("new job", true, dutyMemory+2*time.Second)
+	d.noteHeld("backup", true, taskMemory)
+	d.noteHeld("new job", true, taskMemory+2*time.Second)
 	if d.holds("ended job") || !d.holds("backup") || !d.holds("new job") {
 		t.Errorf("held: %v", d.held)
 	}
 }
 
 func TestJournalAcks_ForgetsRemovedJournals(t *testing.T) {
-	j := journalAcks{of: map[string]*journalAck{"removed": {}, "kept": {}, "unreadable": {}}}
+	j := journalTracker{of: map[string]*journalAck{"removed": {}, "kept": {}, "unreadable": {}}}
 	j.forgetRemoved(func(names []string) error {
 		return map[string]error{"removed": command.ErrUnknownJournal, "unreadable": errors.New("no view")}[names[0]]
 	})

@@ -60,8 +60,8 @@ type bubbleClock struct{ began time.Time }
 func (c bubbleClock) Steady() time.Duration { return time.Since(c.began) }
 func (bubbleClock) Wall() time.Time         { return time.Now() }
 
-// member is one node and its parts.
-type member struct {
+// memberProgress is one node and its parts.
+type memberProgress struct {
 	t    testing.TB
 	name string
 	dir  string
@@ -98,18 +98,18 @@ type member struct {
 
 type cluster struct {
 	t       testing.TB
-	members map[string]*member
+	members map[string]*memberProgress
 	join    []string
 }
 
 // newCluster starts voters n1..n3 at home and waits for a leader.
 func newCluster(t testing.TB, edit func(*node.Config)) *cluster {
-	return newClusterOf(t, edit, func(*member) {})
+	return newClusterOf(t, edit, func(*memberProgress) {})
 }
 
 // newClusterOf is newCluster with members that were made ready by a test.
-func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*member)) *cluster {
-	c := &cluster{t: t, members: map[string]*member{}}
+func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*memberProgress)) *cluster {
+	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	// All addresses must be known before the first node starts.
 	for i := range 3 {
 		m := c.prepare(fmt.Sprintf("n%d", i+1), "home", command.RoleVoter, edit)
@@ -129,7 +129,7 @@ func newClusterOf(t testing.TB, edit func(*node.Config), ready func(*member)) *c
 
 // keepState keeps the state file of a member that is stopped, with its checksums. putBack has the
 // member as it is while it has flushed nothing since.
-func (m *member) keepState() (putBack func()) {
+func (m *memberProgress) keepState() (putBack func()) {
 	m.t.Helper()
 	files := map[string][]byte{}
 	for _, name := range []string{"state.db", "state.db.sums"} {
@@ -150,15 +150,15 @@ func (m *member) keepState() (putBack func()) {
 }
 
 // waitJoined waits until the member finds itself in its own members table.
-func (m *member) waitJoined() {
+func (m *memberProgress) waitJoined() {
 	m.t.Helper()
 	eventually(m.t, m.name+" is a member", func() bool {
 		return slices.ContainsFunc(m.state.Members(), func(o command.Member) bool { return o.ID == m.id.ID })
 	})
 }
 
-func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.Config)) *member {
-	m := &member{t: c.t, name: name, logStore: raftlog.WAL, dir: filepath.Join(c.t.TempDir(), name), edit: edit}
+func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.Config)) *memberProgress {
+	m := &memberProgress{t: c.t, name: name, logStore: raftlog.WAL, dir: filepath.Join(c.t.TempDir(), name), edit: edit}
 	m.move()
 	m.began = time.Now()
 	m.id = store.NewIdentity(name, site)
@@ -173,7 +173,7 @@ func (c *cluster) prepare(name, site string, role command.Role, edit func(*node.
 }
 
 // move gives a member an address that it has not had.
-func (m *member) move() {
+func (m *memberProgress) move() {
 	network, simulated := networks.Load(m.t)
 	if !simulated {
 		m.addr = freeAddress(m.t)
@@ -187,7 +187,7 @@ func (m *member) move() {
 var hosts atomic.Int64
 
 // add prepares and starts one more member.
-func (c *cluster) add(name, site string, role command.Role) *member {
+func (c *cluster) add(name, site string, role command.Role) *memberProgress {
 	m := c.prepare(name, site, role, nil)
 	m.start()
 	m.waitJoined()
@@ -217,14 +217,14 @@ func freeAddress(t testing.TB) string {
 	return ""
 }
 
-func (m *member) start() {
+func (m *memberProgress) start() {
 	if err := m.tryStart(m.t.Context()); err != nil {
 		m.t.Fatalf("start %s: %v", m.name, err)
 	}
 }
 
 // peerSide is a member as its transport asks it.
-type peerSide struct{ m *member }
+type peerSide struct{ m *memberProgress }
 
 func (p peerSide) Hello() command.Hello {
 	id := p.m.disk.Identity()
@@ -288,7 +288,7 @@ func (p peerSide) BeforeInstall(ctx context.Context, to string) error {
 	return p.m.n.Load().OfferCopy(ctx, to)
 }
 
-func (m *member) tryStart(ctx context.Context) (err error) {
+func (m *memberProgress) tryStart(ctx context.Context) (err error) {
 	m.n.Store(nil) // the transport asks it
 	log := hclog.NewNullLogger()
 	if os.Getenv("HOLDFAST_TEST_LOG") != "" {
@@ -398,7 +398,7 @@ func (i identityParts) Promotion() *command.Promotion { return i.Identity().Prom
 func (i identityParts) Forks() []command.Fork         { return i.Identity().Forks }
 func (i identityParts) Paused() bool                  { return i.Identity().Paused }
 
-func (m *member) stop() {
+func (m *memberProgress) stop() {
 	if !m.running {
 		return
 	}
@@ -425,9 +425,9 @@ func eventually(t testing.TB, what string, ok func() bool) {
 
 // leader waits until a running voter leads and has applied its term's first
 // entry, and returns it.
-func (c *cluster) leader() *member {
+func (c *cluster) leader() *memberProgress {
 	c.t.Helper()
-	var leader *member
+	var leader *memberProgress
 	eventually(c.t, "a leader", func() bool {
 		for _, m := range c.members {
 			if m.running && m.n.Load().Raft().State() == raft.Leader {
@@ -442,10 +442,10 @@ func (c *cluster) leader() *member {
 	return leader
 }
 
-func (c *cluster) followers() []*member { return c.followersOf(c.leader()) }
+func (c *cluster) followers() []*memberProgress { return c.followersOf(c.leader()) }
 
-func (c *cluster) followersOf(leader *member) []*member {
-	var f []*member
+func (c *cluster) followersOf(leader *memberProgress) []*memberProgress {
+	var f []*memberProgress
 	for _, name := range []string{"n1", "n2", "n3"} {
 		if m := c.members[name]; m != leader {
 			f = append(f, m)
@@ -454,13 +454,13 @@ func (c *cluster) followersOf(leader *member) []*member {
 	return f
 }
 
-func (m *member) put(key, value string) (command.Result, error) {
+func (m *memberProgress) put(key, value string) (command.Result, error) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
 	defer cancel()
 	return m.n.Load().Propose(ctx, &command.Put{Key: key, Value: []byte(value)})
 }
 
-func (m *member) mustPut(key, value string) uint64 {
+func (m *memberProgress) mustPut(key, value string) uint64 {
 	m.t.Helper()
 	res, err := m.put(key, value)
 	if err != nil || !res.OK {
@@ -469,7 +469,7 @@ func (m *member) mustPut(key, value string) uint64 {
 	return res.Revision
 }
 
-func (m *member) readInfo(key string, o command.ReadOptions) (string, command.ReadInfo, error) {
+func (m *memberProgress) readInfo(key string, o command.ReadOptions) (string, command.ReadInfo, error) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
 	defer cancel()
 	var value string
@@ -481,7 +481,7 @@ func (m *member) readInfo(key string, o command.ReadOptions) (string, command.Re
 	return value, info, err
 }
 
-func (m *member) read(key string, o command.ReadOptions) (string, error) {
+func (m *memberProgress) read(key string, o command.ReadOptions) (string, error) {
 	v, _, err := m.readInfo(key, o)
 	return v, err
 }
@@ -508,7 +508,7 @@ func (c *cluster) propose(w command.Command) {
 }
 
 // cutFrom silently stops all traffic with the others.
-func (m *member) cutFrom(others ...*member) {
+func (m *memberProgress) cutFrom(others ...*memberProgress) {
 	var tokens []string
 	for _, o := range others {
 		tokens = append(tokens, "node:"+o.name)
@@ -516,10 +516,10 @@ func (m *member) cutFrom(others ...*member) {
 	m.lines.Cut(tokens)
 }
 
-func (m *member) heal() { m.lines.Cut(nil) }
+func (m *memberProgress) heal() { m.lines.Cut(nil) }
 
-func (c *cluster) others(m *member) []*member {
-	var o []*member
+func (c *cluster) others(m *memberProgress) []*memberProgress {
+	var o []*memberProgress
 	for _, x := range c.members {
 		if x != m {
 			o = append(o, x)
@@ -584,7 +584,7 @@ func TestALeaderThatReachesOnlyALearnerConfirmsNothing(t *testing.T) {
 		if err := leader.n.Load().Raft().VerifyLeader().Error(); err != nil {
 			t.Logf("the library's check has learnt to leave non-voters out: %v", err)
 		}
-		for _, m := range []*member{leader, learner} {
+		for _, m := range []*memberProgress{leader, learner} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			_, err := m.replica.Read(ctx, command.ReadOptions{Mode: command.ReadConsistent}, func(command.View) error { return nil })
 			cancel()
@@ -625,7 +625,7 @@ func TestALearnerIsNeverMadeToLead(t *testing.T) {
 		spare := c.add("s1", "home", command.RoleLearner)
 		c.level()
 		leader := c.leader()
-		for _, m := range []*member{learner, spare} {
+		for _, m := range []*memberProgress{learner, spare} {
 			// Raft itself would depose the leader for it and make it a candidate.
 			_ = leader.n.Load().Raft().LeadershipTransferToServer(raft.ServerID(m.id.ID), raft.ServerAddress(m.id.ID)).Error()
 			if s := m.n.Load().Raft().State(); s != raft.Follower {
@@ -987,7 +987,7 @@ func TestALearnerThatStartsCutOffKnowsTheMomentItWasLastFresh(t *testing.T) {
 
 // missTheLog stops a member, makes all others write and forget the log, and calls
 // between before it starts the member again.
-func (c *cluster) missTheLog(m *member, writes int, between func()) {
+func (c *cluster) missTheLog(m *memberProgress, writes int, between func()) {
 	t := c.t
 	t.Helper()
 	// raft-wal goes on reading entries it has dropped until their segment is
@@ -1014,7 +1014,7 @@ func (c *cluster) missTheLog(m *member, writes int, between func()) {
 
 // tookCopy waits until the member says that it has taken a copy, which is in place
 // by then, or a moment before.
-func (m *member) tookCopy() (c command.CatchUp) {
+func (m *memberProgress) tookCopy() (c command.CatchUp) {
 	m.t.Helper()
 	eventually(m.t, m.name+" has taken a copy", func() bool {
 		c = m.n.Load().CatchUp()
@@ -1262,7 +1262,7 @@ func TestADiskThatWentBackIsRefused(t *testing.T) {
 	})
 }
 
-func testWentBack(t *testing.T, c *cluster, f *member) {
+func testWentBack(t *testing.T, c *cluster, f *memberProgress) {
 	t.Helper()
 	c.leader().mustPut("a", "1")
 	c.level()
@@ -1310,7 +1310,7 @@ func testWentBack(t *testing.T, c *cluster, f *member) {
 }
 
 // endsOutdated waits until the member asks to be started again as a new one, and knows why.
-func (m *member) endsOutdated(because error) {
+func (m *memberProgress) endsOutdated(because error) {
 	m.t.Helper()
 	select {
 	case err := <-m.n.Load().Fatal():
@@ -1372,7 +1372,7 @@ func TestALearnerDoesNotRefuseVotersWhoseDisksWentBack(t *testing.T) {
 		id := n1.disk.Identity()
 		old := command.Hello{ID: id.ID, Name: id.Name, Incarnation: "older", Starts: 1}
 		seen := peerproto.PeerSeen{Starts: 9, Incarnation: "x", LastIndex: 1 << 20}
-		for _, m := range []*member{e1, c.members["n2"]} {
+		for _, m := range []*memberProgress{e1, c.members["n2"]} {
 			if err := m.logs.SetPeer(id.ID, seen); err != nil {
 				t.Fatal(err)
 			}
@@ -1429,7 +1429,7 @@ func TestACopyOfAnotherPastAnswersNothingOfIt(t *testing.T) {
 		}
 		return last
 	}
-	begin := func(t *testing.T) (c *cluster, e1 *member, putBack func()) {
+	begin := func(t *testing.T) (c *cluster, e1 *memberProgress, putBack func()) {
 		c = newCluster(t, nil)
 		e1 = c.add("e1", "east", command.RoleLearner)
 		c.leader().mustPut("a", "as saved")
@@ -1441,7 +1441,7 @@ func TestACopyOfAnotherPastAnswersNothingOfIt(t *testing.T) {
 	}
 	// firstAnswer is that of the first consistent read that has one, or the error that tells
 	// of the other past.
-	firstAnswer := func(e1 *member) (value string, err error) {
+	firstAnswer := func(e1 *memberProgress) (value string, err error) {
 		for began := time.Now(); time.Since(began) < patience; {
 			value, err = e1.read("a", command.ReadOptions{Mode: command.ReadConsistent})
 			if err == nil || errors.Is(err, command.ErrAhead) {

@@ -73,7 +73,7 @@ func (d diverted) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft.
 // divertedCluster is three voters whose requests to take over go through divert. Their
 // priorities differ, but nothing follows from that by itself.
 func divertedCluster(t *testing.T, divert func(c *cluster, to raft.ServerID) (raft.ServerID, error)) *cluster {
-	c := &cluster{t: t, members: map[string]*member{}}
+	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	for i, m := range c.firstVoters() {
 		m.cfg.LeaderPriority, m.cfg.LeaderHoldOff = i, time.Hour
 		m.wrapTransport = func(tr node.Transport) node.Transport {
@@ -136,7 +136,7 @@ func TestATransferThatWasNotTakenIsRepeatedAndNoWriteFails(t *testing.T) {
 // Another voter may win the election that a transfer began.
 func TestATransferEndsWithTheVoterThatWasNamedThoughAnotherWonFirst(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		var diverting atomic.Pointer[member]
+		var diverting atomic.Pointer[memberProgress]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {
 			if m := diverting.Swap(nil); m != nil {
 				return raft.ServerID(m.id.ID), nil
@@ -162,7 +162,7 @@ func TestATransferEndsWithTheVoterThatWasNamedThoughAnotherWonFirst(t *testing.T
 
 func TestATransferToAVoterThatNeverTakesOverFailsAndTheLeaderGoesOn(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		var refused atomic.Pointer[member]
+		var refused atomic.Pointer[memberProgress]
 		c := divertedCluster(t, func(_ *cluster, to raft.ServerID) (raft.ServerID, error) {
 			if m := refused.Load(); m != nil && to == raft.ServerID(m.id.ID) {
 				return to, errors.New("this voter is not to lead")
@@ -171,7 +171,7 @@ func TestATransferToAVoterThatNeverTakesOverFailsAndTheLeaderGoesOn(t *testing.T
 		})
 		leader := c.leader()
 		c.healthy(leader)
-		refused.Store(slices.MaxFunc(c.followers(), func(a, b *member) int { return a.cfg.LeaderPriority - b.cfg.LeaderPriority }))
+		refused.Store(slices.MaxFunc(c.followers(), func(a, b *memberProgress) int { return a.cfg.LeaderPriority - b.cfg.LeaderPriority }))
 		c.whileWriting(func() {
 			err := leader.n.Load().TransferLeader(c.bounded(), refused.Load().name)
 			if !errors.Is(err, command.ErrNoTarget) || !strings.Contains(err.Error(), "did not take over") {

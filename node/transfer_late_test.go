@@ -16,7 +16,7 @@ func TestAnOldCopyTakesNoAcknowledgedEntryBack(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, nil, func(m *member) { m.logStore = logStore })
+				c := newClusterOf(t, nil, func(m *memberProgress) { m.logStore = logStore })
 				leader := c.leader()
 				leader.mustPut("k", "1")
 				if err := leader.n.Load().Raft().Snapshot().Error(); err != nil {

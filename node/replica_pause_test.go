@@ -14,7 +14,7 @@ import (
 )
 
 // sees waits until the leader's row of a learner is as ok wants it.
-func (c *cluster) sees(learner *member, what string, ok func(command.Replica) bool) (r command.Replica) {
+func (c *cluster) sees(learner *memberProgress, what string, ok func(command.Replica) bool) (r command.Replica) {
 	c.t.Helper()
 	eventually(c.t, what, func() bool {
 		all, err := c.leader().n.Load().Replicas(c.t.Context())
@@ -28,7 +28,7 @@ func (c *cluster) sees(learner *member, what string, ok func(command.Replica) bo
 }
 
 // showsItself is a member's own line in what it shows of the sites.
-func (m *member) showsItself() (self command.Server) {
+func (m *memberProgress) showsItself() (self command.Server) {
 	m.t.Helper()
 	sites, _, err := m.n.Load().Sites(m.t.Context())
 	if err != nil {
@@ -96,7 +96,7 @@ func TestAPausedLearnerServesWhatItHasAndDisturbsNobody(t *testing.T) {
 		c.sees(e, "the leader knows it too", func(r command.Replica) bool { return r.AppliedIndex > 0 })
 		leader := c.leader()
 		term := leader.n.Load().Status().Term
-		for _, voter := range []*member{leader, c.followersOf(leader)[0]} {
+		for _, voter := range []*memberProgress{leader, c.followersOf(leader)[0]} {
 			if err := voter.n.Load().Pause(t.Context()); !errors.Is(err, command.ErrNotLearner) {
 				t.Errorf("a voter was paused: %v", err)
 			}

@@ -23,7 +23,7 @@ import (
 
 // replaceLog puts entries of a term in the place of a stopped member's log, from an index
 // on. Nobody else has them.
-func (m *member) replaceLog(from, term uint64, entries int) {
+func (m *memberProgress) replaceLog(from, term uint64, entries int) {
 	m.t.Helper()
 	disk, err := store.OpenDir(m.dir, m.id, hclog.NewNullLogger())
 	if err != nil {
@@ -51,7 +51,7 @@ func (m *member) replaceLog(from, term uint64, entries int) {
 
 // abandoned stops a learner that is level and gives it a log that begins with entries which
 // its leader never got committed, as after a copy. A later leader has others there.
-func (c *cluster) abandoned(m *member, entries int) {
+func (c *cluster) abandoned(m *memberProgress, entries int) {
 	c.t.Helper()
 	c.level()
 	former := c.leader()
@@ -147,7 +147,7 @@ func TestAMemberWhoseLogEndsBehindACopyFollows(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, func(cfg *node.Config) { cfg.LogRetention = 1 }, func(m *member) {
+				c := newClusterOf(t, func(cfg *node.Config) { cfg.LogRetention = 1 }, func(m *memberProgress) {
 					m.logStore = raftlog.Bolt // it drops entries for good
 					m.wrapTransport = func(tr node.Transport) node.Transport { return older{tr} }
 				})
@@ -200,7 +200,7 @@ func TestADamagedEntryThatTheStateEndsWithIsNoFailure(t *testing.T) {
 	for _, logStore := range []string{raftlog.WAL, raftlog.Bolt} {
 		t.Run(logStore, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
-				c := newClusterOf(t, nil, func(m *member) { m.logStore = logStore })
+				c := newClusterOf(t, nil, func(m *memberProgress) { m.logStore = logStore })
 				f := c.followers()[0]
 				mark := strings.Repeat("the last one", 10)
 				c.write("a", mark)

@@ -13,7 +13,7 @@ import (
 // patientCluster is three voters in which nothing that was asked of a silent leader
 // ends, and no commit is heard of, within the test by itself.
 func patientCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, members: map[string]*member{}}
+	c := &cluster{t: t, members: map[string]*memberProgress{}}
 	for _, m := range c.firstVoters() {
 		m.probe, m.deadAfter = time.Hour, time.Hour
 		m.edit = func(cfg *node.Config) {
@@ -32,9 +32,9 @@ func patientCluster(t *testing.T) *cluster {
 // It is under way at a follower when the leader falls silent, and nobody writes at the
 // new leader. What is heard of that must be enough.
 func TestWhatWaitsForASilentLeaderGoesToItsSuccessor(t *testing.T) {
-	for what, request := range map[string]func(*member) error{
-		"a write": func(m *member) error { _, err := m.put("b", "2"); return err },
-		"a read": func(m *member) error {
+	for what, request := range map[string]func(*memberProgress) error{
+		"a write": func(m *memberProgress) error { _, err := m.put("b", "2"); return err },
+		"a read": func(m *memberProgress) error {
 			_, err := m.read("a", command.ReadOptions{Mode: command.ReadConsistent})
 			return err
 		},
@@ -54,7 +54,7 @@ func TestWhatWaitsForASilentLeaderGoesToItsSuccessor(t *testing.T) {
 
 // waitedForASilentLeader makes a request that is under way as the leader falls silent, and
 // returns false if the member that was asked came to lead, so that it showed nothing.
-func waitedForASilentLeader(t *testing.T, request func(*member) error) (shown bool) {
+func waitedForASilentLeader(t *testing.T, request func(*memberProgress) error) (shown bool) {
 	c := patientCluster(t)
 	leader, followers := c.leader(), c.followers()
 	leader.mustPut("a", "1")

@@ -63,7 +63,7 @@ func (s lateCopies) ReceiveCopy(ctx context.Context, r io.Reader) (command.Catch
 
 // mishearing makes a member take the value "right" for "wrong", once it is asked
 // to, and hold its repair up.
-func (m *member) mishearing() (repair *gate) {
+func (m *memberProgress) mishearing() (repair *gate) {
 	m.wrapFSM = func(f node.FSM) node.FSM {
 		return &forgetfulFSM{FSM: f, said: []byte("right"), heard: []byte("wrong")}
 	}
@@ -74,15 +74,15 @@ func (m *member) mishearing() (repair *gate) {
 	return repair
 }
 
-func (m *member) hears() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
+func (m *memberProgress) hears() { m.wrapFSM, m.wrapState, m.wrapTransport = nil, nil, nil }
 
 func TestAMemberThatDivergedAnswersNothingAndRepairsItself(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, nil)
 	learner := c.add("e1", "east", command.RoleLearner)
-	for role, pick := range map[command.Role]func() *member{
-		command.RoleLearner: func() *member { return learner },
-		command.RoleVoter:   func() *member { return c.followers()[0] },
+	for role, pick := range map[command.Role]func() *memberProgress{
+		command.RoleLearner: func() *memberProgress { return learner },
+		command.RoleVoter:   func() *memberProgress { return c.followers()[0] },
 	} {
 		t.Run(string(role), func(t *testing.T) {
 			m := pick()
@@ -243,9 +243,9 @@ func (s *sickState) falls() {
 }
 
 // sickCluster is three voters that take part with states that can fall sick.
-func sickCluster(t *testing.T, stubborn bool) (*cluster, map[*member]*sickState, *gate) {
-	c := &cluster{t: t, members: map[string]*member{}}
-	states := map[*member]*sickState{}
+func sickCluster(t *testing.T, stubborn bool) (*cluster, map[*memberProgress]*sickState, *gate) {
+	c := &cluster{t: t, members: map[string]*memberProgress{}}
+	states := map[*memberProgress]*sickState{}
 	repair := &gate{}
 	t.Cleanup(repair.open)
 	for _, m := range c.firstVoters() {
@@ -268,7 +268,7 @@ func TestADamagedMemberServesTheRestAndTakesWhatItLacksFromAnother(t *testing.T)
 		c, states, repair := sickCluster(t, false)
 		c.write("a", "1")
 		c.level()
-		for what, m := range map[string]*member{"a follower": c.followers()[0], "the leader": c.leader()} {
+		for what, m := range map[string]*memberProgress{"a follower": c.followers()[0], "the leader": c.leader()} {
 			repair.close()
 			states[m].falls()
 			if s := m.replica.ReplicaStatus(); s.Status != "damaged" || len(s.Damaged) != 1 {
@@ -433,7 +433,7 @@ func TestAtItsLimitTheLeaderRefusesPutsAndNothingElse(t *testing.T) {
 		c := newCluster(t, func(cfg *node.Config) { cfg.MaxData = limit })
 		learner := c.add("e1", "east", command.RoleLearner)
 		value := string(make([]byte, 1<<10))
-		for name, m := range map[string]*member{"the leader": c.leader(), "a learner": learner} {
+		for name, m := range map[string]*memberProgress{"the leader": c.leader(), "a learner": learner} {
 			once := &command.Once{Key: "key-" + m.name, Retention: time.Hour, Limit: 1 << 20, Command: &command.Put{Key: "k-once", Value: []byte(m.name)}}
 			first, err := m.n.Load().Propose(t.Context(), once)
 			if err != nil {
@@ -471,7 +471,7 @@ func TestAtItsLimitTheLeaderRefusesPutsAndNothingElse(t *testing.T) {
 }
 
 // setAside makes the member start without its state, which was damaged.
-func (m *member) setAside() {
+func (m *memberProgress) setAside() {
 	m.t.Helper()
 	d, err := store.OpenDir(m.dir, m.id, nil)
 	if err == nil {
@@ -518,7 +518,7 @@ func TestAMemberWhoseStateWasDamagedTakesItsLogAndACopy(t *testing.T) {
 
 func TestAStateThatWasDamagedIsMadeAgainFromALogThatHoldsEverything(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*member{}}
+		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		m := c.prepare("n1", "home", command.RoleVoter, nil)
 		m.cfg.BootstrapExpect = 1
 		m.start()

@@ -29,7 +29,7 @@ func (c *cluster) pilot(edit func(*command.Autopilot)) {
 func deadSoon(a *command.Autopilot) { a.DeadServerTime = time.Second }
 
 // healthOf is what the leader says of one member, if it is one.
-func (c *cluster) healthOf(m *member) []command.MemberHealth {
+func (c *cluster) healthOf(m *memberProgress) []command.MemberHealth {
 	h, err := c.leader().n.Load().Health(c.bounded())
 	if err != nil {
 		c.t.Fatal(err)
@@ -38,7 +38,7 @@ func (c *cluster) healthOf(m *member) []command.MemberHealth {
 }
 
 // voters are the names of the servers that m has as voters, in order.
-func (m *member) voters() string {
+func (m *memberProgress) voters() string {
 	var names []string
 	for _, s := range m.n.Load().Raft().GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
@@ -59,7 +59,7 @@ func (c *cluster) vote(names ...string) {
 }
 
 // trace notes each set of voters the leader m goes through until stop is called.
-func (m *member) trace() (stop func() []string) {
+func (m *memberProgress) trace() (stop func() []string) {
 	end, seen := make(chan struct{}), make(chan []string)
 	go func() {
 		all := []string{m.voters()}
@@ -120,7 +120,7 @@ func TestASpareVotesInThePlaceOfADeadVoterUntilThatIsBack(t *testing.T) {
 }
 
 // member is what m has of another in the members table.
-func (m *member) member(other *member) (command.Member, bool) {
+func (m *memberProgress) member(other *memberProgress) (command.Member, bool) {
 	for _, o := range m.state.Members() {
 		if o.ID == other.id.ID {
 			return o, true
@@ -258,7 +258,7 @@ func TestWhoHasBeenDeadForLongIsRemovedAndEntersByItselfWhenItIsBack(t *testing.
 		c.pilot(func(a *command.Autopilot) { clean(a); a.MinQuorum = 4 })
 		n4.stop()
 		e1.cutFrom(c.others(e1)...)
-		isMember := func(m *member) bool { _, ok := c.leader().member(m); return ok }
+		isMember := func(m *memberProgress) bool { _, ok := c.leader().member(m); return ok }
 		eventually(t, "e1 is removed", func() bool { return !isMember(e1) })
 		if !isMember(n4) {
 			t.Error("n4 was removed though four voters were to be left")

@@ -29,7 +29,7 @@ func (s meddled) SpoolRestore(ctx context.Context, r io.Reader, ready func() err
 
 func TestAfterARestoreLocksAreHeldByThoseWhoLive(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*member{}}
+		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		var during func()
 		for _, m := range c.firstVoters() {
 			m.wrapState = func(s node.State) node.State { return meddled{s, func() { during() }} }
@@ -110,7 +110,7 @@ func TestAfterARestoreLocksAreHeldByThoseWhoLive(t *testing.T) {
 // changed nothing, since the restore had brought the lock back.
 func TestALockTakenBehindARestoreIsKept(t *testing.T) {
 	simulated(t, func(t *testing.T) {
-		c := &cluster{t: t, members: map[string]*member{}}
+		c := &cluster{t: t, members: map[string]*memberProgress{}}
 		var during func()
 		for _, m := range c.firstVoters() {
 			m.wrapState = func(s node.State) node.State { return meddled{s, func() { during() }} }

@@ -38,7 +38,7 @@ func (c copies) FetchCopyAddr(ctx context.Context, addr string, req []byte) (io.
 }
 
 // ownLog says where the member's log begins and ends.
-func (m *member) ownLog() (first, last uint64) {
+func (m *memberProgress) ownLog() (first, last uint64) {
 	m.t.Helper()
 	first, last, err := m.logs.Bounds()
 	if err != nil {
