@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -27,7 +26,7 @@ type Pair struct {
 // Export fails over to another server only before the first call to fn. It returns
 // [command.ErrForbidden] if the token cannot read all of the keys, unless [Partial] is given.
 func (c *Client) Export(ctx context.Context, prefix string, fn func(Pair) error, opts ...ReadOption) (Meta, error) {
-	path, err := bulkPath(prefix)
+	path, err := keyPath("/v1/bulk/", "prefix", prefix)
 	if err != nil {
 		return Meta{}, err
 	}
@@ -83,13 +82,6 @@ func readPairs(s server, res *http.Response, r io.Reader, fn func(Pair) error) e
 	}
 	_, err := d.Token()
 	return unexpectedEOF(err)
-}
-
-func bulkPath(prefix string) (string, error) {
-	if strings.HasPrefix(prefix, "/") {
-		return "", leadingSlashError("prefix", prefix)
-	}
-	return "/v1/bulk/" + prefix, nil
 }
 
 // errStalled is the cause with which a watchdog cancels a stalled stream.

@@ -101,7 +101,7 @@ func (e *ImportError) Unwrap() error { return e.Err }
 // there is one, until it has made no progress for o.Patience. A record may therefore be written
 // twice, and the second write overwrites any change that another client made to the key in between.
 func (c *Client) Import(ctx context.Context, pairs iter.Seq2[Pair, error], o ImportOptions) (ImportResult, error) {
-	path, err := bulkPath(o.Prefix)
+	path, err := keyPath("/v1/bulk/", "prefix", o.Prefix)
 	if err != nil {
 		return ImportResult{}, err
 	}

@@ -117,7 +117,7 @@ func (n *keyCount) UnmarshalJSON(b []byte) error {
 }
 
 func (c *Client) readKV(ctx context.Context, key string, o readOptions, v any) (Meta, error) {
-	path, err := kvPath(key)
+	path, err := keyPath("/v1/kv/", "key", key)
 	if err != nil {
 		return Meta{}, err
 	}
@@ -163,7 +163,7 @@ func (c *Client) DeleteTree(ctx context.Context, prefix string, opts ...WriteOpt
 
 func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta, error) {
 	var err error
-	if r.path, err = kvPath(key); err != nil {
+	if r.path, err = keyPath("/v1/kv/", "key", key); err != nil {
 		return false, Meta{}, err
 	}
 	var ok bool
@@ -171,11 +171,11 @@ func (c *Client) writeKV(ctx context.Context, r request, key string) (bool, Meta
 	return ok, meta, err
 }
 
-// kvPath returns the API path for key. It rejects a leading slash, because the server would drop it
-// and access a different key.
-func kvPath(key string) (string, error) {
+// keyPath appends a key or prefix to an API route. It rejects a leading slash, because the server
+// would drop it and access a different key. what names the argument in the error.
+func keyPath(route, what, key string) (string, error) {
 	if strings.HasPrefix(key, "/") {
-		return "", leadingSlashError("key", key)
+		return "", leadingSlashError(what, key)
 	}
-	return "/v1/kv/" + key, nil
+	return route + key, nil
 }

@@ -90,14 +90,13 @@ func (c *Client) Session(ctx context.Context, id string, opts ...ReadOption) (Se
 
 func (c *Client) oneSession(ctx context.Context, r request) (Session, Meta, error) {
 	list, meta, err := c.sessions(ctx, r)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Session{}, meta, err
-	case len(list) == 0:
-		return Session{}, meta, command.ErrSessionNotFound
-	default:
-		return list[0], meta, nil
 	}
+	if len(list) == 0 {
+		return Session{}, meta, command.ErrSessionNotFound
+	}
+	return list[0], meta, nil
 }
 
 // Sessions returns all sessions, sorted by ID.

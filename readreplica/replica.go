@@ -205,7 +205,7 @@ func (r *Replica) probeOnce() {
 		return // The probe has reported this replica's status, and enough proofs are pending.
 	}
 	first := away && r.returning.CompareAndSwap(false, true)
-	had := r.appliedIndex()
+	had, _ := r.state.Applied()
 	r.waiting.Add(1)
 	r.loops.Go(func() {
 		defer r.waiting.Add(-1)
@@ -230,11 +230,6 @@ func (r *Replica) recordCatchUp(returned bool, byLog command.CatchUp) {
 		by = byLog
 	}
 	r.lastCatchUp.Store(&by)
-}
-
-func (r *Replica) appliedIndex() uint64 {
-	index, _ := r.state.Applied()
-	return index
 }
 
 // persistInterval is how far the freshness proof on disk may lag behind the one in memory. Every

@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -406,20 +407,14 @@ func Sweep(r Records, now time.Time, c *command.SettingsChange) error {
 // PutPolicy returns a change that creates p if old is nil, and otherwise replaces old with p. The
 // change applies only if old has not been modified since it was read.
 func PutPolicy(old, p *Policy) *command.SettingsChange {
-	oldName, at := "", uint64(0)
-	if old != nil {
-		oldName, at = old.Name, old.Modify
-	}
-	return putNamed(spacePolicies, p.ID, oldName, p.Name, p, at)
+	old = cmp.Or(old, &Policy{})
+	return putNamed(spacePolicies, p.ID, old.Name, p.Name, p, old.Modify)
 }
 
 // PutRole is like PutPolicy, but for a role.
 func PutRole(old, role *Role) *command.SettingsChange {
-	oldName, at := "", uint64(0)
-	if old != nil {
-		oldName, at = old.Name, old.Modify
-	}
-	return putNamed(spaceRoles, role.ID, oldName, role.Name, role, at)
+	old = cmp.Or(old, &Role{})
+	return putNamed(spaceRoles, role.ID, old.Name, role.Name, role, old.Modify)
 }
 
 func putNamed(space, id, oldName, name string, v any, at uint64) *command.SettingsChange {
