@@ -115,7 +115,7 @@ func (c *Client) Tokens(ctx context.Context, opts ...ReadOption) ([]Token, Meta,
 }
 
 // Token returns the ACL token with the given accessor ID. The accessor "self" selects the client's
-// own token.
+// own token. If the token does not exist, the error matches [command.ErrForbidden].
 func (c *Client) Token(ctx context.Context, accessor string, opts ...ReadOption) (Token, Meta, error) {
 	return call[Token](ctx, c, read(opts).request("/v1/acl/token/"+accessor))
 }
@@ -150,7 +150,8 @@ func (c *Client) Policies(ctx context.Context, opts ...ReadOption) ([]Policy, Me
 	return call[[]Policy](ctx, c, read(opts).request("/v1/acl/policies"))
 }
 
-// Policy returns the ACL policy with the given name, including its rules.
+// Policy returns the ACL policy with the given name, including its rules. If the policy does not
+// exist, it returns an [*Error] with status 404.
 func (c *Client) Policy(ctx context.Context, name string, opts ...ReadOption) (Policy, Meta, error) {
 	return call[Policy](ctx, c, read(opts).request("/v1/acl/policy/name/"+name))
 }
@@ -173,7 +174,8 @@ func (c *Client) Roles(ctx context.Context, opts ...ReadOption) ([]Role, Meta, e
 	return call[[]Role](ctx, c, read(opts).request("/v1/acl/roles"))
 }
 
-// Role returns the ACL role with the given name.
+// Role returns the ACL role with the given name. If the role does not exist, it returns an [*Error]
+// with status 404.
 func (c *Client) Role(ctx context.Context, name string, opts ...ReadOption) (Role, Meta, error) {
 	return call[Role](ctx, c, read(opts).request("/v1/acl/role/name/"+name))
 }

@@ -232,8 +232,8 @@ type Meta struct {
 	// FreshAsOf is set if StalenessKnown is false. It is the last wall-clock time at which the
 	// node's replica was known to be up to date, or zero if it never was.
 	FreshAsOf time.Time
-	// Filtered reports that results were left out because the token may not read them. As in Consul, it is never set
-	// for a request without a token.
+	// Filtered reports that results were omitted because the token may not read them. As in Consul,
+	// it is never set for a request without a token.
 	Filtered bool
 	// KnownLeader reports whether the responding node knows of a leader.
 	KnownLeader bool

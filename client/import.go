@@ -65,7 +65,8 @@ type ImportResult struct {
 	Index uint64
 	// Retries is the number of failed attempts that were retried.
 	Retries int
-	// Awaited is the outcome of ImportOptions.WaitFor. Its Await is command.AwaitDone only if all records were confirmed.
+	// Awaited is the outcome of ImportOptions.WaitFor. Its Await field is command.AwaitDone only if
+	// all records reached the requested sites and journals.
 	command.Awaited
 }
 

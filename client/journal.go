@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-db/holdfast/command"
 )
 
-// Journaled delays the response to a write until need of the named journals have the write on disk,
-// or until d has passed. A journal is a continuous record of the cluster's changes that is stored
-// outside the cluster. If need is zero, all named journals are required. If d is zero, the server
-// waits for 5 seconds.
+// Journaled delays the response to a write until enough of the named journals have the write on
+// disk, or until d has passed. A journal is a continuous record of the cluster's changes that is
+// stored outside the cluster. need is the number of journals required, and zero means all of them.
+// If d is zero, the server waits for 5 seconds.
 //
 // A timeout is not an error, because the write is committed regardless. It sets Meta.AwaitTimeout,
 // and Meta.Journaled lists the journals that have the write.

@@ -44,9 +44,9 @@ func MaxStale(age time.Duration) ReadOption {
 	}
 }
 
-// MinIndex requires the result to include revision n. The server waits up to wait for that
-// revision, or 5 seconds if wait is zero, and then returns [command.ErrRevisionNotReached]. The
-// client then tries the next server, which waits again.
+// MinIndex requires the result to include revision n. A server that has not reached n yet blocks
+// for at most the duration wait, or 5 seconds if wait is zero, and then returns
+// [command.ErrRevisionNotReached]. The client then tries the next server, which waits again.
 //
 // To read another client's write, pass the Meta.Index of that write.
 func MinIndex(n uint64, wait time.Duration) ReadOption {

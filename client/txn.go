@@ -56,8 +56,9 @@ type wireOp struct {
 // error and a result whose OK field is false.
 //
 // When a transaction succeeds, its writes are on disk on a majority of the voters. Like
-// [Client.Put], a transaction that writes can fail with [command.ErrOutcomeUnknown]. A read-only
-// transaction has the consistency of a read without options.
+// [Client.Put], a transaction that writes can fail with [command.ErrOutcomeUnknown].
+// [command.ErrNotAnswered] means that the transaction was applied, but its results were too large
+// to return. A read-only transaction has the consistency of a read without options.
 func (c *Client) Txn(ctx context.Context, ops []TxnOp, opts ...WriteOption) (TxnResult, Meta, error) {
 	wire, writes := make([]wireOp, len(ops)), false
 	for i, op := range ops {

@@ -31,22 +31,25 @@ type UndoOptions struct {
 	// Archive is a snapshot file that holds the state to roll back to.
 	Archive io.ReadSeeker
 
-	// FirstRevision and LastRevision select a range of revisions, both included. Since and Until do so by time: they select
-	// the changes made after Since and up to Until. Without an end, the range extends to the current revision.
+	// FirstRevision and LastRevision select an inclusive range of revisions. Since and Until select
+	// the changes made after Since and up to Until. A range without an end extends to the current
+	// revision.
 	FirstRevision, LastRevision uint64
 	Since, Until                time.Time
-	// Author selects the changes of one author: a token's description or accessor ID, a client's IP address, or "reason:"
-	// followed by a reason. It can be combined with a range, Time, Revision or Change. Alone, it selects from all of history.
+	// Author selects the changes of one author: a token's description or accessor ID, a client's IP
+	// address, or "reason:" followed by a reason. It can be combined with a range, Time, Revision
+	// or Change. On its own, it selects from the whole history.
 	//
-	// A selection that matches no change fails with command.ErrKeyNotFound. A node that is too old to select changes
-	// rejects the request and changes nothing.
+	// A selection that matches no change fails with command.ErrKeyNotFound. A node that is too old
+	// to select changes rejects the request and changes nothing.
 	Author string
 	// Changes supplies the changes to select from, in place of the cluster's history. Each line is
 	// one command.UndoChange in JSON. The changes of a key must be ordered oldest first, and begin
 	// with the key's state before the range. Changes requires FirstRevision and LastRevision.
 	Changes io.ReadSeeker
 
-	// WaitFor holds Journaled and Await options. The summary's Await is command.AwaitDone only if they were satisfied.
+	// WaitFor holds Journaled and Await options. The Await field of the summary is
+	// command.AwaitDone only if they were satisfied.
 	WaitFor []WriteOption
 
 	// DryRun reports the differences without changing anything.
