@@ -1,59 +1,77 @@
-// Package node is one running member: it runs Raft over the parts it is given,
-// groups writes, settles which index a read needs, joins, leads, hands over and
-// stops.
+// Package node runs one member of a cluster. It drives hashicorp/raft over the storage and the
+// transport that it is given, commits writes, provides the index that a read must wait for, and
+// manages leadership and membership.
+//
+// # Components
+//
+// [Node] only builds, starts and stops components, and routes calls to them. Each component owns
+// its state and its background loops. The fields at the top of its struct are its dependencies:
+// small interfaces that list the methods it calls, so a test can build it without a node.
+// assemble.go connects them.
+//
+// All components share an env, which has the configuration, the logger and the node's lifetime.
+// Most also use the clusterView, which says who the members are and who leads.
+//
+//	Files         Component        Responsibility
+//	raft          raftRunner       the hashicorp/raft instance and its futures
+//	cluster*      clusterView      members, voters, the leader and links, as known locally
+//	router*       router           sends requests to the leader
+//	startup       recovery         reconciles the log and the state before Raft starts
+//	log_*         localLog         finds where the log and the state end
+//	              logKeeper        decides how much of the log to keep
+//	read_*        reader           confirms leadership, and waits for the read index
+//	write_*       proposer         sends writes to the leader, and resolves lost responses
+//	              authorizer       applies site policies and ACLs to forwarded requests
+//	              writeGate        applies the quota, the disk reserve and limits on large writes
+//	              writeTracer      records the spans of traced writes
+//	session*      sessions         renews and expires sessions, and lists lock waiters
+//	restore*      restorer         restores snapshot files
+//	task_*        taskLeases       assigns background tasks to nodes
+//	              journalTracker   tracks how much each journal has stored
+//	replica_*     stateGuard       controls access to the state while it is replaced or wrong
+//	              verifier         compares the members' state with the leader's
+//	              repairer         replaces corrupt or diverged state
+//	              pauser           pauses replication to a learner
+//	transfer*     stateTransfer    sends and receives state transfers
+//	              shortcuts        chooses a state transfer where it is cheaper than the log
+//	history_*     compactor        drops old history
+//	disk*         diskMonitor      reacts to a slow, full, hanging or failed disk
+//	leader_*      leaderLoop       starts and stops the leader's work
+//	              failureDetector  detects a failed leader, and starts an election
+//	              handover         transfers leadership
+//	              watchdog         reacts to stalled replication
+//	              linkWatcher      reacts to faulty links
+//	member_*      joiner           forms or joins a cluster
+//	              roster           adds and removes members
+//	              healthMonitor    runs autopilot, which promotes and demotes voters
+//	              peers            accepts or rejects connecting nodes
+//	              lockouts         locks out hosts, and records join tokens
+//	site_*        promotion        makes another site the home site
+//	              fence            stops a node whose epoch or data directory is outdated
+//	status*       availability     decides whether this node is degraded
+//	              prober           sends and answers freshness probes
+//	              reports          holds each member's latest report
+//	              reporter         describes the node and the cluster to operators
+//
+// api.go has the exported methods, and calls.go the requests that nodes send each other.
 //
 // # A write
 //
-// Propose finds the leader. On the leader the write joins a group that shares
-// one log entry (package groupcommit); elsewhere it travels to the leader on the node port
-// (calls.go) and joins a group there. Raft commits the entry, the state machine
-// applies it, and the results come back on the calls that asked. When an answer
-// is lost, the node finds out from its own state machine what became of the write
-// (write_pending.go).
+// The proposer asks the router for the leader, and forwards the command unless this node leads. On
+// the leader, the authorizer checks a forwarded command and the writeGate checks that there is room
+// for it. It then shares a log entry with concurrent writes (package groupcommit). Raft commits the
+// entry, the state machine applies it, and the result returns along the same path. If the response
+// is lost, the proposer learns the outcome from the entries that this node applies.
 //
 // # A read
 //
-// A read is evaluated on the node that was asked, always. ReadIndex gets the
-// index the node must have applied first, from the leader, which confirms its
-// leadership by a round among the voters (read_index.go); Await waits for it.
-//
-// # The files
-//
-// The first word of a file's name says its subject:
-//
-//	write_    a write: proposed, grouped into entries, logged, applied, and its outcome
-//	read_     the index that a read waits for
-//	leader_   who leads: found dead, elected, preferred, handed over, watched
-//	link_     links between nodes: their faults, who should lead given these, and round trips
-//	member_   who belongs to the cluster and who votes, and how each of them does
-//	copy_     contents taken from others: catching up, comparing, repairing, pausing
-//	site_     another home: planned, claimed, entered, and those it left behind
-//	session_  sessions that nobody renews, and those that wait for locks
-//	archive_  an archive in the place of everything
-//
-// config.go and node.go say what a node is made of and how it lives, startup.go brings it to
-// where it was, calls.go lists what nodes ask each other, disk.go deals with disks that hang,
-// fail, are slow or full, and statemachine.go stands between Raft and the state machine.
+// A read is always evaluated on the node that received it. [Node.ReadIndex] gets the index that
+// the node must apply first from the leader, which confirms its leadership with a majority of the
+// voters. [Node.Await] waits for that index.
 //
 // # Goroutines
 //
-//	leadership       follows Raft's state: opens and closes the group, proposes the
-//	                 term command (leader_term.go)
-//	autopilot        judges the members, gives and takes votes, while leading (member_autopilot.go)
-//	membership       forms or joins the cluster, announces changed addresses (member_join.go)
-//	housekeeping     sizes the log, warns of learners that will need more of it, remembers
-//	                 what peers were seen to hold
-//	compaction       moves the compaction point, while leading (history_compaction.go)
-//	repairLoop       repairs or replaces contents that are bad (copy_repair.go)
-//	fenceLoop        ends the node's part when another site has become home (site_epoch.go)
-//	sessions         ends sessions nobody renews, while leading (session_timers.go)
-//	watchDisk        watches the disk, and draws the consequences (disk.go)
-//	watchReplication sees that members and the leader itself come further (leader_watchdog.go)
-//	watchLinks       acts on link probes, and judges whether the node is degraded (link_watch.go)
-//	detectFailures   looks whether the term has a leader, and acts when it has none
-//	                 (leader_detector.go), with a watch while there is one
-//	group            one per entry in flight, ends when nothing is pending
-//
-// All are started by Start and have ended when Stop returns, but for those that
-// wait for an answer the library never gives once it is shut down.
+// [Node.Start] lists and starts the background loops of all components. Components start other
+// long-lived goroutines with env.spawn, and [Node.Stop] waits for all of these. A goroutine that
+// only makes one call to a peer or to Raft is not waited for, and ends with that call.
 package node
