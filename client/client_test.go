@@ -400,3 +400,12 @@ func TestMeta_ReportsAwaitTimeoutAndBehind(t *testing.T) {
 		}
 	}
 }
+
+func TestWriteOptions_AllowForBothWaitsInEitherOrder(t *testing.T) {
+	journaled, await := Journaled(1, time.Minute, "j"), Await("east", 0)
+	for _, opts := range [][]WriteOption{{journaled, await}, {await, journaled}} {
+		if got := write(opts).wait; got != time.Minute+5*time.Second {
+			t.Errorf("the client allows %v for the waits, want 1m5s", got)
+		}
+	}
+}

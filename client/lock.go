@@ -279,6 +279,10 @@ func (c *Client) Campaign(ctx context.Context, key, name string, o LockOptions, 
 		l, err := c.Lock(ctx, key, o)
 		switch {
 		case ctx.Err() != nil:
+			if err == nil {
+				// Otherwise the session would be renewed, and hold the lock, until the process exits.
+				_ = c.leadTerm(ctx, l, func(context.Context) error { return nil })
+			}
 			return context.Cause(ctx)
 		case err != nil && !isTemporary(err) && !errors.Is(err, ErrLockLost):
 			return err

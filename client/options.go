@@ -182,7 +182,7 @@ func Await(site string, d time.Duration) WriteOption {
 		if d > 0 {
 			o.query.Set("wait", d.String())
 		}
-		o.wait = max(d, 5*time.Second)
+		o.wait += max(d, 5*time.Second)
 	}
 }
 
