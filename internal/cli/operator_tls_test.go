@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,10 +16,8 @@ func TestTLSSecret_MakesTheOutputFilePrivate(t *testing.T) {
 	if err := f.Chmod(0o644); err != nil {
 		t.Fatal(err)
 	}
-	cmd := newTLSSecret()
-	cmd.SetOut(f)
-	if err := cmd.RunE(cmd, nil); err != nil {
-		t.Fatal(err)
+	if status := execute(t.Context(), []string{"operator", "tls-secret"}, nil, f, io.Discard, nil); status != 0 {
+		t.Fatalf("exit status %d", status)
 	}
 	if info, _ := f.Stat(); info.Mode().Perm() != 0o600 {
 		t.Errorf("mode is %v", info.Mode())
